@@ -231,18 +231,27 @@ image_engine() {
     fi
 }
 
-# Docker 28 from Debian forky. It uses the containerd image store, as new installations of Docker 29 do.
+# Debian has no Docker 29, so its daemon is built from the source, and runs with the containerd of Debian forky.
 newest_engine() {
     suite=forky
-    engine=$here/target/engine-28
+    engine=$here/target/engine-29
     if [ "$(id -u)" = 0 ] && [ ! -e "$engine" ]; then
-        made target/engine-28 fetch_engine containerd-snapshotter
+        from_conda docker-cli docker-cli=29.5.2
+        made target/engine-29 fetch_engine build_docker_29
         rm -rf "$engine.new"
     fi
 }
 
-# fetch_engine [FEATURE]: unpacks the engine of $suite into $engine. A wrapper turns the feature on, so that
-# daemon.json stays free for the tests.
+build_docker_29() {
+    moby=github.com/moby/moby/v2
+    rm -f "$1/usr/sbin/dockerd" "$1/usr/sbin/docker-proxy"
+    cp "$here/target/docker-cli/bin/docker" "$1/usr/bin/" &&
+        CGO_ENABLED=0 GOGC=400 GOBIN=$1/usr/sbin go install -gcflags=all=-dwarf=false \
+            -ldflags "-s -w -X $moby/dockerversion.Version=29.8.0" \
+            "$moby/cmd/dockerd@v2.0.0-beta.23" "$moby/cmd/docker-proxy@v2.0.0-beta.23"
+}
+
+# fetch_engine [COMMAND]: unpacks the engine of $suite into $engine. The command gets the directory, and may change it.
 fetch_engine() {
     new=$engine.new
     rm -rf "$new"
@@ -265,11 +274,7 @@ EOF
     for package in "$new"/*.deb; do dpkg -x "$package" "$new/root" || return; done
     rm -rf "$new/root/etc" "$new/root/usr/share" "$new"/root/usr/lib/*/gconv "$new/root/usr/bin/ctr" \
         "$new/root/usr/bin/containerd-shim" "$new/root/usr/bin/containerd-shim-runc-v1"
-    if [ $# -gt 0 ]; then
-        mkdir -p "$new/root/usr/libexec/docker" && mv "$new/root/usr/sbin/dockerd" "$new/root/usr/libexec/docker/" &&
-            printf '#!/bin/sh\nexec /usr/libexec/docker/dockerd --feature %s=true "$@"\n' "$1" >"$new/root/usr/sbin/dockerd" &&
-            chmod 755 "$new/root/usr/sbin/dockerd" || return
-    fi
+    [ $# = 0 ] || "$1" "$new/root" || return
     # It must also run here.
     unshare --mount sh -ec 'mount -t overlay usr -o "ro,lowerdir=$0/usr:/usr" /usr; dockerd --version; runc --version' \
         "$new/root" && mv "$new/root" "$engine"

@@ -64,12 +64,12 @@ PARTS = [
         for release in OLDER_RELEASES
     ),
     Part("engine-host", weekly=ON_EACH_ENGINE, variant=Variant(engine="host")),
-    # Docker 28 has the containerd image store, which pushes, builds and lists images differently.
+    # Docker 29 has the containerd image store, which pushes, builds and lists images differently.
     Part(
-        "engine-28",
+        "engine-29",
         "^docker::(stacks|volumes::moves)::|^soak::images::engines::",
         weekly=f"{ON_EACH_ENGINE}|^docker::(up|registrator|swarm)::|::stacks_outlive_the_registry",
-        variant=Variant(engine="28"),
+        variant=Variant(engine="29"),
     ),
     Part("arm64", "^soak::arm64::", variant=Variant(dist=True), stage=2),
     Part("macos", command="make check-macos", stage=2),

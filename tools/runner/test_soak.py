@@ -141,7 +141,7 @@ class Parts(unittest.TestCase):
             ("soak::upgrade::faults::a", "upgrades", "upgrades"),
             ("soak::upgrade::swarm::a", plain_upgrades, plain_upgrades),
             ("soak::arm64::a", "arm64", "arm64"),
-            ("docker::volumes::moves::a", "engine-28", "volumes engine-host engine-28"),
+            ("docker::volumes::moves::a", "engine-29", "volumes engine-host engine-29"),
             ("docker::releases::release_0_4_0::replication::fixture_of_release_0_4_0", "", ""),
         ]:
             for is_weekly, expected in [(False, release_check), (True, weekly)]:

@@ -184,18 +184,17 @@ impl Deploys {
                 rollout.interrupted(string(&service["Spec"]["Name"]));
             }
             RolloutStep::Finish(service) => self.finish(deploy, &service).await?,
+            RolloutStep::Resume(service, forced) => {
+                execution.content.options.resume(service, forced)
+            }
             RolloutStep::Wait(mut waiting) => {
                 if execution.waiting.as_ref() != Some(&waiting) {
                     execution.waiting = Some(waiting.clone());
                     mask_texts(stack, &mut waiting);
                     self.report_waiting(deploy, &waiting).await?;
                 }
-                tokio::time::sleep(if elapsed < SLOW_AFTER {
-                    POLL
-                } else {
-                    SLOW_POLL
-                })
-                .await;
+                let is_early = elapsed < SLOW_AFTER;
+                tokio::time::sleep(if is_early { POLL } else { SLOW_POLL }).await;
             }
             RolloutStep::Succeed => {
                 let mut warnings =

@@ -20,7 +20,8 @@ use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
 use tokio::sync::watch;
 
-use super::EngineDisk;
+use super::{EngineDisk, EngineRoot};
+use crate::docker::image_copies::image_root;
 use crate::docker::{EngineError, LocalEngine};
 use crate::node_checks::{engine_start, read_engine_settings};
 
@@ -122,7 +123,10 @@ impl Collector {
         let is_unlimited =
             read_engine_settings(|arguments, file| has_unlimited_logs(driver, arguments, file));
         (self.report).set(facts::UNLIMITED_LOGS, is_unlimited.to_string());
-        *self.disk.root.lock() = Some(string(&info["DockerRootDir"]).into());
+        *self.disk.root.lock() = Some(EngineRoot {
+            data: string(&info["DockerRootDir"]).into(),
+            images: image_root(&info),
+        });
         self.engine_start = started;
         Ok(())
     }

@@ -15,7 +15,15 @@ use tokio::sync::watch;
 /// What the two loops know about the engine's disk.
 #[derive(Default)]
 pub(crate) struct EngineDisk {
-    /// Docker's data directory, once the engine has answered.
-    root: parking_lot::Mutex<Option<PathBuf>>,
+    /// This is set once the engine has answered.
+    root: parking_lot::Mutex<Option<EngineRoot>>,
+    /// Whether the disk with the images is nearly full.
     is_low: watch::Sender<bool>,
+}
+
+#[derive(Clone, PartialEq)]
+struct EngineRoot {
+    data: PathBuf,
+    /// It also has the build cache, and the files that containers write.
+    images: PathBuf,
 }

@@ -15,8 +15,8 @@ use swarmer_plan::disks::LowDisk;
 use swarmer_runtime::disk::{reserve, space};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
-use super::EngineDisk;
 use super::usage::{Measured, Sources};
+use super::{EngineDisk, EngineRoot};
 use crate::docker::LocalEngine;
 use crate::registry::Images;
 
@@ -37,7 +37,7 @@ pub(crate) struct Monitor {
     measured: Arc<Mutex<Measured>>,
     measuring: Option<BoxFuture<'static, ()>>,
     /// When the last measurement began, the disks that were low then, and Docker's data directory if it was known.
-    last: Option<(Instant, Vec<LowDisk>, Option<PathBuf>)>,
+    last: Option<(Instant, Vec<LowDisk>, Option<EngineRoot>)>,
 }
 
 impl Monitor {
@@ -64,7 +64,7 @@ impl Monitor {
         Looper::new("disks", TICK, &shutdown).run(self).await;
     }
 
-    fn engine_root(&self) -> Option<PathBuf> {
+    fn engine_root(&self) -> Option<EngineRoot> {
         self.engine.as_ref()?.1.root.lock().clone()
     }
 
@@ -75,7 +75,8 @@ impl Monitor {
             self.engine_root(),
         );
         let (mut devices, mut disks, mut is_engine_low) = (Vec::new(), Vec::new(), false);
-        for path in [Some(&self.data_dir), root.as_ref(), registry]
+        let (data, images) = root.as_ref().map(|root| (&root.data, &root.images)).unzip();
+        for path in [Some(&self.data_dir), data, images, registry]
             .into_iter()
             .flatten()
         {
@@ -88,7 +89,7 @@ impl Monitor {
                 continue;
             };
             devices.push(id);
-            is_engine_low |= root.as_deref().and_then(device) == Some(id);
+            is_engine_low |= images.and_then(|path| device(path)) == Some(id);
             disks.push(LowDisk {
                 path: (*path != self.data_dir).then(|| path.display().to_string()),
                 has_registry: registry.and_then(|path| device(path)) == Some(id),

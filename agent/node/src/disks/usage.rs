@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use swarmer_plan::disks::{Usage, engine_usage};
 use swarmer_runtime::task::clock;
 
+use super::EngineRoot;
 use super::monitor::device;
 use crate::docker::LocalEngine;
 use crate::registry::Images;
@@ -39,8 +40,8 @@ impl Measured {
 }
 
 pub(super) struct Sources {
-    /// The engine and its data directory.
-    pub(super) engine: Option<(Arc<LocalEngine>, PathBuf)>,
+    /// The engine and its directories.
+    pub(super) engine: Option<(Arc<LocalEngine>, EngineRoot)>,
     pub(super) registry: Option<(PathBuf, Images)>,
 }
 
@@ -68,9 +69,9 @@ impl Sources {
         }
         if let Some((engine, root)) = &self.engine {
             for (usage, directory) in [
-                (Usage::ContainerLogs, root.join("containers")),
+                (Usage::ContainerLogs, root.data.join("containers")),
                 (Usage::SystemLogs, PathBuf::from("/var/log")),
-                (Usage::VolumeCopies, root.join("swarmer-volumes")),
+                (Usage::VolumeCopies, root.data.join("swarmer-volumes")),
             ] {
                 set(usage, &directory, size_of(directory.clone()).await);
             }
@@ -80,7 +81,12 @@ impl Sources {
                     return;
                 };
                 for (usage, bytes) in engine_usage(&answer) {
-                    set(usage, root, bytes);
+                    let place = if usage == Usage::Volumes {
+                        &root.data
+                    } else {
+                        &root.images
+                    };
+                    set(usage, place, bytes);
                 }
             }
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde_json::{Value, json};
 use swarmer_plan::spec::image::ImageRef;
-use swarmer_plan::spec::json::{container_spec, string};
+use swarmer_plan::spec::json::{container_spec, items, string};
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};
 
 use super::error::{EngineError, without_tokens};
@@ -21,6 +21,11 @@ const TAG_HAS_MOVED: &str = "the tag has moved to another image";
 
 impl LocalEngine {
     /// The directory in which the engine stores images.
+    pub(crate) async fn image_root(&self) -> Option<PathBuf> {
+        Some(image_root(&self.get("info", "/info").await.ok()?))
+    }
+
+    /// The directory in which the engine stores volumes.
     pub(crate) async fn data_root(&self) -> Option<PathBuf> {
         let info = self.get("info", "/info").await.ok()?;
         info["DockerRootDir"].as_str().map(PathBuf::from)
@@ -100,6 +105,47 @@ impl LocalEngine {
         self.push_and_untag(target, architecture).await
     }
 
+    /// The containerd image store does not download a layer that it has unpacked from another archive, and then
+    /// cannot push it. It downloads all layers of a manifest that it does not unpack, as for the wrong platform.
+    /// Returns whether the image lacked layers.
+    pub(crate) async fn pull_skipped_layers(
+        &self,
+        image: &str,
+        architecture: &str,
+        login: Option<&str>,
+    ) -> bool {
+        let path = format!("/images/{}/json?manifests=true", escape_path(image));
+        let found = self.get("image inspect", &path).await.unwrap_or_default();
+        let Some(manifest) = items(&found["Manifests"]).find(|one| {
+            one["Available"] == false
+                && (one["ID"] == found["Id"]
+                    || one["ImageData"]["Platform"]["architecture"] == architecture)
+        }) else {
+            return false;
+        };
+        let name = format!(
+            "{}@{}",
+            ImageRef(image).repository(),
+            string(&manifest["ID"])
+        );
+        let is_known = self.inspect_image(&name).await.is_some();
+        let path = format!(
+            "/images/create?fromImage={}&platform=linux%2Fmips64le",
+            escape(&name)
+        );
+        if let Err(why) = self.transfer("pull", &path, login).await {
+            tracing::debug!(
+                image,
+                why,
+                "Docker reported an error for the pull of skipped layers"
+            );
+        }
+        if !is_known {
+            self.untag(&name).await;
+        }
+        true
+    }
+
     async fn push_and_untag(&self, target: &str, architecture: &str) -> Result<(), String> {
         let platform = json!({ "os": "linux", "architecture": architecture });
         let path = format!(
@@ -167,4 +213,12 @@ impl LocalEngine {
 /// `found` is the engine's description of an image. An image without an architecture runs anywhere.
 pub(crate) fn has_architecture(found: &Value, architecture: &str) -> bool {
     ["", architecture].contains(&string(&found["Architecture"]))
+}
+
+/// The directory with the images and the build cache, from the engine's `info`.
+pub(crate) fn image_root(info: &Value) -> PathBuf {
+    let config = std::fs::read_to_string("/etc/containerd/config.toml").unwrap_or_default();
+    let root = swarmer_plan::disks::containerd_root(info, &config).map(PathBuf::from);
+    root.filter(|root| root.is_dir())
+        .unwrap_or_else(|| string(&info["DockerRootDir"]).into())
 }

@@ -75,7 +75,7 @@ impl ImageCopier {
         let (image, registry_root) = (&missing.image, self.images.blobs.root());
         check_room(registry_root, 0)?;
         if self.engine.inspect_image(image).await.is_none()
-            && let Some(root) = self.engine.data_root().await
+            && let Some(root) = self.engine.image_root().await
         {
             check_room(&root, 0)?;
         }
@@ -85,7 +85,7 @@ impl ImageCopier {
         let (mut parts, mut failure) = (BTreeMap::new(), None);
         for architecture in &missing.architectures {
             let target = format!("{}/{repository}:{}", missing.host, part_tag(architecture));
-            let pushed = async {
+            let push = || async {
                 check_room(registry_root, bytes.unwrap_or(0))?;
                 if local
                     .as_ref()
@@ -112,7 +112,17 @@ impl ImageCopier {
                     .await
                     .map_err(|why| format!("for {architecture}: {why}"))
             };
-            match Box::pin(pushed).await {
+            let mut pushed = Box::pin(push()).await;
+            if pushed.is_err()
+                && check_room(registry_root, bytes.unwrap_or(0)).is_ok()
+                && self
+                    .engine
+                    .pull_skipped_layers(image, architecture, login)
+                    .await
+            {
+                pushed = Box::pin(push()).await;
+            }
+            match pushed {
                 Ok(()) => {
                     let part = self.images.part(repository, architecture).await;
                     let part = part.ok_or("the registry does not have the pushed manifest")?;

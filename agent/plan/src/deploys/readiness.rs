@@ -37,6 +37,8 @@ pub(super) struct Readiness {
     pub(super) failure: Option<&'static str>,
     /// Tasks of another version are still meant to run.
     pub(super) is_outdated: bool,
+    /// Swarm will start no further task for one of the replicas.
+    pub(super) is_abandoned: bool,
     /// Continuing the update would replace working replicas with a version that does not work.
     pub(super) is_unsafe_to_resume: bool,
     /// What is still missing.
@@ -123,6 +125,7 @@ impl<'c> Check<'c> {
         Readiness {
             stage,
             failure: self.failure(&slots, wanted),
+            is_abandoned: slots.iter().any(|slot| slot.is_abandoned),
             is_outdated,
             is_unsafe_to_resume: is_outdated && !slots.iter().all(Slot::is_settled),
             keeps_crashing: self.keeps_crashing(&slots),
@@ -273,7 +276,9 @@ impl<'c> Check<'c> {
     }
 
     fn keeps_crashing(&self, slots: &[Slot<'_>]) -> bool {
-        let is_crash = |task: &&TaskView<'_>| task.has_ended() && self.error(**task).is_some();
+        let is_crash = |task: &&TaskView<'_>| {
+            task.has_ended() && !task.was_cancelled() && self.error(**task).is_some()
+        };
         slots
             .iter()
             .any(|slot| slot.history.iter().filter(is_crash).count() > 1)

@@ -1,6 +1,7 @@
 //! Decides the next step of a deploy, and its result: which services may be written now, what the deploy waits
 //! for, and whether it has succeeded or failed. This is the only place that decides success.
 
+mod cancelled;
 mod reasons;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +32,8 @@ pub struct Goal {
     pub updated: BTreeSet<String>,
     /// The services whose dependents are written even if they fail.
     optional: BTreeSet<String>,
+    /// The services whose failed updates Docker rolls back.
+    rolled_back_by_docker: BTreeSet<String>,
     /// How long each service may take to pass its health check, in milliseconds.
     pub start_limits: BTreeMap<String, u64>,
     /// The tasks that had stopped before the deploy began. Their errors are not this deploy's.
@@ -60,6 +63,8 @@ pub enum RolloutStep {
     },
     /// This service has exited with code 0, and must not be restarted. The value is the service as observed.
     Finish(Value),
+    /// Docker has cancelled a task. Write this service again when it is due, even if it is unchanged, with this `ForceUpdate`.
+    Resume(String, u64),
     /// With one sentence for each service that is not ready.
     Wait(Vec<String>),
     Succeed,
@@ -85,6 +90,8 @@ pub struct Rollout {
     /// The state of each task and whether its node is suspect, and when that was first observed.
     states: BTreeMap<String, ((TaskState, bool), u64)>,
     failing_since: Option<u64>,
+    /// How often the update of each service was resumed.
+    resumed: BTreeMap<String, usize>,
     /// A sentence for each optional job that has failed.
     pub warnings: Vec<String>,
 }
@@ -100,8 +107,13 @@ impl Goal {
             conditions.retain(|dependency, _| counts(dependency));
             (name.clone(), conditions)
         });
+        let rolled_back = stack
+            .services
+            .iter()
+            .filter(|(_, spec)| spec["UpdateConfig"]["FailureAction"] == "rollback");
         Self {
             services: services.collect(),
+            rolled_back_by_docker: rolled_back.map(|(name, _)| name.clone()).collect(),
             optional: stack.optional.clone(),
             ..Self::default()
         }
@@ -225,6 +237,7 @@ impl Rollout {
             applied: BTreeMap::new(),
             states: BTreeMap::new(),
             failing_since: None,
+            resumed: BTreeMap::new(),
             warnings: Vec::new(),
         }
     }
@@ -275,6 +288,11 @@ impl Rollout {
             (name.clone(), self.unless_changed(name, found, observation))
         });
         let mut services: Services = services.collect();
+        if time.unix < self.deadline
+            && let Some(step) = self.resume_cancelled(&mut services, observation)
+        {
+            return step;
+        }
         let given_up = self.give_up_optional(&mut services);
         if let Some(failure) = failure(&services) {
             let since = *self.failing_since.get_or_insert(time.elapsed);
@@ -380,9 +398,10 @@ impl Rollout {
             stage: Stage::Pending,
             failure: Some(failure),
             is_outdated: false,
+            is_abandoned: false,
             is_unsafe_to_resume: false,
             keeps_crashing: false,
-            missing: String::new(),
+            missing: "Docker is rolling the update back".to_owned(),
             cause,
         };
         let (Some(found), Some(service)) = (found, observation.service(name)) else {

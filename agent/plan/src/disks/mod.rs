@@ -19,7 +19,7 @@ pub use task_containers::stopped_tasks;
 
 use crate::disk_limits;
 use crate::node_checks::options;
-use crate::spec::json::items;
+use crate::spec::json::{items, string};
 
 /// The value of `log-opts` in daemon.json that `swarmer init` sets. The machine image has the same.
 pub const LOG_OPTIONS: &str = r#"{"max-size": "16m", "max-file": "3"}"#;
@@ -126,6 +126,23 @@ pub fn engine_usage(answer: &Value) -> BTreeMap<Usage, u64> {
     usage.into_iter().filter(|(_, bytes)| *bytes > 0).collect()
 }
 
+/// Where the host's containerd keeps the images of the engine with this `info`, regardless of Docker's `data-root`.
+/// `config` is containerd's configuration file. `None`: the images are in Docker's data directory.
+#[must_use]
+pub fn containerd_root<'c>(info: &Value, config: &'c str) -> Option<&'c str> {
+    let has_store =
+        items(&info["DriverStatus"]).any(|row| row[1] == "io.containerd.snapshotter.v1");
+    let is_dockers_own = string(&info["Containerd"]["Address"]).contains("/docker/containerd/");
+    let top_level = config
+        .lines()
+        .take_while(|line| !line.trim_start().starts_with('['));
+    let root = top_level
+        .filter_map(|line| line.split_once('='))
+        .find(|(key, _)| key.trim() == "root");
+    let root = root.and_then(|(_, value)| value.split(['"', '\'']).nth(1));
+    (has_store && !is_dockers_own).then(|| root.unwrap_or("/var/lib/containerd"))
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -170,5 +187,27 @@ mod tests {
             let expected = [(Usage::EngineImages, 9), (Usage::BuildCache, 3)];
             assert_eq!(engine_usage(&answer), expected.into());
         }
+    }
+
+    #[test]
+    fn only_the_hosts_containerd_keeps_images_outside_dockers_data_directory() {
+        let mut info = json!({ "Containerd": { "Address": "/run/containerd/containerd.sock" } });
+        assert_eq!(containerd_root(&info, ""), None);
+        info["DriverStatus"] = json!([["driver-type", "io.containerd.snapshotter.v1"]]);
+        for (config, root) in [
+            ("", "/var/lib/containerd"),
+            (
+                "#root = \"/a\"\n[plugins]\nroot = \"/b\"",
+                "/var/lib/containerd",
+            ),
+            (
+                "version = 3\r\n root='/mnt/big disk' # moved\r\n",
+                "/mnt/big disk",
+            ),
+        ] {
+            assert_eq!(containerd_root(&info, config), Some(root));
+        }
+        info["Containerd"]["Address"] = json!("/var/run/docker/containerd/containerd.sock");
+        assert_eq!(containerd_root(&info, ""), None);
     }
 }

@@ -123,6 +123,13 @@ impl<'o> TaskView<'o> {
         self.state().is_final()
     }
 
+    /// Whether Docker has cancelled the creation of the container. With the containerd image store, it does so if the
+    /// previous task stops meanwhile. Docker reports no code for that error.
+    pub(crate) fn was_cancelled(self) -> bool {
+        self.state() == TaskState::Rejected
+            && string(&self.json["Status"]["Err"]).contains("context canceled")
+    }
+
     /// Whether Swarm wants this task, and it has not ended.
     pub fn is_active(self) -> bool {
         self.is_wanted() && !self.has_ended()

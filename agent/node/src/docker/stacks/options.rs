@@ -93,6 +93,9 @@ pub struct StackOptions {
     /// All servers know how to wait for a container that stops slowly.
     #[serde(skip)]
     pub can_await_stops: bool,
+    /// The services that are written even if they are unchanged, which resumes their paused updates.
+    #[serde(skip)]
+    pub resumed: BTreeSet<String>,
     #[serde(skip)]
     pub may_continue: Option<MayContinue>,
 }

@@ -37,6 +37,15 @@ const AFTER_GRACE: Duration = Duration::from_secs(10);
 pub(in crate::docker) const NO_LOGIN: &str = "e30=";
 
 impl StackOptions {
+    pub(crate) fn resume(&mut self, service: String, forced: u64) {
+        tracing::info!(
+            service,
+            "Docker has cancelled a task, so the update is resumed"
+        );
+        self.retries.insert(service.clone(), forced);
+        self.resumed.insert(service);
+    }
+
     /// Rule D1: fails unless this is still the stack's newest deploy, and this server its executor.
     async fn may_write(&self) -> Result<(), EngineError> {
         match &self.may_continue {
@@ -203,7 +212,9 @@ impl LocalEngine {
                 let changes = found.changes(stack, name, &present);
                 let is_done =
                     has_finished_meanwhile(&present["Spec"], &spec) && !changes.replaces_tasks();
-                if wanted == forced && (changes.act == Act::Keep || is_done) {
+                let resumes =
+                    options.resumed.contains(name) && present["UpdateStatus"]["State"] == "paused";
+                if wanted == forced && (changes.act == Act::Keep && !resumes || is_done) {
                     return Ok(());
                 }
                 // Swarm replaces the tasks even if their template only has another order, or spells out a default.

@@ -1,3 +1,4 @@
+mod cancelled;
 mod dependencies;
 
 use serde_json::json;
@@ -126,6 +127,7 @@ impl Swarm {
             }
             RolloutStep::Finish(service) => format!("finish {}", string(&service["ID"])),
             RolloutStep::Wait(waiting) => format!("wait {}", waiting.join("; ")),
+            RolloutStep::Resume(service, forced) => format!("resume {service} {forced}"),
             RolloutStep::Succeed => "succeed".to_owned(),
             RolloutStep::Fail(failure) => format!("fail {} {:?}", failure.reason, failure.task),
         }
