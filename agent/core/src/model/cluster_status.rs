@@ -54,6 +54,9 @@ pub struct ClusterStatus {
     /// By name: the servers that the answering server knows to run on an earlier state of their disks.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub rolled_back: BTreeMap<String, ServerRollback>,
+    /// The nodes that a failed in-place upgrade has left drained. Only servers know them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub left_drained: Vec<String>,
     /// Why the leader's part is missing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,

@@ -214,7 +214,7 @@ mod tests {
             let finding = super::super::findings(&status).remove(0);
             assert_eq!(finding.code, codes::NODE_UNREACHABLE);
             assert_eq!(finding.evidence.contains("disk is full"), is_named);
-            assert_eq!(finding.next.contains("replace the machine"), !is_named);
+            assert_eq!(finding.next.contains("members remove"), !is_named);
         }
     }
 

@@ -1,4 +1,4 @@
-//! Clocks, certificates and firewalls of the reachable nodes.
+//! Clocks, certificates, firewalls and failed upgrades of the reachable nodes.
 
 use swarmer_core::model::duration::age;
 use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, facts, is_alive};
@@ -20,6 +20,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
             let found = [
                 clock(member, usual),
                 firewall(member),
+                left_drained(status, member),
                 certificate(member, status.time),
             ];
             found.into_iter().flatten()
@@ -106,6 +107,18 @@ fn certificate(member: &MemberSummary, now: u64) -> Option<Finding> {
         finding
             .evidence("The certificate should have been renewed by now.")
             .next(next)
+    })
+}
+
+fn left_drained(status: &ClusterStatus, member: &MemberSummary) -> Option<Finding> {
+    status.left_drained.contains(&member.name).then(|| {
+        Finding::warns(
+            codes::NODE_LEFT_DRAINED,
+            &member.name,
+            "was drained by an upgrade that has failed",
+        )
+        .cost("The node runs no tasks.")
+        .next("Run the upgrade's command line again, or `swarmer upgrade abort`.")
     })
 }
 

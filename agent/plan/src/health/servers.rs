@@ -18,7 +18,7 @@ pub(super) fn no_leader(status: &ClusterStatus) -> Option<Finding> {
             "was removed from the cluster",
         );
         return Some(finding.evidence(reason).cost("The cluster works without this node.").next(
-            "To add the node again, stop its agent, run `docker swarm leave --force`, empty the agent's data directory, and start the agent with a valid token. Docker's volumes stay intact.",
+            "To add the node again, stop its agent, run `docker swarm leave --force`, move the contents of the agent's data directory elsewhere, and start the agent with a valid token. Docker's volumes stay intact.",
         ));
     }
     if status.cluster.is_none() {
@@ -92,7 +92,7 @@ fn silent(member: &MemberSummary) -> Finding {
         .since(member.since)
         .evidence(evidence)
         .next(format!(
-            "Restart or replace the machine. If it will not come back, run `swarmer members remove {}`.",
+            "Restart the machine. If it will not come back, run `swarmer members remove {}`, which first names the data that only this node has.",
             member.name
         ));
     super::disks::explain_outage(finding, member)

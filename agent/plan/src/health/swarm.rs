@@ -158,7 +158,7 @@ fn former_address(status: &ClusterStatus, member: &MemberSummary) -> Option<Find
         .managers
         .get(&member.reported(facts::SWARM_NODE))?;
     let listed = host(listed);
-    (listed != member.address).then(|| {
+    (listed != member.address && status.members.len() > 1).then(|| {
         let problem = format!("is listed in the Swarm at {listed}, which is not its address");
         Finding::warns(codes::SWARM_ADDRESS_OUTDATED, &member.name, problem)
             .cost("Other Docker Engines try to reach this manager at the old address.")
@@ -232,7 +232,7 @@ fn no_leader(managers: &[&str], not_revived: &[(&MemberSummary, String)]) -> Fin
         .collect();
     Finding::fails(codes::SWARM_NO_LEADER, "the Swarm", "has no leader")
         .evidence(evidence)
-        .cost("Containers keep running, but none is started, moved or updated.")
+        .cost("No container is started, moved or updated. Those that are running are not stopped.")
         .next(match &why[..] {
             [] => "The Swarm is being recovered automatically.".to_owned(),
             _ => why.join(" "),

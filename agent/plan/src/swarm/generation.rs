@@ -11,7 +11,7 @@ use swarmer_core::model::Role;
 
 use super::records::Indexed;
 use super::revival::{Progress, Revival, Source};
-use super::revive::may_revive;
+use super::revive::{is_stranded, may_revive};
 use super::status::{Status, Waiting};
 use super::types::{EngineState, LocalRecord, Origin, SwarmId, SwarmView};
 use super::view::{Plan, SwarmInput, SwarmStep};
@@ -124,6 +124,13 @@ fn call(view: &SwarmInput<'_>, revival: &Revival) -> Vec<SwarmStep> {
             Some(copy) => steps.push(SwarmStep::Restore(copy.digest.clone())),
             None => return Vec::new(),
         },
+        _ if restore && is_stranded(view) => {
+            let snapshot = view.recorded().map(|id| SwarmStep::Snapshot(id.to_owned()));
+            return snapshot
+                .into_iter()
+                .chain([SwarmStep::Leave { force: true }])
+                .collect();
+        }
         // A worker of the Swarm that lost its managers.
         _ if restore && !view.engine.manager => return vec![SwarmStep::Leave { force: true }],
         // When it is out, the lock is free for a revival from the copy.

@@ -163,6 +163,9 @@ fn source(view: &SwarmInput<'_>, managers: &Managers) -> Result<Source, Refusal>
             adoptable(view, swarm).map(|()| Source::Adopted)
         };
     }
+    if is_stranded(view) && view.copy.is_some() {
+        return Ok(Source::Copy);
+    }
     let is_manager = managers.managers.contains_key(&engine.node)
         || engine.manager && managers.promoted.as_ref() == Some(&engine.node);
     if engine.local != EngineState::Inactive && is_manager {
@@ -182,6 +185,19 @@ fn source(view: &SwarmInput<'_>, managers: &Managers) -> Result<Source, Refusal>
         return Ok(Source::New);
     }
     Err(Refusal::NoState)
+}
+
+/// Whether this engine is the only manager, and cannot start because the host no longer has that manager's address.
+pub(super) fn is_stranded(view: &SwarmInput<'_>) -> bool {
+    let (Some(managers), Some(record)) = (&view.records.managers, view.record) else {
+        return false;
+    };
+    let managers = &managers.value.managers;
+    let engine = view.engine;
+    engine.local == EngineState::Error
+        && engine.error.contains("cannot assign requested address")
+        && managers.len() == 1
+        && managers.contains_key(&record.node)
 }
 
 /// Whether a Swarm that a person made can take the place of the recorded one: it has all its services.

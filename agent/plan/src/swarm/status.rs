@@ -143,7 +143,7 @@ impl fmt::Display for Waiting {
 
 impl fmt::Display for Blocked {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const LEAVE: &str = "if it is not needed, run `docker swarm leave --force` on this node";
+        const LEAVE: &str = "if you no longer need that Swarm's services and secrets, run `docker swarm leave --force` on this node";
         match self {
             Self::Locked => {
                 f.write_str("the engine's Swarm is locked: run `docker swarm unlock` on this node")
@@ -170,7 +170,7 @@ impl fmt::Display for Blocked {
             ),
             Self::Engine(message) => with_message(
                 f,
-                "the Docker Engine is in the Swarm but is not working (if this persists, replace the node)",
+                "the Docker Engine is in the Swarm but is not working (see `journalctl -u docker`)",
                 message,
             ),
             Self::LastManager { services } => write!(

@@ -16,6 +16,7 @@ use swarmer_plan::access::visibility::limit_status;
 use swarmer_plan::deploys::DEPLOYS;
 use swarmer_plan::health;
 use swarmer_plan::services::failures;
+use swarmer_plan::upgrade::rolling::in_place::IN_PLACE;
 use swarmer_plan::volumes::{VOLUMES, refresh_pinned};
 use swarmer_runtime::task::clock;
 
@@ -244,6 +245,12 @@ fn view(api: &Api, state: &State, report: &StatusReport, problem: Option<String>
         limits: state.limits(),
         time: clock::unix_millis(),
         findings: Vec::new(),
+        left_drained: IN_PLACE
+            .read(state)
+            .ok()
+            .and_then(|(found, _)| found)
+            .map(|upgrade| upgrade.left_drained())
+            .unwrap_or_default(),
         rolled_back: rolled_back
             .into_iter()
             .map(|(id, rollback)| (name(&id), rollback))

@@ -40,7 +40,12 @@ pub fn impact(status: &ClusterStatus, node: &str, only_there: &[&str], how: Remo
             let services = list(only_there);
             costs.push(Cost::small(format!("No other node runs {services}.")));
         }
-        let volumes = local::only_on(status, node);
+        let mut volumes = local::only_on(status, node);
+        for moved in pinned(status) {
+            let owner = &moved.owner;
+            let former = volumes.extract_if(.., |name| *name == moved.name && moved.node.is_some());
+            costs.extend(former.map(|name| Cost::small(format!("Volume {name} is on {owner} now. Any writes that only its former copy on {node} has are lost."))));
+        }
         if !volumes.is_empty() {
             let volumes: Vec<&str> = volumes.iter().map(String::as_str).collect();
             let volumes = list(&volumes);

@@ -205,6 +205,9 @@ fn a_replicated_volume_is_lost_only_if_its_standby_is_incomplete() {
         state: PairState::InSync,
         ..Pair::default()
     };
+    status.members[2]
+        .report
+        .insert(facts::VOLUMES.into(), "db=5".into());
     let mut cost = |pair: &Pair, node: &str| {
         let volume = Volume {
             owner: Some(Owner {
@@ -228,6 +231,7 @@ fn a_replicated_volume_is_lost_only_if_its_standby_is_incomplete() {
     };
     assert!(cost(&pair, "w1").contains("continues on its standby w2"));
     assert!(cost(&pair, "w2").contains("has its standby on w2"));
+    assert!(cost(&pair, "s3").contains("db is on w1 now"));
     pair.state = PairState::Alone;
     assert!(cost(&pair, "w1").contains("is lost with w1"));
     (

@@ -268,6 +268,20 @@ pub fn command_for(template: &str, member: &MemberSummary) -> Option<String> {
 }
 
 impl RollingUpgrade {
+    /// The nodes that stay drained because the upgrade has failed.
+    #[must_use]
+    pub fn left_drained(&self) -> Vec<String> {
+        let drained = self.machines.iter().filter(|one| {
+            matches!(self.state, UpgradeState::Stopped { .. })
+                && matches!(
+                    one.step,
+                    UpgradeStep::Empties | UpgradeStep::Updates | UpgradeStep::Returns
+                )
+                && one.update.availability.is_some()
+        });
+        drained.map(|one| one.name.clone()).collect()
+    }
+
     /// The nodes that may be rebooting. The leader does not remove them, however long they are unreachable.
     #[must_use]
     pub fn rebooting(&self) -> BTreeSet<NodeId> {

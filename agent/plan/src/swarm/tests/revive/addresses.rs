@@ -49,3 +49,38 @@ fn a_former_address_is_forwarded_before_a_new_engine_joins() {
         "{steps:?}"
     );
 }
+
+#[test]
+fn s4_the_only_manager_saves_its_state_and_recovers_at_its_new_address() {
+    let mut moved = copied().replaced(C);
+    moved.record = Some(local_record(Origin::Created, "S", "sa"));
+    moved.engine.local = EngineState::Error;
+    moved.engine.error = "listen tcp 10.0.0.9:2377: bind: cannot assign requested address".into();
+    assert_eq!(
+        moved.refusal(),
+        Some(Refusal::NoState),
+        "other managers may have newer state"
+    );
+    moved
+        .records
+        .managers
+        .as_mut()
+        .unwrap()
+        .value
+        .managers
+        .retain(|node, _| node == "sa");
+    assert_eq!(moved.see(may_revive), Ok(Source::Copy));
+    moved.records.revival = Some(moved.records.next_revival(
+        &moved.members[&A],
+        Source::Copy,
+        ClusterTime(990_000),
+    ));
+    moved.fenced = true;
+    assert_eq!(
+        moved.steps(),
+        [
+            SwarmStep::Snapshot("S".into()),
+            SwarmStep::Leave { force: true }
+        ]
+    );
+}

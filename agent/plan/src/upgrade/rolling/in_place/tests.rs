@@ -238,3 +238,21 @@ fn a_rebooting_node_is_protected_until_the_upgrade_ends() {
     resumed.skip_removed_hosts(&status);
     assert_eq!(resumed.in_hand().count(), 0);
 }
+
+#[test]
+fn status_names_the_node_that_a_failed_upgrade_has_drained() {
+    let mut status = cluster();
+    let mut upgrade = plan(&status, &[]);
+    upgrade.machines[0].step = UpgradeStep::Updates;
+    upgrade.machines[0].update.availability = Some("active".into());
+    assert!(upgrade.left_drained().is_empty());
+    upgrade.state = UpgradeState::Stopped { why: String::new() };
+    (status.cluster, status.left_drained) = (Some("id".into()), upgrade.left_drained());
+    let found = crate::health::findings(&status);
+    assert!(
+        found
+            .iter()
+            .any(|one| one.code == "node_left_drained" && one.subject == "w4"),
+        "{found:?}"
+    );
+}
