@@ -159,6 +159,9 @@ pub struct Backup {
     pub registry_port: Option<u16>,
     /// The address of the manager whose Swarm state is in the backup.
     pub manager: Option<IpAddr>,
+    /// The servers of the original cluster that still answer.
+    #[serde(default)]
+    pub running: Vec<IpAddr>,
     /// Sentences for the operator.
     pub description: Vec<String>,
 }

@@ -49,9 +49,9 @@ pub(super) async fn connect(
             "List each host only once.",
         ));
     }
-    let attempts = targets.iter().map(|target| {
-        Box::pin(async move { Host::new(Shell::remote(target, options).await?).await })
-    });
+    let attempts = targets
+        .iter()
+        .map(|target| Box::pin(Host::remote(target, options)));
     if !consent::has_terminal() {
         return report::all(join_all(attempts).await);
     }
@@ -73,6 +73,10 @@ pub(super) async fn send(process: &mut Process, input: &impl Serialize) -> Resul
 }
 
 impl Host {
+    pub(super) async fn remote(target: &str, options: &SshOptions) -> Result<Self, Failure> {
+        Self::new(Shell::remote(target, options).await?).await
+    }
+
     async fn new(shell: Shell) -> Result<Self, Failure> {
         let mut holder = shell.start(HOLD_DIRECTORY).await?;
         let Some(directory) = holder.line().await else {

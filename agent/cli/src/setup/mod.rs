@@ -17,5 +17,6 @@ mod report;
 pub mod restore;
 mod shell;
 mod ssh;
+pub(crate) mod ssh_login;
 pub(crate) mod uninstall;
 mod wait;

@@ -95,18 +95,7 @@ impl Operator {
             if !join_all(reachable).await.contains(&true) {
                 return Ok(None);
             }
-            let machine = rustix::system::uname()
-                .nodename()
-                .to_string_lossy()
-                .into_owned();
-            let mut description = format!("{}@{machine}", self.name);
-            description.retain(|letter| letter.is_ascii_alphanumeric() || "@._-".contains(letter));
-            let token = server
-                .swarmer(&format!(
-                    "token create operator --description={description}"
-                ))
-                .await?;
-            let token: Token = token.trim().parse()?;
+            let token = self.create_token(server).await?;
             swarmer_runtime::nat::set(translated.clone());
             login::log_in(&cluster.servers, &token, Some(files.directory()), true).await?;
             files.save_nat(&translated)?;
@@ -114,6 +103,21 @@ impl Operator {
         files.save_nat(&files.nat().into_iter().chain(translated).collect())?;
         self.hand_over(files.directory())?;
         Ok(Some(files.directory().to_owned()))
+    }
+
+    pub(super) async fn create_token(&self, server: &Host) -> Result<Token, Failure> {
+        let machine = rustix::system::uname()
+            .nodename()
+            .to_string_lossy()
+            .into_owned();
+        let mut description = format!("{}@{machine}", self.name);
+        description.retain(|letter| letter.is_ascii_alphanumeric() || "@._-".contains(letter));
+        let token = server
+            .swarmer(&format!(
+                "token create operator --description={description}"
+            ))
+            .await?;
+        Ok(token.trim().parse()?)
     }
 
     /// Gives the files that root has created to the user who called sudo.

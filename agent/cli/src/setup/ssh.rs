@@ -37,7 +37,7 @@ const DEFAULTS: [&str; 3] = [
 ];
 
 #[derive(Args, Clone, Default)]
-pub(super) struct SshOptions {
+pub(crate) struct SshOptions {
     /// Use this configuration file for ssh instead of ~/.ssh/config
     #[arg(short = 'F', long, value_name = "FILE")]
     ssh_config: Option<PathBuf>,

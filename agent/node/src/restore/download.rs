@@ -1,9 +1,11 @@
 //! Reads and verifies everything that a restore needs, before anything is changed.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
+use std::time::Duration;
 
+use futures_util::future::join_all;
 use swarmer_cluster::membership::new_cluster::JOIN_KEY;
 use swarmer_core::model::{Role, size};
 use swarmer_core::state::{ClusterInfo, State};
@@ -11,7 +13,8 @@ use swarmer_plan::offsite::{Manifest, OffsiteBackup};
 use swarmer_plan::registry::Digest;
 use swarmer_plan::restore::choose_backup;
 use swarmer_plan::swarm::{COPY, SwarmCopy};
-use swarmer_runtime::pki::{DataKey, JoinKey, Token, open};
+use swarmer_runtime::pki::{CertStore, DataKey, JoinKey, Token, open, tls};
+use swarmer_runtime::rpc;
 
 use super::OnStep;
 use super::error::{Result, refused};
@@ -121,6 +124,31 @@ impl Download {
     #[must_use]
     pub fn former_manager(&self) -> Option<SocketAddr> {
         self.swarm.as_ref()?.manager.parse().ok()
+    }
+
+    /// The former members' addresses at which a server proves this cluster's identity with its certificate.
+    pub async fn running_servers(&self) -> Vec<IpAddr> {
+        let certificates = CertStore::empty();
+        let Ok(tls) = certificates
+            .trust(self.ca())
+            .and_then(|()| tls::https_any_server_client_config(certificates))
+        else {
+            return Vec::new();
+        };
+        let addresses: Vec<_> = self
+            .state()
+            .members()
+            .map(|one| SocketAddr::new(one.address, one.ports.https))
+            .collect();
+        let probes = addresses
+            .into_iter()
+            .map(|address| rpc::dial(address, tls.clone(), Duration::from_secs(3)));
+        join_all(probes)
+            .await
+            .into_iter()
+            .flatten()
+            .map(|dialed| dialed.address.ip())
+            .collect()
     }
 
     /// The state in the backup, with the former members.

@@ -170,6 +170,7 @@ const EXAMPLES: &[(&str, &[(&str, &str)])] = &[
         ("Show what would change on this machine, as root", "uninstall --dry-run"),
     ]),
     ("login", &[
+        ("Log in from a new machine that has SSH access", "login root@host1"),
         ("Log in with the token in a file", "login 10.0.0.11 --token-file TOKEN"),
         ("Log in from CI, with the token in SWARMER_TOKEN", "login 10.0.0.11 --dir ./credentials"),
     ]),

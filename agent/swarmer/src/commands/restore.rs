@@ -92,6 +92,7 @@ async fn restore_offline(
         ));
     }
     let download = Box::pin(restore::begin(arguments.source()?, work, &show_step)).await?;
+    arguments.check_original(&download.running_servers().await)?;
     let (config, text) = match existing {
         Some(config) => (config, None),
         None => {

@@ -45,6 +45,7 @@ pub(super) async fn describe(source: BackupSource) -> Result<(), Failure> {
             .map(|server| server.ports.registry)
             .filter(|port| *port != 0),
         manager: download.former_manager().map(|address| address.ip()),
+        running: download.running_servers().await,
         description: restore::report::plan(&download, None),
     })
 }

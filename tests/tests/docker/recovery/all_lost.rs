@@ -22,7 +22,14 @@ fn one_command_restores_a_cluster_that_has_lost_all_machines() -> Result<()> {
     let site = Site::start(1, 2)?;
     let certificate = site.deploy_shop()?;
     phases.phase("the shop runs");
-    site.back_up_and_lose_all_machines()?;
+    site.back_up()?;
+    site.is_refused("--yes", "the original cluster is not gone")?;
+    ensure!(
+        output(&mut site.restore_command("--dry-run --ignore-running-servers")?)?
+            .status
+            .success()
+    );
+    site.lose_all_machines()?;
 
     phases.phase("bad input changes nothing");
     site.is_refused(

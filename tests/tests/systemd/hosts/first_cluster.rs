@@ -83,6 +83,8 @@ fn set_up(phases: &Phases, site: &Site, hosts: &mut [BootedMachine]) -> Result<(
         )?;
         ensure!(printed.matches("cannot reach").count() == 1, "{printed}");
         overlay::provider_drops(site, &[])?;
+        // From here on, the operator has a new laptop.
+        site.run("rm -r .swarmer; swarmer login root@host1")?;
         phases.phase("swarmer up builds the shop, and all servers serve it over HTTPS");
         super::deploy_shop(site)?;
         overlay::networks_fit(hosts)?;

@@ -10,12 +10,13 @@ use crate::client::connect::Connect;
 use crate::client::default_cluster::Logins;
 use crate::client::login::{self, Session};
 use crate::failure::Failure;
+use crate::setup::ssh_login::{self, Access, SshOptions};
 use crate::terminal::output;
 use swarmer_runtime::pki::{RestrictedToken, Token};
 
 #[derive(Args)]
 pub struct Arguments {
-    /// The address of a server: HOST, or HOST:PORT if its RPC port is not 8300. For a viewer or deployer token, PORT is the HTTPS port
+    /// The address of a server: HOST, or HOST:PORT if its RPC port is not 8300. For a viewer or deployer token, PORT is the HTTPS port. USER@HOST needs no token, and creates one over SSH
     address: String,
     /// Read the token from this file instead of SWARMER_TOKEN; `-` is standard input
     #[arg(long, value_name = "FILE")]
@@ -26,9 +27,14 @@ pub struct Arguments {
     /// Do not store the operator token, so that the login ends when its certificate expires
     #[arg(long)]
     no_renew: bool,
+    #[command(flatten)]
+    ssh: SshOptions,
 }
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
+    if arguments.address.contains('@') {
+        return Box::pin(over_ssh(arguments, connect)).await;
+    }
     let text = token(arguments, connect)?;
     if RestrictedToken::is_restricted(&text) {
         let token = RestrictedToken::parse(&text)?;
@@ -52,6 +58,32 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     if renews {
         session.files.save_login_address(&arguments.address)?;
     }
+    report(&session, "an operator", arguments, connect)
+}
+
+async fn over_ssh(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
+    if arguments.token_file.is_some() {
+        return Err(Failure::usage(
+            "a login over SSH creates its own token",
+            "Leave out either --token-file or the user name.",
+        ));
+    }
+    let Access {
+        token,
+        servers,
+        nat,
+    } = ssh_login::access(&arguments.address, &arguments.ssh).await?;
+    swarmer_runtime::nat::set(nat.clone());
+    let session = login::log_in(
+        &servers,
+        &token,
+        arguments.dir.as_deref(),
+        !arguments.no_renew,
+    )
+    .await?;
+    session
+        .files
+        .save_nat(&session.files.nat().into_iter().chain(nat).collect())?;
     report(&session, "an operator", arguments, connect)
 }
 
@@ -100,7 +132,7 @@ fn token(arguments: &Arguments, connect: &Connect<'_>) -> Result<String, Failure
     let Some(text) = connect.token_text(arguments.token_file.as_deref())? else {
         return Err(Failure::usage(
             "no token was given",
-            "Set SWARMER_TOKEN, or use --token-file FILE (- for standard input). `swarmer token derive operator` derives an operator token from the server token.",
+            "With SSH access to a server, run `swarmer login root@HOST`. Otherwise set SWARMER_TOKEN, or use --token-file FILE (- for standard input). `swarmer token derive operator` derives an operator token from the server token.",
         ));
     };
     Ok(text.trim().to_owned())

@@ -4,6 +4,7 @@ mod over_ssh;
 mod secrets;
 pub mod services;
 
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -34,6 +35,9 @@ pub struct Arguments {
     /// Do not read the volumes' backups in advance. A damaged one then only keeps its own services from starting
     #[arg(long)]
     skip_volume_check: bool,
+    /// Restore even if a server of the original cluster still answers. That cluster then stops its off-site backups
+    #[arg(long)]
+    ignore_running_servers: bool,
     /// Without hosts: the network, address or interface of this node, if the machine has no configuration file (default: the address that routes to the former servers)
     #[arg(long, value_name = "NETWORK", conflicts_with = "hosts")]
     pub admin_network: Option<String>,
@@ -85,6 +89,14 @@ impl Arguments {
         })
     }
 
+    /// Refuses to take the repository from a cluster that has these `running` servers.
+    pub fn check_original(&self, running: &[IpAddr]) -> Result<(), Failure> {
+        match running.first().filter(|_| !self.ignore_running_servers) {
+            Some(address) => Err(still_running(&format!("the server at {address}"))),
+            None => Ok(()),
+        }
+    }
+
     /// Reads the credentials, and may ask for the recovery key.
     pub fn source(&self) -> Result<BackupSource, Failure> {
         let url = normal_address(&self.url);
@@ -103,4 +115,11 @@ pub struct LocalOptions<'a> {
     pub name: Option<&'a str>,
     pub dry_run: bool,
     pub yes: bool,
+}
+
+fn still_running(server: &str) -> Failure {
+    Failure::not(
+        format!("{server} still answers, so the original cluster is not gone"),
+        "Run `swarmer status`, and `swarmer recover` if the cluster has lost its quorum. To give it up, switch its servers off, or add --ignore-running-servers.",
+    )
 }

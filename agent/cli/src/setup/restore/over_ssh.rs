@@ -137,12 +137,17 @@ async fn check(
             "Run `swarmer restore` without hosts on the first machine, which keeps the cluster's ports.",
         ));
     }
+    let is_resumed = restoration::is_resumed(&survey.candidates);
     check_login(
         operator,
         backup,
-        restoration::is_resumed(&survey.candidates),
+        is_resumed || arguments.ignore_running_servers,
     )
     .await?;
+    // Only the hosts of an interrupted restore can be servers of this cluster themselves.
+    if !is_resumed {
+        arguments.check_original(&backup.running)?;
+    }
     let options = Options {
         servers: arguments.servers,
         no_firewall: arguments.no_firewall,
@@ -179,7 +184,7 @@ async fn check(
 async fn check_login(
     operator: &Operator,
     backup: &Backup,
-    is_resumed: bool,
+    may_answer: bool,
 ) -> Result<(), Failure> {
     let (files, name) = (
         operator.files(&backup.stack, &backup.dc),
@@ -195,11 +200,8 @@ async fn check_login(
             format!("Move {directory} away, and run this command again."),
         ));
     }
-    if !is_resumed && operator::works(&files).await {
-        return Err(Failure::not(
-            format!("a server of {name} still answers, so the original cluster is not gone"),
-            "Run `swarmer status`, and `swarmer recover` if the cluster has lost its quorum. To give it up, switch its servers off.",
-        ));
+    if !may_answer && operator::works(&files).await {
+        return Err(super::still_running(&format!("a server of {name}")));
     }
     Ok(())
 }

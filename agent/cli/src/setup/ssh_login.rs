@@ -1,0 +1,70 @@
+//! Gets an operator token from a server over SSH, for `swarmer login USER@HOST`.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+
+use futures_util::future::join_all;
+use swarmer_runtime::pki::Token;
+
+use super::operator::Operator;
+pub(crate) use super::ssh::SshOptions;
+use super::{host, network};
+use crate::failure::Failure;
+
+pub(crate) struct Access {
+    pub(crate) token: Token,
+    /// The servers' RPC addresses.
+    pub(crate) servers: Vec<SocketAddr>,
+    /// The host's outside address, if it is behind NAT.
+    pub(crate) nat: BTreeMap<IpAddr, IpAddr>,
+}
+
+/// Creates no token unless this machine can reach a server.
+pub(crate) async fn access(target: &str, options: &SshOptions) -> Result<Access, Failure> {
+    let host = host::Host::remote(target, options).await?;
+    let next = "Name a server of the cluster whose agent is running.";
+    let status = host
+        .status()
+        .await
+        .map_err(|failure| Failure::Advised(Box::new(failure), next.to_owned()))?;
+    let servers = status.members.iter().filter(|one| one.role == "server");
+    let own = servers
+        .clone()
+        .find(|one| one.name == status.node)
+        .and_then(|one| one.address_of(|ports| ports.rpc));
+    let own = own.ok_or_else(|| host.shell.failure("the host is not a server", next))?;
+    let servers: Vec<SocketAddr> = servers
+        .filter_map(|one| one.address_of(|ports| ports.rpc))
+        .collect();
+
+    let mut nat = BTreeMap::new();
+    let dialed = host.shell.dialed();
+    let outside = dialed
+        .iter()
+        .filter(|one| !one.is_loopback())
+        .min_by_key(|one| one.is_ipv6());
+    if let Some(&outside) =
+        outside.filter(|_| host.shell.arrived_at() == Some(own.ip()) && !dialed.contains(&own.ip()))
+        && network::is_open(outside, own.port()).await
+    {
+        nat.insert(own.ip(), outside);
+    } else if !join_all(
+        servers
+            .iter()
+            .map(|one| network::is_open(one.ip(), one.port())),
+    )
+    .await
+    .contains(&true)
+    {
+        return Err(Failure::not(
+            format!("this machine cannot reach {own} or any other server"),
+            "Allow the TCP ports 8300, 8501, 5000 and 2376 from this machine, or connect to the hosts' network.",
+        ));
+    }
+    let token = Operator::find()?.create_token(&host).await?;
+    Ok(Access {
+        token,
+        servers,
+        nat,
+    })
+}
