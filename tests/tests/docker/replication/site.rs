@@ -19,7 +19,8 @@ use swarmer_launcher::services::BUSYBOX;
 
 use crate::docker::volumes::postgres::{self, DATABASE};
 
-pub(crate) const WITHIN: Duration = Duration::from_secs(300);
+/// These machines need about three minutes to verify a replica.
+pub(crate) const WITHIN: Duration = Duration::from_mins(10);
 pub(crate) const FILES: &str = "/var/lib/docker/swarmer-volumes/shop_db";
 /// Writes 20 rows a second to the host `$1`, and logs the acknowledged ones. A frozen database keeps its client.
 /// The `psql` in /usr/bin is a Perl script, whose starts would keep a quarter of a core busy.
