@@ -7,6 +7,7 @@ use swarmer_core::model::Finding;
 pub const ALERT_TARGET_FAILED: &str = "alert_target_failed";
 pub const ALERTS_MISSED: &str = "alerts_missed";
 pub const CA_NOT_VALID_YET: &str = "ca_not_valid_yet";
+pub const CLUSTER_IS_REHEARSAL: &str = "cluster_is_rehearsal";
 pub const CLUSTER_NO_LEADER: &str = "cluster_no_leader";
 pub const CLUSTER_RECOVERED_ELSEWHERE: &str = "cluster_recovered_elsewhere";
 pub const DEPLOY_FAILED: &str = "deploy_failed";

@@ -12,8 +12,8 @@ use swarmer_api::join_client::{JoinChannel, JoinError};
 use swarmer_api::join_messages::Login;
 use swarmer_core::config::DEFAULT_RPC_PORT;
 use swarmer_core::model::{Name, Role};
-use swarmer_runtime::http_client::host_and_port;
-use swarmer_runtime::pki::{Csr, NodeKey, RestrictedToken, Token, Validity};
+use swarmer_runtime::http_client::{AgentClient, Target, host_and_port};
+use swarmer_runtime::pki::{CertStore, Csr, NodeKey, RestrictedToken, Token, Validity, tls};
 use swarmer_runtime::task::{self, Chain, clock};
 
 use super::operator_files::{ClusterFile, OperatorFiles};
@@ -58,6 +58,7 @@ pub(crate) async fn log_in(
     }
     let files = match directory {
         Some(directory) => OperatorFiles::at(directory.to_owned()),
+        None if is_rehearsal(&login, &key).await? => return Err(needs_directory()),
         None => OperatorFiles::of(&stack, &dc)?,
     };
     files.save(&login, &key, renews.then_some(&token), addresses)?;
@@ -86,6 +87,7 @@ pub(crate) async fn log_in_restricted(
     let (stack, dc) = (name(&status.stack)?, name(&status.dc)?);
     let files = match directory {
         Some(directory) => OperatorFiles::at(directory.to_owned()),
+        None if status.is_rehearsal => return Err(needs_directory()),
         None => OperatorFiles::of(&stack, &dc)?,
     };
     let servers = cluster_status::addresses(&status).servers;
@@ -100,6 +102,27 @@ pub(crate) async fn log_in_restricted(
         dc,
         servers,
     })
+}
+
+/// A login also succeeds if only the RPC port is reachable.
+async fn is_rehearsal(login: &Login, key: &NodeKey) -> Result<bool, Failure> {
+    let certificates = CertStore::empty();
+    certificates.trust(&login.ca)?;
+    certificates.replace(&login.certificate, key)?;
+    let client = AgentClient::new(Target::Tls {
+        servers: login.servers.iter().map(ToString::to_string).collect(),
+        config: tls::https_client_config(certificates)?,
+    });
+    let status =
+        tokio::time::timeout(Duration::from_secs(5), cluster_status::fetch_from(&client)).await;
+    Ok(matches!(status, Ok(Ok((_, status))) if status.is_rehearsal))
+}
+
+fn needs_directory() -> Failure {
+    Failure::not(
+        "this cluster is the rehearsal of a restore, and must not replace the login to the original",
+        "Add --dir DIR.",
+    )
 }
 
 fn name(text: &str) -> Result<Name, Failure> {

@@ -1,6 +1,6 @@
 //! The input and output of the subcommands of `swarmer host`. Each value is one line of JSON.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
@@ -144,6 +144,8 @@ pub struct BackupSource {
     /// The beginning of a backup's ID. `None` means the newest backup.
     pub backup: Option<String>,
     pub skips_volume_check: bool,
+    #[serde(default)]
+    pub is_rehearsal: bool,
 }
 
 /// What the hosts of a restore must know about the backup beforehand.
@@ -162,6 +164,9 @@ pub struct Backup {
     /// The servers of the original cluster that still answer.
     #[serde(default)]
     pub running: Vec<IpAddr>,
+    /// The addresses of all its nodes. A program that cannot rehearse reports none.
+    #[serde(default)]
+    pub addresses: BTreeSet<IpAddr>,
     /// Sentences for the operator.
     pub description: Vec<String>,
 }

@@ -24,6 +24,8 @@ pub(super) struct Operator {
     /// The user and group that called sudo.
     owner: Option<(u32, u32)>,
     name: String,
+    /// A rehearsal has the name of the original cluster, whose login must stay.
+    pub(super) is_rehearsal: bool,
 }
 
 impl Operator {
@@ -38,17 +40,21 @@ impl Operator {
                 root: home.join(".swarmer"),
                 owner,
                 name: variable("SUDO_USER").unwrap_or_default(),
+                is_rehearsal: false,
             },
             None => Self {
                 root: operator_files::root()?,
                 owner: None,
                 name: variable("USER").unwrap_or_default(),
+                is_rehearsal: false,
             },
         })
     }
 
     pub(super) fn files(&self, stack: &str, dc: &str) -> OperatorFiles {
-        OperatorFiles::at(self.root.join(stack).join(dc))
+        let mut directory = self.root.join(stack).join(dc);
+        directory.extend(self.is_rehearsal.then_some("rehearsal"));
+        OperatorFiles::at(directory)
     }
 
     /// Refuses to replace the login to another cluster that has the same name.

@@ -90,6 +90,11 @@ impl Store {
     }
 
     #[must_use]
+    pub fn is_rehearsal(&self) -> bool {
+        self.recovery().is_some_and(|one| one.is_rehearsal())
+    }
+
+    #[must_use]
     pub fn epoch(&self) -> Epoch {
         self.recovery().map(|one| one.epoch).unwrap_or_default()
     }

@@ -57,6 +57,9 @@ pub struct ClusterStatus {
     /// The nodes that a failed in-place upgrade has left drained. Only servers know them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub left_drained: Vec<String>,
+    /// Whether `swarmer restore --rehearse` has created this cluster.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_rehearsal: bool,
     /// Why the leader's part is missing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,

@@ -1,8 +1,8 @@
 //! The record of the newest recovery, and the epoch that it began.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
@@ -76,6 +76,9 @@ pub struct Recovery {
     pub kept: BTreeMap<NodeId, SocketAddr>,
     /// The servers that this recovery and earlier ones have removed.
     pub former: BTreeMap<NodeId, FormerServer>,
+    /// The addresses of the original cluster's nodes, if this cluster is the rehearsal of a restore (safety.md, E4).
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub isolated_from: BTreeSet<IpAddr>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,6 +90,10 @@ pub struct FormerServer {
 }
 
 impl Recovery {
+    pub fn is_rehearsal(&self) -> bool {
+        !self.isolated_from.is_empty()
+    }
+
     /// The recovery by `me` that follows the epoch `newest`. It removes the servers of `state` that are not `kept`.
     #[must_use]
     pub fn after(
@@ -97,7 +104,9 @@ impl Recovery {
         (time, id): (u64, u64),
     ) -> Self {
         let earlier = RECOVERY.read(state).ok().and_then(|(found, _)| found);
-        let mut former = earlier.map(|one| one.former).unwrap_or_default();
+        let (mut former, isolated_from) = earlier
+            .map(|one| (one.former, one.isolated_from))
+            .unwrap_or_default();
         let is_lost = |one: &Member| one.role == Role::Server && !kept.contains_key(&one.id);
         for lost in state.members().filter(|one| is_lost(one)) {
             let (name, address) = (lost.name.to_string(), Some(lost.rpc()));
@@ -110,6 +119,7 @@ impl Recovery {
             node: me.id,
             kept,
             former,
+            isolated_from,
         }
     }
 

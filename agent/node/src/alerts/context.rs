@@ -41,6 +41,9 @@ impl Context {
     }
 
     pub(super) fn targets(&self) -> Result<Targets, RecordError> {
+        if self.store.is_rehearsal() {
+            return Ok(Targets::default());
+        }
         Ok(TARGETS.read_or_default(&self.store.state())?.0)
     }
 

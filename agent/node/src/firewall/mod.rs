@@ -1,6 +1,7 @@
 //! The members-only firewall: keeps this node's nftables table in line with the cluster's members.
 //! [`swarmer_plan::network::firewall`] decides the rules.
 
+pub mod isolation;
 pub(crate) mod nft;
 mod swarm_peers;
 

@@ -273,6 +273,9 @@ impl Round for CertificateRenewal {
         if self.tidy(&state, &inventory).await? {
             return Ok(AT_ONCE);
         }
+        if self.store.is_rehearsal() && setting.directory().is_some() {
+            return Ok(Next::OnTick);
+        }
         let next = match inventory.due() {
             Due::Now(name) => return self.renew(&state, &setting, &name).await.map(|()| AT_ONCE),
             Due::At(at) => Next::After(Duration::from_secs(at.saturating_sub(inventory.now))),

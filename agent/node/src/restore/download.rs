@@ -1,6 +1,6 @@
 //! Reads and verifies everything that a restore needs, before anything is changed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -32,6 +32,7 @@ pub struct Source {
     pub backup: Option<String>,
     /// A volume whose backup cannot be read does not prevent the restore.
     pub skips_volume_check: bool,
+    pub is_rehearsal: bool,
 }
 
 pub struct Download {
@@ -110,6 +111,18 @@ impl Download {
     }
 
     #[must_use]
+    pub fn is_rehearsal(&self) -> bool {
+        self.source.is_rehearsal
+    }
+
+    /// The addresses of the members in the backup, and of the manager in its Swarm.
+    pub fn addresses(&self) -> BTreeSet<IpAddr> {
+        let members = self.state().members().map(|one| one.address);
+        members
+            .chain(self.former_manager().map(|one| one.ip()))
+            .collect()
+    }
+
     pub fn manifest(&self) -> &Manifest {
         &self.contents.manifest
     }
@@ -127,7 +140,11 @@ impl Download {
     }
 
     /// The former members' addresses at which a server proves this cluster's identity with its certificate.
+    /// A rehearsal contacts none of them.
     pub async fn running_servers(&self) -> Vec<IpAddr> {
+        if self.is_rehearsal() {
+            return Vec::new();
+        }
         let certificates = CertStore::empty();
         let Ok(tls) = certificates
             .trust(self.ca())

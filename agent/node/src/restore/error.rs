@@ -18,6 +18,8 @@ pub(super) type Result<T = ()> = std::result::Result<T, RestoreError>;
 
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
+    #[error("cannot isolate this host from the original cluster")]
+    Isolation(#[from] crate::firewall::isolation::IsolationError),
     #[error(transparent)]
     Repository(#[from] VolumeError),
     #[error(transparent)]

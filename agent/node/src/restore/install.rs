@@ -25,6 +25,7 @@ use super::machine::Machine;
 use super::swarm::SwarmRecovery;
 use super::volumes::awaited;
 use crate::boot::load_node;
+use crate::firewall::isolation;
 use crate::offsite::record_after_restore;
 use crate::registry::import_blobs;
 use crate::swarm::copies::{DEPLOY_FILES, SWARM_FILES, StoredCopies};
@@ -68,10 +69,13 @@ pub async fn install(
     let (disk, node, key) = (&installer.disk, &installer.node, &installer.key);
     let (volumes, _) = VOLUMES.read_or_default(download.state())?;
     let awaited = awaited(&download.volumes, &volumes, &download.repository, key)?;
+    if download.is_rehearsal() {
+        on_step("Isolating this host from the original cluster");
+        isolation::isolate(disk.root(), &download.addresses()).await?;
+    }
     disk.write_atomic(RESTORING, b"", PRIVATE)?;
 
-    on_step("Taking over the repository");
-    let recovery = installer.take_over().await?;
+    let recovery = installer.take_over(on_step).await?;
     let images = machine.config.images();
     import_blobs(&images, &download.images).map_err(cannot("store images in", &images))?;
     installer.copy_files(SWARM_FILES.directory)?;
@@ -93,6 +97,7 @@ pub async fn install(
         stopped: swarm.stopped.clone(),
         volumes: awaited_volumes(&volumes, &awaited),
         warnings: download.warnings(),
+        is_rehearsal: download.is_rehearsal(),
     };
     installer.write_state(&recovery, swarm, awaited)?;
     installed.save(disk.root())?;
@@ -117,7 +122,7 @@ fn awaited_volumes(
 
 impl Installer<'_> {
     /// The new epoch is newer than that of any earlier recovery or restore that has used the repository.
-    async fn take_over(&self) -> Result<Recovery> {
+    async fn take_over(&self, on_step: OnStep<'_>) -> Result<Recovery> {
         let (download, cluster) = (self.download, self.download.cluster.cluster);
         let owner = download.repository.owner().await?;
         let known = owner
@@ -126,6 +131,13 @@ impl Installer<'_> {
         let newest = epoch_of(download.state()).max(known.unwrap_or_default());
         let (member, now) = (self.node.member(), clock::unix_millis());
         let recovery = Recovery::of_restore(download.state(), newest, &member, now, random::u64());
+        if download.is_rehearsal() {
+            return Ok(Recovery {
+                isolated_from: download.addresses(),
+                ..recovery
+            });
+        }
+        on_step("Taking over the repository");
         let owner = Owner {
             cluster,
             epoch: recovery.epoch,
@@ -173,6 +185,7 @@ impl Installer<'_> {
             snapshot,
             generation: next.value.generation,
             volumes: awaited.keys().cloned().collect(),
+            is_rehearsal: self.download.is_rehearsal(),
         };
         let (record, stopped) = recovery.run().await?;
         self.disk.write_versioned(MEMORY, MEMORY_VERSION, &record)?;

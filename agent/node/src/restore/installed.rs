@@ -13,7 +13,7 @@ use swarmer_plan::restore::StoppedService;
 use swarmer_plan::swarm::Availability;
 use swarmer_runtime::disk;
 
-use super::error::{Result, cannot};
+use super::error::{Result, cannot, refused};
 use crate::docker::{EngineError, LocalEngine};
 
 const FILE: &str = "restore.json";
@@ -39,6 +39,8 @@ pub struct Installed {
     pub stopped: Vec<StoppedService>,
     pub volumes: BTreeMap<String, AwaitedVolume>,
     pub warnings: Vec<String>,
+    #[serde(default)]
+    pub is_rehearsal: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -61,6 +63,19 @@ impl Installed {
         [RESTORING, FILE]
             .iter()
             .any(|name| data_dir.join(name).exists())
+    }
+
+    /// Refuses to continue a rehearsal as a restore, or a restore as a rehearsal.
+    pub fn check_mode(data_dir: &Path, is_rehearsal: bool) -> Result {
+        match (crate::firewall::isolation::is_saved(data_dir), is_rehearsal) {
+            (true, false) => Err(refused(
+                "a rehearsal has begun on this machine: continue it with --rehearse, or restore on a fresh machine",
+            )),
+            (false, true) if Self::is_unfinished(data_dir) => Err(refused(
+                "a real restore has begun on this machine: continue it without --rehearse",
+            )),
+            _ => Ok(()),
+        }
     }
 
     pub(super) fn save(&self, data_dir: &Path) -> Result {

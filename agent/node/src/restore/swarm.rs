@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use swarmer_plan::restore::{StoppedService, is_at_rest, prepare_service};
+use swarmer_plan::restore::{StoppedService, is_at_rest, prepare_service, rehearsal};
 use swarmer_plan::spec::json::string;
 use swarmer_plan::swarm::{EngineState, LocalRecord, Origin, SwarmCopy};
 use swarmer_runtime::task::clock;
@@ -37,6 +37,7 @@ pub(super) struct SwarmRecovery<'a> {
     pub(super) generation: u64,
     /// The pinned volumes that have a backup.
     pub(super) volumes: BTreeSet<String>,
+    pub(super) is_rehearsal: bool,
 }
 
 impl SwarmRecovery<'_> {
@@ -116,7 +117,11 @@ impl SwarmRecovery<'_> {
             let id = string(&listed["ID"]);
             let service = engine.editable_service(id).await?;
             let mut spec = service["Spec"].clone();
-            if let Some(reasons) = prepare_service(&mut spec, &self.volumes) {
+            let mut reasons = prepare_service(&mut spec, &self.volumes);
+            if reasons.is_none() && self.is_rehearsal {
+                reasons = rehearsal::stop_service(&mut spec);
+            }
+            if let Some(reasons) = reasons {
                 stopped.push(reasons);
                 ids.insert(id.to_owned());
             }

@@ -150,6 +150,7 @@ impl SwarmLoop {
     }
 
     async fn work(&mut self) -> Result<Next, WorkError> {
+        self.isolate_rehearsal().await?;
         let mut observed = self.observe().await?;
         if let Some(swarm) = &mut observed.swarm {
             let (engine, own) = (&*self.engine, &observed.engine.node);

@@ -29,6 +29,8 @@ pub enum WorkError {
     Disk(#[from] DiskError),
     #[error(transparent)]
     Fence(#[from] NftError),
+    #[error("cannot isolate this host from the original cluster")]
+    Isolation(#[from] crate::firewall::isolation::IsolationError),
     #[error("cannot restore the Swarm from its snapshot")]
     Copy(#[from] CopyError),
     #[error("cannot prevent tasks from starting on volumes that are pinned to other nodes: {0}")]

@@ -2,6 +2,7 @@
 
 use swarmer_core::model::Op;
 use swarmer_core::state::Record;
+use swarmer_core::state::epoch::first_index;
 use swarmer_plan::swarm::{
     CHANGING, CLUSTER, COPY, FAILOVERS, INTENT, Indexed, Intent, LocalRecord, MANAGERS, NODES,
     PAUSED, REVIVAL, Records, SERVICES, STOPPING, Source, SwarmStep, TOKENS,
@@ -11,6 +12,7 @@ use swarmer_runtime::task::Chain;
 use super::copies::{restore, snapshot};
 use super::{MEMORY, MEMORY_VERSION, SwarmLoop, WorkError};
 use crate::docker::{EngineError, NodeChange};
+use crate::firewall::isolation;
 
 /// Docker's error for a manager that its raft no longer has.
 const NOT_IN_RAFT: &str = "can't find manager in raft memberlist";
@@ -76,6 +78,7 @@ impl SwarmLoop {
             SwarmStep::DeleteRecord => self.remember(None).await?,
             SwarmStep::Init(intent) if !self.may_init(&intent).await? => return Ok(false),
             SwarmStep::Init(_) => self.init(0, false).await?,
+            SwarmStep::Join(_) if !self.isolate_rehearsal().await? => return Ok(false),
             SwarmStep::Join(offer) => engine.join(&offer, self.advertise).await?,
             SwarmStep::Leave { force } => engine.leave(force).await?,
             SwarmStep::Promote(node) => engine.change(&node, NodeChange::Promote).await?,
@@ -90,6 +93,15 @@ impl SwarmLoop {
             SwarmStep::DeclineFailover(_) => {}
         }
         Ok(true)
+    }
+
+    /// Returns `false` while a new node has yet to learn the cluster's epoch, which may be that of a rehearsal.
+    pub(super) async fn isolate_rehearsal(&self) -> Result<bool, WorkError> {
+        let is_known = first_index(self.store.state().index()) <= self.store.epoch().first_index();
+        if let Some(recovery) = self.store.recovery().filter(|one| one.is_rehearsal()) {
+            isolation::isolate(self.disk.root(), &recovery.isolated_from).await?;
+        }
+        Ok(is_known)
     }
 
     async fn activate(&self, node: String) -> Result<(), WorkError> {

@@ -1,4 +1,4 @@
-//! Servers that still run the cluster's history from before a recovery.
+//! Servers that still run the cluster's history from before a recovery, and rehearsed restores.
 
 use swarmer_core::model::{ClusterStatus, Finding, facts, list};
 
@@ -6,6 +6,15 @@ use crate::codes;
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings = Vec::new();
+    findings.extend(status.is_rehearsal.then(|| {
+        Finding::warns(
+            codes::CLUSTER_IS_REHEARSAL,
+            "the cluster",
+            "is the rehearsal of a restore",
+        )
+        .cost("It makes no outside backups, sends no alerts and orders no public certificates.")
+        .next("Destroy its hosts afterwards, because they hold the original cluster's keys.")
+    }));
     let leader = status.members.iter().find(|member| member.leader);
     let former = leader.map(|leader| leader.reported(facts::FORMER_SERVERS));
     if let Some(former) = former.filter(|names| !names.is_empty()) {

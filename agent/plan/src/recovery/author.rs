@@ -54,6 +54,7 @@ mod tests {
     /// A recovery on s1 at the time 100.
     fn recovery() -> Recovery {
         Recovery {
+            isolated_from: [].into(),
             epoch: Epoch {
                 number: 1,
                 time: 100,

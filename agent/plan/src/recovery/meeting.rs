@@ -108,6 +108,7 @@ mod tests {
             by: "s1".to_owned(),
             node: KEPT,
             kept: [(KEPT, ([192, 0, 2, 1], 8300).into())].into(),
+            isolated_from: [].into(),
             former: [(FORMER, FormerServer { name, address })].into(),
         }
     }

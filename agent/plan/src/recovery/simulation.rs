@@ -196,6 +196,7 @@ impl World {
         (history.epoch, history.term) = (Epoch { number, time, id }, time);
         history.voters = [me].into();
         self.servers[at].known = Some(Recovery {
+            isolated_from: [].into(),
             epoch: history.epoch,
             by: String::new(),
             node: me,

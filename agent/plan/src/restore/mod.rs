@@ -4,6 +4,7 @@
 
 mod backups;
 mod configuration;
+pub mod rehearsal;
 mod services;
 mod state;
 mod volume_backups;

@@ -49,16 +49,21 @@ pub fn prepare_service(spec: &mut Value, restored: &BTreeSet<String>) -> Option<
         spec["Mode"]["Replicated"]["Replicas"] = json!(0);
         format!("docker service scale {name}={replicas}")
     } else {
-        let constraints = &mut spec["TaskTemplate"]["Placement"]["Constraints"];
-        let others = items(constraints).map(string).filter(|one| *one != STOPPED);
-        *constraints = json!(others.chain([STOPPED]).collect::<Vec<_>>());
-        format!("docker service update --constraint-rm {STOPPED} {name}")
+        stop_by_constraint(spec, name)
     };
     Some(StoppedService {
         name: name.clone(),
         reasons,
         start,
     })
+}
+
+/// Returns the command that starts the service.
+pub(super) fn stop_by_constraint(spec: &mut Value, name: &str) -> String {
+    let constraints = &mut spec["TaskTemplate"]["Placement"]["Constraints"];
+    let others = items(constraints).map(string).filter(|one| *one != STOPPED);
+    *constraints = json!(others.chain([STOPPED]).collect::<Vec<_>>());
+    format!("docker service update --constraint-rm {STOPPED} {name}")
 }
 
 fn missing_data(

@@ -16,7 +16,9 @@ use crate::jobs::{self, JOBS};
 use crate::swarm::{REVIVAL, Revival, STOPPING};
 use crate::upgrade::rolling::ROLL;
 use crate::upgrade::rolling::in_place::IN_PLACE;
-use crate::volumes::{AwaitedRestore, BACKUP_STATES, Backup, PINS, RESTORES, VOLUMES, Volume};
+use crate::volumes::{
+    AwaitedRestore, BACKUP_STATES, Backup, PINS, RESTORES, Repository, VOLUMES, Volume,
+};
 
 /// The files of the backups inside the cluster. An off-site backup does not contain them.
 const INTERNAL_BACKUPS: &str = "restic/";
@@ -83,6 +85,9 @@ impl NewCluster<'_> {
             }
         }
         changes.extend(self.records.iter().cloned());
+        if self.recovery.is_rehearsal() {
+            changes.extend(super::rehearsal::changes(state)?);
+        }
         changes.extend(self.stopped.iter().map(event));
         changes.into_iter().try_for_each(|op| self.apply(state, op))
     }
@@ -115,6 +120,9 @@ impl NewCluster<'_> {
         }
         for (name, volume) in &mut volumes.volumes {
             cancel_jobs(volume);
+            if self.recovery.is_rehearsal() {
+                (volume.schedule.every, volume.schedule.to) = (0, Repository::default());
+            }
             let source = self.volumes.get(name).map(|one| &one.repository.shown);
             let is_there = source == Some(&volume.repository.shown);
             if let Some(listing) = self.listings.get(name).filter(|_| is_there) {

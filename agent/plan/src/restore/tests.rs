@@ -302,3 +302,33 @@ fn the_configuration_is_valid_and_keeps_the_former_ports() {
     assert_eq!(config.name.unwrap().as_str(), "1234");
     assert!(!config.docker.enabled && config.firewall.enabled);
 }
+
+#[test]
+fn e4_a_rehearsal_stops_every_kind_of_service() {
+    for (mode, labels, start) in [
+        (
+            json!({ "Replicated": { "Replicas": 2 } }),
+            json!({}),
+            "swarmer start",
+        ),
+        (json!({ "Global": {} }), json!({}), "swarmer start"),
+        (
+            json!({ "Replicated": { "Replicas": 0 } }),
+            json!({ "swarmer.cron": "0 3 * * *" }),
+            "swarmer job resume",
+        ),
+        (
+            json!({ "ReplicatedJob": {} }),
+            json!({}),
+            "docker service update",
+        ),
+    ] {
+        let mut spec = json!({ "Name": "app", "Mode": mode, "Labels": labels });
+        let stopped = super::rehearsal::stop_service(&mut spec).unwrap();
+        assert!(stopped.start.starts_with(start), "{stopped:?}");
+        assert!(
+            crate::spec::stopped::is_stopped(&spec)
+                || spec["TaskTemplate"]["Placement"]["Constraints"][0].is_string()
+        );
+    }
+}

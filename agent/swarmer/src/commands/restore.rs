@@ -36,6 +36,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let existing = path.exists().then(|| read_config(path)).transpose()?;
     let data_dir = existing.as_ref().map(|config| config.data_dir.clone());
     let data_dir = data_dir.unwrap_or_else(|| DATA_FOLDER.into());
+    Installed::check_mode(&data_dir, arguments.rehearse).map_err(unchanged)?;
     let installed = match Installed::load(&data_dir).map_err(unchanged)? {
         Some(installed) if !options.dry_run => {
             show_step("Continuing the interrupted restore");
@@ -91,6 +92,12 @@ async fn restore_offline(
             "Set `name` and `admin_network` in that file, or delete the file.",
         ));
     }
+    if arguments.rehearse && existing.as_ref().is_some_and(|one| !one.join.is_empty()) {
+        return Err(Failure::not(
+            "this machine's configuration has `join`, which could lead a rehearsal to the original cluster",
+            "Remove that key.",
+        ));
+    }
     let download = Box::pin(restore::begin(arguments.source()?, work, &show_step)).await?;
     arguments.check_original(&download.running_servers().await)?;
     let (config, text) = match existing {
@@ -103,6 +110,7 @@ async fn restore_offline(
     let has_swarm = download.manifest().swarm.is_some();
     let machine = Machine::check(config, &download.cluster, has_swarm).await;
     let machine = machine.map_err(unchanged)?;
+    arguments.check_addresses(&[machine.address], &download.addresses())?;
     let preparation = match options.config == Path::new(NODE_CONFIG) {
         true => Preparation::of(&machine, text.as_deref())?,
         false => None,
@@ -113,12 +121,7 @@ async fn restore_offline(
         lines.iter().for_each(|line| output::note(line));
         return Ok(None);
     }
-    consent::confirm(
-        "Is the original cluster gone for good",
-        &lines,
-        options.yes,
-        json,
-    )?;
+    consent::confirm(arguments.question(), &lines, options.yes, json)?;
     let prepare = || preparation.map_or(Ok(()), |preparation| preparation.make(&show_step));
     Box::pin(restore::install(
         download, &machine, text, prepare, &show_step,

@@ -22,6 +22,7 @@ pub(super) async fn describe(source: BackupSource) -> Result<(), Failure> {
     let program =
         std::env::current_exe().map_err(|error| Failure::file("find", "this program", error))?;
     let work = WorkDirectory::open(&program.with_file_name("backup")).map_err(unchanged)?;
+    Installed::check_mode(Path::new(DATA_DIR), source.is_rehearsal).map_err(unchanged)?;
     let is_named = source.backup.is_some();
     let download = Box::pin(restore::begin(source, work, &|_| {})).await?;
     let installed = Installed::load(Path::new(DATA_DIR)).map_err(unchanged)?;
@@ -46,6 +47,7 @@ pub(super) async fn describe(source: BackupSource) -> Result<(), Failure> {
             .filter(|port| *port != 0),
         manager: download.former_manager().map(|address| address.ip()),
         running: download.running_servers().await,
+        addresses: download.addresses(),
         description: restore::report::plan(&download, None),
     })
 }
@@ -56,6 +58,7 @@ fn on_step(step: &str) {
 
 pub(super) async fn run(request: Restore) -> Result<(), Failure> {
     let _lock = record::lock(false)?;
+    Installed::check_mode(Path::new(DATA_DIR), request.source.is_rehearsal).map_err(unchanged)?;
     let path = Path::new(NODE_CONFIG);
     let installed = match Installed::load(Path::new(DATA_DIR)).map_err(unchanged)? {
         Some(installed) => installed,

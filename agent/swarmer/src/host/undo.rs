@@ -9,8 +9,10 @@ use swarmer_cli::hosts::changes::{DATA_ROOT_DROP_IN, restart_text};
 use swarmer_cli::hosts::facts::Container;
 use swarmer_cli::hosts::protocol::Undo;
 use swarmer_core::config::Config;
+use swarmer_node::firewall::isolation;
 use swarmer_node::restore::Installed;
 use swarmer_plan::network::probes;
+use swarmer_plan::restore::rehearsal;
 use swarmer_runtime::task::{self, Chain};
 use tokio::runtime::Runtime;
 
@@ -152,12 +154,18 @@ fn remove_agent(runtime: &Runtime, record: &Record) -> Result<(), Failure> {
                 "Check `nft list tables` on that host, and run this command again.",
             )
         })?;
-        for table in ["swarmer-fence", "swarmer-forward", probes::TABLE] {
+        for table in [
+            "swarmer-fence",
+            "swarmer-forward",
+            probes::TABLE,
+            rehearsal::TABLE,
+        ] {
             // Most hosts do not have these tables.
             program::run("nft", &["delete", "table", "inet", table]);
         }
     }
     Installed::finish(&data_dir).map_err(crate::restore::interrupted)?;
+    files::remove(data_dir.join(isolation::FILE))?;
     files::remove(DATA_ROOT_DROP_IN)?;
     if let Some(text) = text.filter(|_| !record.created_config) {
         files::write(KEPT_CONFIG, text.as_bytes(), 0o600)?;

@@ -46,6 +46,7 @@ pub(crate) async fn begin(
         key: source.key,
         backup: source.backup,
         skips_volume_check: source.skips_volume_check,
+        is_rehearsal: source.is_rehearsal,
     };
     Box::pin(Download::begin(source, work, on_step))
         .await

@@ -12,6 +12,11 @@ use swarmer_runtime::task::clock;
 
 use super::agent::VolumeResult;
 
+const REHEARSAL: [&str; 2] = [
+    "This is a rehearsal. It only reads the repositories, and cannot reach the nodes in the backup. All services stay stopped until you start them.",
+    "Warning: its hosts get the original cluster's keys, secrets and backup credentials. A service that you start uses its real credentials, for example to send mail.",
+];
+
 fn when(time: u64) -> String {
     let age = clock::unix_millis().saturating_sub(time);
     format!("{} UTC, {}", clock::utc(time), duration::ago(age))
@@ -38,8 +43,15 @@ pub(crate) fn plan(download: &Download, machine: Option<&Machine>) -> Vec<String
         .collect();
     members.sort();
     let mut lines = vec![
-        format!("Backup {id} of {}:{} was made at {}.", cluster.stack, cluster.dc, when(download.backup.time)),
+        format!(
+            "Backup {id} of {}:{} was made at {}.",
+            cluster.stack,
+            cluster.dc,
+            when(download.backup.time)
+        ),
         format!("It contains: {}.", parts.join(", ")),
+    ];
+    let consequences = [
         "Everything written since then is lost, and tokens that were revoked since then are valid again.".to_owned(),
         match machine {
             Some(machine) => format!("This machine becomes the cluster's only server, at {}, and takes over the repository.", machine.address),
@@ -48,6 +60,10 @@ pub(crate) fn plan(download: &Download, machine: Option<&Machine>) -> Vec<String
         format!("These former members are removed: {}.", members.join(", ")),
         "If any of them still runs, services run twice. If a server has survived, run `swarmer recover` there instead.".to_owned(),
     ];
+    match download.is_rehearsal() {
+        true => lines.extend(REHEARSAL.map(str::to_owned)),
+        false => lines.extend(consequences),
+    }
     lines.extend(download.warnings().iter().map(|text| warning(text)));
     lines
 }
@@ -75,10 +91,14 @@ pub(crate) fn print(
     )];
     lines.extend(summary(installed, volumes));
     lines.extend(services::lines(not_running));
-    lines.push(
-        "\nNew tokens, which are not shown again. The tokens from before the backup stay valid:"
-            .to_owned(),
-    );
+    let earlier = if installed.is_rehearsal {
+        "do not work in this rehearsal"
+    } else {
+        "stay valid"
+    };
+    lines.push(format!(
+        "\nNew tokens, which are not shown again. The tokens from before the backup {earlier}:"
+    ));
     let tokens = installed.tokens.iter();
     lines.extend(tokens.map(|(role, token)| format!("  {:<8}  {token}", role.to_string())));
     lines.push(format!(
@@ -116,7 +136,7 @@ pub(crate) fn summary(installed: &Installed, volumes: &[VolumeResult]) -> Vec<St
     lines.extend(installed.warnings.iter().map(|text| warning(text)));
     if !installed.stopped.is_empty() {
         lines.push(String::new());
-        lines.push("These services stay stopped. Provide their data, or correct their constraints, before you start or deploy them:".to_owned());
+        lines.push(match installed.is_rehearsal { true => "These services stay stopped. They have production's credentials, so start only those that are harmless:", false => "These services stay stopped. Provide their data, or correct their constraints, before you start or deploy them:" }.to_owned());
     }
     for service in &installed.stopped {
         lines.push(format!(

@@ -62,6 +62,11 @@ async fn load_firewall(config: &Result<Option<Config>, Failure>) {
 pub(crate) async fn starting(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
     let config = arguments.read();
     load_firewall(&config).await;
+    let configured = config.as_ref().ok().and_then(Option::as_ref);
+    let data_dir = configured.map_or(Path::new(connect::DATA_FOLDER), |one| &one.data_dir);
+    if let Err(error) = firewall::isolation::load_saved(data_dir).await {
+        eprintln!("swarmer: cannot isolate this rehearsal: {}", Chain(&error));
+    }
     let Some(config) = config? else {
         return Ok(());
     };

@@ -4,6 +4,7 @@ mod over_ssh;
 mod secrets;
 pub mod services;
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
@@ -38,6 +39,9 @@ pub struct Arguments {
     /// Restore even if a server of the original cluster still answers. That cluster then stops its off-site backups
     #[arg(long)]
     ignore_running_servers: bool,
+    /// Try the restore on spare hosts while the original cluster runs. The copy writes to no repository, and starts no service
+    #[arg(long, conflicts_with = "ignore_running_servers")]
+    pub rehearse: bool,
     /// Without hosts: the network, address or interface of this node, if the machine has no configuration file (default: the address that routes to the former servers)
     #[arg(long, value_name = "NETWORK", conflicts_with = "hosts")]
     pub admin_network: Option<String>,
@@ -97,6 +101,33 @@ impl Arguments {
         }
     }
 
+    /// A rehearsal blocks the `original` addresses, so its hosts must have others.
+    pub fn check_addresses(
+        &self,
+        hosts: &[IpAddr],
+        original: &BTreeSet<IpAddr>,
+    ) -> Result<(), Failure> {
+        match hosts.iter().find(|host| original.contains(host)) {
+            _ if !self.rehearse => Ok(()),
+            Some(address) => Err(Failure::not(
+                format!("{address} is the address of a node in the backup"),
+                "Rehearse on hosts with other addresses.",
+            )),
+            None if original.is_empty() => Err(Failure::not(
+                "the package for the hosts cannot rehearse a restore",
+                "Use version 0.5.0 or later.",
+            )),
+            None => Ok(()),
+        }
+    }
+
+    pub fn question(&self) -> &'static str {
+        match self.rehearse {
+            true => "Rehearse the restore",
+            false => "Is the original cluster gone for good",
+        }
+    }
+
     /// Reads the credentials, and may ask for the recovery key.
     pub fn source(&self) -> Result<BackupSource, Failure> {
         let url = normal_address(&self.url);
@@ -106,6 +137,7 @@ impl Arguments {
             key: secrets::recovery_key(self.key_file.as_deref())?,
             backup: self.backup.clone(),
             skips_volume_check: self.skip_volume_check,
+            is_rehearsal: self.rehearse,
         })
     }
 }
@@ -120,6 +152,6 @@ pub struct LocalOptions<'a> {
 fn still_running(server: &str) -> Failure {
     Failure::not(
         format!("{server} still answers, so the original cluster is not gone"),
-        "Run `swarmer status`, and `swarmer recover` if the cluster has lost its quorum. To give it up, switch its servers off, or add --ignore-running-servers.",
+        "Run `swarmer status`, and `swarmer recover` if the cluster has lost its quorum. To try the backup, add --rehearse. To give the cluster up, switch its servers off, or add --ignore-running-servers.",
     )
 }

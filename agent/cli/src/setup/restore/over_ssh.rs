@@ -40,7 +40,8 @@ struct Restoration {
 }
 
 pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let (operator, source) = (Operator::find()?, arguments.source()?);
+    let (mut operator, source) = (Operator::find()?, arguments.source()?);
+    operator.is_rehearsal = arguments.rehearse;
     let existing = Existing {
         is_restored: true,
         ..Existing::default()
@@ -68,8 +69,7 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
             lines.join("\n")
         ));
     }
-    let question = "Is the original cluster gone for good";
-    consent::confirm(question, &lines, arguments.setup.yes, false)?;
+    consent::confirm(arguments.question(), &lines, arguments.setup.yes, false)?;
     let finished = Box::pin(restoration.finish(&operator)).await;
     services::verdict(&finished.map_err(report::unfinished)?, false)
 }
@@ -137,11 +137,12 @@ async fn check(
             "Run `swarmer restore` without hosts on the first machine, which keeps the cluster's ports.",
         ));
     }
+    arguments.check_addresses(&survey.addresses, &backup.addresses)?;
     let is_resumed = restoration::is_resumed(&survey.candidates);
     check_login(
         operator,
         backup,
-        is_resumed || arguments.ignore_running_servers,
+        is_resumed || arguments.ignore_running_servers || arguments.rehearse,
     )
     .await?;
     // Only the hosts of an interrupted restore can be servers of this cluster themselves.
@@ -255,12 +256,19 @@ impl Restoration {
         };
         output::line(&format!("\nThe cluster {name} is {state}."))?;
         lines.iter().try_for_each(|line| output::line(line))?;
+        let selection = match login.as_ref().filter(|_| self.source.is_rehearsal) {
+            Some(directory) => Some(format!("export SWARMER_CLUSTER={}", directory.display())),
+            None => operator.selection(&name),
+        };
         if operator::report_login(login.as_deref(), server)?
-            && let Some(command) = operator.selection(&name)
+            && let Some(command) = selection
         {
             output::line(&format!("To use this cluster, run `{command}`."))?;
         }
-        output::line("If the hosts have new addresses, point your DNS records to them.")?;
+        output::line(match self.source.is_rehearsal {
+            true => "This is a rehearsal. Destroy its hosts when you are done.",
+            false => "If the hosts have new addresses, point your DNS records to them.",
+        })?;
         volumes.map(|_| not_running)
     }
 

@@ -245,6 +245,7 @@ fn view(api: &Api, state: &State, report: &StatusReport, problem: Option<String>
         limits: state.limits(),
         time: clock::unix_millis(),
         findings: Vec::new(),
+        is_rehearsal: api.store().is_rehearsal(),
         left_drained: IN_PLACE
             .read(state)
             .ok()

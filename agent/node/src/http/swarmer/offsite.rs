@@ -5,6 +5,7 @@ use serde::Deserialize;
 use serde_json::json;
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
 use swarmer_plan::offsite::{self, OFFSITE, Offsite, Setting, Task, can_run_job, normal_address};
+use swarmer_plan::restore::rehearsal;
 use swarmer_runtime::pki::random;
 
 use super::volumes::record_event;
@@ -80,6 +81,9 @@ pub(crate) async fn verify(api: Api, request: Request) -> Outcome {
 
 async fn enqueue(api: &Api, request: &Request, task: Task) -> Outcome {
     let (key, store) = (api.parts().authority()?.data_key(), api.store());
+    if store.is_rehearsal() {
+        return Err(Problem::bad(rehearsal::READ_ONLY));
+    }
     let state = store.state();
     let leader = store.contact().leader.and_then(|id| state.member(id));
     if let Some(leader) = leader.filter(|leader| !can_run_job(&leader.version)) {

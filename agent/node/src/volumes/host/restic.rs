@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 use swarmer_api::credentials;
 use swarmer_copier::DATA;
 use swarmer_plan::disk_limits::repository_low;
+use swarmer_plan::restore::rehearsal;
 use tokio::process::Command;
 
 use super::Host;
@@ -49,6 +50,7 @@ pub(crate) struct Restic<'h> {
     own: Option<&'h Images>,
     /// This cluster, if the repository belongs to a volume and is outside the cluster.
     cluster: Option<Owner>,
+    is_read_only: bool,
 }
 
 /// Returns the reason to stop restic when `limit` has passed.
@@ -91,6 +93,7 @@ impl<'h> Restic<'h> {
         }
         Ok(Self {
             source: directory.path(MIRROR),
+            is_read_only: own.is_none() && host.store.is_rehearsal(),
             directory,
             environment,
             flags,
@@ -110,10 +113,18 @@ impl<'h> Restic<'h> {
             environment,
             own: None,
             cluster: None,
+            is_read_only: false,
         })
     }
 
     pub(super) async fn obey(&self, order: ResticCommand) -> Result<Value> {
+        let takes_no_lock = matches!(
+            order,
+            ResticCommand::Restore(_) | ResticCommand::IsComplete(_)
+        );
+        if self.is_read_only && !takes_no_lock {
+            return Err(refused(rehearsal::READ_ONLY));
+        }
         Ok(match order {
             ResticCommand::Open { first } => {
                 let short = self.open(first).await?;

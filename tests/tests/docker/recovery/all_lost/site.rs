@@ -16,7 +16,7 @@ use crate::docker::proxy::entry;
 use crate::docker::volumes::{swarmer, until};
 
 pub(crate) const S3: &str = "versitygw/versitygw";
-const URL: &str = "s3:http://10.77.0.1:7070/backups/prod";
+pub(super) const URL: &str = "s3:http://10.77.0.1:7070/backups/prod";
 const CREDENTIALS: [(&str, &str); 3] = [
     ("AWS_ACCESS_KEY_ID", "me"),
     ("AWS_SECRET_ACCESS_KEY", "a-secret"),
@@ -278,10 +278,14 @@ impl Site {
     }
 
     pub(crate) fn spawn_restore(&self) -> Result<Process> {
+        self.spawn_restore_with("--yes")
+    }
+
+    pub(super) fn spawn_restore_with(&self, flags: &str) -> Result<Process> {
         fs::write(self.file("restore.log"), "")?;
         Process::spawn(
             "restore",
-            self.restore_command("--yes")?,
+            self.restore_command(flags)?,
             &self.file("restore.log"),
         )
     }
@@ -352,14 +356,18 @@ impl Site {
 
     /// Runs the restore to its end, and returns its report.
     pub(crate) fn restore(&self) -> Result<String> {
-        let mut restore = self.spawn_restore()?;
+        self.restore_with("--yes")
+    }
+
+    pub(super) fn restore_with(&self, flags: &str) -> Result<String> {
+        let mut restore = self.spawn_restore_with(flags)?;
         if !self.first().is_running() {
             self.wait_for_step(&mut restore, WAITS_FOR_AGENT)?;
             self.start_agent()?;
         }
         let status = restore.exit(Duration::from_secs(180));
         let report = fs::read_to_string(self.file("restore.log"))?;
-        eprint!("$ swarmer restore --yes\n{report}");
+        eprint!("$ swarmer restore {flags}\n{report}");
         ensure!(
             status.is_ok_and(|status| status.success()),
             "{report}\n{}",
