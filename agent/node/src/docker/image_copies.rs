@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde_json::{Value, json};
 use swarmer_plan::spec::image::ImageRef;
-use swarmer_plan::spec::json::{container_spec, items, string};
+use swarmer_plan::spec::json::{container_spec, string};
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};
 
 use super::error::{EngineError, without_tokens};
@@ -56,7 +56,13 @@ impl LocalEngine {
         if !has_architecture(&found, architecture) {
             return Err(format!("the engine has no image for {architecture}"));
         }
-        self.tag(image, target).await?;
+        match self.lacks_layers(image, architecture).await {
+            true => self
+                .flatten(image, &found["Config"], target)
+                .await
+                .map_err(EngineError::reason)?,
+            false => self.tag(image, target).await?,
+        }
         self.push_and_untag(target, architecture).await
     }
 
@@ -105,47 +111,6 @@ impl LocalEngine {
         self.push_and_untag(target, architecture).await
     }
 
-    /// The containerd image store does not download a layer that it has unpacked from another archive, and then
-    /// cannot push it. It downloads all layers of a manifest that it does not unpack, as for the wrong platform.
-    /// Returns whether the image lacked layers.
-    pub(crate) async fn pull_skipped_layers(
-        &self,
-        image: &str,
-        architecture: &str,
-        login: Option<&str>,
-    ) -> bool {
-        let path = format!("/images/{}/json?manifests=true", escape_path(image));
-        let found = self.get("image inspect", &path).await.unwrap_or_default();
-        let Some(manifest) = items(&found["Manifests"]).find(|one| {
-            one["Available"] == false
-                && (one["ID"] == found["Id"]
-                    || one["ImageData"]["Platform"]["architecture"] == architecture)
-        }) else {
-            return false;
-        };
-        let name = format!(
-            "{}@{}",
-            ImageRef(image).repository(),
-            string(&manifest["ID"])
-        );
-        let is_known = self.inspect_image(&name).await.is_some();
-        let path = format!(
-            "/images/create?fromImage={}&platform=linux%2Fmips64le",
-            escape(&name)
-        );
-        if let Err(why) = self.transfer("pull", &path, login).await {
-            tracing::debug!(
-                image,
-                why,
-                "Docker reported an error for the pull of skipped layers"
-            );
-        }
-        if !is_known {
-            self.untag(&name).await;
-        }
-        true
-    }
-
     async fn push_and_untag(&self, target: &str, architecture: &str) -> Result<(), String> {
         let platform = json!({ "os": "linux", "architecture": architecture });
         let path = format!(
@@ -172,7 +137,7 @@ impl LocalEngine {
     }
 
     /// Docker keeps an image that has another name, or that a container uses.
-    async fn untag(&self, name: &str) {
+    pub(super) async fn untag(&self, name: &str) {
         let path = format!("/images/{}", escape_path(name));
         if let Err(error) = self.ask("image rm", Request::delete(&path)).await {
             tracing::debug!(image = name, %error, "cannot remove a temporary name of an image");

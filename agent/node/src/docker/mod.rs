@@ -10,6 +10,7 @@ mod edit;
 mod engine;
 mod error;
 mod failover;
+mod flatten;
 pub(crate) mod image_copies;
 mod inspect;
 mod inventory;

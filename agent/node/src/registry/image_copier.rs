@@ -85,7 +85,7 @@ impl ImageCopier {
         let (mut parts, mut failure) = (BTreeMap::new(), None);
         for architecture in &missing.architectures {
             let target = format!("{}/{repository}:{}", missing.host, part_tag(architecture));
-            let push = || async {
+            let pushed = async {
                 check_room(registry_root, bytes.unwrap_or(0))?;
                 if local
                     .as_ref()
@@ -112,17 +112,7 @@ impl ImageCopier {
                     .await
                     .map_err(|why| format!("for {architecture}: {why}"))
             };
-            let mut pushed = Box::pin(push()).await;
-            if pushed.is_err()
-                && check_room(registry_root, bytes.unwrap_or(0)).is_ok()
-                && self
-                    .engine
-                    .pull_skipped_layers(image, architecture, login)
-                    .await
-            {
-                pushed = Box::pin(push()).await;
-            }
-            match pushed {
+            match Box::pin(pushed).await {
                 Ok(()) => {
                     let part = self.images.part(repository, architecture).await;
                     let part = part.ok_or("the registry does not have the pushed manifest")?;

@@ -15,3 +15,9 @@ fn stacks_outlive_the_registry_of_their_images() -> Result<()> {
 fn a_copy_has_each_architecture_and_may_come_from_another_server() -> Result<()> {
     image_sources::check("a_copy_has_each_architecture_and_may_come_from_another_server")
 }
+
+#[test]
+#[ignore = "make release-check"]
+fn an_image_with_a_skipped_layer_gets_a_copy() -> Result<()> {
+    outside_images::check_skipped_layer("an_image_with_a_skipped_layer_gets_a_copy")
+}

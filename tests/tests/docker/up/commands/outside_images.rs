@@ -7,7 +7,9 @@ use harness::needs::Need;
 use harness::phases::Phases;
 use harness::{process, wait};
 
-use super::super::{Check, Project, WITHIN, is_possible, run_in_parallel, sh, until};
+use super::super::{
+    BUSYBOX, Check, Project, WITHIN, is_possible, run_in_parallel, sh, start_with, until,
+};
 use super::logins::{FIRST, Registry};
 use crate::docker::recovery::all_lost::site::{S3, Site};
 
@@ -278,4 +280,36 @@ fn restore(site: &Site, project: &Project) -> Result<()> {
         );
         Ok(())
     })
+}
+
+/// The containerd image store downloads only the first of two archives of one layer.
+pub(crate) fn check_skipped_layer(test: &str) -> Result<()> {
+    if !is_possible(
+        test,
+        &[Need::Program("docker-registry"), Need::Program("openssl")],
+    ) {
+        return Ok(());
+    }
+    let cluster = &start_with(1, 0, "")?;
+    let project = &Project::new(cluster, "outside")?;
+    let registry = Registry::start(project)?;
+    registry.accept(FIRST)?;
+    registry.log_in(FIRST)?;
+    project.write("host", &registry.host)?;
+    let publish = format!(
+        "{BUSYBOX}\ninstall -d -o 7 -m 750 $root/data; chmod 755 $root; db={}/db
+        for level in 1 9; do
+            tar -C $root -c . | gzip -$level | docker import -c 'USER 7' -c 'WORKDIR /data' -c \"ENV LEVEL=$level\" - $db:$level
+            docker push -q $db:$level; docker rmi $db:$level
+        done; docker pull -q $db:1", registry.host);
+    project.script(&publish, "")?;
+    project.up(VENDOR, "9", "outside is up")?;
+    ensure!(project.image_in_swarm("outside_db")?.starts_with(COPIES));
+    let found = project.inside(
+        "db",
+        "echo $LEVEL $PWD $(busybox id -u) $(busybox stat -c %u:%a .)",
+    )?;
+    ensure!(found == "9 /data 7 7:750", "{found}");
+    ensure!(!project.docker("image ls")?.contains("part-"));
+    Ok(())
 }
