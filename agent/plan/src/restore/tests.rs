@@ -324,7 +324,7 @@ fn e4_a_rehearsal_stops_every_kind_of_service() {
         ),
     ] {
         let mut spec = json!({ "Name": "app", "Mode": mode, "Labels": labels });
-        let stopped = super::rehearsal::stop_service(&mut spec).unwrap();
+        let stopped = rehearsal::stop_service(&mut spec).unwrap();
         assert!(stopped.start.starts_with(start), "{stopped:?}");
         assert!(
             crate::spec::stopped::is_stopped(&spec)
