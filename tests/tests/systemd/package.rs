@@ -111,7 +111,9 @@ fn traefik_has_its_certificates(machine: &BootedMachine, phases: &Phases) -> Res
     ensure!(mode.trim() == "600 root", "{mode}");
     machine.run("! curl -sS -m 5 http://127.0.0.1/")?;
     machine.run(&format!("systemctl restart swarmer && test -s {file}"))?;
-    machine.run("docker service rm shop && swarmer proxy off")?;
+    machine.run("docker service rm shop")?;
+    wait_healthy(machine)?;
+    machine.run("swarmer proxy off")?;
     wait::until("the file is gone", BOOTS_WITHIN, || {
         wait::briefly(Duration::from_millis(200));
         machine.run(&format!("! test -e {file}"))

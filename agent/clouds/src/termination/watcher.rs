@@ -54,7 +54,10 @@ impl Round for Watcher {
         if self.notice.borrow().is_some() {
             return Ok(Next::OnTick);
         }
-        let seen = match self.source.poll().await {
+        let polled = self.source.poll().await;
+        // A node that is about to join waits for the first result.
+        self.notice.send_modify(|_| {});
+        let seen = match polled {
             Ok(seen) => seen,
             Err(error) => {
                 if !self.failing {

@@ -51,6 +51,10 @@ async fn run_agent(config: Config) -> Result<End, AgentError> {
     firewall_setup::start(&agent);
     let termination = TerminationWatcher::start(&agent.config, &agent.tasks);
     let readmitted = stop_when_readmitted(&agent);
+    // A join that the notice interrupts would leave a dead member behind.
+    if matches!(credentials::load(&agent.disk), Ok(None)) {
+        termination.first_poll().await;
+    }
     let mut end = End::Stopped;
     let joined = tokio::select! {
         joined = join::join(&agent) => joined,

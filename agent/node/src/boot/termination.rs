@@ -51,6 +51,11 @@ impl TerminationWatcher {
         Self { notice }
     }
 
+    /// Returns when a cloud has been polled once, or takes too long.
+    pub(super) async fn first_poll(&self) {
+        let _ = tokio::time::timeout(PAUSE, self.notice.clone().changed()).await;
+    }
+
     /// Returns when a cloud has announced this machine's termination.
     pub(super) async fn notice(&self) -> TerminationNotice {
         let mut notice = self.notice.clone();
