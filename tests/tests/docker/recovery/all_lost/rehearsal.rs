@@ -61,7 +61,7 @@ fn e4_a_rehearsal_leaves_the_original_cluster_alone() -> Result<()> {
             .is_err()
         );
     }
-    let _proxy = entry(copy)?;
+    let _proxies = [entry(copy)?, entry(second)?];
     swarmer(copy, "start shop_web shop_db")?;
     site.shop_answers(copy)?;
     swarmer(copy, "volume backup shop_db")?;
