@@ -82,8 +82,11 @@ fn e1_five_servers_continue_from_the_most_complete_of_two_logs() -> Result<()> {
     is_refused(s1, &["recover", "--yes"], "sees a leader")?;
     is_refused(w1, &["recover", "--yes"], "is a worker")?;
     cluster.make_leader("s3")?;
+    // A node that has just restarted can create no session until it has its lease again.
+    cluster.wait_serving()?;
     let session = s2.http_put("/v1/session/create", r#"{"LockDelay": "0s"}"#)?;
-    let session: Value = serde_json::from_slice(&session.body)?;
+    let session: Value = serde_json::from_slice(&session.body)
+        .with_context(|| String::from_utf8_lossy(&session.body).into_owned())?;
     let session = session["ID"].as_str().context("no session")?;
     s2.http_put(&format!("/v1/kv/lock?acquire={session}"), "held")?;
     s1.kill()?;
@@ -91,12 +94,15 @@ fn e1_five_servers_continue_from_the_most_complete_of_two_logs() -> Result<()> {
 
     phases.phase("the worker's copy gets ahead of both survivors");
     s2.kill()?;
-    w1.http_put(
-        "/v1/catalog/register",
-        r#"{"Node": "lost", "Address": "192.0.2.1"}"#,
-    )?;
-    let ahead = json(w1, "/v1/catalog/node/lost?stale")?["Node"]["ModifyIndex"].as_u64();
-    let ahead = ahead.context("the worker does not have the node")?;
+    // The worker may have been connected to the server that was killed.
+    let ahead = cluster.wait("the worker writes", WITHIN, || {
+        w1.http_put(
+            "/v1/catalog/register",
+            r#"{"Node": "lost", "Address": "192.0.2.1"}"#,
+        )?;
+        let index = json(w1, "/v1/catalog/node/lost?stale")?["Node"]["ModifyIndex"].as_u64();
+        index.context("the worker does not have the node")
+    })?;
     for name in ["s3", "s4", "s5"] {
         cluster.node(name).kill()?;
     }
