@@ -1,6 +1,8 @@
 //! Decides when the restart or the scaling of a service has finished.
 
+use super::task::Task;
 use crate::health::service_health::Health;
+use crate::spec::task::TaskState;
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Progress {
@@ -19,6 +21,18 @@ pub fn progress(health: Health, reason: Option<&str>, outdated: usize) -> Progre
         (_, 0) => Progress::Done,
         (_, _) => Progress::Waiting("its previous tasks are stopping".to_owned()),
     }
+}
+
+/// Whether the tasks that a change has created are still on their way. Until then, the service's health shows the
+/// failures of earlier tasks, such as those that a restore has lost.
+#[must_use]
+pub fn is_too_early(earlier: &[Task], tasks: &[Task]) -> bool {
+    let mut new = tasks
+        .iter()
+        .filter(|task| earlier.iter().all(|one| one.id != task.id));
+    new.clone()
+        .all(|task| task.error.is_empty() && !task.has_ended())
+        && new.any(|task| TaskState::parse(&task.state) != TaskState::Running)
 }
 
 #[cfg(test)]
@@ -41,5 +55,21 @@ mod tests {
             progress(Health::Failing, Some("exit 1"), 1),
             Progress::Failed("exit 1".into())
         );
+    }
+
+    #[test]
+    fn an_earlier_task_s_failure_does_not_fail_a_start() {
+        let task = |id: &str, state: &str| Task {
+            id: id.to_owned(),
+            state: state.to_owned(),
+            ..Task::default()
+        };
+        let lost = || task("1", "failed");
+        assert!(is_too_early(&[lost()], &[lost(), task("2", "preparing")]));
+        assert!(!is_too_early(&[lost()], &[lost(), task("2", "running")]));
+        assert!(!is_too_early(
+            &[lost()],
+            &[lost(), task("2", "failed"), task("3", "ready")]
+        ));
     }
 }

@@ -10,7 +10,7 @@ use swarmer_plan::health::service_health::Health;
 use swarmer_plan::operations::change_check::{
     ChangeCheck, ServiceChange, ServiceState, nothing_to_restart,
 };
-use swarmer_plan::operations::restart::{Progress, progress};
+use swarmer_plan::operations::restart::{Progress, is_too_early, progress};
 use swarmer_plan::operations::selection::{self, display_name, name};
 use swarmer_plan::operations::task::Task;
 use swarmer_plan::spec::job_labels::is_template;
@@ -382,6 +382,14 @@ async fn wait(services: &Services, change: &Change<'_>, timeout: Duration) -> Re
         let health = match (change.until, health) {
             (Until::Stopped, _) => Health::Stopped,
             (Until::Running, Health::Stopped) => Health::Starting,
+            (Until::Running, Health::Failing)
+                if tasks
+                    .iter()
+                    .all(|task| !task.is_wanted && change.previous.contains(task)) =>
+            {
+                Health::Starting
+            }
+            (_, Health::Failing) if is_too_early(&change.previous, &tasks) => Health::Starting,
             (_, health) => health,
         };
         match progress(health, overview.reason.as_deref(), outdated) {

@@ -186,8 +186,8 @@ pub(crate) async fn start(
                 name,
                 query: "start".to_owned(),
                 done: format!("{name} was started"),
-                previous: Vec::new(),
-                kept: 0,
+                previous: services.tasks(&[name]).await?,
+                kept: usize::MAX,
                 changes_order: false,
                 until: if is_template(spec) {
                     Until::Stopped
