@@ -313,7 +313,7 @@ pub enum Refusal {
         server: Name,
     },
     #[error(
-        "node {0} was removed from the cluster and cannot rejoin with the same ID; wipe its data directory to let it join as a new node"
+        "node {0} was removed from the cluster and cannot rejoin with the same ID; move the contents of its data directory elsewhere to let it join as a new node"
     )]
     Fenced(NodeId),
     #[error("node {0} is not a member of the cluster")]

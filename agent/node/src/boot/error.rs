@@ -80,7 +80,7 @@ pub enum AgentError {
     #[error(transparent)]
     Task(#[from] TaskFailure),
     #[error(
-        "the data directory {directory} belongs to a node of cluster {found}, but the configuration file is for cluster {wanted}; set another data_dir, or wipe this directory"
+        "the data directory {directory} belongs to a node of cluster {found}, but the configuration file is for cluster {wanted}; correct the file, or set another data_dir"
     )]
     OtherCluster {
         directory: String,

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 
 use swarmer_runtime::disk::DiskError;
 
+const REJOIN: &str = "If the other servers have a leader, remove this node, move the contents of its data directory elsewhere, and let it join again. Otherwise keep the directory, which may have the only backups and keys, and run `swarmer restore` on a new host";
+
 /// Why the log can't be opened or read.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
@@ -33,7 +35,7 @@ pub enum LogError {
         known: String,
     },
     #[error(
-        "{} is corrupt at byte {offset}: {what}; this node has lost acknowledged writes: remove it from the cluster, wipe its data directory and let it join again",
+        "{} is corrupt at byte {offset}: {what}; this node has lost acknowledged writes. {REJOIN}",
         path.display()
     )]
     Corrupt {
@@ -42,7 +44,7 @@ pub enum LogError {
         what: String,
     },
     #[error(
-        "the Raft log in {} has a gap: {what}; restore the missing file, or wipe the data directory and let the node join again",
+        "the Raft log in {} has a gap: {what}; restore the missing file if you have it. {REJOIN}",
         dir.display()
     )]
     Gap { dir: PathBuf, what: String },
