@@ -67,7 +67,8 @@ PARTS = [
     # Docker 29 has the containerd image store, which pushes, builds and lists images differently.
     Part(
         "engine-29",
-        "^docker::(stacks|volumes::moves)::|^soak::images::engines::|::an_image_with_a_skipped_layer",
+        "^docker::(stacks|volumes::moves|swarm_recovery)::|^soak::images::engines::|::an_image_with_a_skipped_layer"
+        "|^systemd::hosts::",
         weekly=f"{ON_EACH_ENGINE}|^docker::(up|registrator|swarm)::|::stacks_outlive_the_registry",
         variant=Variant(engine="29"),
     ),
