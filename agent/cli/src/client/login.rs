@@ -118,7 +118,7 @@ async fn is_rehearsal(login: &Login, key: &NodeKey) -> Result<bool, Failure> {
     Ok(matches!(status, Ok(Ok((_, status))) if status.is_rehearsal))
 }
 
-fn needs_directory() -> Failure {
+pub(crate) fn needs_directory() -> Failure {
     Failure::not(
         "this cluster is the rehearsal of a restore, and must not replace the login to the original",
         "Add --dir DIR.",

@@ -1,17 +1,15 @@
 //! Connections with a viewer or deployer token. Such a token has no certificate: it is sent with each request, but
 //! only to servers of the cluster whose fingerprint it contains.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use rustls::ClientConfig;
 
 use crate::failure::Failure;
 use swarmer_core::config::Secret;
 use swarmer_runtime::http_client::{AgentClient, Request, Target};
-use swarmer_runtime::pki::{CertStore, RestrictedToken, tls};
+use swarmer_runtime::pki::{RestrictedToken, tls};
 
 const CA_PATH: &str = "/v1/swarmer/token-ca";
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -55,16 +53,10 @@ impl Verified {
     pub(crate) fn client(&self, token: &RestrictedToken) -> Result<AgentClient, Failure> {
         let target = Target::Tls {
             servers: self.servers.clone(),
-            config: trusting(&self.ca)?,
+            config: tls::https_any_server_client_config(&self.ca)?,
         };
         Ok(AgentClient::new(target).with_token(Some(Secret::new(token.expose()))))
     }
-}
-
-fn trusting(ca: &str) -> Result<Arc<ClientConfig>, Failure> {
-    let certificates = CertStore::empty();
-    certificates.trust(ca)?;
-    Ok(tls::https_any_server_client_config(certificates)?)
 }
 
 /// Returns the CA, if the address is that of a server of the token's cluster.
@@ -86,7 +78,7 @@ async fn verify(token: &RestrictedToken, address: &str) -> Result<String, String
     if !token.trusts(&ca) {
         return Err(format!("{address} belongs to another cluster"));
     }
-    let config = trusting(&ca).map_err(|error| error.to_string())?;
+    let config = tls::https_any_server_client_config(&ca).map_err(|error| error.to_string())?;
     match fetch(config).await {
         Ok(_) => Ok(ca),
         Err(error) => Err(format!("{address} is not one of its servers ({error})")),

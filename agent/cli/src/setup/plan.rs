@@ -25,7 +25,7 @@ use crate::packages::VERSION;
 use crate::terminal::table::Table;
 use crate::terminal::{consent, output};
 
-const MOVE_OLD_DATA: &str = r#"d=/var/lib/swarmer.old-$(date +%Y%m%d-%H%M%S) && mkdir -m 700 "$d" && find /var/lib/swarmer/ -mindepth 1 -maxdepth 1 -exec mv -t "$d" {} + && echo "$d""#;
+const MOVE_OLD_DATA: &str = r#"d=/var/lib/swarmer.old-$(date +%Y%m%d-%H%M%S) && mkdir -m 700 "$d" && find /var/lib/swarmer/ -mindepth 1 -maxdepth 1 -exec mv -t "$d" {} + && rm -f /var/lib/swarmer-peers/servers.json && echo "$d""#;
 
 /// The cluster that hosts are added to. The default stands for a new cluster.
 #[derive(Default)]

@@ -20,13 +20,20 @@ pub(crate) struct Access {
 }
 
 /// Creates no token unless this machine can reach a server.
-pub(crate) async fn access(target: &str, options: &SshOptions) -> Result<Access, Failure> {
+pub(crate) async fn access(
+    target: &str,
+    options: &SshOptions,
+    has_directory: bool,
+) -> Result<Access, Failure> {
     let host = host::Host::remote(target, options).await?;
     let next = "Name a server of the cluster whose agent is running.";
     let status = host
         .status()
         .await
         .map_err(|failure| Failure::Advised(Box::new(failure), next.to_owned()))?;
+    if status.is_rehearsal && !has_directory {
+        return Err(crate::client::login::needs_directory());
+    }
     let servers = status.members.iter().filter(|one| one.role == "server");
     let own = servers
         .clone()

@@ -11,9 +11,8 @@ use swarmer_plan::spec::json::{items, string};
 use swarmer_runtime::http_client::{Request, escape, escape_path};
 
 use super::error::EngineError;
+use super::image_copies::TRANSFER_TIMEOUT;
 use super::local::LocalEngine;
-
-const TIMEOUT: std::time::Duration = std::time::Duration::from_mins(30);
 
 impl LocalEngine {
     pub(super) async fn lacks_layers(&self, image: &str, architecture: &str) -> bool {
@@ -61,8 +60,8 @@ impl LocalEngine {
             .from_src("-")
             .repo(name)
             .build();
-        self.call("import", TIMEOUT, async |docker| {
-            let docker = docker.with_timeout(TIMEOUT);
+        self.call("import", TRANSFER_TIMEOUT, async |docker| {
+            let docker = docker.with_timeout(TRANSFER_TIMEOUT);
             let archive = docker
                 .export_container(container)
                 .map_err(std::io::Error::other);

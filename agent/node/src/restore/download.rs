@@ -13,7 +13,7 @@ use swarmer_plan::offsite::{Manifest, OffsiteBackup};
 use swarmer_plan::registry::Digest;
 use swarmer_plan::restore::choose_backup;
 use swarmer_plan::swarm::{COPY, SwarmCopy};
-use swarmer_runtime::pki::{CertStore, DataKey, JoinKey, Token, open, tls};
+use swarmer_runtime::pki::{DataKey, JoinKey, Token, open, tls};
 use swarmer_runtime::rpc;
 
 use super::OnStep;
@@ -145,11 +145,7 @@ impl Download {
         if self.is_rehearsal() {
             return Vec::new();
         }
-        let certificates = CertStore::empty();
-        let Ok(tls) = certificates
-            .trust(self.ca())
-            .and_then(|()| tls::https_any_server_client_config(certificates))
-        else {
+        let Ok(tls) = tls::https_any_server_client_config(self.ca()) else {
             return Vec::new();
         };
         let addresses: Vec<_> = self

@@ -172,9 +172,9 @@ pub fn https_client_config(certificates: Arc<CertStore>) -> Result<Arc<ClientCon
 }
 
 /// The same to any server of the cluster, whatever its name, such as one behind a load balancer.
-pub fn https_any_server_client_config(
-    certificates: Arc<CertStore>,
-) -> Result<Arc<ClientConfig>, PkiError> {
+pub fn https_any_server_client_config(ca: &str) -> Result<Arc<ClientConfig>, PkiError> {
+    let certificates = CertStore::empty();
+    certificates.trust(ca)?;
     let config = member(FROM_12, certificates, Expect::Server, ALPN_HTTP)?;
     Ok(Arc::new(config))
 }

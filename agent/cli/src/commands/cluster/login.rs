@@ -72,7 +72,7 @@ async fn over_ssh(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fa
         token,
         servers,
         nat,
-    } = ssh_login::access(&arguments.address, &arguments.ssh).await?;
+    } = ssh_login::access(&arguments.address, &arguments.ssh, arguments.dir.is_some()).await?;
     swarmer_runtime::nat::set(nat.clone());
     let session = login::log_in(
         &servers,

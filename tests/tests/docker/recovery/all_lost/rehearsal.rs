@@ -23,6 +23,7 @@ fn e4_a_rehearsal_leaves_the_original_cluster_alone() -> Result<()> {
     let (cluster, copy) = (&site.cluster, site.first());
     let (original, second) = (cluster.node("s1"), cluster.node(&site.fresh[1]));
     site.deploy_shop()?;
+    swarmer(original, "alert add ops http://127.0.0.1:9/hook")?;
     site.back_up()?;
     // A lock that was written and deleted changes the time of its directory.
     let listing = format!(
@@ -61,6 +62,10 @@ fn e4_a_rehearsal_leaves_the_original_cluster_alone() -> Result<()> {
             .is_err()
         );
     }
+    ensure!(
+        swarmer(original, "alert ls")?.contains("ops ")
+            && !swarmer(copy, "alert ls")?.contains("ops ")
+    );
     let _proxies = [entry(copy)?, entry(second)?];
     swarmer(copy, "start shop_web shop_db")?;
     site.shop_answers(copy)?;
