@@ -80,7 +80,7 @@ impl Deploys {
             };
             let (host, stored) = (registry_host(first), logins.get(first));
             if access != Access::Granted {
-                let is_users = !options.inherited_logins.contains(&offered);
+                let is_users = !options.context.inherited_logins.contains(&offered);
                 let warning = stored
                     .filter(|_| is_users)
                     .map(|_| not_accepted(&host, access));
@@ -115,8 +115,11 @@ impl Deploys {
                     .insert(repository_of(template), login.to_owned());
             }
         }
-        options.login_plan.refreshed = plan_refreshes(&mut logins, options, present, plan);
-        (options.login_plan.logins, options.login_plan.after) = (logins, after);
+        options.context.login_plan.refreshed = plan_refreshes(&mut logins, options, present, plan);
+        (
+            options.context.login_plan.logins,
+            options.context.login_plan.after,
+        ) = (logins, after);
         Ok(())
     }
 
@@ -135,10 +138,12 @@ impl Deploys {
             deployed.is_none_or(|one| original_of(&one["Spec"]) != original_of(spec))
         });
         let is_looked_up = options.command != Command::Up
-            || specs.iter().any(|spec| options.pull.contains(&name(spec)));
+            || specs
+                .iter()
+                .any(|spec| options.context.pull.contains(&name(spec)));
         let ask = |login| Box::pin(self.engine.access_soon(image(first), login));
         let mut offer = Offer::of(offered, logins.get(first), has_new_image, is_looked_up);
-        if options.inherited_logins.contains(offered) {
+        if options.context.inherited_logins.contains(offered) {
             offer = offer.when_inherited(specs.iter().all(|spec| {
                 let deployed = present.service(&name(spec));
                 deployed.is_some_and(|one| repository_of(&one["Spec"]) == repository_of(spec))
@@ -160,7 +165,7 @@ impl Deploys {
     /// Carries out what [`Self::review_logins`] has decided. This is no deploy, because a pipeline that gets a new
     /// login for each of its runs would push all other deploys out of the history.
     pub async fn apply_logins(&self, content: &Content) -> Result<(), DeployError> {
-        let (stack, planned) = (&content.stack, &content.options.login_plan);
+        let (stack, planned) = (&content.stack, &content.options.context.login_plan);
         let mut logins = planned.logins.clone();
         for service in &planned.refreshed {
             let refresh = || Box::pin(self.engine.refresh_login(service, &planned.logins));
@@ -248,7 +253,7 @@ fn plan_refreshes(
         }
         logins.outdated.insert(name.clone());
         match refresh {
-            _ if is_replaced || options.by_deployer && !options.admission.may_change(&name) => {}
+            _ if is_replaced || options.by_deployer && !options.context.admission.may_change(&name) => {}
             Refresh::WouldRestart => plan.problems.push(StackProblem::warning(
                 "login_not_applied",
                 format!(

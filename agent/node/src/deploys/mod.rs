@@ -3,6 +3,7 @@
 //! Invariants: before anything is written to the Swarm, two servers have the deploy's content on their disks; and
 //! before each service is written or removed, this server is still the executor of the newest deploy (D1).
 
+pub mod admission;
 mod backups;
 mod confirmation;
 mod content;
@@ -17,6 +18,7 @@ mod policy;
 mod projects;
 mod rollback;
 mod rollout;
+mod safeguards;
 mod sites;
 mod verdicts;
 
@@ -28,7 +30,7 @@ use futures_util::future::BoxFuture;
 pub use content::{Content, ContentError};
 pub use executor::run;
 pub use image_copies::{CopyResult, StartCopy};
-pub use policy::{ask_for_logins, protected_images};
+pub use policy::protected_images;
 pub use projects::PresentStack;
 
 use swarmer_cluster::store::{Store, StoreError};
@@ -59,6 +61,10 @@ pub enum DeployError {
     Record(#[from] RecordError),
     #[error(transparent)]
     Content(#[from] ContentError),
+    #[error(transparent)]
+    Proxy(#[from] crate::proxy::ProxyError),
+    #[error("{0}")]
+    Invalid(String),
     #[error("stack {0} has no deploy {1}: list its deploys with `swarmer stack history {0}`")]
     Missing(String, u64),
     #[error(

@@ -11,8 +11,8 @@ use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 
 use super::{DeployError, Deploys};
-use crate::docker::StackOptions;
 use crate::docker::logins::registry_host;
+use crate::docker::{DeployContext, StackOptions};
 
 impl Deploys {
     /// Creates the services of a stack that has only runs, with their networks, configs and secrets. Without a
@@ -25,9 +25,13 @@ impl Deploys {
             let login = login.map(|login| (registry_host(spec), login.to_owned()));
             let copy = self.copy_for_run(spec).await;
             let options = StackOptions {
-                copies: copy.map(|copy| (name.clone(), copy)).into_iter().collect(),
                 logins: login.into_iter().collect(),
-                overlay: super::overlay::defaults(&self.store, self.node).await?,
+                context: DeployContext {
+                    copies: copy.map(|copy| (name.clone(), copy)).into_iter().collect(),
+
+                    overlay: super::overlay::defaults(&self.store, self.node).await?,
+                    ..DeployContext::default()
+                },
                 ..StackOptions::default()
             };
             let names = BTreeSet::from([name.clone()]);

@@ -41,7 +41,7 @@ impl Deploys {
             pins: &pins,
             present: &observation,
         };
-        pins.before_plan(stack, options.back.is_some());
+        pins.before_plan(stack, options.context.back.is_some());
         let (history, _) = self.history(&stack.name)?;
         let succeeded = history
             .ran_before(u64::MAX)
@@ -59,15 +59,15 @@ impl Deploys {
         let present = observation
             .services
             .iter()
-            .filter(|_| options.back.is_none());
-        options.unedited = record.unedited(present.map(|one| &one["Spec"]));
-        options.kept_images = self.kept_images(&stack.name);
+            .filter(|_| options.context.back.is_none());
+        options.context.unedited = record.unedited(present.map(|one| &one["Spec"]));
+        options.context.kept_images = self.kept_images(&stack.name);
         let mut plan = Box::pin(self.engine.plan_stack(stack, options)).await?;
         plan.problems.extend(job_problems);
         plan.problems.extend(image_copies::label_problems(stack));
         jobs::describe(stack, &mut plan, now);
         // A rollback runs no job again.
-        if options.back.is_none() {
+        if options.context.back.is_none() {
             finished::after_plan(stack, &options.may_finish, &mut plan);
         }
         let goal = self.plan_restarts(stack, options, &observation, &mut plan)?;
@@ -104,8 +104,8 @@ impl Deploys {
         let restarts = Restarts {
             present,
             is_up: options.command == Command::Up,
-            is_rollback: options.back.is_some(),
-            unedited: &options.unedited,
+            is_rollback: options.context.back.is_some(),
+            unedited: &options.context.unedited,
             undone: &self.undone_jobs(stack, present)?,
             left_over: &left.unwrap_or_default(),
         };

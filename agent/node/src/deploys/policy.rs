@@ -40,10 +40,10 @@ impl Deploys {
                 .into_iter()
                 .unzip();
         cluster.unverified_images = images.into_iter().collect();
-        content.options.login_plan.missing = hosts.into_iter().flatten().collect();
+        content.options.context.login_plan.missing = hosts.into_iter().flatten().collect();
         let policy = Policy::new(&name, &cluster);
         let checked = policy.check(&mut content.stack, &content.options.skipped);
-        content.options.admission = checked.map_err(DeployError::Refused)?;
+        content.options.context.admission = checked.map_err(DeployError::Refused)?;
         let (plan, runs) = Box::pin(self.plan(content)).await?;
         policy
             .check_plan(&mut content.stack, &plan)
@@ -83,7 +83,7 @@ impl Deploys {
                 owners.add_operator_deploy(stack, present);
                 return Ok(());
             }
-            let added = owners.add_deployer_deploy(stack, present, &options.admission);
+            let added = owners.add_deployer_deploy(stack, present, &options.context.admission);
             added.map_err(|why| DeployError::Refused(vec![why]))
         };
         self.store.update(OWNERS, edit).await.map(drop)
@@ -112,7 +112,7 @@ impl Deploys {
             let image = string(&container_spec(spec)["Image"]);
             let check = policy
                 .image_check(name, image)
-                .filter(|_| !options.unbuilt.contains(name));
+                .filter(|_| !options.context.unbuilt.contains(name));
             // The stack has run this image, and the deploy falls back to the stack's own copy.
             let check = check.filter(|_| kept.find(image).is_none());
             lookups.push(async move {
@@ -134,8 +134,11 @@ impl Deploys {
 }
 
 /// Turns a refusal into a plan that asks the deployer for its registry logins, if it may be due to a missing one.
-pub fn ask_for_logins(error: DeployError, content: &Content) -> Result<StackPlan, DeployError> {
-    let hosts = &content.options.login_plan.missing;
+pub(super) fn ask_for_logins(
+    error: DeployError,
+    content: &Content,
+) -> Result<StackPlan, DeployError> {
+    let hosts = &content.options.context.login_plan.missing;
     match error {
         DeployError::Refused(_) if !hosts.is_empty() => Ok(StackPlan {
             problems: vec![StackProblem::failure("login_needed", error.to_string())],

@@ -9,7 +9,7 @@ use swarmer_plan::stacks::rollback::{is_same_version, jobs};
 use swarmer_runtime::task::clock;
 
 use super::{Content, DeployError, Deploys};
-use crate::docker::{RollbackOptions, StackOptions};
+use crate::docker::{DeployContext, RollbackOptions, StackOptions};
 
 impl Deploys {
     /// Starts the automatic rollback of a failed deploy, or records why there is none.
@@ -54,10 +54,10 @@ impl Deploys {
         };
         let (mut content, _) = self.earlier(stack, Some(target), false, false).await?;
         let newer = deployed.options.logins;
-        (content.options.inherited_logins).extend(newer.values().cloned());
+        (content.options.context.inherited_logins).extend(newer.values().cloned());
         content.options.logins.extend(newer);
         content.options.unwanted = created;
-        content.options.back = Some(RollbackOptions { rescaled });
+        content.options.context.back = Some(RollbackOptions { rescaled });
         content.options.by_deployer = deployed.options.by_deployer;
         let (mut plan, _) = Box::pin(self.checked_plan(&mut content)).await?;
         if let Some(why) = undo::objection(&plan, target) {
@@ -120,13 +120,17 @@ impl Deploys {
         }?;
         let mut content = self.content(found).await?.into_whole();
         content.options = StackOptions {
-            inherited_logins: content.options.logins.values().cloned().collect(),
+            context: DeployContext {
+                inherited_logins: content.options.logins.values().cloned().collect(),
+                back: Some(RollbackOptions::default()),
+                ..DeployContext::default()
+            },
             logins: content.options.logins,
             command: content.options.command,
             settings: content.options.settings,
             may_finish: content.options.may_finish,
             skipped: jobs(&content.stack),
-            back: Some(RollbackOptions::default()),
+
             ..StackOptions::default()
         };
         if run_jobs {

@@ -96,9 +96,10 @@ impl Deploys {
     /// Begins to follow a deploy, of which another executor may have written a part.
     async fn resume(&self, deploy: &Deploy, verdict: &Verdict) -> Result<Execution, DeployError> {
         let mut content = self.content(deploy).await?;
-        content.options.may_continue = Some(self.is_still_mine(&content.stack.name, deploy.number));
-        content.options.overlay = super::overlay::defaults(&self.store, self.node).await?;
-        content.options.can_await_stops = can_await_stops(&self.store.state());
+        content.options.context.may_continue =
+            Some(self.is_still_mine(&content.stack.name, deploy.number));
+        content.options.context.overlay = super::overlay::defaults(&self.store, self.node).await?;
+        content.options.context.can_await_stops = can_await_stops(&self.store.state());
         let mut goal = Goal::of(&content.stack, &content.options.skipped);
         goal.updated = deploy
             .changes
@@ -250,7 +251,7 @@ impl Deploys {
         }
         if let RolloutStep::Apply { services, .. } = &step {
             let Content { stack, options } = &mut execution.content;
-            options.copies = self
+            options.context.copies = self
                 .choose_copies(deploy, stack, services, observation)
                 .await?;
         }

@@ -56,7 +56,7 @@ pub use proxy::{Admit, EngineProxy};
 pub use sequence::{Outdated, in_sequence};
 pub use service_log::LogQuery;
 pub use services::NewService;
-pub use stacks::{MayContinue, RollbackOptions, StackOptions};
+pub use stacks::{DeployContext, MayContinue, RollbackOptions, StackOptions};
 pub use storage::Additions;
 pub use task_volumes::VolumeEvent;
 pub use updates::Updated;

@@ -35,6 +35,7 @@ pub async fn in_sequence<T, E: Outdated, F: Future<Output = Result<T, E>>>(
 
 #[cfg(test)]
 mod tests {
+    use crate::docker::DeployContext;
     use std::sync::atomic::{AtomicUsize, Ordering};
     use std::sync::{Arc, Mutex};
 
@@ -121,7 +122,10 @@ mod tests {
             ..Stack::default()
         };
         let options = StackOptions {
-            may_continue,
+            context: DeployContext {
+                may_continue,
+                ..DeployContext::default()
+            },
             ..StackOptions::default()
         };
         let all = stack.services.keys().cloned().collect();
@@ -180,9 +184,12 @@ mod tests {
             let asked = AtomicUsize::new(0);
             let options = StackOptions {
                 prune: true,
-                may_continue: Some(Arc::new(move || {
-                    std::future::ready(asked.fetch_add(1, Ordering::Relaxed) < allowed).boxed()
-                })),
+                context: DeployContext {
+                    may_continue: Some(Arc::new(move || {
+                        std::future::ready(asked.fetch_add(1, Ordering::Relaxed) < allowed).boxed()
+                    })),
+                    ..DeployContext::default()
+                },
                 ..StackOptions::default()
             };
             let none = std::collections::BTreeSet::new();

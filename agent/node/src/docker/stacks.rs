@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use files::{FileKind, PlacedFile, text};
 use futures_util::future::try_join_all;
-pub use options::{MayContinue, RollbackOptions, StackOptions};
+pub use options::{DeployContext, MayContinue, RollbackOptions, StackOptions};
 use problems::{ports, problems};
 use serde_json::{Value, json};
 use swarmer_compose::export::compose_file;
@@ -86,11 +86,11 @@ impl Found {
             let Some(present) = self.service(name) else {
                 continue;
             };
-            if options.command == Command::Up && options.back.is_none() {
+            if options.command == Command::Up && options.context.back.is_none() {
                 plan.problems
                     .extend(deferred::keep_keys_readable(&present["Spec"], spec));
             }
-            if !options.unedited.contains(name) {
+            if !options.context.unedited.contains(name) {
                 continue;
             }
             let changes = |wanted: &Value| {
@@ -267,7 +267,7 @@ impl LocalEngine {
         options: &StackOptions,
     ) -> Result<StackPlan, EngineError> {
         let mut plan = StackPlan::default();
-        if let Some(back) = &options.back {
+        if let Some(back) = &options.context.back {
             let present = found.specs(&stack.name);
             let notes = as_today(stack, &present, &options.skipped, &back.rescaled);
             plan.problems.extend(

@@ -35,11 +35,11 @@ impl LocalEngine {
             let stays = found.service(name).is_some_and(|one| one["Spec"] == **spec);
             let image = &container_spec(spec)["Image"];
             // The executor of a deploy keeps the digest that the plan has resolved.
-            let is_known = options.may_continue.is_some() && text(image).contains('@');
+            let is_known = options.context.may_continue.is_some() && text(image).contains('@');
             // The image of an earlier deploy may be gone from its registry.
-            let is_kept = options.back.is_some()
-                && options.kept_images.find(string(image)) == Some(string(image));
-            !stays && !is_known && !is_kept && !options.unbuilt.contains(*name)
+            let is_kept = options.context.back.is_some()
+                && options.context.kept_images.find(string(image)) == Some(string(image));
+            !stays && !is_known && !is_kept && !options.context.unbuilt.contains(*name)
         };
         let asked = stack.services.iter_mut().filter(is_asked);
         let pinned = asked.map(async |(name, spec)| {
@@ -61,7 +61,7 @@ impl LocalEngine {
             if is_refused(&failure.why) {
                 plan.want_login.insert(host.to_owned());
             }
-            let problem = match options.kept_images.apply(spec) {
+            let problem = match options.context.kept_images.apply(spec) {
                 true => failure.copy_is_used(),
                 false => failure.problem(name, spec, options),
             };
@@ -149,7 +149,7 @@ impl Failure {
     fn problem(&self, service: &str, spec: &Value, options: &StackOptions) -> StackProblem {
         let Self { image, why, .. } = self;
         let has_login = options.login(spec).is_some();
-        if self.is_missing && options.back.is_none() {
+        if self.is_missing && options.context.back.is_none() {
             let what = match is_refused(why) && has_login {
                 true => format!(
                     "{}, or your login may not pull it ({why})",
@@ -167,7 +167,8 @@ impl Failure {
             true => format!("; check the image's name, or run `docker login {host}`"),
             false => String::new(),
         };
-        let is_checked_rollback = options.back.is_some() && options.may_continue.is_none();
+        let is_checked_rollback =
+            options.context.back.is_some() && options.context.may_continue.is_none();
         StackProblem {
             fails: is_checked_rollback && (is_refused(why) || is_unknown(why)),
             ..StackProblem::warning(
@@ -218,8 +219,8 @@ fn is_missing(image: &str, why: &str, has_login: bool) -> bool {
 fn keeps_image(name: &str, spec: &Value, present: Option<&Value>, options: &StackOptions) -> bool {
     let image = &spec["Labels"][IMAGE_LABEL];
     options.command == Command::Up
-        && options.back.is_none()
-        && !options.pull.contains(name)
+        && options.context.back.is_none()
+        && !options.context.pull.contains(name)
         && !is_in_cluster_registry(string(image))
         && present.is_some_and(|present| present["Labels"][IMAGE_LABEL] == *image)
 }

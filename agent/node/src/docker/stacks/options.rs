@@ -1,4 +1,4 @@
-//! How a stack is deployed. The options are stored with the deploy, except those that only its plan needs.
+//! How a stack is deployed. The options are stored with the deploy, and their context is not.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -40,11 +40,6 @@ pub struct StackOptions {
     /// These services get no login from `logins`, and keep the one that the Swarm has.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub withheld_logins: BTreeSet<String>,
-    /// For a rollback: those of `logins` that come from an earlier deploy, and not from the user.
-    #[serde(skip)]
-    pub inherited_logins: BTreeSet<String>,
-    #[serde(skip)]
-    pub login_plan: LoginPlan,
     /// These services are removed even without `prune`: the orphans of `swarmer up`, or the services that a
     /// rollback's failed deploy has created.
     pub unwanted: BTreeSet<String>,
@@ -66,37 +61,36 @@ pub struct StackOptions {
     /// For `swarmer up SERVICE`: the other services as they were last deployed, so that a rollback has them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub others: Option<Stack>,
-    /// The services with data that have not been edited since version 0.3.0 deployed them.
     #[serde(skip)]
+    pub context: DeployContext,
+}
+
+/// What only the planner or the executor of a deploy needs. It is not stored.
+#[derive(Clone, Default)]
+pub struct DeployContext {
+    /// For a rollback: those of `logins` that come from an earlier deploy, and not from the user.
+    pub inherited_logins: BTreeSet<String>,
+    pub login_plan: LoginPlan,
+    /// The services with data that have not been edited since version 0.3.0 deployed them.
     pub unedited: BTreeSet<String>,
     /// What the policy has found out about a deployer's stack.
-    #[serde(skip)]
     pub admission: Admission,
     /// For `swarmer up`: the services whose image tags are looked up again. The others keep their digests.
-    #[serde(skip)]
     pub pull: BTreeSet<String>,
     /// In a dry run: the services whose images have not been built yet.
-    #[serde(skip)]
     pub unbuilt: BTreeSet<String>,
     /// For the plan: the images that the stack can run without their own registry.
-    #[serde(skip)]
     pub kept_images: KeptImages,
     /// For the executor, by service: the copy that the service names if its tasks are replaced.
-    #[serde(skip)]
     pub copies: BTreeMap<String, String>,
     /// Set for a rollback.
-    #[serde(skip)]
     pub back: Option<RollbackOptions>,
     /// The executor reads these from the cluster's settings.
-    #[serde(skip)]
     pub overlay: OverlayDefaults,
     /// All servers know how to wait for a container that stops slowly.
-    #[serde(skip)]
     pub can_await_stops: bool,
     /// The services that are written even if they are unchanged, which resumes their paused updates.
-    #[serde(skip)]
     pub resumed: BTreeSet<String>,
-    #[serde(skip)]
     pub may_continue: Option<MayContinue>,
 }
 
@@ -108,8 +102,8 @@ impl StackOptions {
 
     pub(crate) fn strictness(&self) -> Strictness<'_> {
         Strictness {
-            refuses: self.command == Command::Up && self.back.is_none(),
-            unedited: &self.unedited,
+            refuses: self.command == Command::Up && self.context.back.is_none(),
+            unedited: &self.context.unedited,
         }
     }
 

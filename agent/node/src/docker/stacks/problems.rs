@@ -91,7 +91,7 @@ fn unmet_constraints(stack: &Stack, found: &Found, options: &StackOptions) -> Ve
     let unmet = stack.services.iter().filter_map(|(name, spec)| {
         let unmet = unmet(spec, &found.nodes)?;
         Some(StackProblem {
-            fails: options.back.is_some(),
+            fails: options.context.back.is_some(),
             ..StackProblem::warning("placement_unmet", format!(
                 "service {name} cannot start, because no available node meets its placement constraints: {unmet}"
             ))

@@ -43,12 +43,12 @@ impl StackOptions {
             "Docker has cancelled a task, so the update is resumed"
         );
         self.retries.insert(service.clone(), forced);
-        self.resumed.insert(service);
+        self.context.resumed.insert(service);
     }
 
     /// Rule D1: fails unless this is still the stack's newest deploy, and this server its executor.
     async fn may_write(&self) -> Result<(), EngineError> {
-        match &self.may_continue {
+        match &self.context.may_continue {
             Some(may_go_on) if !may_go_on().await => Err(EngineError::Stopped),
             _ => Ok(()),
         }
@@ -173,7 +173,7 @@ impl LocalEngine {
     ) -> Result<(), EngineError> {
         let mut spec = stack.networks.get(name).cloned().unwrap_or_default();
         spec["Name"] = json!(name);
-        options.overlay.apply(&mut spec);
+        options.context.overlay.apply(&mut spec);
         match self.post("network create", "/networks/create", &spec).await {
             // Another deploy has just created the network, or it is being removed.
             Ok(_) | Err(EngineError::Api { status: 409, .. }) => Ok(()),
@@ -199,7 +199,7 @@ impl LocalEngine {
         let drops_login =
             options.by_deployer && planned.is_some_and(|one| source(&one["Spec"]) != source(&spec));
         let login = options.login(&spec).or(drops_login.then_some(NO_LOGIN));
-        let mut image = options.copies.get(name).map(|copy| json!(copy));
+        let mut image = options.context.copies.get(name).map(|copy| json!(copy));
         let (mut present, mut replaces_tasks) = (Value::Null, false);
         let (act, path) = match planned {
             None => ("service create", "/services/create".to_owned()),
@@ -212,8 +212,8 @@ impl LocalEngine {
                 let changes = found.changes(stack, name, &present);
                 let is_done =
                     has_finished_meanwhile(&present["Spec"], &spec) && !changes.replaces_tasks();
-                let resumes =
-                    options.resumed.contains(name) && present["UpdateStatus"]["State"] == "paused";
+                let resumes = options.context.resumed.contains(name)
+                    && present["UpdateStatus"]["State"] == "paused";
                 if wanted == forced && (changes.act == Act::Keep && !resumes || is_done) {
                     return Ok(());
                 }
@@ -233,7 +233,7 @@ impl LocalEngine {
         if let Some(image) = image {
             spec["TaskTemplate"]["ContainerSpec"]["Image"] = image;
         }
-        if options.can_await_stops {
+        if options.context.can_await_stops {
             self.writers(&spec)
                 .await?
                 .protect(&present, &mut spec, replaces_tasks);

@@ -2,7 +2,6 @@
 //! removes it.
 
 pub(crate) mod projects;
-mod safeguards;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,14 +17,13 @@ use swarmer_core::config::{self, ConfigErrors};
 use swarmer_core::model::{Subject, duration};
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::deploys::inputs::Commit;
-use swarmer_plan::deploys::project::orphan_problems;
 use swarmer_plan::deploys::verdict::{DEFAULT_TIMEOUT, Verdict};
 use swarmer_plan::deploys::{DeploySummary, Progress};
 use swarmer_plan::stacks::stack_changes::{StackPlan, name_in_file};
-use swarmer_runtime::task::clock;
 
 use super::swarm_services::record_event;
-use crate::deploys::{Content, DeployError, ask_for_logins};
+use crate::deploys::admission::{DeployRequest, Server, Source};
+use crate::deploys::{Content, DeployError};
 use crate::docker::EngineError;
 use crate::http::Api;
 
@@ -42,6 +40,8 @@ impl From<DeployError> for Problem {
                 EngineError::of_deploy(error.to_string()).into()
             }
             DeployError::Store(error) => Self::Store(error),
+            DeployError::Proxy(error) => error.into(),
+            DeployError::Invalid(why) => Self::Bad(why),
             DeployError::Refused(_) => Self::Denied(error.to_string()),
             DeployError::Missing(..) | DeployError::NoneRan(_) => Self::Missing(error.to_string()),
             DeployError::Record(_) | DeployError::Content(_) => Self::Failed(error.to_string()),
@@ -147,7 +147,14 @@ pub(crate) async fn deploy(api: Api, request: Request) -> Outcome {
         let earlier = deploys.earlier(name, number, query.has("secrets"), query.has("jobs"));
         let (mut content, number) = earlier.await?;
         content.options.logins.extend(logins.logins);
-        let plan = submit(&api, &request, content, Source::Rollback(number)).await?;
+        let plan = submit(
+            &api,
+            &request,
+            content,
+            Source::Rollback(number),
+            verdict(&request, None)?,
+        )
+        .await?;
         return Ok(Reply::json(request.pretty(), &plan));
     }
     let input: Input = parsed(&request)?;
@@ -160,8 +167,8 @@ pub(crate) async fn deploy(api: Api, request: Request) -> Outcome {
         Err(errors) => return Err(Problem::Bad(errors.to_string())),
     };
     content.options.logins.clone_from(&input.logins);
-    let mut answer =
-        json!(submit(&api, &request, content, Source::File(input.commit.as_ref())).await?);
+    let verdict = verdict(&request, input.commit.clone())?;
+    let mut answer = json!(submit(&api, &request, content, Source::File, verdict).await?);
     input.with_file(name, |file| add_lines(file, &mut answer));
     Ok(Reply::json(request.pretty(), &answer))
 }
@@ -171,91 +178,41 @@ fn parsed<T: DeserializeOwned>(request: &Request) -> Result<T, Problem> {
         .map_err(|error| Problem::Bad(format!("invalid request body: {error}")))
 }
 
-/// Where the stack of a deploy comes from.
-#[derive(Clone, Copy)]
-enum Source<'p> {
-    File(Option<&'p Commit>),
-    /// The earlier deploy with this number.
-    Rollback(u64),
-    Project(&'p projects::Project),
-}
-
 /// Plans the deploy, and starts it unless the request is a dry run.
 async fn submit(
     api: &Api,
     request: &Request,
     mut content: Content,
-    source: Source<'_>,
+    source: Source,
+    verdict: Verdict,
 ) -> Result<StackPlan, Problem> {
     api.parts().manager()?;
-    let (deploys, query) = (api.parts().deploys()?, &request.query);
-    let mut verdict = verdict(request)?;
-    let (project, commit) = match source {
-        Source::Project(project) => (Some(project), project.commit.as_ref()),
-        Source::File(commit) => (None, commit),
-        Source::Rollback(_) => (None, None),
-    };
-    verdict.commit = commit.cloned().map(Commit::shortened);
-    verdict.inputs = project.and_then(|project| project.inputs.clone());
-    content.options.prune = query.has("prune") && project.is_none();
+    let (query, name) = (&request.query, content.stack.name.clone());
+    content.options.prune =
+        query.has("prune") && matches!(source, Source::File | Source::Rollback(_));
     content.options.by_deployer = request.caller.deployer_stack().is_some();
-    let (mut plan, runs) = match Box::pin(deploys.checked_plan(&mut content)).await {
-        Err(error) if query.has("dry_run") => return Ok(ask_for_logins(error, &content)?),
-        planned => planned?,
+    let server = Server {
+        deploys: api.parts().deploys()?,
+        node: api.node(),
+        authority: api.parts().authority()?,
+        image_config: &|image| {
+            Box::pin(async move { api.parts().images().ok()?.config(&image).await })
+        },
     };
-    let (name, command) = (&content.stack.name, content.options.command);
-    let present = deploys.present(name).await?;
-    match source {
-        Source::Rollback(number) => plan.back_to = Some(number),
-        _ => command.check(name, present.command, query.has("convert"), &mut plan),
+    let plan = Box::pin(server.admit(DeployRequest {
+        content,
+        source,
+        verdict,
+        by: request.caller.operator(),
+        is_dry_run: query.has("dry_run"),
+        converts: query.has("convert"),
+        shows_values: query.has("show_values"),
+    }))
+    .await?;
+    if let Some(number) = plan.number.filter(|_| !query.has("detach")) {
+        require_written(server.deploys.end(&name, number).await?)?;
     }
-    if let Some(project) = project {
-        let orphans = orphan_problems(&content.stack, &project.orphans, &present.services, &plan);
-        plan.problems.extend(orphans);
-    }
-    let proxy = project.and_then(|project| project.proxy.as_ref());
-    safeguards::check(api, &content, &mut plan, proxy).await?;
-    let mut shown = plan.clone();
-    safeguards::mask(api, &content, &mut plan).await;
-    if !query.has("show_values") || content.options.by_deployer {
-        shown.clone_from(&plan);
-    }
-    if query.has("dry_run") {
-        return Ok(shown);
-    }
-    if let Some(id) = &verdict.request {
-        shown.number = deploys.requested(name, id).await?;
-    }
-    if shown.number.is_none() {
-        if let Some(problem) = plan.problems.iter().find(|problem| problem.fails) {
-            return Err(EngineError::of_deploy(problem.what.clone()).into());
-        }
-        deploys.record_owners(&content, &present.services).await?;
-        Box::pin(projects::accept(api, request, &content, &plan, project)).await?;
-        Box::pin(deploys.apply_logins(&content)).await?;
-        // A CI job that deploys every hour must not push all other deploys out of the history.
-        if runs
-            && present.command == Some(command)
-            && let Some(failing_urls) = Box::pin(deploys.check_unchanged(&content)).await?
-        {
-            deploys.adopt_inputs(name, verdict.inputs.as_ref()).await?;
-            shown.failing_urls = failing_urls;
-            shown
-                .problems
-                .extend(Box::pin(deploys.copy_unchanged(&content)).await?);
-            return Ok(shown);
-        }
-        verdict.start_at(clock::unix_millis());
-        if verdict.has_default_timeout {
-            verdict.deadline += plan.stop_seconds.unwrap_or(0) * 1000;
-        }
-        let by = request.caller.operator();
-        shown.number = Some(deploys.enqueue(&content, &plan, by, &verdict).await?);
-    }
-    if let Some(number) = shown.number.filter(|_| !query.has("detach")) {
-        require_written(deploys.end(name, number).await?)?;
-    }
-    Ok(shown)
+    Ok(plan)
 }
 
 fn require_written(progress: Progress) -> Result<(), Problem> {
@@ -267,7 +224,7 @@ fn require_written(progress: Progress) -> Result<(), Problem> {
 }
 
 /// The options of the request that are stored with the deploy.
-fn verdict(request: &Request) -> Result<Verdict, Problem> {
+fn verdict(request: &Request, commit: Option<Commit>) -> Result<Verdict, Problem> {
     let timeout = request
         .query
         .some("timeout")
@@ -283,6 +240,7 @@ fn verdict(request: &Request) -> Result<Verdict, Problem> {
         rollback_on_failure: request.query.has("rollback_on_failure"),
         request: id.map(str::to_owned),
         has_default_timeout: timeout.is_none(),
+        commit: commit.map(Commit::shortened),
         ..Verdict::new(0, timeout.unwrap_or(DEFAULT_TIMEOUT))
     })
 }

@@ -7,33 +7,33 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use serde_json::json;
 use swarmer_cluster::peers::inventory;
-use swarmer_core::model::{Requester, Subject};
+use swarmer_core::model::Subject;
 use swarmer_core::state::State;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::deploys::executors::old_servers;
-use swarmer_plan::deploys::inputs::{Commit, ProjectInputs};
 use swarmer_plan::deploys::project::{
     Command, DiscardedVolume, ImageAnswer, ImageRequest, PROJECTS, ProjectState, UpRequest,
     own_volumes, validate,
 };
-use swarmer_plan::proxy::{CaOptionsChange, Setting};
-use swarmer_plan::spec::choices::{Choices, ImageFacts};
+use swarmer_plan::deploys::verdict::Verdict;
+use swarmer_plan::proxy::Setting;
+use swarmer_plan::spec::choices::ImageFacts;
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::labels::IMAGE_LABEL;
 use swarmer_plan::spec::pins::{ServiceVolumes, is_name};
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::rollback::volumes;
-use swarmer_plan::stacks::stack_changes::StackPlan;
 use swarmer_plan::volumes::{ImportPosition, VOLUMES};
 use swarmer_runtime::task::{Chain, clock};
 
 use super::super::swarm_services::record_event;
 use super::{Source, name, parsed, submit};
 use crate::deploys::Content;
-use crate::docker::StackOptions;
+use crate::deploys::admission::Project;
 use crate::docker::stacks::images::facts;
+use crate::docker::{DeployContext, StackOptions};
 use crate::http::Api;
-use crate::proxy::{self, ProxyCommands};
+use crate::proxy::{self};
 use crate::volumes::discard;
 use crate::volumes::import::Import;
 
@@ -41,17 +41,6 @@ use crate::volumes::import::Import;
 const INVENTORY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The most bytes of settings that a deployer can add to the cluster's state.
 const MAX_DEPLOYER_SETTINGS: usize = 128 * 1024;
-
-/// What a deploy of `swarmer up` has in addition to its stack.
-pub(super) struct Project {
-    previous: Choices,
-    started: Option<u64>,
-    pub(super) inputs: Option<ProjectInputs>,
-    pub(super) commit: Option<Commit>,
-    pub(super) orphans: BTreeSet<String>,
-    /// The proxy gets this setting if it is disabled.
-    pub(super) proxy: Option<Setting>,
-}
 
 /// A server of version 0.2.0 could take the deploy over, and would ignore its order.
 fn require_new_servers(api: &Api) -> Result<(), Problem> {
@@ -139,17 +128,20 @@ pub(crate) async fn up(api: Api, request: Request) -> Outcome {
         logins: input.logins,
         unwanted: removed.cloned().collect(),
         may_finish: input.may_finish,
-        pull: input.pull,
+
         settings: Some(input.settings),
         others,
-        unbuilt: input.unbuilt,
+        context: DeployContext {
+            pull: input.pull,
+            unbuilt: input.unbuilt,
+            ..DeployContext::default()
+        },
         ..StackOptions::default()
     };
     let project = Project {
         previous: input.previous,
         started: input.started,
-        inputs: input.inputs,
-        commit: input.commit,
+
         orphans: input.orphans,
         proxy,
     };
@@ -157,7 +149,12 @@ pub(crate) async fn up(api: Api, request: Request) -> Outcome {
         stack: input.stack,
         options,
     };
-    let plan = Box::pin(submit(&api, &request, content, Source::Project(&project))).await?;
+    let verdict = Verdict {
+        inputs: input.inputs,
+        ..super::verdict(&request, input.commit)?
+    };
+    let source = Source::Project(Box::new(project));
+    let plan = Box::pin(submit(&api, &request, content, source, verdict)).await?;
     Ok(Reply::json(request.pretty(), &plan))
 }
 
@@ -178,51 +175,6 @@ async fn other_services(api: &Api, input: &UpRequest) -> Result<Option<Stack>, P
             ..others
         }
     }))
-}
-
-/// Makes the changes that accompany a deploy. It runs only after all checks, so that a refusal changes nothing.
-pub(super) async fn accept(
-    api: &Api,
-    request: &Request,
-    content: &Content,
-    plan: &StackPlan,
-    project: Option<&Project>,
-) -> Result<(), Problem> {
-    let (record, _) = PROJECTS
-        .named(&content.stack.name)
-        .read_or_default(&api.store().state())?;
-    let stored = record.settings.choices;
-    let wanted = content
-        .options
-        .settings
-        .as_ref()
-        .map(|settings| &settings.choices);
-    if project.is_some_and(|one| stored != one.previous && Some(&stored) != wanted) {
-        return Err(Problem::bad(
-            "another `swarmer up` has changed the stack's hosts, ports or mounts meanwhile: run the command again",
-        ));
-    }
-    let started = project.and_then(|project| project.started);
-    api.parts()
-        .deploys()?
-        .accept(content, plan, started)
-        .await?;
-    let is_disabled = proxy::setting(&api.store().state())?.is_none();
-    if let Some(setting) = project
-        .and_then(|one| one.proxy.clone())
-        .filter(|_| is_disabled)
-    {
-        let commands = ProxyCommands {
-            node: api.node(),
-            store: api.store(),
-            authority: api.parts().authority()?,
-        };
-        let by = Requester::Operator(request.caller.operator());
-        commands
-            .enable(by, setting, &CaOptionsChange::default())
-            .await?;
-    }
-    Ok(())
 }
 
 /// Looks in the cluster's registry, then in the image's own registry if that is allowed, then on the nodes, and

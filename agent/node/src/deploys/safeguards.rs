@@ -6,7 +6,6 @@ use std::time::Duration;
 use serde_json::Value;
 use swarmer_cluster::peers::inventory::{self, Inventory};
 use swarmer_core::model::{NodeId, Ports};
-use swarmer_http::base::Problem;
 use swarmer_plan::image_copies::Copies;
 use swarmer_plan::proxy::Setting;
 use swarmer_plan::spec::stack::Stack;
@@ -20,9 +19,10 @@ use swarmer_plan::volumes::{
     replication,
 };
 
+use super::DeployError;
+use super::admission::Server;
 use crate::deploys::Content;
 use crate::docker::stacks::images::missing;
-use crate::http::Api;
 use crate::proxy;
 
 /// An image's `VOLUME` only leads to a warning, so a deploy waits no longer than this for each lookup.
@@ -31,40 +31,41 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Adds the problems that only the cluster's state reveals. `proxy`: the setting with which the deploy enables
 /// the proxy.
 pub(super) async fn check(
-    api: &Api,
+    server: &Server<'_>,
     content: &Content,
     plan: &mut StackPlan,
     proxy: Option<&Setting>,
-) -> Result<(), Problem> {
+) -> Result<(), DeployError> {
     let stack = &content.stack;
     let removed = plan.services.iter().filter(|one| one.act == Act::Remove);
     let removed: Vec<&str> = removed.map(|one| one.name.as_str()).collect();
     let outlook = proxy::outlook(
-        &api.store().state(),
+        &server.deploys.store.state(),
         &stack.services,
         &removed,
-        api.node(),
+        server.node,
         proxy,
     )?;
     plan.addresses = outlook.addresses;
     plan.proxy_settings = outlook.settings;
     plan.problems.extend(outlook.problems);
-    plan.warn_of_slow_stops(stack, can_await_stops(&api.store().state()));
-    Box::pin(describe_replication(api, stack, plan)).await?;
-    let declared = Box::pin(image_volumes(api, stack)).await;
+    plan.warn_of_slow_stops(stack, can_await_stops(&server.deploys.store.state()));
+    Box::pin(describe_replication(server, stack, plan)).await?;
+    let declared = Box::pin(image_volumes(server, stack)).await;
     plan.problems
         .extend(anonymous_volume_warnings(stack, &declared));
 
-    let changed = Box::pin(changed_volumes(api, content, plan)).await;
+    let changed = Box::pin(changed_volumes(server, content, plan)).await;
     plan.problems.extend(changed);
-    let (nodes, swarm) = Box::pin(api.parts().manager()?.nodes_and_swarm()).await?;
+    let (nodes, swarm) = Box::pin(server.deploys.engine.nodes_and_swarm()).await?;
     let images = missing::images(plan, stack);
-    let conflicts = |inventories: &_| port_conflicts(api, stack, plan, &nodes, &swarm, inventories);
+    let conflicts =
+        |inventories: &_| port_conflicts(server, stack, plan, &nodes, &swarm, inventories);
     // A deploy waits for slow nodes only if something is wrong.
     if images.is_empty() && conflicts(&BTreeMap::new()).is_empty() {
         return Ok(());
     }
-    let inventories = Box::pin(inventory::collect(api.store(), &images)).await;
+    let inventories = Box::pin(inventory::collect(&server.deploys.store, &images)).await;
     let conflicts = conflicts(&inventories);
     plan.problems.extend(conflicts);
     missing::refuse_unavailable(plan, stack, &nodes, |node, image| {
@@ -75,15 +76,16 @@ pub(super) async fn check(
 }
 
 async fn describe_replication(
-    api: &Api,
+    server: &Server<'_>,
     stack: &Stack,
     plan: &mut StackPlan,
-) -> Result<(), Problem> {
-    let (volumes, _) = VOLUMES.read_or_default(&api.store().state())?;
+) -> Result<(), DeployError> {
+    let (volumes, _) = VOLUMES.read_or_default(&server.deploys.store.state())?;
     let present = match volumes.volumes.values().any(|one| one.replicate) {
         true => {
-            api.parts()
-                .manager()?
+            server
+                .deploys
+                .engine
                 .services_with_volumes(|_| false)
                 .await?
         }
@@ -96,7 +98,11 @@ async fn describe_replication(
 }
 
 /// Compares the stack's volumes with those on the nodes. A stack that only keeps its plain volumes asks no node.
-async fn changed_volumes(api: &Api, content: &Content, plan: &StackPlan) -> Vec<StackProblem> {
+async fn changed_volumes(
+    server: &Server<'_>,
+    content: &Content,
+    plan: &StackPlan,
+) -> Vec<StackProblem> {
     let is_written = |name: &str| {
         plan.services
             .iter()
@@ -109,8 +115,8 @@ async fn changed_volumes(api: &Api, content: &Content, plan: &StackPlan) -> Vec<
         return Vec::new();
     }
     let (inventories, state) = (
-        inventory::collect(api.store(), &[]).await,
-        api.store().state(),
+        inventory::collect(&server.deploys.store, &[]).await,
+        server.deploys.store.state(),
     );
     let present = state.members().flat_map(|member| {
         let volumes = inventories
@@ -133,21 +139,22 @@ async fn changed_volumes(api: &Api, content: &Content, plan: &StackPlan) -> Vec<
 }
 
 /// Looks up the `VOLUME` paths of the stack's images: in the cluster's registry, or else on the nodes.
-async fn image_volumes(api: &Api, stack: &Stack) -> ImageVolumes {
+async fn image_volumes(server: &Server<'_>, stack: &Stack) -> ImageVolumes {
     let (mut found, mut unknown) = (ImageVolumes::new(), Vec::new());
-    let copies = Copies::of(&api.store().state());
+    let copies = Copies::of(&server.deploys.store.state());
     for image in images_to_inspect(stack) {
         let name = copies
             .any(&stack.name, &image)
             .unwrap_or_else(|| image.clone());
-        let stored = async { api.parts().images().ok()?.config(&name).await };
+        let stored = (server.image_config)(name);
         match tokio::time::timeout(LOOKUP_TIMEOUT, stored).await {
             Ok(Some(config)) => drop(found.insert(image, declared_volumes(&config["config"]))),
             _ => unknown.push(image),
         }
     }
     if !unknown.is_empty() {
-        let inventories = inventory::collect_within(api.store(), &unknown, LOOKUP_TIMEOUT).await;
+        let inventories =
+            inventory::collect_within(&server.deploys.store, &unknown, LOOKUP_TIMEOUT).await;
         for (image, paths) in inventories.into_values().flat_map(|one| one.images) {
             let known = found.entry(image).or_default();
             known.extend(paths.into_iter().flatten());
@@ -157,14 +164,14 @@ async fn image_volumes(api: &Api, stack: &Stack) -> ImageVolumes {
 }
 
 fn port_conflicts(
-    api: &Api,
+    server: &Server<'_>,
     stack: &Stack,
     plan: &StackPlan,
     nodes: &Value,
     swarm: &Value,
     inventories: &BTreeMap<NodeId, Inventory>,
 ) -> Vec<StackProblem> {
-    let state = api.store().state();
+    let state = server.deploys.store.state();
     let agents = state.members().map(|member| {
         // A member's row has the registry's port even if the registry is disabled.
         let registry = match inventories.get(&member.id) {
@@ -186,22 +193,22 @@ fn port_conflicts(
 }
 
 /// Masks the values in the plan that may be secret.
-pub(super) async fn mask(api: &Api, content: &Content, plan: &mut StackPlan) {
+pub(super) async fn mask(server: &Server<'_>, content: &Content, plan: &mut StackPlan) {
     if content.options.by_deployer {
         // An operator may have written the earlier files, so a deployer sees none of their values.
         let mut wanted = content.stack.clone();
-        if content.options.back.is_some() {
+        if content.options.context.back.is_some() {
             wanted.from_environment.clear();
         }
         return masking::mask(plan, &wanted, None);
     }
-    let deployed = Box::pin(deployed(api, &content.stack.name, plan.number)).await;
+    let deployed = Box::pin(deployed(server, &content.stack.name, plan.number)).await;
     masking::mask(plan, &content.stack, deployed.as_ref());
 }
 
 /// The stack of the newest deploy before deploy `number`. Without it, all old values are masked.
-async fn deployed(api: &Api, name: &str, number: Option<u64>) -> Option<Stack> {
-    let deploys = api.parts().deploys().ok()?;
+async fn deployed(server: &Server<'_>, name: &str, number: Option<u64>) -> Option<Stack> {
+    let deploys = server.deploys;
     let (history, _) = deploys.history(name).ok()?;
     let mut newest_first = history.deploys.iter().rev();
     let previous = newest_first.find(|deploy| number.is_none_or(|own| deploy.number < own))?;

@@ -1,0 +1,184 @@
+//! Admits a deploy: plans it, checks it, and records it unless it is a dry run. A refusal changes nothing.
+
+use std::collections::BTreeSet;
+
+use futures_util::future::BoxFuture;
+use serde_json::Value;
+use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::membership::authority::Authority;
+use swarmer_core::model::{Operator, Requester};
+use swarmer_plan::deploys::project::{PROJECTS, orphan_problems};
+use swarmer_plan::deploys::verdict::Verdict;
+use swarmer_plan::proxy::{CaOptionsChange, Setting};
+use swarmer_plan::spec::choices::Choices;
+use swarmer_plan::stacks::stack_changes::StackPlan;
+use swarmer_runtime::task::clock;
+
+use super::policy::ask_for_logins;
+use super::{Content, DeployError, Deploys, PresentStack, safeguards};
+use crate::docker::EngineError;
+use crate::proxy::{self, ProxyCommands};
+
+/// The parts of a server that admit a deploy.
+pub struct Server<'s> {
+    pub deploys: &'s Deploys,
+    pub node: &'s LocalNode,
+    pub authority: &'s Authority,
+    /// Returns the configuration of an image in the cluster's registry.
+    pub image_config: &'s (dyn Fn(String) -> BoxFuture<'s, Option<Value>> + Sync),
+}
+
+pub struct DeployRequest {
+    pub content: Content,
+    pub source: Source,
+    /// It has the timeout, the commit and the other options that are stored with the result.
+    pub verdict: Verdict,
+    pub by: Operator,
+    pub is_dry_run: bool,
+    pub converts: bool,
+    pub shows_values: bool,
+}
+
+/// Where the stack of a deploy comes from.
+pub enum Source {
+    File,
+    /// The earlier deploy with this number.
+    Rollback(u64),
+    Project(Box<Project>),
+}
+
+/// What a deploy of `swarmer up` has in addition to its stack.
+pub struct Project {
+    pub previous: Choices,
+    pub started: Option<u64>,
+    pub orphans: BTreeSet<String>,
+    /// The proxy gets this setting if it is disabled.
+    pub proxy: Option<Setting>,
+}
+
+impl Source {
+    fn project(&self) -> Option<&Project> {
+        match self {
+            Self::Project(project) => Some(project),
+            _ => None,
+        }
+    }
+}
+
+impl Server<'_> {
+    /// Returns the plan as the caller may see it. It has a number if a deploy has started.
+    pub async fn admit(&self, mut request: DeployRequest) -> Result<StackPlan, DeployError> {
+        let deploys = self.deploys;
+        let (mut plan, runs) = match Box::pin(deploys.checked_plan(&mut request.content)).await {
+            Err(error) if request.is_dry_run => return ask_for_logins(error, &request.content),
+            planned => planned?,
+        };
+        let (content, name) = (&request.content, &request.content.stack.name);
+        let present = deploys.present(name).await?;
+        Box::pin(self.check(&request, &present, &mut plan)).await?;
+        let unmasked = (request.shows_values && !content.options.by_deployer).then(|| plan.clone());
+        safeguards::mask(self, content, &mut plan).await;
+        let mut shown = unmasked.unwrap_or_else(|| plan.clone());
+        if let Some(id) = request
+            .verdict
+            .request
+            .as_ref()
+            .filter(|_| !request.is_dry_run)
+        {
+            shown.number = deploys.requested(name, id).await?;
+        }
+        if request.is_dry_run || shown.number.is_some() {
+            return Ok(shown);
+        }
+        if let Some(problem) = plan.problems.iter().find(|problem| problem.fails) {
+            return Err(EngineError::of_deploy(problem.what.clone()).into());
+        }
+        deploys.record_owners(content, &present.services).await?;
+        Box::pin(self.accept(&request, &plan)).await?;
+        Box::pin(deploys.apply_logins(content)).await?;
+        let verdict = &mut request.verdict;
+        // A CI job that deploys every hour must not push all other deploys out of the history.
+        if runs
+            && present.command == Some(content.options.command)
+            && let Some(failing_urls) = Box::pin(deploys.check_unchanged(content)).await?
+        {
+            deploys.adopt_inputs(name, verdict.inputs.as_ref()).await?;
+            shown.failing_urls = failing_urls;
+            shown
+                .problems
+                .extend(Box::pin(deploys.copy_unchanged(content)).await?);
+            return Ok(shown);
+        }
+        verdict.start_at(clock::unix_millis());
+        if verdict.has_default_timeout {
+            verdict.deadline += plan.stop_seconds.unwrap_or(0) * 1000;
+        }
+        shown.number = Some(deploys.enqueue(content, &plan, request.by, verdict).await?);
+        Ok(shown)
+    }
+
+    async fn check(
+        &self,
+        request: &DeployRequest,
+        present: &PresentStack,
+        plan: &mut StackPlan,
+    ) -> Result<(), DeployError> {
+        let (Content { stack, options }, project) = (&request.content, request.source.project());
+        match request.source {
+            Source::Rollback(number) => plan.back_to = Some(number),
+            _ => options
+                .command
+                .check(&stack.name, present.command, request.converts, plan),
+        }
+        if let Some(project) = project {
+            let orphans = orphan_problems(stack, &project.orphans, &present.services, plan);
+            plan.problems.extend(orphans);
+        }
+        let proxy = project.and_then(|project| project.proxy.as_ref());
+        safeguards::check(self, &request.content, plan, proxy).await
+    }
+
+    /// Makes the changes that accompany a deploy.
+    async fn accept(&self, request: &DeployRequest, plan: &StackPlan) -> Result<(), DeployError> {
+        let (content, project, store) = (
+            &request.content,
+            request.source.project(),
+            &self.deploys.store,
+        );
+        let (record, _) = PROJECTS
+            .named(&content.stack.name)
+            .read_or_default(&store.state())?;
+        let stored = record.settings.choices;
+        let wanted = content
+            .options
+            .settings
+            .as_ref()
+            .map(|settings| &settings.choices);
+        if project.is_some_and(|one| stored != one.previous && Some(&stored) != wanted) {
+            return Err(DeployError::Invalid(
+                "another `swarmer up` has changed the stack's hosts, ports or mounts meanwhile: run the command again".to_owned(),
+            ));
+        }
+        let started = project.and_then(|project| project.started);
+        self.deploys.accept(content, plan, started).await?;
+        let is_disabled = proxy::setting(&store.state())?.is_none();
+        if let Some(setting) = project
+            .and_then(|one| one.proxy.clone())
+            .filter(|_| is_disabled)
+        {
+            let commands = ProxyCommands {
+                node: self.node,
+                store,
+                authority: self.authority,
+            };
+            commands
+                .enable(
+                    Requester::Operator(request.by),
+                    setting,
+                    &CaOptionsChange::default(),
+                )
+                .await?;
+        }
+        Ok(())
+    }
+}
