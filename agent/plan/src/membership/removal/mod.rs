@@ -144,7 +144,7 @@ fn without_server(status: &ClusterStatus, server: &MemberSummary, how: Removal) 
         1 => "1 voting server remains".to_owned(),
         more => format!("{more} voting servers remain"),
     };
-    Some(match may_fail(&rest) {
+    Some(match may_fail(&rest, is_alive) {
         Ok(more) => Cost::small(format!("Afterwards {vote}, of which {more} may fail.")),
         Err(why) => Cost::loss(
             Loss::Quorum,
@@ -167,7 +167,11 @@ fn without_manager(status: &ClusterStatus, node: &MemberSummary) -> Option<Cost>
         return None;
     }
     let others = status.members.iter();
-    let others = others.filter(|other| manages(other) && other.name != node.name);
+    let is_stopped = |member: &MemberSummary| {
+        member.voter && EngineRole::reported(&member.report) == Some(EngineRole::Silent)
+    };
+    let others =
+        others.filter(|other| (manages(other) || is_stopped(other)) && other.name != node.name);
     let rest: Vec<_> = others.collect();
     let managers = match rest.len() {
         0 => {
@@ -180,23 +184,28 @@ fn without_manager(status: &ClusterStatus, node: &MemberSummary) -> Option<Cost>
         1 => "1 manager".to_owned(),
         more => format!("{more} managers"),
     };
-    Some(match may_fail(&rest) {
-        Ok(more) => Cost::small(format!(
-            "The Docker Swarm keeps {managers}, of which {more} may fail without losing the quorum."
-        )),
-        Err(why) => Cost::loss(
-            Loss::Swarm,
-            format!(
-                "The Docker Swarm loses its quorum: it keeps {managers}, {why}. Without a quorum, its services cannot be changed or moved."
+    Some(
+        match may_fail(&rest, |other| is_alive(other) && !is_stopped(other)) {
+            Ok(more) => Cost::small(format!(
+                "The Docker Swarm keeps {managers}, of which {more} may fail without losing the quorum."
+            )),
+            Err(why) => Cost::loss(
+                Loss::Swarm,
+                format!(
+                    "The Docker Swarm loses its quorum: it keeps {managers}, {why}. Without a quorum, its services cannot be changed or moved."
+                ),
             ),
-        ),
-    })
+        },
+    )
 }
 
 /// How many more of them may fail, or why they have no majority.
-fn may_fail(group: &[&MemberSummary]) -> Result<String, String> {
+fn may_fail(
+    group: &[&MemberSummary],
+    answers: impl Fn(&MemberSummary) -> bool,
+) -> Result<String, String> {
     let needed = group.len() / 2 + 1;
-    let silent = group.iter().filter(|member| !is_alive(member));
+    let silent = group.iter().filter(|member| !answers(member));
     let silent: Vec<&str> = silent.map(|member| member.name.as_str()).collect();
     match (group.len() - silent.len()).checked_sub(needed) {
         Some(0) => Ok("none".to_owned()),

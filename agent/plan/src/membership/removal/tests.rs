@@ -129,6 +129,8 @@ fn the_swarm_s_managers_need_a_quorum_of_their_own() {
     };
     let of = |status: &ClusterStatus| impact(status, "s1", &[], Removal::Leaves);
     assert!(of(&status).costs[1].contains("keeps 2 managers, of which none may fail"));
+    engine(&mut status, 1, "silent");
+    assert_eq!(of(&status).loses.as_deref(), Some("swarm"));
     engine(&mut status, 1, "starting");
     assert!(of(&status).costs[1].contains("keeps 1 manager"));
     engine(&mut status, 2, "starting");
