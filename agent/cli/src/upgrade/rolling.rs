@@ -211,6 +211,10 @@ impl<'c> Orchestrator<'c> {
             return Ok(false);
         }
         if self.roll.state == UpgradeState::Paused {
+            // People deploy during a pause, and an older leader would drop newer settings.
+            if self.roll.obstacles(status).is_empty() && self.hand_over(status).await? {
+                return Ok(false);
+            }
             output::line("the upgrade is paused; continue with `swarmer upgrade resume`")?;
             return Ok(true);
         }
