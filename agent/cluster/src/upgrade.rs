@@ -9,7 +9,7 @@ use swarmer_core::state::{Record, RecordError, State};
 use swarmer_plan::upgrade::rolling::in_place::IN_PLACE;
 use swarmer_plan::upgrade::rolling::{ROLL, RollingUpgrade, UpgradeState};
 use swarmer_plan::upgrade::settings::{SETTINGS, Settings};
-use swarmer_plan::upgrade::{OLDEST_READER, READERS, Readers, Version};
+use swarmer_plan::upgrade::{FORMATS, READERS, Readers, Version};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 
 use crate::store::{Store, StoreError, Watch};
@@ -43,17 +43,17 @@ pub enum UpgradeError {
 struct Readiness {
     store: Arc<Store>,
     members: Watch,
-    is_current_founder: bool,
+    oldest_founder: Option<Version>,
 }
 
-/// Runs on every server, because the leader may have an older version. `is_current_founder`: this server has
-/// founded the cluster, and no founder had an older version.
-pub async fn run(store: Arc<Store>, is_current_founder: bool, shutdown: Shutdown) {
+/// Runs on every server, because the leader may have an older version. Only a founder of the cluster knows the
+/// version of the `oldest_founder`.
+pub async fn run(store: Arc<Store>, oldest_founder: Option<Version>, shutdown: Shutdown) {
     let members = store.watch(vec![Topic::Members]);
     let round = Readiness {
         store,
         members,
-        is_current_founder,
+        oldest_founder,
     };
     Looper::new("upgrade", TICK, &shutdown).run(round).await;
 }
@@ -66,14 +66,22 @@ impl Round for Readiness {
     }
 
     async fn round(&mut self) -> Result<Next, UpgradeError> {
-        let state = self.store.state();
-        let (readers, index) = READERS.read_or_default(&state)?;
-        let next = readers.next(&OLDEST_READER, state.time(), members(&state));
-        if let Some(mut next) = next.filter(|_| state.cluster().is_some()) {
+        for (version, record) in FORMATS {
+            let state = self.store.state();
+            let (readers, index) = record.read_or_default(&state)?;
+            let next = readers.next(&version, state.time(), members(&state));
+            let Some(mut next) = next.filter(|_| state.cluster().is_some()) else {
+                continue;
+            };
             if let Some(gone) = &mut next.gone {
-                gone.since_founding = self.is_current_founder && index == 0;
+                gone.since_founding = self.oldest_founder.as_ref() >= Some(&version) && index == 0;
             }
-            write(&self.store, Requester::Agent, (&readers, index), &next).await?;
+            if next.are_all(&version) {
+                admit_only(&self.store, Requester::Agent, &version).await?;
+            }
+            self.store
+                .compare_and_set(record.put(Some(&next), Some(index))?)
+                .await?;
         }
         Ok(Next::OnTick)
     }
@@ -81,7 +89,11 @@ impl Round for Readiness {
 
 /// Rules out a downgrade, at an operator's request. Returns the oldest version that the cluster now admits.
 pub async fn finish(store: &Store, requester: Requester) -> Result<Readers, UpgradeError> {
-    admit_only(store, requester, &OLDEST_READER).await
+    let mut readers = Readers::default();
+    for (version, _) in FORMATS {
+        readers = admit_only(store, requester, &version).await?;
+    }
+    Ok(readers)
 }
 
 /// Stops admitting nodes that are older than `version`. Fails if a member is.
@@ -90,15 +102,20 @@ pub async fn admit_only(
     requester: Requester,
     version: &Version,
 ) -> Result<Readers, UpgradeError> {
-    store.linearize().await?;
-    let state = store.state();
-    let (readers, index) = READERS.read_or_default(&state)?;
-    let finished = readers.finish(version, members(&state));
-    let finished = finished.map_err(UpgradeError::Older)?;
-    if finished != readers {
-        write(store, requester, (&readers, index), &finished).await?;
+    loop {
+        store.linearize().await?;
+        let state = store.state();
+        let (readers, index) = READERS.read_or_default(&state)?;
+        let finished = readers.finish(version, members(&state));
+        let finished = finished.map_err(UpgradeError::Older)?;
+        if finished == readers {
+            return Ok(finished);
+        }
+        store
+            .write_for(requester, READERS.put(Some(&finished), Some(index))?)
+            .await?;
+        tracing::info!(oldest = %version, "the upgrade is finished: nodes with older versions can no longer join");
     }
-    Ok(finished)
 }
 
 /// Fails while the cluster admits nodes that are older than `version`. A cluster that has never had such a node
@@ -113,8 +130,14 @@ pub async fn require_finished(
     if readers.are_all(version) {
         return Ok(());
     }
-    if readers.was_founded_with(version) && finish(store, requester).await?.are_all(version) {
-        return Ok(());
+    for (_, record) in FORMATS {
+        if record
+            .read_or_default(&store.state())?
+            .0
+            .was_founded_with(version)
+        {
+            return admit_only(store, requester, version).await.map(drop);
+        }
     }
     Err(UpgradeError::Unfinished(version.clone()))
 }
@@ -175,20 +198,4 @@ pub fn admit(state: &State, member: &Member) -> Result<(), String> {
 
 fn members(state: &State) -> impl Iterator<Item = &Member> {
     state.members().map(|member| &**member)
-}
-
-/// Replaces the record `before`, which has this index. If another server was faster, the next round sees
-/// what it wrote.
-async fn write(
-    store: &Store,
-    requester: Requester,
-    (before, index): (&Readers, u64),
-    next: &Readers,
-) -> Result<(), UpgradeError> {
-    let op = READERS.put(Some(next), Some(index))?;
-    store.write_for(requester, op).await?;
-    if next.oldest != before.oldest {
-        tracing::info!(oldest = %next.oldest, "the upgrade is finished: nodes with older versions can no longer join");
-    }
-    Ok(())
 }

@@ -29,7 +29,9 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use self::keys::Keys;
-pub use self::project::{LoadedProject, Project, ReadFile};
+pub use self::project::{
+    LoadedProject, Project, ReadFile, environment, read_env_file, write_env_file,
+};
 use self::sections::Sections;
 pub use self::translate::{
     Build, Inputs, LocalData, LocalEntry, LocalFiles, MountQuestion, Note, PinnedVolume,

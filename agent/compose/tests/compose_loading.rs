@@ -70,6 +70,7 @@ impl Case {
         };
         let (name, directory) = (values("-p").pop(), values("--project-directory").pop());
         let project = Project {
+            stored: None,
             working_directory: self.directory.to_str().unwrap(),
             files: &values("-f"),
             env_files: &values("--env-file"),

@@ -18,6 +18,7 @@ pub mod restarts;
 pub mod rollout;
 pub mod sites;
 pub mod undo;
+pub mod variables;
 pub mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet};

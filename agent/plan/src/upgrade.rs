@@ -18,8 +18,15 @@ pub const READERS: Record<Readers> = Record::new("upgrade/readers");
 
 /// The oldest version that understands everything that this version may write: Raft entries, snapshots, calls
 /// between agents and the workers' copy. A change that older versions must not meet raises it, and is used only
-/// if [`Readers::are_all`] allows it. Version 0.3.0 has introduced restricted tokens.
-pub const OLDEST_READER: Version = Version::new(0, 3, 0);
+/// if [`Readers::are_all`] allows it. Version 0.5.0 has introduced stored variables, previews and backup retention.
+pub const OLDEST_READER: Version = Version::new(0, 5, 0);
+
+/// Each version with new formats, and the record that counts the time until they are enabled. Older servers would
+/// reset a count in [`READERS`] that is for a version which they do not know.
+pub const FORMATS: [(Version, Record<Readers>); 2] = [
+    (Version::new(0, 3, 0), READERS),
+    (OLDEST_READER, Record::new("upgrade/readers-0.5.0")),
+];
 
 /// After the last older member is gone: so long somebody may still want to go back.
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -69,7 +76,7 @@ impl Readers {
         ))
     }
 
-    /// What the record becomes as time goes by; `None`: it stays. `wanted` is [`OLDEST_READER`].
+    /// What the record becomes as time goes by; `None`: it stays. `wanted` is from [`FORMATS`].
     #[must_use]
     pub fn next<'m>(
         &self,
@@ -131,12 +138,6 @@ impl Readers {
             gone: None,
         }
     }
-}
-
-/// Whether all founders of a cluster had the formats of this version.
-#[must_use]
-pub fn are_current(founders: &[Member]) -> bool {
-    founders.iter().all(|one| version_of(one) >= OLDEST_READER)
 }
 
 /// Whether every server would end the wait for a container that stops slowly (V5).

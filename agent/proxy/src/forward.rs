@@ -22,7 +22,7 @@ use crate::metrics::{CountedRequest, STALL};
 use crate::pool::{self, Lease};
 use crate::protocol_detection::{self, Detected};
 use crate::relay::{BLOCKED_TIMEOUT, relay};
-use crate::reply::{Body, Reply, close_after, text};
+use crate::reply::{Body, Reply, as_page, close_after, text};
 use crate::request_body::{self, RequestBody, Stage, Upload};
 use crate::retry::Retry;
 use crate::routing_table::{RoutingTable, Shared, Target, TaskId};
@@ -100,6 +100,10 @@ impl Forwarder {
         let (mut parts, body) = request.into_parts();
         let transport = Transport::of(site.protocol, &parts.headers);
         let timeout = timeout_of(site, &parts.headers);
+        let is_browser = parts
+            .headers
+            .get(hyper::header::ACCEPT)
+            .is_some_and(|types| types.as_bytes().starts_with(b"text/html"));
         let upgrade = parts.extensions.remove::<OnUpgrade>();
         let upgrade = upgrade.filter(|_| parts.headers.contains_key(UPGRADE));
         let (request, upload) = request_body::attach(parts, body, transport.version);
@@ -117,6 +121,7 @@ impl Forwarder {
                 let newer = || self.shared.now().task_id(&site.id, target);
                 (reply, view.task_id(&site.id, target).or_else(newer))
             }
+            Err(failure) if is_browser => (as_page(self.explain(site, failure)), None),
             Err(failure) => (self.explain(site, failure), None),
         }
     }

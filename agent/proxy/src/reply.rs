@@ -82,6 +82,18 @@ pub(crate) fn text(status: StatusCode, text: &str) -> Reply {
     reply
 }
 
+/// Replaces the text of the proxy's own 5xx response with a page for a browser.
+pub(crate) fn as_page(mut reply: Reply) -> Reply {
+    if reply.status().is_server_error() {
+        *reply.body_mut() = Body::Own(Bytes::from_static(include_bytes!("unavailable.html")));
+        reply.headers_mut().insert(
+            CONTENT_TYPE,
+            HeaderValue::from_static("text/html; charset=utf-8"),
+        );
+    }
+    reply
+}
+
 /// The response for a host name and path that belong to no service.
 pub(crate) fn unknown(host: &str) -> Reply {
     let reason = format!("no service is configured for host {host} and this path");

@@ -32,16 +32,16 @@ export function StackDeploys({ stack, deploys }: { stack: string; deploys: Deplo
     <section aria-label="Deploys" class={stale.value ? "stale" : ""}>
       <div class="head"><h2>Deploys</h2><Copy dim text={`swarmer stack history ${stack}`} /></div>
       <table class="folds deploys">
-        <thead><tr>{["Deploy", "Commit", "Changes"].map((title) => <th scope="col" key={title}>{title}</th>)}<th /></tr></thead>
+        <thead><tr>{["Commit", "Deploy", "Changes"].map((title) => <th scope="col" key={title}>{title}</th>)}<th /></tr></thead>
         <tbody>
           {deploys.slice(0, showsAll.value ? undefined : LISTED).map((deploy, index) => {
             const { number, time, by, back_to, changes, commit } = deploy;
             return (
               <Fragment key={number}>
                 <tr>
-                  <td><div><ResultMark deploy={deploy} /> Deploy {number} {labelOf(deploy).text}</div><div class="dim">{ago(Math.max(1000, now.value - time))} ago, by {by}</div></td>
                   <td><Commit commit={commit} /></td>
-                  <td>{back_to !== null && `rollback to deploy ${back_to}`} {changes.map((change) => <div key={change}>{change}</div>)}</td>
+                  <td><div><ResultMark deploy={deploy} /> Deploy {number} {labelOf(deploy).text}</div><div class="dim">{ago(Math.max(1000, now.value - time))} ago, by {by}</div></td>
+                  <td>{back_to !== null && `rollback to deploy ${back_to}`} {changes.map((change) => <div key={change} title={change}>{change.replace(/ image: [^,]+/, " new image")}</div>)}</td>
                   <td class="num">
                     {operator && index > 0 && <button class="btn small" disabled={!!stale.value} title={stale.value} aria-label={`Roll back to deploy ${number}`} onClick={() => void rollBack(stack, number).catch((error: Error) => say(error.message))}>Roll back…</button>}
                   </td>

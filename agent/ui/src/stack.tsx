@@ -84,6 +84,17 @@ function JobTable({ stack, rows }: { stack: string; rows: ServiceRow[] }): JSX.E
   );
 }
 
+function Variables({ stack }: { stack: string }): JSX.Element | null {
+  const names = useAnswer<{ names: string[] }>(`swarmer/variables/${encodeURIComponent(stack)}`).answer.value?.names;
+  if (!names?.length) return null;
+  return (
+    <section aria-label="Variables">
+      <div class="head"><h2>Variables</h2></div>
+      <p class="mono dim">{names.join(", ")}</p>
+    </section>
+  );
+}
+
 export function StackPage({ name }: { name: string }): JSX.Element {
   const encoded = encodeURIComponent(name);
   const { answer, refused } = useAnswer<DeployEntry[]>(seesSwarm ? `swarmer/stacks/${encoded}` : "");
@@ -121,6 +132,7 @@ export function StackPage({ name }: { name: string }): JSX.Element {
         <div class="stack">
           {volumes.length > 0 && <VolumeTable stack={name} volumes={volumes} />}
           {!!jobs?.length && <JobTable stack={name} rows={jobs} />}
+          <Variables stack={name} />
         </div>
       </div>
       <Graphs query={`stack=${encoded}`} deploys={deploys} showLogs={showLogs} />

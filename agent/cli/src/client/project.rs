@@ -6,7 +6,10 @@ use std::path::Path;
 
 use clap::Args;
 use swarmer_compose::{LoadedProject, Project};
+use swarmer_plan::deploys::variables::StoredVariables;
 
+use super::connect::Connect;
+use super::projects;
 use crate::failure::Failure;
 
 /// The limit for Compose files and env files.
@@ -27,8 +30,10 @@ pub(crate) struct ProjectOptions {
     #[arg(long, value_name = "DIRECTORY")]
     project_directory: Option<String>,
     /// The stack's name. Default: COMPOSE_PROJECT_NAME, else `name:` in the file, else the directory's name
-    #[arg(short = 'p', long, alias = "project-name")]
+    #[arg(short = 'p', long, alias = "project-name", visible_alias = "stack")]
     pub(crate) name: Option<String>,
+    #[arg(skip)]
+    pub(crate) stored: Box<StoredVariables>,
 }
 
 impl ProjectOptions {
@@ -39,6 +44,30 @@ impl ProjectOptions {
             name: name.map(str::to_owned),
             ..Self::default()
         }
+    }
+
+    /// Adds the variables that the cluster stores for the project's stack. They cannot change the stack's name.
+    pub(crate) async fn with_stored(&self, connect: &Connect<'_>) -> Result<Self, Failure> {
+        let Some(name) = self.stack_name() else {
+            return Ok(self.clone());
+        };
+        let stored = projects::variables(&connect.operator()?, &name).await?;
+        Ok(Self {
+            name: Some(name),
+            stored: Box::new(stored),
+            ..self.clone()
+        })
+    }
+
+    /// The variables of the local `.env` that are not stored with the same value.
+    pub(crate) fn ignored_variables(&self) -> Vec<String> {
+        let local =
+            self.with_project(|project| project.stored.and_then(|_| project.local_variables()));
+        let local = local.ok().flatten().unwrap_or_default().into_iter();
+        local
+            .filter(|(name, value)| self.stored.values.get(name) != Some(value))
+            .map(|(name, _)| name)
+            .collect()
     }
 
     pub(crate) fn load(&self) -> Result<LoadedProject, Failure> {
@@ -88,6 +117,7 @@ impl ProjectOptions {
             project_directory: self.project_directory.as_deref(),
             variable: &|name| std::env::var(name).ok(),
             file: &read,
+            stored: (self.stored.revision != 0).then_some(&self.stored.values),
         }))
     }
 }

@@ -41,6 +41,7 @@ pub(crate) struct Options {
     pub(crate) timeout: Option<Duration>,
     pub(crate) detach: bool,
     pub(crate) rollback_on_failure: bool,
+    pub(crate) compatible_migrations: bool,
     pub(crate) show_values: bool,
     /// Only the waits that last are printed.
     pub(crate) is_brief: bool,
@@ -84,6 +85,12 @@ impl StackClient {
     /// Deploys the stack that `swarmer up` has translated, instead of a Compose file.
     pub(crate) fn of_project(mut self) -> Self {
         self.deploy_path = projects::path(&self.stack.name);
+        self
+    }
+
+    /// Deploys the running stack with changed variables.
+    pub(crate) fn of_variables(mut self) -> Self {
+        self.deploy_path = projects::variables_path(&self.stack.name);
         self
     }
 
@@ -189,6 +196,9 @@ impl StackClient {
         }
         if self.options.rollback_on_failure {
             query.push_str("&rollback_on_failure");
+        }
+        if self.options.compatible_migrations {
+            query.push_str("&compatible_migrations");
         }
         self.put(&query, body, true).await
     }

@@ -10,7 +10,7 @@ use futures_util::future::LocalBoxFuture;
 
 use self::applications::operations::{self, cp, exec, logs, port_forward, restart, stop};
 use self::applications::{
-    certificate, deploy, docker, down, job, proxy, ps, registry, stack, stats, up, volume,
+    certificate, deploy, docker, down, env, job, proxy, ps, registry, stack, stats, up, volume,
 };
 use self::cluster::{
     alert, audit, backup, ca, cloud_init, leave, limits, login, members, recover, snapshot, status,
@@ -50,7 +50,7 @@ pub enum Command {
     Lock(lock::Arguments),
     /// Run a command whenever keys, services, nodes or checks change
     Watch(watch::Arguments),
-    /// List, inspect and register services in the catalog
+    /// List and register Consul services (for applications: `ps`)
     Services(services::Arguments),
     /// List services and nodes for scripts, like `consul catalog`
     #[command(subcommand)]
@@ -61,6 +61,8 @@ pub enum Command {
     Up(Box<up::Arguments>),
     /// Remove a project's stack, and keep its data
     Down(down::Arguments),
+    /// Store a stack's variables in the cluster, in place of .env
+    Env(Box<env::Arguments>),
     /// Deploy a Swarm stack file, like `docker stack deploy`
     Deploy(deploy::Arguments),
     /// List the services that run, with their health and URLs
@@ -128,7 +130,7 @@ pub enum Command {
     Recover(recover::Arguments),
     /// Generate cloud-init user data or a seed ISO for a new node
     CloudInit(cloud_init::Arguments),
-    /// Check configuration files, or print their JSON Schemas
+    /// Check the agent's configuration (for a project: `up --dry-run`)
     #[command(subcommand)]
     Config(config::ConfigCommand),
     /// Save, restore and inspect snapshots of the key-value store
@@ -189,6 +191,7 @@ async fn run(command: Command, connect: &Connect<'_>) -> Result<(), Failure> {
         Command::Scale(arguments) => Box::pin(restart::scale(&arguments, connect)).await,
         Command::PortForward(arguments) => Box::pin(port_forward::run(&arguments, connect)).await,
         Command::Job(command) => Box::pin(job::run(&command, connect)).await,
+        Command::Env(arguments) => Box::pin(env::run(&arguments, connect)).await,
         Command::Stack(command) => stack::run(&command, connect).await,
         Command::Volume(command) => volume::run(command, connect).await,
         Command::Registry(command) => registry::run(&command, connect).await,

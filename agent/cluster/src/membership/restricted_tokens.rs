@@ -6,7 +6,7 @@ use swarmer_core::model::grant::Grant;
 use swarmer_core::model::{NewEvent, Operator, Requester, Subject, TokenId, duration};
 use swarmer_core::state::RecordError;
 use swarmer_plan::access::{
-    INTRODUCED, RESTRICTED_TOKENS, RestrictedTokenRow, TokenRefusal, restricted_token,
+    INTRODUCED, RESTRICTED_TOKENS, RestrictedTokenRow, TokenRefusal, previews, restricted_token,
     restricted_tokens, tokens_to_delete,
 };
 use swarmer_runtime::pki::RestrictedToken;
@@ -58,7 +58,12 @@ pub async fn create(
             "its description must be one line of at most {MAX_DESCRIPTION} bytes"
         )));
     }
-    let finished = upgrade::require_finished(store, Requester::Operator(by), &INTRODUCED).await;
+    let version = if grant.pattern().is_some() {
+        previews::INTRODUCED
+    } else {
+        INTRODUCED
+    };
+    let finished = upgrade::require_finished(store, Requester::Operator(by), &version).await;
     finished.map_err(|error| match error {
         UpgradeError::Store(error) => error.into(),
         other => refused(other.to_string()),

@@ -1,14 +1,13 @@
 //! Reads `.env` and `env_file` by Compose's rules. Single quotes are literal, double quotes have escape sequences,
 //! and variables are filled in everywhere but in single quotes. Errors never quote a value.
 
-use std::collections::BTreeMap;
-
 use swarmer_core::config::error::{ConfigErrors, Place, Problem};
+use swarmer_plan::deploys::variables::is_variable_name;
 
 use super::interpolation::{Lookup, fill};
 use super::sources::file_error;
 
-pub(super) type Variables = BTreeMap<String, String>;
+pub(super) use swarmer_plan::spec::environment::Variables;
 
 pub(super) struct EnvFile<'a> {
     /// The file as messages name it.
@@ -31,6 +30,16 @@ impl EnvFile<'_> {
         outer: Lookup<'_>,
         variables: &mut Variables,
     ) -> Result<Vec<String>, ConfigErrors> {
+        self.read_after(&Variables::new(), outer, variables)
+    }
+
+    /// Like [`Self::read`]. Values may also use the `earlier` variables.
+    pub(super) fn read_after(
+        &self,
+        earlier: &Variables,
+        outer: Lookup<'_>,
+        variables: &mut Variables,
+    ) -> Result<Vec<String>, ConfigErrors> {
         let text = self.with_line_feeds();
         let (mut rest, mut warnings) = (text.trim_start(), Vec::new());
         while !rest.is_empty() {
@@ -50,7 +59,9 @@ impl EnvFile<'_> {
                 Statement::Inherited(name) => (name, outer(name)),
                 Statement::Literal(name, value) => (name, Some(value)),
                 Statement::Template(name, template) => {
-                    let lookup = |name: &str| outer(name).or_else(|| variables.get(name).cloned());
+                    let lookup = |name: &str| {
+                        outer(name).or_else(|| variables.get(name).or(earlier.get(name)).cloned())
+                    };
                     let filled = fill(&template, &lookup).map_err(error)?;
                     // The unset name is not shown, because it may be the rest of a password.
                     if !filled.unset.is_empty() {
@@ -81,6 +92,45 @@ impl EnvFile<'_> {
     }
 }
 
+/// Returns the variables of an env file, and warnings.
+pub fn read_env_file(
+    name: &str,
+    text: &str,
+    shell: &dyn Fn(&str) -> Option<String>,
+) -> Result<(Variables, Vec<String>), ConfigErrors> {
+    let mut variables = Variables::new();
+    let warnings = EnvFile { name, text }.read(shell, &mut variables)?;
+    Ok((variables, warnings))
+}
+
+/// Returns an env file from which Compose reads exactly these variables.
+#[must_use]
+pub fn write_env_file(variables: &Variables) -> String {
+    let escapes = [
+        ('\\', r"\\"),
+        ('"', r#"\""#),
+        ('$', r"\$"),
+        ('\n', r"\n"),
+        ('\r', r"\r"),
+    ];
+    let line = |(name, value): (&String, &String)| {
+        if value
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || "_-+.,:/@=%".contains(c))
+        {
+            format!("{name}={value}\n")
+        } else if !value.contains(['\'', '\\', '\r']) {
+            format!("{name}='{value}'\n")
+        } else {
+            let escaped = escapes
+                .iter()
+                .fold(value.clone(), |text, (from, to)| text.replace(*from, to));
+            format!("{name}=\"{escaped}\"\n")
+        }
+    };
+    variables.iter().map(line).collect()
+}
+
 enum Statement<'t> {
     Comment,
     /// A name without a value takes that of the shell.
@@ -100,8 +150,7 @@ fn statement(text: &str) -> Result<(Statement<'_>, &str), Problem> {
     let text = exported.unwrap_or(text);
     let (name, rest) = text.split_at(text.find(['=', ':', '\n']).unwrap_or(text.len()));
     let name = name.trim();
-    let is_allowed = |c: char| c.is_alphanumeric() || "_.-[]".contains(c);
-    if name.is_empty() || !name.chars().all(is_allowed) {
+    if !is_variable_name(name) {
         return Err(Problem::wrong("an invalid variable name", "NAME=value"));
     }
     let Some(value) = rest.strip_prefix(['=', ':']) else {

@@ -8,9 +8,11 @@ use swarmer_core::config::error::{ConfigErrors, Problem};
 use swarmer_core::config::yaml::{Node, Value};
 
 use super::super::variables;
+use super::environment::VariableUses;
 use super::interpolation::{Lookup, fill};
 use super::merging::{self, merge};
 use super::normalization::Base;
+use super::selection::{NAME, Selection};
 use super::sources::Sources;
 use super::{Project, paths, tree};
 
@@ -21,6 +23,8 @@ const MAX_WARNINGS: usize = 50;
 
 pub(super) struct Loader<'p> {
     pub(super) project: &'p Project<'p>,
+    pub(super) selection: &'p Selection,
+    pub(super) uses: RefCell<VariableUses>,
     pub(super) sources: Sources,
     /// The numbers of the nodes whose values come from a variable or an env file.
     pub(super) filled: BTreeSet<u32>,
@@ -39,9 +43,14 @@ pub(super) struct Loader<'p> {
 type Extended = BTreeMap<String, Node>;
 
 impl<'p> Loader<'p> {
-    pub(super) fn new(project: &'p Project<'p>) -> Self {
+    pub(super) fn new(project: &'p Project<'p>, selection: &'p Selection) -> Self {
+        let mut uses = VariableUses::default();
+        uses.base
+            .clone_from(project.stored.unwrap_or(&selection.variables));
         Self {
             project,
+            selection,
+            uses: RefCell::new(uses),
             sources: Sources::default(),
             filled: BTreeSet::new(),
             env_file_warnings: Vec::new(),
@@ -106,26 +115,46 @@ impl<'p> Loader<'p> {
             .borrow_mut()
             .entry(name.to_owned())
             .or_default() |= is_set;
+        let mut uses = self.uses.borrow_mut();
+        if name != NAME
+            && uses
+                .base
+                .get(name)
+                .is_some_and(|base| Some(base) != value.as_ref())
+        {
+            uses.overridden.insert(name.to_owned());
+        }
         value
     }
 
     /// Sets the default build context, and gives variables without a value that of the environment.
     fn complete(&mut self, service: &mut Node, directory: &str, variable: Lookup<'_>) {
-        let mut inherit = |pairs: Option<&mut Node>| {
+        let mut inherit = |pairs: Option<&mut Node>, is_environment: bool| {
             for (name, node) in pairs.into_iter().flat_map(tree::entries_mut) {
-                if node.value == Value::Null
-                    && let Some(value) = self.look_up(name, variable)
-                {
+                if node.value != Value::Null {
+                    continue;
+                }
+                let (value, uses) = (self.look_up(name, variable), self.uses.get_mut());
+                match is_environment {
+                    true => uses.add_value(
+                        node.number,
+                        name,
+                        None,
+                        [(name.to_owned(), value.clone())].into(),
+                    ),
+                    false => uses.other.extend([name.to_owned()]),
+                }
+                if let Some(value) = value {
                     node.value = Value::Text(value);
                     self.filled.insert(node.number);
                 }
             }
         };
-        inherit(tree::get_mut(service, "environment"));
+        inherit(tree::get_mut(service, "environment"), true);
         if let Some(build) =
             tree::get_mut(service, "build").filter(|build| build.value != Value::Null)
         {
-            inherit(tree::get_mut(build, "args"));
+            inherit(tree::get_mut(build, "args"), false);
             if tree::get(build, "context").is_none() {
                 let context = tree::text(build.number, directory);
                 tree::set(build, "context", context);
@@ -169,8 +198,17 @@ impl<'p> Loader<'p> {
     ) {
         match &mut node.value {
             Value::Text(text) if text.contains('$') => {
-                match fill(text, &|name| self.look_up(name, variable)) {
+                let read = RefCell::new(BTreeMap::new());
+                let look_up = |name: &str| {
+                    let value = self.look_up(name, variable);
+                    read.borrow_mut().insert(name.to_owned(), value.clone());
+                    value
+                };
+                match fill(text, &look_up) {
                     Ok(filled) => {
+                        self.uses
+                            .get_mut()
+                            .add_text(node.number, path, text, read.take());
                         *text = filled.text;
                         self.filled.extend(filled.has_value.then_some(node.number));
                         for name in filled.unset {
@@ -244,13 +282,22 @@ impl<'p> Loader<'p> {
         };
         let env_files = tree::get(entry, "env_file").map_or(&[][..], tree::items);
         let env_files = env_files.iter().filter_map(tree::scalar);
-        let env_files: Vec<String> = env_files.map(|path| base.absolute(&path)).collect();
-        let own = self.project.env_variables(
-            &env_files,
-            &directory,
-            variable,
-            &mut self.env_file_warnings,
-        )?;
+        let mut env_files: Vec<String> = env_files.map(|path| base.absolute(&path)).collect();
+        let is_replaced = |path: &String| {
+            self.project.stored.is_some() && self.selection.is_default_env_file(path)
+        };
+        let reads_default =
+            env_files.is_empty() && !is_replaced(&paths::absolute(&directory, ".env"));
+        env_files.retain(|path| !is_replaced(path));
+        let own = match reads_default || !env_files.is_empty() {
+            true => self.project.env_variables(
+                &env_files,
+                &directory,
+                variable,
+                &mut self.env_file_warnings,
+            )?,
+            false => BTreeMap::new(),
+        };
         let variable = |name: &str| variable(name).or_else(|| own.get(name).cloned());
         let mut root = self.project(&files, &directory, &variable)?;
         // Only this project has its own variables, so its configs and secrets must take their values now.

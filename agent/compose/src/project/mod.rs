@@ -2,6 +2,7 @@
 //! tree, whose nodes still know their file and line.
 
 mod dotenv;
+pub mod environment;
 mod interpolation;
 mod loader;
 mod merging;
@@ -27,6 +28,8 @@ use self::selection::Selection;
 use self::sources::Sources;
 use super::paths;
 
+pub use self::dotenv::{read_env_file, write_env_file};
+
 /// Reads the file at an absolute path. It returns `None` if the file does not exist, and otherwise fails with the cause.
 pub type ReadFile<'a> = &'a dyn Fn(&str) -> Result<Option<Vec<u8>>, String>;
 
@@ -43,6 +46,8 @@ pub struct Project<'a> {
     /// The shell's environment.
     pub variable: &'a dyn Fn(&str) -> Option<String>,
     pub file: ReadFile<'a>,
+    /// The variables that the cluster stores for the stack. They replace the project's `.env`.
+    pub stored: Option<&'a BTreeMap<String, String>>,
 }
 
 /// A project whose files are merged into one tree.
@@ -68,6 +73,7 @@ pub struct LoadedProject {
     pub optional_files: BTreeMap<String, bool>,
     /// For each of the `inactive_services`, a profile that activates it.
     pub inactive_profiles: BTreeMap<String, String>,
+    pub uses: environment::VariableUses,
     pub(super) root: Node,
     /// For each service, the keys whose values come from a variable or an env file.
     pub(super) from_environment: BTreeMap<String, BTreeSet<KeyPath>>,
@@ -81,13 +87,19 @@ impl Project<'_> {
         let name = selection.name(self)?;
         selection.set_name(&name);
         let variable = |name: &str| selection.variable(self, name);
-        let mut loader = Loader::new(self);
+        let mut loader = Loader::new(self, &selection);
         let mut root = loader.project(&selection.files, &selection.directory, &variable)?;
         let inactive_profiles = services::select(&mut root, &selection.profiles(self), &loader)?;
         services::read_env_files(&mut root, &variable, &mut loader)?;
         services::drop_unused(&mut root);
+        let mut uses = loader.uses.take();
+        let files = tree::section(&root, "configs").chain(tree::section(&root, "secrets"));
+        uses.other
+            .extend(files.filter_map(|(_, file)| tree::get_text(file, "environment")));
+        uses.other
+            .extend(["COMPOSE_FILE", "COMPOSE_PROFILES"].map(str::to_owned));
         let shown = |path: &String| paths::shown(self.working_directory, path);
-        let mut warnings = selection.warnings;
+        let mut warnings = selection.warnings.clone();
         for warning in loader.warnings() {
             // `.env` is often also an `env_file`, and is then read twice.
             if !warnings.contains(&warning) {
@@ -97,16 +109,17 @@ impl Project<'_> {
         Ok(LoadedProject {
             name,
             files: selection.files.iter().map(shown).collect(),
-            directory: selection.directory,
+            directory: selection.directory.clone(),
+            uses,
             warnings,
-            env_files: selection.env_files,
+            env_files: selection.env_files.clone(),
             used_variables: loader.variables.take(),
             optional_files: loader.optional_files.take(),
             inactive_services: inactive_profiles.keys().cloned().collect(),
             inactive_profiles,
             from_environment: services::from_environment(&root, &loader.filled),
             root,
-            variables: selection.variables,
+            variables: selection.variables.clone(),
             sources: loader.sources,
         })
     }
@@ -115,6 +128,13 @@ impl Project<'_> {
     #[must_use]
     pub fn find_name(&self) -> Option<String> {
         Selection::of(self).ok()?.name(self).ok()
+    }
+
+    /// Returns the variables of the local `.env`, even if stored variables replace it.
+    #[must_use]
+    pub fn local_variables(&self) -> Option<BTreeMap<String, String>> {
+        self.env_variables(&[], &self.find_directory()?, self.variable, &mut Vec::new())
+            .ok()
     }
 
     /// Returns the project's directory without loading its services, or `None` outside a project.

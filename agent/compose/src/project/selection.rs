@@ -25,7 +25,7 @@ const OVERRIDES: [&str; 4] = [
     "docker-compose.override.yml",
     "docker-compose.override.yaml",
 ];
-const NAME: &str = "COMPOSE_PROJECT_NAME";
+pub(super) const NAME: &str = "COMPOSE_PROJECT_NAME";
 
 pub(super) struct Selection {
     /// Absolute paths.
@@ -148,8 +148,16 @@ impl Selection {
             .map(|path| project.absolute(path))
             .collect();
         let (start, mut warnings) = (directory_of(&files), Vec::new());
-        let mut variables =
-            project.env_variables(&env_files, &start, project.variable, &mut warnings)?;
+        let mut variables = project.stored.cloned().unwrap_or_default();
+        let reads_default = project.stored.is_none() && env_files.is_empty();
+        if reads_default || !env_files.is_empty() {
+            variables.extend(project.env_variables(
+                &env_files,
+                &start,
+                project.variable,
+                &mut warnings,
+            )?);
+        }
         let variable =
             |name: &str| (project.variable)(name).or_else(|| variables.get(name).cloned());
         if files.is_empty() {
@@ -164,7 +172,7 @@ impl Selection {
             files = project.default_files(&start, &mut warnings)?;
         }
         let directory = directory_of(&files);
-        if directory != start && env_files.is_empty() {
+        if directory != start && reads_default {
             let mut beside_the_file =
                 project.env_variables(&[], &directory, &variable, &mut warnings)?;
             beside_the_file.append(&mut variables);
@@ -178,7 +186,7 @@ impl Selection {
                 .to_owned()
         };
         let mut env_files: BTreeSet<String> = env_files.iter().map(name).collect();
-        if env_files.is_empty() && !variables.is_empty() {
+        if reads_default && !variables.is_empty() {
             env_files.insert(".env".to_owned());
         }
         Ok(Self {
@@ -195,6 +203,11 @@ impl Selection {
         let own = self.name.clone().filter(|_| name == NAME);
         own.or_else(|| (project.variable)(name))
             .or_else(|| self.variables.get(name).cloned())
+    }
+
+    /// Whether this absolute path is the project's `.env`.
+    pub(super) fn is_default_env_file(&self, path: &str) -> bool {
+        path == paths::absolute(&self.directory, ".env")
     }
 
     /// Makes the name available to the files as `COMPOSE_PROJECT_NAME`.

@@ -1,13 +1,16 @@
 //! The steps that follow the merge: choosing services by profile, reading their env files, and dropping what no
 //! service uses.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarmer_core::config::error::ConfigErrors;
 use swarmer_core::config::yaml::{Node, Value};
+use swarmer_plan::spec::environment::EnvironmentTemplate;
 use swarmer_plan::spec::stack::KeyPath;
 
 use super::dotenv::{EnvFile, Variables};
+use super::environment::literal;
 use super::interpolation::Lookup;
 use super::loader::Loader;
 use super::{normalization, tree};
@@ -95,6 +98,8 @@ pub(super) fn read_env_files(
     loader: &mut Loader<'_>,
 ) -> Result<(), ConfigErrors> {
     for (name, service) in tree::section_mut(root, "services") {
+        let written = tree::get(service, "environment").cloned();
+        let mut template = EnvironmentTemplate::default();
         for (source, target) in [("env_file", "environment"), ("label_file", "labels")] {
             let Some(files) = tree::take(service, source) else {
                 continue;
@@ -102,16 +107,40 @@ pub(super) fn read_env_files(
             let mut own = tree::get(service, target)
                 .cloned()
                 .unwrap_or(tree::null(files.number));
-            let outer = |name: &str| variable(name).or_else(|| tree::get_text(&own, name));
+            let read = RefCell::new(BTreeSet::new());
+            let outer = |name: &str| {
+                read.borrow_mut().insert(name.to_owned());
+                variable(name).or_else(|| tree::get_text(&own, name))
+            };
             let mut variables = Variables::new();
             for file in tree::items(&files) {
-                read_env_file(
-                    file,
-                    &format!("services.{name}.{source}"),
-                    &outer,
-                    &mut variables,
-                    loader,
-                )?;
+                let is_default = source == "env_file"
+                    && tree::get_text(file, "path")
+                        .is_some_and(|path| loader.selection.is_default_env_file(&path));
+                let values = match loader.project.stored.filter(|_| is_default) {
+                    Some(_) => loader.selection.variables.clone(),
+                    None => read_env_file(
+                        file,
+                        &format!("services.{name}.{source}"),
+                        &outer,
+                        &variables,
+                        loader,
+                    )?,
+                };
+                loader
+                    .uses
+                    .get_mut()
+                    .other
+                    .extend(read.take().into_iter().filter(|_| !is_default));
+                if source == "env_file" {
+                    describe_env_file(
+                        &mut template,
+                        &values,
+                        is_default.then_some(&variables),
+                        loader,
+                    );
+                }
+                variables.extend(values);
             }
             // The values get the number of an entry, so that they are masked without the keys beside them.
             let number = tree::items(&files)
@@ -125,6 +154,10 @@ pub(super) fn read_env_files(
             }
             tree::set(service, target, own);
         }
+        loader
+            .uses
+            .get_mut()
+            .add_service(name, template, written.as_ref());
         // A build argument without a value keeps the Dockerfile's default. A variable without one is unset.
         let drop_unset =
             |pairs: &mut Node| tree::retain(pairs, |_, value| value.value != Value::Null);
@@ -135,13 +168,57 @@ pub(super) fn read_env_files(
     Ok(())
 }
 
+/// Adds the `values` of an env file to a service's template. For the project's `.env`, `earlier` has those of the
+/// files before it.
+fn describe_env_file(
+    template: &mut EnvironmentTemplate,
+    values: &Variables,
+    earlier: Option<&Variables>,
+    loader: &mut Loader<'_>,
+) {
+    let (uses, chosen) = (loader.uses.get_mut(), &loader.selection.env_files);
+    let filled = values.iter().filter(|(_, value)| !value.is_empty());
+    uses.of_env_files
+        .extend(filled.map(|(name, _)| name.clone()));
+    let Some(earlier) = earlier else {
+        return template.values.extend(
+            values
+                .iter()
+                .map(|(name, value)| (name.clone(), Some(literal(value)))),
+        );
+    };
+    *template = EnvironmentTemplate {
+        defaults: earlier.clone(),
+        takes_all: true,
+        ..EnvironmentTemplate::default()
+    };
+    match loader.project.stored {
+        Some(stored) => {
+            for (name, value) in values
+                .iter()
+                .filter(|(name, value)| stored.get(*name) != Some(value))
+            {
+                template.values.insert(name.clone(), None);
+                uses.add_override(template, name.clone(), value.clone());
+                uses.overridden
+                    .extend(stored.get(name).map(|_| name.clone()));
+            }
+        }
+        None if !chosen.is_empty() && !chosen.contains(".env") => {
+            uses.of_replaced_file.clone_from(values)
+        }
+        None => {}
+    }
+}
+
+/// Returns the file's own variables. Its values may use the `earlier` files' variables.
 fn read_env_file(
     entry: &Node,
     key: &str,
     outer: Lookup<'_>,
-    variables: &mut Variables,
+    earlier: &Variables,
     loader: &mut Loader<'_>,
-) -> Result<(), ConfigErrors> {
+) -> Result<Variables, ConfigErrors> {
     let error = |why: String| loader.error(entry, key, why);
     let path = tree::get_text(entry, "path").ok_or_else(|| error("expected a path".to_owned()))?;
     let name = loader.project.shown(&path);
@@ -155,7 +232,7 @@ fn read_env_file(
     }
     let text = match text {
         Some(text) => text,
-        None if is_optional(entry) => return Ok(()),
+        None if is_optional(entry) => return Ok(Variables::new()),
         None => {
             return Err(error(format!(
                 "the file {name} does not exist. Create it, or set `required: false`"
@@ -166,14 +243,15 @@ fn read_env_file(
         name: &name,
         text: &text,
     };
+    let mut variables = Variables::new();
     match tree::get_text(entry, "format").as_deref() {
         None => loader
             .env_file_warnings
-            .extend(file.read(outer, variables)?),
-        Some("raw") => file.read_raw(outer, variables),
+            .extend(file.read_after(earlier, outer, &mut variables)?),
+        Some("raw") => file.read_raw(outer, &mut variables),
         Some(other) => return Err(error(format!("unknown format {other:?}, expected raw"))),
     }
-    Ok(())
+    Ok(variables)
 }
 
 /// Removes the networks, volumes, configs and secrets that no service uses. Their files need not exist.

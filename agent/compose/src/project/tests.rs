@@ -12,6 +12,7 @@ fn with_project<T>(files: &[(&str, &str)], act: impl FnOnce(&Project<'_>) -> T) 
         Ok(found.map(|(_, text)| text.as_bytes().to_vec()))
     };
     act(&Project {
+        stored: None,
         working_directory: "/home/My Shop",
         files: &[],
         env_files: &[],

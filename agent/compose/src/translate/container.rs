@@ -176,11 +176,13 @@ fn empty_entrypoint(context: &Context<'_>, service: &mut Service<'_>) {
     context.notes.add(service.name, text);
 }
 
-/// Swarm expands Go templates in environment values, and Compose does not.
 fn escape_templates(container: &mut Value) {
     let mut escaped = Value::Null;
     for assignment in items(&container["Env"]).filter_map(Value::as_str) {
-        push(&mut escaped, assignment.replace("{{", r#"{{"{{"}}"#).into());
+        push(
+            &mut escaped,
+            crate::project::environment::escape_go_templates(assignment).into(),
+        );
     }
     container["Env"] = escaped;
 }

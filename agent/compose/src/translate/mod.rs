@@ -158,6 +158,7 @@ impl LoadedProject {
         }
         let mut translation = translate_services(&context, &entries);
         let stack = &mut translation.stack;
+        self.uses.record_in(stack);
         networks::make_overlays(&context, stack);
         configs::fit(&context, &Field::root(&root), stack);
         for (name, _) in &entries {

@@ -36,12 +36,14 @@ pub(super) fn translate(context: &Context<'_>, services: &mut [Service<'_>], vol
         let has_exclusive_data = volumes.has_exclusive_data(service, &jobs, web_servers);
         let obstacle = obstacle(service, has_exclusive_data);
         update_order(context, service, has_visitors, obstacle);
-        if let Some(ports) = ports
+        if (ports.is_some() || service.is_behind_proxy())
             && obstacle.is_none()
             && service.spec["UpdateConfig"]["Order"] == "start-first"
         {
             volumes.share_served_files(service, &backends.web_servers);
-            await_listening(context, service, ports);
+            if let Some(ports) = ports {
+                await_listening(context, service, ports);
+            }
         }
     }
 }

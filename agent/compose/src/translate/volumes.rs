@@ -7,6 +7,7 @@ use swarmer_plan::spec::checksum::checksum;
 use swarmer_plan::spec::choices::MountKind;
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::labels::{CACHE_LABEL, SHARED_LABEL};
+use swarmer_plan::spec::pins::holds_served_files;
 use swarmer_plan::spec::stack::Stack;
 
 use super::super::keys::Keys;
@@ -16,15 +17,6 @@ use super::classify::{holds_data, may_be_database, may_be_edited};
 use super::context::{Context, Service, items, push};
 use super::mounts::ServiceMount;
 use super::{configs, names};
-
-const SERVED_DIRECTORIES: &[&str] = &[
-    "assets",
-    "media",
-    "mediafiles",
-    "static",
-    "staticfiles",
-    "uploads",
-];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PinnedVolume {
@@ -321,26 +313,38 @@ impl Volumes {
                 && !source.is_empty()
                 && !source.ends_with(".sock")
                 && !is_shared
-                && !web_servers.is_some_and(|all| self.is_served(mount, all))
+                && !self.is_served(mount, service.is_behind_proxy(), web_servers)
         })
     }
 
-    /// Whether the mount is a directory of static files or uploads that one of the web servers also mounts.
-    fn is_served(&self, mount: &Value, web_servers: &BTreeSet<String>) -> bool {
+    /// Whether the mount is a directory of static files or uploads of a service behind the proxy, or one that a web
+    /// server also mounts.
+    fn is_served(
+        &self,
+        mount: &Value,
+        is_behind_proxy: bool,
+        web_servers: Option<&BTreeSet<String>>,
+    ) -> bool {
         let volume = self.by_name.get(string(&mount["Source"]));
-        volume.is_some_and(|volume| !volume.is_cache() && !volume.users.is_disjoint(web_servers))
-            && SERVED_DIRECTORIES.contains(&names::file_name(string(&mount["Target"])))
+        volume.is_some_and(|volume| {
+            !volume.is_cache()
+                && (is_behind_proxy
+                    || web_servers.is_some_and(|all| !volume.users.is_disjoint(all)))
+        }) && holds_served_files(mount)
     }
 
-    /// Declares that a backend's old and new container may both write the files that the web servers serve.
+    /// Declares that a service's old and new container may both write the files that are served.
     pub(super) fn share_served_files(
         &self,
         service: &mut Service<'_>,
         web_servers: &BTreeSet<String>,
     ) {
+        let is_behind_proxy = service.is_behind_proxy();
         let mounts = service.container().get_mut("Mounts");
         for mount in mounts.and_then(Value::as_array_mut).into_iter().flatten() {
-            if mount["ReadOnly"] != true && self.is_served(mount, web_servers) {
+            if mount["ReadOnly"] != true
+                && self.is_served(mount, is_behind_proxy, Some(web_servers))
+            {
                 mount["VolumeOptions"]["Labels"][SHARED_LABEL] = json!("true");
             }
         }

@@ -20,7 +20,7 @@ pub enum RestrictedRole {
 pub enum Grant {
     /// Reads the status, services, history and logs of the whole cluster.
     Viewer,
-    /// Deploys and reads one stack.
+    /// Deploys and reads one stack, or the previews of a pattern such as `shop-pr-*`.
     Deployer(StackName),
 }
 
@@ -60,7 +60,13 @@ impl Grant {
         }
     }
 
+    #[must_use]
+    pub fn pattern(&self) -> Option<&str> {
+        self.stack().filter(|name| name.ends_with('*'))
+    }
+
     /// Whether the holder may see an object of this stack. `None` is an object outside all stacks.
+    /// A pattern's previews are not known here.
     #[must_use]
     pub fn sees_stack(&self, stack: Option<&str>) -> bool {
         self.stack().is_none_or(|own| stack == Some(own))
@@ -118,6 +124,8 @@ impl FromStr for StackName {
     fn from_str(text: &str) -> Result<Self, String> {
         let is_valid = text.starts_with(|c: char| c.is_ascii_alphanumeric())
             && text
+                .strip_suffix("-*")
+                .unwrap_or(text)
                 .chars()
                 .all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_');
         let mut name = [0; MAX_STACK_NAME];
@@ -125,7 +133,7 @@ impl FromStr for StackName {
             Some(start) => start.copy_from_slice(text.as_bytes()),
             None => {
                 return Err(format!(
-                    "{text:?} is not a valid stack name: use up to {MAX_STACK_NAME} letters, digits, '-' and '_', and begin with a letter or digit"
+                    "{text:?} is not a valid stack name: use up to {MAX_STACK_NAME} letters, digits, '-' and '_', and begin with a letter or digit. A pattern ends in -*"
                 ));
             }
         }

@@ -6,8 +6,6 @@ use swarmer_core::model::{NodeId, Operator, Role, TokenId};
 use swarmer_plan::access::TokenRefusal;
 use swarmer_plan::services::checks::Reach;
 
-use super::reply::Problem;
-
 /// The way that a request came.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Via {
@@ -115,20 +113,10 @@ impl Caller {
         self.grant.as_ref()?.stack()
     }
 
-    /// Returns false only for a deployer and an object outside its stack.
+    /// The pattern of a deployer token for previews.
     #[must_use]
-    pub fn sees_stack(&self, stack: Option<&str>) -> bool {
-        self.grant.is_none_or(|grant| grant.sees_stack(stack))
-    }
-
-    /// Refuses a deployer of another stack.
-    pub fn check_stack(&self, stack: &str) -> Result<(), Problem> {
-        match self.deployer_stack() {
-            Some(own) if own != stack => Err(Problem::Denied(format!(
-                "Permission denied: this deployer token is for the stack {own}, not for {stack}"
-            ))),
-            _ => Ok(()),
-        }
+    pub fn pattern(&self) -> Option<&str> {
+        self.grant.as_ref()?.pattern()
     }
 
     /// Whether this caller may use what is open to `access`, with this method.

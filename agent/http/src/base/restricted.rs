@@ -5,6 +5,7 @@ use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
 use serde_json::Value;
 use swarmer_core::model::grant::Grant;
+use swarmer_plan::access::previews;
 use swarmer_plan::access::visibility::Mask;
 
 use super::api::Api;
@@ -36,7 +37,12 @@ pub(crate) async fn mask(api: &Api, grant: Grant, pretty: bool, response: Respon
     };
     // The leader's address must not wait for the engine.
     if !value.is_string() {
-        Mask::new(&grant, &*api.features().swarm_services().await).response(&mut value);
+        let (services, state) = (api.features().swarm_services().await, api.store().state());
+        Mask::of_stacks(
+            |stack| previews::sees_stack(&state, &grant, stack),
+            &services,
+        )
+        .response(&mut value);
     }
     head.headers.remove(CONTENT_LENGTH);
     Response::from_parts(head, Reply::json(pretty, &value).body.into())

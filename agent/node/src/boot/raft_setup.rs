@@ -27,7 +27,7 @@ use swarmer_cluster::store::{Answer, Leader, Question};
 use swarmer_cluster::upgrade;
 use swarmer_core::model::{Member, NodeId, Role};
 use swarmer_http::base::caller::Caller;
-use swarmer_plan::upgrade::are_current;
+
 use swarmer_runtime::pki::{DataKey, tls};
 use swarmer_runtime::task::{self, clock};
 
@@ -259,9 +259,12 @@ pub(super) fn run_leader_tasks(joined: &Joined<'_>, server: &RaftServer) {
         memory: Arc::clone(&server.memory),
     };
     let genesis = server.secrets.genesis.clone();
-    let is_current_founder = genesis
-        .as_ref()
-        .is_some_and(|one| are_current(&one.founders));
+    let oldest_founder = genesis.as_ref().and_then(|one| {
+        one.founders
+            .iter()
+            .map(swarmer_core::model::version_of)
+            .min()
+    });
     tasks.critical("leases", keeper::run(context(), timing, shutdown.clone()));
     tasks.critical("sessions", sessions::run(context(), shutdown.clone()));
     tasks.critical(
@@ -275,11 +278,7 @@ pub(super) fn run_leader_tasks(joined: &Joined<'_>, server: &RaftServer) {
         shutdown.clone(),
     );
     tasks.critical("failing services", failures);
-    let upgrade = upgrade::run(
-        Arc::clone(&agent.store),
-        is_current_founder,
-        shutdown.clone(),
-    );
+    let upgrade = upgrade::run(Arc::clone(&agent.store), oldest_founder, shutdown.clone());
     tasks.critical("upgrade", upgrade);
     let clouds = agent.sources.clouds();
     let clouds: Vec<_> = clouds.map(|cloud| Arc::clone(cloud.provider())).collect();

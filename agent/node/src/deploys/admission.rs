@@ -7,15 +7,17 @@ use serde_json::Value;
 use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::membership::authority::Authority;
 use swarmer_core::model::{Operator, Requester};
+use swarmer_plan::access::previews::{PREVIEWS, Preview, claimed_by};
 use swarmer_plan::deploys::project::{PROJECTS, orphan_problems};
+use swarmer_plan::deploys::variables::pattern_of;
 use swarmer_plan::deploys::verdict::Verdict;
 use swarmer_plan::proxy::{CaOptionsChange, Setting};
 use swarmer_plan::spec::choices::Choices;
-use swarmer_plan::stacks::stack_changes::StackPlan;
+use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 use swarmer_runtime::task::clock;
 
 use super::policy::ask_for_logins;
-use super::{Content, DeployError, Deploys, PresentStack, safeguards};
+use super::{Content, DeployError, Deploys, PresentStack, previews, safeguards};
 use crate::docker::EngineError;
 use crate::proxy::{self, ProxyCommands};
 
@@ -34,6 +36,8 @@ pub struct DeployRequest {
     /// It has the timeout, the commit and the other options that are stored with the result.
     pub verdict: Verdict,
     pub by: Operator,
+    /// The pattern of the caller's token.
+    pub pattern: Option<String>,
     pub is_dry_run: bool,
     pub converts: bool,
     pub shows_values: bool,
@@ -45,6 +49,8 @@ pub enum Source {
     /// The earlier deploy with this number.
     Rollback(u64),
     Project(Box<Project>),
+    /// The running stack with other variables.
+    Variables,
 }
 
 /// What a deploy of `swarmer up` has in addition to its stack.
@@ -69,6 +75,8 @@ impl Server<'_> {
     /// Returns the plan as the caller may see it. It has a number if a deploy has started.
     pub async fn admit(&self, mut request: DeployRequest) -> Result<StackPlan, DeployError> {
         let deploys = self.deploys;
+        deploys.store.linearize().await?;
+        deploys.check_variables(&request.content, request.pattern.as_deref())?;
         let (mut plan, runs) = match Box::pin(deploys.checked_plan(&mut request.content)).await {
             Err(error) if request.is_dry_run => return ask_for_logins(error, &request.content),
             planned => planned?,
@@ -93,6 +101,7 @@ impl Server<'_> {
         if let Some(problem) = plan.problems.iter().find(|problem| problem.fails) {
             return Err(EngineError::of_deploy(problem.what.clone()).into());
         }
+        self.record_pattern(&request).await?;
         deploys.record_owners(content, &present.services).await?;
         Box::pin(self.accept(&request, &plan)).await?;
         Box::pin(deploys.apply_logins(content)).await?;
@@ -100,6 +109,7 @@ impl Server<'_> {
         // A CI job that deploys every hour must not push all other deploys out of the history.
         if runs
             && present.command == Some(content.options.command)
+            && !Box::pin(deploys.has_new_templates(content)).await
             && let Some(failing_urls) = Box::pin(deploys.check_unchanged(content)).await?
         {
             deploys.adopt_inputs(name, verdict.inputs.as_ref()).await?;
@@ -134,8 +144,31 @@ impl Server<'_> {
             let orphans = orphan_problems(stack, &project.orphans, &present.services, plan);
             plan.problems.extend(orphans);
         }
+        if let Some(pattern) = claimed_by(&self.deploys.store.state(), &stack.name)
+            .filter(|_| request.pattern.is_none())
+        {
+            plan.problems.push(StackProblem::warning("stack_is_preview", format!("{} is a preview: the tokens for {pattern} can read its variables and delete its data", stack.name)));
+        }
         let proxy = project.and_then(|project| project.proxy.as_ref());
         safeguards::check(self, &request.content, plan, proxy).await
+    }
+
+    /// Records whose preview a new stack is, or whose variables it inherits.
+    async fn record_pattern(&self, request: &DeployRequest) -> Result<(), DeployError> {
+        let (store, name) = (&self.deploys.store, &request.content.stack.name);
+        if let Some(pattern) = &request.pattern {
+            return previews::claim(store, pattern, name).await;
+        }
+        if let Some(pattern) = pattern_of(&store.state(), name, None)? {
+            let preview = Preview {
+                pattern,
+                is_claimed: false,
+            };
+            store
+                .compare_and_set(PREVIEWS.named(name).put(Some(&preview), Some(0))?)
+                .await?;
+        }
+        Ok(())
     }
 
     /// Makes the changes that accompany a deploy.

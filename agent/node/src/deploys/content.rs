@@ -1,11 +1,13 @@
 //! What a deploy writes, with all that its file named. It holds secrets, so it only leaves memory encrypted.
 
+use std::collections::BTreeMap;
 use std::io::{self, Read as _, Write as _};
 
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use serde::{Deserialize, Serialize};
+use swarmer_plan::spec::json::{container_spec, string};
 use swarmer_plan::spec::stack::Stack;
 use swarmer_runtime::disk::DiskError;
 use swarmer_runtime::pki::PkiError;
@@ -40,6 +42,24 @@ impl Content {
     pub fn of(stack: Stack) -> Self {
         let options = StackOptions::default();
         Self { stack, options }
+    }
+
+    /// By service, including those that the deploy leaves as they are.
+    pub(super) fn images(&self) -> BTreeMap<String, String> {
+        let services = self
+            .options
+            .others
+            .iter()
+            .chain([&self.stack])
+            .flat_map(|stack| &stack.services);
+        services
+            .map(|(name, spec)| {
+                (
+                    name.clone(),
+                    string(&container_spec(spec)["Image"]).to_owned(),
+                )
+            })
+            .collect()
     }
 
     pub(super) fn has_service(&self, name: &str) -> bool {

@@ -32,7 +32,7 @@ impl Deploys {
     /// The stack's logins, and the digest of the newest deploy that they include.
     pub(super) async fn logins(&self, stack: &str) -> Result<(Logins, String), DeployError> {
         let (record, _) = LOGINS.named(stack).read_or_default(&self.store.state())?;
-        let stored = self.open_log::<Logins>(&record.encrypted);
+        let stored = self.open_value::<Logins>(&record.encrypted);
         let (history, _) = self.history(stack)?;
         let is_newer = |deploy: &&Deploy| stored.is_none() || deploy.content != record.after;
         let (mut newer, mut may_fetch) = (Vec::new(), true);
@@ -175,11 +175,11 @@ impl Deploys {
         }
         let record = LOGINS.named(&stack.name);
         let (before, _) = record.read_or_default(&self.store.state())?;
-        let is_same = self.open_log(&before.encrypted).as_ref() == Some(&logins);
+        let is_same = self.open_value(&before.encrypted).as_ref() == Some(&logins);
         if is_same && before.after == planned.after {
             return Ok(());
         }
-        if let Some(encrypted) = self.seal_log(&logins) {
+        if let Some(encrypted) = self.seal_value(&logins) {
             let after = planned.after.clone();
             let put = record.put(Some(&SealedLogins { after, encrypted }), None)?;
             self.store.write(put).await?;

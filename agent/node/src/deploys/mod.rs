@@ -15,11 +15,13 @@ mod one_off;
 mod overlay;
 mod planning;
 mod policy;
+pub mod previews;
 mod projects;
 mod rollback;
 mod rollout;
 mod safeguards;
 mod sites;
+mod variables;
 mod verdicts;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,6 +34,7 @@ pub use executor::run;
 pub use image_copies::{CopyResult, StartCopy};
 pub use policy::protected_images;
 pub use projects::PresentStack;
+pub use variables::Redeploy;
 
 use swarmer_cluster::store::{Store, StoreError};
 use swarmer_core::model::{NodeId, Operator, Topic};
@@ -39,7 +42,7 @@ use swarmer_core::state::RecordError;
 use swarmer_plan::audit::deploy_author;
 use swarmer_plan::deploys::verdict::{VERDICTS, Verdict, Verdicts, verdict_of};
 use swarmer_plan::deploys::{DEPLOYS, Deploy, History, Progress, changed, histories};
-use swarmer_plan::spec::json::{container_spec, string};
+
 use swarmer_plan::stacks::rollback::jobs;
 use swarmer_plan::stacks::stack_changes::StackPlan;
 use swarmer_runtime::task::clock;
@@ -132,9 +135,6 @@ impl Deploys {
     ) -> Result<u64, DeployError> {
         let sealed = content.seal(&self.stored)?;
         let digest = self.stored.put(&sealed, None).map_err(ContentError::from)?;
-        let services = &content.stack.services;
-        let others = content.options.others.iter();
-        let image = |spec| string(&container_spec(spec)["Image"]).to_owned();
         let written = plan.services.iter().filter(|one| one.is_written());
         let mut jobs = jobs(&content.stack);
         jobs.retain(|job| written.clone().any(|one| one.name == *job));
@@ -148,11 +148,7 @@ impl Deploys {
             size: sealed.len() as u64,
             kept: [self.node].into(),
             carrier: self.node,
-            images: (services
-                .iter()
-                .chain(others.flat_map(|others| &others.services)))
-            .map(|(name, spec)| (name.clone(), image(spec)))
-            .collect(),
+            images: content.images(),
             changes: changed(plan),
             jobs: jobs.into_iter().collect(),
             progress: Progress::Wanted,
@@ -190,6 +186,11 @@ impl Deploys {
             {
                 deploy.number = number;
                 return Ok(());
+            }
+            self.check_variables(content, None)?;
+            let base = content.options.context.follows;
+            if base.is_some() && base != newest.map(|one| one.number) {
+                return Err(DeployError::Overtaken);
             }
             verdicts.copy_to(history);
             deploy.number = history.next();

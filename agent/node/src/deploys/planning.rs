@@ -69,6 +69,8 @@ impl Deploys {
         // A rollback runs no job again.
         if options.context.back.is_none() {
             finished::after_plan(stack, &options.may_finish, &mut plan);
+        } else {
+            options.skipped.extend(plan.excuse_unplaced());
         }
         let goal = self.plan_restarts(stack, options, &observation, &mut plan)?;
         completed_jobs::after_plan(stack, &plan);

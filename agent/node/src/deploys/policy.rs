@@ -167,7 +167,10 @@ pub async fn protected_images(
     Ok(found)
 }
 
-async fn survey_swarm(store: &Store, engine: &LocalEngine) -> Result<Cluster, DeployError> {
+pub(super) async fn survey_swarm(
+    store: &Store,
+    engine: &LocalEngine,
+) -> Result<Cluster, DeployError> {
     store.linearize().await?;
     let (services, objects, versions) = Box::pin(engine.swarm_objects()).await?;
     let state = store.state();
@@ -183,7 +186,7 @@ async fn survey_swarm(store: &Store, engine: &LocalEngine) -> Result<Cluster, De
 }
 
 /// Adds the volumes of all nodes, because the Swarm does not know those that no service mounts.
-async fn survey(store: &Store, engine: &LocalEngine) -> Result<Cluster, DeployError> {
+pub(super) async fn survey(store: &Store, engine: &LocalEngine) -> Result<Cluster, DeployError> {
     let mut inventories = Box::pin(inventory::collect(store, &[])).await;
     let mut cluster = Box::pin(survey_swarm(store, engine)).await?;
     let state = store.state();

@@ -5,9 +5,12 @@ use swarmer_plan::deploys::project::{Command, PROJECTS};
 use swarmer_plan::deploys::undo::{self, Undo};
 use swarmer_plan::deploys::verdict::{Verdict, Verdicts, rollback_timeout};
 use swarmer_plan::deploys::{Deploy, History};
+use swarmer_plan::spec::environment::Variables;
+use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::rollback::{is_same_version, jobs};
 use swarmer_runtime::task::clock;
 
+use super::variables::render_earlier;
 use super::{Content, DeployError, Deploys};
 use crate::docker::{DeployContext, RollbackOptions, StackOptions};
 
@@ -25,6 +28,7 @@ impl Deploys {
             Ok(None) | Err(DeployError::Superseded) => return Ok(()),
             Ok(Some(why)) => why,
             Err(DeployError::Refused(reasons)) => reasons.join("; "),
+            Err(DeployError::Invalid(why)) => why,
             Err(error @ DeployError::Store(_)) => return Err(error),
             Err(error) if is_late => format!("the rollback could not be started: {error}"),
             Err(error) => return self.hand_over(stack, failed, &error).await,
@@ -56,11 +60,17 @@ impl Deploys {
         let newer = deployed.options.logins;
         (content.options.context.inherited_logins).extend(newer.values().cloned());
         content.options.logins.extend(newer);
-        content.options.unwanted = created;
+        let mut kept = None;
+        if verdict.compatible_migrations
+            && let Some(running) = Box::pin(self.running_stack(stack)).await?
+        {
+            kept = Some(undo::keep_databases(&mut content.stack, running));
+        }
+        content.options.unwanted = &created - &kept.clone().unwrap_or_default();
         content.options.context.back = Some(RollbackOptions { rescaled });
         content.options.by_deployer = deployed.options.by_deployer;
         let (mut plan, _) = Box::pin(self.checked_plan(&mut content)).await?;
-        if let Some(why) = undo::objection(&plan, target) {
+        if let Some(why) = undo::objection(&plan, target, kept.as_ref()) {
             return Ok(Some(why));
         }
         plan.back_to = Some(target);
@@ -83,15 +93,21 @@ impl Deploys {
     async fn previous_version<'h>(
         &self,
         history: &'h History,
+        stored: &Variables,
     ) -> Result<Option<&'h Deploy>, DeployError> {
         let mut target = history.previous();
         let running = history.deploys.last();
         let Some(running) = running.filter(|one| one.ran && history.removed.is_none()) else {
             return Ok(target);
         };
-        let now = self.content(running).await?.into_whole().stack;
+        let mut now = self.content(running).await?.into_whole().stack;
+        // A definition that cannot be rendered is reported if it is the target.
+        let _ = render_earlier(&mut now, None, stored);
         while let Some(deploy) = target {
-            if !is_same_version(&self.content(deploy).await?.into_whole().stack, &now) {
+            let mut then = self.content(deploy).await?.into_whole().stack;
+            if render_earlier(&mut then, Some(&now), stored).is_err()
+                || !is_same_version(&then, &now)
+            {
                 break;
             }
             target = history.ran_before(deploy.number);
@@ -110,11 +126,12 @@ impl Deploys {
     ) -> Result<(Content, u64), DeployError> {
         self.store.linearize().await?;
         let (history, _) = self.history(stack)?;
+        let stored = self.variables(stack, None)?;
         let found = match number {
             Some(number) => history
                 .find(number)
                 .ok_or_else(|| DeployError::Missing(stack.to_owned(), number)),
-            None => Box::pin(self.previous_version(&history))
+            None => Box::pin(self.previous_version(&history, &stored.values))
                 .await?
                 .ok_or_else(|| DeployError::NoneRan(stack.to_owned())),
         }?;
@@ -123,6 +140,7 @@ impl Deploys {
             context: DeployContext {
                 inherited_logins: content.options.logins.values().cloned().collect(),
                 back: Some(RollbackOptions::default()),
+                variables: stored.revision,
                 ..DeployContext::default()
             },
             logins: content.options.logins,
@@ -149,22 +167,10 @@ impl Deploys {
             let (project, _) = PROJECTS.named(stack).read_or_default(&self.store.state())?;
             let choices = project.settings.choices;
             swarmer_compose::withhold_declined_ports(&choices, &mut content.stack, newest.as_ref());
+            render_earlier(&mut content.stack, newest.as_ref(), &stored.values)?;
         }
         if let (false, Some(newest)) = (secrets, newest) {
-            let today = newest.secrets;
-            for (name, secret) in &mut content.stack.secrets {
-                let Some(today) = today.get(name) else {
-                    continue;
-                };
-                secret.keeps = true;
-                if today.content != secret.content {
-                    secret.content.clone_from(&today.content);
-                    let note = format!(
-                        "secret {name} keeps its current value: add --secrets to roll it back too"
-                    );
-                    content.stack.notes.push(note);
-                }
-            }
+            keep_secrets(&mut content.stack, &newest);
         }
         Ok((content, found.number))
     }
@@ -179,4 +185,20 @@ fn jobs_since(history: &History, verdicts: &Verdicts, target: &Deploy) -> Vec<St
         )
     });
     notes.collect()
+}
+
+fn keep_secrets(stack: &mut Stack, newest: &Stack) {
+    let today = &newest.secrets;
+    for (name, secret) in &mut stack.secrets {
+        let Some(today) = today.get(name) else {
+            continue;
+        };
+        secret.keeps = true;
+        if today.content != secret.content {
+            secret.content.clone_from(&today.content);
+            let note =
+                format!("secret {name} keeps its current value: add --secrets to roll it back too");
+            stack.notes.push(note);
+        }
+    }
 }

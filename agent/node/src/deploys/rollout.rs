@@ -113,6 +113,7 @@ impl Deploys {
             _ => verdict.applied.clone(),
         };
         if verdict.has_default_timeout {
+            goal.gives_up_early = true;
             goal.start_limits.clone_from(&content.stack.start_limits);
         }
         let is_at_start = verdict.attempted.is_empty() && applied.is_empty();
@@ -193,6 +194,7 @@ impl Deploys {
                     execution.waiting = Some(waiting.clone());
                     mask_texts(stack, &mut waiting);
                     self.report_waiting(deploy, &waiting).await?;
+                    self.report_crashes(deploy, &rollout.crashed).await?;
                 }
                 let is_early = elapsed < SLOW_AFTER;
                 tokio::time::sleep(if is_early { POLL } else { SLOW_POLL }).await;
@@ -330,6 +332,22 @@ impl Deploys {
             }
         })
         .await
+    }
+
+    /// Unlike what a deploy waits for, a warning is printed at once.
+    async fn report_crashes(
+        &self,
+        deploy: &Deploy,
+        services: &BTreeSet<String>,
+    ) -> Result<(), DeployError> {
+        for name in services {
+            let warning = [format!(
+                "a container of {name} has crashed or could not start. `swarmer ps {name}` shows why"
+            )];
+            self.change_verdict(deploy, |verdict| verdict.add_warnings(&warning))
+                .await?;
+        }
+        Ok(())
     }
 
     async fn report_waiting(&self, deploy: &Deploy, waiting: &[String]) -> Result<(), DeployError> {

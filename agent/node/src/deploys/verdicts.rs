@@ -43,7 +43,7 @@ impl Deploys {
             if let Some(Outcome::Failed { log: Some(log), .. }) =
                 outcome.and_then(|verdict| verdict.outcome.as_ref())
             {
-                summary.report.log = self.open_log(log).unwrap_or_default();
+                summary.report.log = self.open_value(log).unwrap_or_default();
             }
             summary
         })
@@ -126,7 +126,7 @@ impl Deploys {
         Outcome::Failed {
             reason,
             timed_out: failure.timed_out,
-            log: self.seal_log(&lines),
+            log: self.seal_value(&lines),
         }
     }
 
@@ -146,13 +146,13 @@ impl Deploys {
         Some(lines.into_iter().map(|line| line.text).collect())
     }
 
-    /// Encrypts a container's output for a record, because the output may contain secrets.
-    pub(crate) fn seal_log(&self, log: &impl Serialize) -> Option<String> {
-        let json = serde_json::to_vec(log).ok()?;
+    /// Encrypts a value for a record, such as a container's output, which may contain secrets.
+    pub(crate) fn seal_value(&self, value: &impl Serialize) -> Option<String> {
+        let json = serde_json::to_vec(value).ok()?;
         Some(STANDARD.encode(self.stored.seal(&json).ok()?))
     }
 
-    pub(crate) fn open_log<T: DeserializeOwned>(&self, sealed: &str) -> Option<T> {
+    pub(crate) fn open_value<T: DeserializeOwned>(&self, sealed: &str) -> Option<T> {
         let json = self.stored.open(&STANDARD.decode(sealed).ok()?).ok()?;
         serde_json::from_slice(&json).ok()
     }

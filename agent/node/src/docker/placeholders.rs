@@ -38,6 +38,21 @@ impl LocalEngine {
         result
     }
 
+    /// Deletes a volume with its placeholder. Docker refuses that while any other container has the volume.
+    pub async fn remove_volume(&self, volume: &str) -> Result<(), EngineError> {
+        let volume = escape_path(volume);
+        for path in [
+            format!("/containers/{NAME}-{volume}"),
+            format!("/volumes/{volume}"),
+        ] {
+            match self.ask("volume rm", Request::delete(&path)).await {
+                Ok(_) | Err(EngineError::Api { status: 404, .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
     async fn create_placeholder(&self, volume: &str) -> Result<(), EngineError> {
         let path = format!("/containers/create?name={NAME}-{}", escape(volume));
         let container = json!({

@@ -13,6 +13,7 @@ use swarmer_http::base::metrics::MetricsSource;
 use swarmer_http::base::restricted::check_name;
 use swarmer_http::base::{self, Problem, Request};
 use swarmer_http::server::Server;
+use swarmer_plan::access::previews;
 use swarmer_plan::access::visibility::stack_of;
 use tokio::sync::watch;
 
@@ -51,6 +52,28 @@ impl Api {
         &self.parts
     }
 
+    /// Returns false only for a deployer and an object outside its stacks.
+    pub(crate) fn sees_stack(&self, request: &Request, stack: Option<&str>) -> bool {
+        request
+            .caller
+            .grant
+            .is_none_or(|grant| previews::sees_stack(&self.store().state(), &grant, stack))
+    }
+
+    /// Refuses a deployer of another stack. A pattern also admits the names that it could claim.
+    pub(crate) async fn check_stack(&self, request: &Request, stack: &str) -> Result<(), Problem> {
+        match request.caller.deployer_stack() {
+            Some(own) if previews::matches(own, stack) => Ok(Box::pin(
+                crate::deploys::previews::check(self.store(), self.parts.manager()?, own, stack),
+            )
+            .await?),
+            Some(own) if own != stack => Err(Problem::Denied(format!(
+                "Permission denied: this deployer token is for the stack {own}, not for {stack}"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
     /// Refuses a deployer's request for a Swarm service that does not belong to its stack.
     pub(crate) async fn check_service(&self, request: &Request, name: &str) -> Result<(), Problem> {
         check_name(request, name)?;
@@ -58,7 +81,7 @@ impl Api {
             return Ok(());
         };
         let spec = Box::pin(self.parts.manager()?.inspect_service_spec(name)).await?;
-        match stack_of(&spec) == Some(own) {
+        match self.sees_stack(request, stack_of(&spec)) {
             true => Ok(()),
             false => Err(Problem::Denied(format!(
                 "Permission denied: this deployer token is for the stack {own}, and the service {name} does not belong to that stack"

@@ -130,7 +130,7 @@ impl Runner {
             return Ok(());
         };
         let lines = self.read_log(task).await;
-        let encrypted = self.deploys.seal_log(&Output::of(&lines));
+        let encrypted = self.deploys.seal_value(&Output::of(&lines));
         if let Some(encrypted) = encrypted.filter(|_| !lines.is_empty()) {
             let output = EncryptedOutput { encrypted };
             let put = OUTPUTS.named(&ended.service).put(Some(&output), None)?;

@@ -10,7 +10,7 @@ use swarmer_core::model::{NewEvent, Requester, Subject};
 use swarmer_plan::offsite::{
     Answer, OFFSITE, Offsite, Owner, Progress, Purpose, Request, Setting, Snapshot, Task, backups,
 };
-use swarmer_plan::volumes::Failure;
+use swarmer_plan::volumes::{Failure, RETENTION, Retention, RetentionSettings};
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::pki::DataKey;
 use swarmer_runtime::task::{Chain, clock};
@@ -222,6 +222,17 @@ impl Job<'_> {
         let snapshots = claimed.await;
         let snapshots =
             snapshots.map_err(|error| self.repository.explain(Purpose::Configure, error))?;
+        if offsite
+            .setting
+            .as_ref()
+            .is_none_or(|old| old.to.shown != self.setting.to.shown)
+        {
+            let lengthen = |settings: &mut RetentionSettings| -> Result {
+                settings.offsite.get_or_insert(Retention::long());
+                Ok(())
+            };
+            self.context.store.update(RETENTION, lengthen).await?;
+        }
         let now = clock::unix_millis();
         let stored = self.context.change(|record| {
             // `swarmer backup off` may have cancelled the request meanwhile.

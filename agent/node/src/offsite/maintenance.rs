@@ -2,7 +2,7 @@
 //! the backup. It is recorded, and `swarmer status` reports it.
 
 use swarmer_plan::offsite::{Snapshot, expired, repair_may_forget};
-use swarmer_plan::volumes::{PINS, PRUNE_EVERY, REPAIR_EVERY, Slice, VOLUMES};
+use swarmer_plan::volumes::{PINS, PRUNE_EVERY, REPAIR_EVERY, RETENTION, Slice, VOLUMES};
 use swarmer_runtime::task::{Chain, clock};
 
 use super::job::{Job, failure};
@@ -33,7 +33,12 @@ impl Job<'_> {
 
     async fn delete_expired(&self, snapshots: &[Snapshot], short: bool) -> Result {
         let (restic, progress) = (&self.repository.restic, self.progress()?);
-        let (expired, now) = (expired(snapshots, short), clock::unix_millis());
+        let retention = RETENTION
+            .read_or_default(&self.context.store.state())?
+            .0
+            .offsite
+            .unwrap_or_default();
+        let (expired, now) = (expired(snapshots, retention, short), clock::unix_millis());
         if expired.is_empty() && progress.health.maintenance_failure.is_none() {
             return Ok(());
         }

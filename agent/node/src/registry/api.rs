@@ -57,10 +57,20 @@ impl Images {
         let path = path(request.uri()).ok_or_else(|| Refusal::name(request.uri().path()))?;
         let target = Target::parse(&path);
         let target = target.ok_or_else(|| Refusal::no_such("UNSUPPORTED", &path))?;
+        let mut preview = None;
         if let Some(deployer) = deployer {
             let method = request.method().clone();
-            self.admit(deployer, method.as_str(), target).await?;
+            preview = deployer
+                .of_preview(self.peers.store(), method.as_str(), target)
+                .await?;
+            self.admit(
+                preview.as_ref().unwrap_or(deployer),
+                method.as_str(),
+                target,
+            )
+            .await?;
         }
+        let deployer = preview.as_ref().or(deployer);
         if matches!(*request.method(), Method::POST | Method::PUT) {
             self.peers.wait_for_servers().await;
         }

@@ -80,6 +80,31 @@ impl Images {
         Ok(())
     }
 
+    /// Deletes the images of a removed preview, except those that a service or another stack's history has.
+    /// `running` has the services' images. Returns the repositories that remain.
+    pub async fn purge(
+        &self,
+        stack: &str,
+        running: impl IntoIterator<Item = String>,
+    ) -> Result<Vec<String>, StoreError> {
+        let state = self.peers.store().state();
+        let mut used = Vec::from_iter(running);
+        for (_, history) in histories(&state).filter(|(other, _)| other != stack) {
+            used.extend(history.images().cloned());
+        }
+        let used: Vec<ImageName> = used.iter().filter_map(|it| ImageName::parse(it)).collect();
+        for (name, mut repository) in self.index.repositories_below(stack) {
+            repository.set_built(Some(0));
+            self.delete_all(
+                &name,
+                &repository,
+                expired_builds(&name, &repository, &used, 1),
+            )
+            .await?;
+        }
+        Ok(self.index.repositories_below(stack).into_keys().collect())
+    }
+
     /// Changes a record, unless a push or a deletion replaces it meanwhile.
     async fn edit<T: Serialize + DeserializeOwned>(
         &self,

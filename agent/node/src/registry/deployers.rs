@@ -6,6 +6,7 @@ use hyper::body::Incoming;
 use hyper::{Request, StatusCode};
 use swarmer_cluster::store::Store;
 use swarmer_core::model::grant::StackName;
+use swarmer_plan::access::previews::matches;
 use swarmer_plan::policy::is_in_another_registry;
 use swarmer_plan::registry::{
     Digest, ImageName, ProtectedService, StackContent, Target, UPLOADED_BLOBS, UploadedBlobs,
@@ -18,7 +19,7 @@ use swarmer_plan::spec::one_off::RUN_STACK_LABEL;
 use super::answer::{Answer, CONTENT_DIGEST, Refusal};
 use super::api::Query;
 use super::images::Images;
-use crate::deploys::protected_images;
+use crate::deploys::{DeployError, previews, protected_images};
 use crate::docker::{Filter, LocalEngine};
 
 /// A client with a deployer token.
@@ -29,6 +30,39 @@ pub(super) struct Deployer {
 }
 
 impl Deployer {
+    /// For a token with a pattern, the deployer of the preview that a request names. An upload claims the name.
+    pub(super) async fn of_preview(
+        &self,
+        store: &Store,
+        method: &str,
+        target: Target<'_>,
+    ) -> Result<Option<Self>, Refusal> {
+        let pattern = self.stack.as_str();
+        let named = target
+            .repository()
+            .and_then(|name| Some(name.split_once('/')?.0));
+        let Some((stack, engine)) = named
+            .filter(|stack| matches(pattern, stack))
+            .zip(self.engine.clone())
+        else {
+            return Ok(None);
+        };
+        let preview = stack.parse().map_err(Refusal::denied)?;
+        let denied = |error: DeployError| Refusal::denied(error.to_string());
+        Box::pin(previews::check(store, &engine, pattern, stack))
+            .await
+            .map_err(denied)?;
+        if matches!(method, "POST" | "PUT") {
+            Box::pin(previews::claim(store, pattern, stack))
+                .await
+                .map_err(denied)?;
+        }
+        Ok(Some(Self {
+            stack: preview,
+            engine: Some(engine),
+        }))
+    }
+
     /// The services that a push must not change. If they are unknown, the push is refused.
     async fn protected_services(&self, store: &Store) -> Result<Vec<ProtectedService>, Refusal> {
         let unknown = |why: String| {

@@ -46,7 +46,7 @@ pub(super) async fn record(
                 .await
                 .unwrap_or_default();
             Deploys::cut_lines(&mut lines);
-            series.sealed_log = deploys.seal_log(&lines).unwrap_or_default();
+            series.sealed_log = deploys.seal_value(&lines).unwrap_or_default();
             events.push(series.first.event(&name));
         }
         if was_killed

@@ -32,6 +32,8 @@ pub(super) enum VolumeCommand {
     /// Starts the replication service, and fails unless the host can store a replica. Answer: the bytes that the
     /// replica may take. Version 0.3.0 does not know this request.
     PrepareReplica,
+    /// Deletes the volume with its mirror and all that was set aside. Version 0.4.0 does not know this request.
+    Delete,
 }
 
 /// A separate Docker volume for a restored backup.

@@ -67,6 +67,27 @@ pub(crate) async fn discard(
     }
 }
 
+/// Deletes a discarded volume on all nodes. Only the purge of a preview does that (V4).
+pub(crate) async fn delete(store: &Arc<Store>, engine: &LocalEngine, name: &str) -> Result {
+    for node in survey::all(store, engine).await? {
+        let attempt = || async {
+            let mut link = Link::open(store, survey::member_tls(store)?, node.id).await?;
+            link.ask::<()>(VolumeCommand::Lock(name.to_owned(), random::u64()))
+                .await?;
+            link.ask::<()>(VolumeCommand::Delete).await
+        };
+        // Docker removes the containers of a removed service some time after they have stopped.
+        let deadline = clock::now() + Duration::from_secs(20);
+        while let Err(error) = attempt().await {
+            if clock::now() > deadline {
+                return Err(error);
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+    Ok(())
+}
+
 /// Turns the replicas into a directory, which can be set aside like any other.
 async fn unreplicate(store: &Store, name: &str) -> Result {
     let ask = |all: &mut Volumes| -> Result {

@@ -6,7 +6,6 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 use serde_json::Value;
-use swarmer_core::model::grant::Grant;
 use swarmer_core::model::{ClusterStatus, facts};
 
 use crate::spec::json::{container_spec, items, string};
@@ -86,13 +85,13 @@ impl Mask {
     /// `services` is Docker's list of services. A deployer's mask has only its own stack's values, because it
     /// could otherwise print guesses and watch which ones are masked.
     #[must_use]
-    pub fn new(grant: &Grant, services: &Value) -> Self {
+    pub fn of_stacks(is_visible: impl Fn(Option<&str>) -> bool, services: &Value) -> Self {
         let specs = items(services).flat_map(|one| [&one["Spec"], &one["PreviousSpec"]]);
         let mut mask = Self {
             hides_output: !services.is_array(),
             ..Self::default()
         };
-        for spec in specs.filter(|spec| grant.sees_stack(stack_of(spec))) {
+        for spec in specs.filter(|spec| is_visible(stack_of(spec))) {
             mask.add(spec);
         }
         // One secret may contain another, as a URL contains its password.

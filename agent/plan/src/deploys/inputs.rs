@@ -19,6 +19,12 @@ pub struct ProjectInputs {
     pub variables: BTreeSet<String>,
     /// The services' env files with `required: false` that exist.
     pub optional_files: BTreeSet<String>,
+    /// The variables in `env_files`, or the stored ones. Versions before 0.5.0 do not record this field and the next.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub file_variables: BTreeSet<String>,
+    /// The variables that the services' env files set, and that are not empty.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub service_variables: BTreeSet<String>,
     /// A checksum of the project's absolute path.
     pub directory: u64,
     pub git: Option<Checkout>,
@@ -44,6 +50,29 @@ pub struct Commit {
     pub author: String,
     /// The project's directory had changes to tracked files that were not committed.
     pub is_modified: bool,
+}
+
+impl ProjectInputs {
+    /// The variables that the services' env files no longer set, and whose values the plan changes.
+    #[must_use]
+    pub fn vanished_variables(&self, now: &Self, plan: &StackPlan) -> Option<String> {
+        let changes = || plan.services.iter().flat_map(|one| &one.changes);
+        list(
+            self.service_variables
+                .difference(&now.service_variables)
+                .filter(|name| changes().any(|change| change.key == ["environment", name])),
+        )
+    }
+
+    /// Once a stack has stored variables, only `swarmer env` removes one of them, which is no mistake.
+    #[must_use]
+    pub fn without_file_variables(&self) -> Self {
+        Self {
+            variables: &self.variables - &self.file_variables,
+            service_variables: &self.service_variables - &self.file_variables,
+            ..self.clone()
+        }
+    }
 }
 
 impl Commit {

@@ -122,6 +122,7 @@ pub struct ProjectState {
     pub now: Option<u64>,
     /// The awaited jobs whose last run a restore has undone, each with the restored volume.
     pub undone_jobs: BTreeMap<String, String>,
+    pub is_preview: bool,
     /// See [`ProjectRecord::unedited`].
     pub unedited: BTreeSet<String>,
 }
@@ -145,6 +146,8 @@ pub struct UpRequest {
     pub is_partial: bool,
     pub inputs: Option<ProjectInputs>,
     pub commit: Option<Commit>,
+    /// The revision of the stored variables that the command has used, or 0.
+    pub variables: u64,
     /// [`ProjectState::now`] when the command began.
     pub started: Option<u64>,
     /// In a dry run: the services whose images have not been built yet.
@@ -160,6 +163,9 @@ pub struct UpRequest {
 #[serde(default)]
 pub struct ImageRequest {
     pub image: String,
+    /// The stack that is to run the image, which a token with a pattern must name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stack: Option<String>,
     /// Whether the server may contact the image's registry and pull the image.
     pub fetch: bool,
     /// The tag under which `swarmer up` has built the image, or has found its earlier build. The image then expires
@@ -191,6 +197,16 @@ pub struct DiscardedVolume {
     pub error: Option<String>,
     /// The volume was not touched, because this other stack has declared it too.
     pub shared_with: Option<String>,
+}
+
+/// The answer of `DELETE /v1/swarmer/previews/STACK`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RemovedPreview {
+    /// The services.
+    pub removed: Vec<String>,
+    /// A sentence for each thing that a purge has deleted or kept.
+    pub report: Vec<String>,
 }
 
 impl fmt::Display for Command {

@@ -43,8 +43,8 @@ pub(super) struct Readiness {
     pub(super) is_unsafe_to_resume: bool,
     /// What is still missing.
     pub(super) missing: String,
-    /// A replica has failed more than once.
-    pub(super) keeps_crashing: bool,
+    /// How often the replica with the most crashes has failed.
+    pub(super) crashes: usize,
     /// The task that best explains what is missing, and its error.
     pub(super) cause: Option<(String, String)>,
 }
@@ -128,7 +128,7 @@ impl<'c> Check<'c> {
             is_abandoned: slots.iter().any(|slot| slot.is_abandoned),
             is_outdated,
             is_unsafe_to_resume: is_outdated && !slots.iter().all(Slot::is_settled),
-            keeps_crashing: self.keeps_crashing(&slots),
+            crashes: self.crashes(&slots),
             missing,
             cause: error.or_else(|| self.slowest(&slots)),
         }
@@ -269,19 +269,20 @@ impl<'c> Check<'c> {
             || !slots.iter().any(is_starting)
             || self.newest_error(slots, Stage::Pending).is_some();
         let is_stuck = is_decided && (is_short || slots.iter().any(|slot| slot.is_outdated));
-        let has_failed =
-            is_stuck || self.is_updated && !self.is_job() && self.keeps_crashing(slots);
+        let has_failed = is_stuck || self.is_updated && !self.is_job() && self.crashes(slots) > 1;
         (update.ends_with("paused") && has_failed)
             .then_some("failed to update, and Docker paused the update")
     }
 
-    fn keeps_crashing(&self, slots: &[Slot<'_>]) -> bool {
+    fn crashes(&self, slots: &[Slot<'_>]) -> usize {
         let is_crash = |task: &&TaskView<'_>| {
             task.has_ended() && !task.was_cancelled() && self.error(**task).is_some()
         };
         slots
             .iter()
-            .any(|slot| slot.history.iter().filter(is_crash).count() > 1)
+            .map(|slot| slot.history.iter().filter(is_crash).count())
+            .max()
+            .unwrap_or(0)
     }
 
     /// Until the cluster has given a new volume its node, Docker finds "no suitable node" for the service.

@@ -2,6 +2,7 @@
 //! for, and whether it has succeeded or failed. This is the only place that decides success.
 
 mod cancelled;
+mod crashes;
 mod reasons;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,6 +41,8 @@ pub struct Goal {
     pub earlier_tasks: BTreeSet<String>,
     /// The services that have finished if they exit with code 0: see [`finished`].
     pub may_finish: BTreeSet<String>,
+    /// A crash loop fails the deploy before its deadline.
+    pub gives_up_early: bool,
 }
 
 /// Why a deploy has failed.
@@ -90,6 +93,10 @@ pub struct Rollout {
     /// The state of each task and whether its node is suspect, and when that was first observed.
     states: BTreeMap<String, ((TaskState, bool), u64)>,
     failing_since: Option<u64>,
+    /// Since when only crashing services are not ready.
+    only_crashes_since: Option<u64>,
+    /// The services of this deploy that have crashed.
+    pub crashed: BTreeSet<String>,
     /// How often the update of each service was resumed.
     resumed: BTreeMap<String, usize>,
     /// A sentence for each optional job that has failed.
@@ -237,6 +244,8 @@ impl Rollout {
             applied: BTreeMap::new(),
             states: BTreeMap::new(),
             failing_since: None,
+            only_crashes_since: None,
+            crashed: BTreeSet::new(),
             resumed: BTreeMap::new(),
             warnings: Vec::new(),
         }
@@ -294,6 +303,7 @@ impl Rollout {
             return step;
         }
         let given_up = self.give_up_optional(&mut services);
+        self.judge_crashes(&mut services, time.elapsed);
         if let Some(failure) = failure(&services) {
             let since = *self.failing_since.get_or_insert(time.elapsed);
             return match time.elapsed.saturating_sub(since) >= CONFIRMED {
@@ -358,7 +368,7 @@ impl Rollout {
         let is_all_applied = self.is_all_applied();
         let failed = services.extract_if(.., |name, (one, is_job)| {
             let has_failed =
-                one.failure.is_some() || one.keeps_crashing && one.stage < Stage::Finished;
+                one.failure.is_some() || one.crashes > 1 && one.stage < Stage::Finished;
             has_failed && self.goal.optional.contains(name) && (*is_job || !is_all_applied)
         });
         let failed: Services = failed.collect();
@@ -400,7 +410,7 @@ impl Rollout {
             is_outdated: false,
             is_abandoned: false,
             is_unsafe_to_resume: false,
-            keeps_crashing: false,
+            crashes: 0,
             missing: "Docker is rolling the update back".to_owned(),
             cause,
         };

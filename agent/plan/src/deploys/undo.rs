@@ -2,10 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use serde_json::Value;
+
 use super::verdict::Verdicts;
 use super::{Changed, Deploy, History, Progress};
+use crate::spec::job_labels::is_template;
+use crate::spec::one_off::is_never_restarted;
+use crate::spec::pins::may_have_database;
 use crate::spec::stack::Stack;
-use crate::stacks::rollback::irreversible;
+use crate::stacks::rollback::{irreversible, jobs};
 use crate::stacks::stack_changes::{Act, StackPlan};
 
 #[derive(Debug, PartialEq, Eq)]
@@ -41,7 +46,11 @@ pub fn plan(
     let mut irreversible = BTreeSet::from_iter(irreversible(stack, &names));
     let jobs = jobs_since(history, verdicts, target);
     irreversible.extend(jobs.map(|(job, _)| format!("the effects of job {job}")));
-    if !irreversible.is_empty() {
+    let is_compatible = verdicts
+        .0
+        .get(&failed.number)
+        .is_some_and(|one| one.compatible_migrations);
+    if !irreversible.is_empty() && !is_compatible {
         return Err(cannot_revert(&Vec::from_iter(irreversible)));
     }
     let services = |fits: fn(&Changed) -> bool| {
@@ -55,13 +64,41 @@ pub fn plan(
     })
 }
 
-/// Why a rollback with this plan must not start without a person.
+/// For a rollback after compatible migrations: gives `target` the `running` version of each service that may be a
+/// database, or that would repeat its work. Returns those services.
+pub fn keep_databases(target: &mut Stack, mut running: Stack) -> BTreeSet<String> {
+    let stays =
+        |spec: &Value| !is_template(spec) && (may_have_database(spec) || is_never_restarted(spec));
+    let all = running.services.iter().chain(&target.services);
+    let kept: BTreeSet<String> = all
+        .filter(|(_, spec)| stays(spec))
+        .map(|(name, _)| name.clone())
+        .collect();
+    let jobs = jobs(&running);
+    running.retain(|name| kept.contains(name) && !jobs.contains(name));
+    running.other_variables.clone_from(&target.other_variables);
+    running.complete_with(std::mem::take(target));
+    *target = running;
+    kept
+}
+
+/// Why a rollback with this plan must not start without a person. `kept` is the result of [`keep_databases`].
 #[must_use]
-pub fn objection(plan: &StackPlan, target: u64) -> Option<String> {
+pub fn objection(plan: &StackPlan, target: u64, kept: Option<&BTreeSet<String>>) -> Option<String> {
     if let Some(problem) = plan.problems.iter().find(|problem| problem.fails) {
         return Some(problem.what.clone());
     }
-    if !plan.irreversible.is_empty() {
+    let changed = plan.services.iter().filter(|one| !one.changes.is_empty());
+    if let Some(name) = changed
+        .map(|one| &one.name)
+        .find(|name| kept.is_some_and(|all| all.contains(*name)))
+    {
+        return Some(format!("that would change {name}, which may be a database"));
+    }
+    if kept.is_some() && !plan.changes() {
+        return Some("only jobs and databases have changed".to_owned());
+    }
+    if kept.is_none() && !plan.irreversible.is_empty() {
         return Some(cannot_revert(&plan.irreversible));
     }
     (!plan.changes()).then(|| format!("its services still have the definitions of deploy {target}"))
@@ -175,5 +212,21 @@ mod tests {
         let verdicts = Verdicts([(2, verdict)].into());
         let undo = plan(&history, &verdicts, &history.deploys[1], &Stack::default());
         assert!(undo.unwrap_err().ends_with("the stack was removed"));
+    }
+
+    #[test]
+    fn after_compatible_migrations_a_database_keeps_its_new_image() {
+        let release = |image: &str| {
+            Stack { services: [("db", "/var/lib/db"), ("web", "/app/uploads")].map(|(name, target)| {
+   let container = json!({ "Image": image, "Mounts": [{ "Type": "volume", "Source": name, "Target": target }] });
+   (name.to_owned(), json!({ "TaskTemplate": { "ContainerSpec": container } })) }).into(), ..Stack::default() }
+        };
+        let mut target = release("old");
+        assert_eq!(
+            keep_databases(&mut target, release("new")),
+            ["db".to_owned()].into()
+        );
+        assert_eq!(target.services["db"], release("new").services["db"]);
+        assert_eq!(target.services["web"], release("old").services["web"]);
     }
 }

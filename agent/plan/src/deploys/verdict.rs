@@ -32,6 +32,9 @@ pub struct Verdict {
     /// The command whose rules the stack follows since this deploy.
     pub command: Command,
     pub rollback_on_failure: bool,
+    /// The previous release works with the data that this deploy's jobs have migrated.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub compatible_migrations: bool,
     /// The number of the failed deploy that this automatic rollback undoes.
     pub undoes: Option<u64>,
     /// The stack had been removed before this deploy.
@@ -248,6 +251,7 @@ impl Verdicts {
             },
             (_, _, Some(verdict)) if history.is_current(deploy) => Report {
                 waiting: verdict.waiting.clone(),
+                warnings: verdict.warnings.clone(),
                 ..of(DeployResult::InProgress, None)
             },
             (_, Progress::Failed(why), _) => of(DeployResult::Failed, Some(why)),

@@ -2,9 +2,13 @@
 
 use super::manifest::FORMAT;
 use super::snapshots::{OffsiteBackup, Snapshot, backups};
-use crate::volumes::{Backup, kept};
+use crate::volumes::{Backup, Retention, kept};
 
-fn kept_ids<'a>(backups: impl Iterator<Item = &'a OffsiteBackup>, short: bool) -> Vec<String> {
+fn kept_ids<'a>(
+    backups: impl Iterator<Item = &'a OffsiteBackup>,
+    retention: Retention,
+    short: bool,
+) -> Vec<String> {
     let plain = backups.map(|backup| Backup {
         time: backup.time,
         snapshot: backup.snapshot.clone(),
@@ -13,7 +17,7 @@ fn kept_ids<'a>(backups: impl Iterator<Item = &'a OffsiteBackup>, short: bool) -
         before_deploy: false,
         skipped_command: false,
     });
-    let staying = kept(&plain.collect::<Vec<_>>(), short).into_iter();
+    let staying = kept(&plain.collect::<Vec<_>>(), retention, short).into_iter();
     staying.map(|backup| backup.snapshot).collect()
 }
 
@@ -21,11 +25,15 @@ fn kept_ids<'a>(backups: impl Iterator<Item = &'a OffsiteBackup>, short: bool) -
 /// An incomplete backup never displaces a complete one. Backups of a newer format and the snapshots of other
 /// programs stay. `short` means that the repository's disk is nearly full.
 #[must_use]
-pub fn expired(snapshots: &[Snapshot], short: bool) -> Vec<String> {
+pub fn expired(snapshots: &[Snapshot], retention: Retention, short: bool) -> Vec<String> {
     let all = backups(snapshots);
     let known = || all.iter().filter(|backup| backup.format <= FORMAT);
-    let mut ids = kept_ids(known(), short);
-    ids.extend(kept_ids(known().filter(|backup| backup.complete), short));
+    let mut ids = kept_ids(known(), retention, short);
+    ids.extend(kept_ids(
+        known().filter(|backup| backup.complete),
+        retention,
+        short,
+    ));
     let stays = |backup: &&OffsiteBackup| backup.format > FORMAT || ids.contains(&backup.snapshot);
     let (staying, going): (Vec<_>, Vec<_>) = all.iter().partition(stays);
     let is_used = |snapshot: &Snapshot| {
@@ -54,7 +62,11 @@ mod tests {
                 ..Snapshot::default()
             }
         };
-        expired(&texts.iter().map(snapshot).collect::<Vec<_>>(), true)
+        expired(
+            &texts.iter().map(snapshot).collect::<Vec<_>>(),
+            Retention::default(),
+            true,
+        )
     }
 
     #[test]

@@ -105,7 +105,7 @@ impl Cluster {
     }
 
     /// All stacks that exist or have left something behind. A name may be repeated.
-    pub(super) fn stacks(&self) -> impl Iterator<Item = &str> {
+    pub fn stacks(&self) -> impl Iterator<Item = &str> {
         let running = self.claims.iter().filter_map(|(stack, _)| stack.as_deref());
         let labelled = self.objects.iter().filter_map(|one| one.stack.as_deref());
         running.chain(labelled).chain(self.owners.stacks())

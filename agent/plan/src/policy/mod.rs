@@ -10,6 +10,7 @@ mod owners;
 pub mod resources;
 mod service_names;
 mod sharing;
+pub mod side_effects;
 mod specs;
 
 use std::collections::{BTreeMap, BTreeSet};

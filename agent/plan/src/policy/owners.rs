@@ -185,7 +185,24 @@ impl Owners {
             .retain(|_, holdings| *holdings != Holdings::default());
     }
 
-    pub(super) fn stacks(&self) -> impl Iterator<Item = &str> {
+    /// The names of this kind that the stack's deployers have created, and that no other stack was given.
+    #[must_use]
+    pub fn created_by_deployers(&self, stack: &str, kind: Kind) -> BTreeSet<String> {
+        let others = self.stacks().filter(|other| *other != stack);
+        let lent: Vec<&Resource> = others
+            .flat_map(|other| self.given(other))
+            .map(|(_, one)| one)
+            .collect();
+        let claimed = self
+            .stacks
+            .get(stack)
+            .into_iter()
+            .flat_map(|one| &one.claimed);
+        let own = claimed.filter(|one| one.0 == kind && !lent.contains(one));
+        own.map(|one| one.1.clone()).collect()
+    }
+
+    pub fn stacks(&self) -> impl Iterator<Item = &str> {
         self.stacks.keys().map(String::as_str)
     }
 

@@ -26,9 +26,13 @@ pub fn is_build_tag(tag: &str) -> bool {
 impl Repository {
     /// Makes all images count as pushed by a user, so that none of them expires.
     pub fn keep_builds(&mut self) {
+        self.set_built(None);
+    }
+
+    pub fn set_built(&mut self, time: Option<u64>) {
         let tags = self.tags.values_mut().map(|record| &mut record.built);
         let manifests = self.manifests.values_mut().map(|record| &mut record.built);
-        tags.chain(manifests).for_each(|built| *built = None);
+        tags.chain(manifests).for_each(|built| *built = time);
     }
 }
 

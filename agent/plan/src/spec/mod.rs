@@ -4,6 +4,7 @@ pub mod address;
 pub mod checksum;
 pub mod choices;
 pub mod container;
+pub mod environment;
 pub mod image;
 pub mod image_copy;
 pub mod job_labels;

@@ -59,7 +59,36 @@ pub fn set_pin(spec: &mut Value, volume: &str, text: Option<&str>) {
 /// Whether a service writes to a volume that is no cache, or to a path of its node.
 #[must_use]
 pub fn has_data(spec: &Value) -> bool {
-    items(&spec["TaskTemplate"]["ContainerSpec"]["Mounts"]).any(|mount| {
+    data_mounts(spec).next().is_some()
+}
+
+/// Whether a service has data other than uploads and static files.
+#[must_use]
+pub fn may_have_database(spec: &Value) -> bool {
+    !data_mounts(spec).all(holds_served_files)
+}
+
+/// Whether the name of a mount's directory is a usual one for uploads or static files.
+#[must_use]
+pub fn holds_served_files(mount: &Value) -> bool {
+    let name = string(&mount["Target"])
+        .trim_end_matches('/')
+        .rsplit('/')
+        .next()
+        .unwrap_or_default();
+    [
+        "assets",
+        "media",
+        "mediafiles",
+        "static",
+        "staticfiles",
+        "uploads",
+    ]
+    .contains(&name)
+}
+
+fn data_mounts(spec: &Value) -> impl Iterator<Item = &Value> {
+    items(&spec["TaskTemplate"]["ContainerSpec"]["Mounts"]).filter(|mount| {
         let source = string(&mount["Source"]);
         let is_storage = !source.is_empty() && !source.ends_with(".sock");
         let is_cache = mount["VolumeOptions"]["Labels"][CACHE_LABEL] == "true";

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::environment::EnvironmentTemplate;
 use super::json::{container_spec, items};
 
 /// The last word of the health check that `swarmer up` adds to a web server's backend.
@@ -56,6 +57,12 @@ pub struct Stack {
     /// The jobs that are awaited by services which a partial deploy has left out.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub awaited: BTreeSet<String>,
+    /// By service. Versions before 0.5.0 and `swarmer deploy` record none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub environments: BTreeMap<String, EnvironmentTemplate>,
+    /// The project's variables that are used outside the environments, such as in an image's tag, with their values.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub other_variables: BTreeMap<String, Option<String>>,
 }
 
 impl Stack {
@@ -87,6 +94,7 @@ impl Stack {
     /// Removes all other services, and the networks, configs and secrets that only they use.
     pub fn retain(&mut self, keeps: impl Fn(&str) -> bool) {
         self.services.retain(|name, _| keeps(name));
+        self.environments.retain(|name, _| keeps(name));
         self.awaited = self
             .services
             .keys()
@@ -115,12 +123,16 @@ impl Stack {
     }
 
     /// Adds the objects of `other` that this stack lacks.
-    pub fn complete_with(&mut self, other: Self) {
+    pub fn complete_with(&mut self, mut other: Self) {
         fn add<V>(own: &mut BTreeMap<String, V>, mut other: BTreeMap<String, V>) {
             other.append(own);
             *own = other;
         }
         self.awaited.clear();
+        other
+            .environments
+            .retain(|name, _| !self.services.contains_key(name));
+        add(&mut self.environments, other.environments);
         add(&mut self.services, other.services);
         add(&mut self.networks, other.networks);
         add(&mut self.configs, other.configs);

@@ -66,6 +66,24 @@ pub struct StackPlan {
 }
 
 impl StackPlan {
+    /// Lets a rollback proceed although services that it does not change have no node. Returns those services.
+    pub fn excuse_unplaced(&mut self) -> Vec<String> {
+        let is_kept = |name: &String| {
+            self.services
+                .iter()
+                .any(|one| one.name == *name && one.act == Act::Keep)
+        };
+        let unplaced = self.problems.iter_mut().filter(|one| {
+            one.code == StackProblem::PLACEMENT_UNMET && one.service.as_ref().is_some_and(is_kept)
+        });
+        unplaced
+            .filter_map(|problem| {
+                problem.fails = false;
+                problem.service.clone()
+            })
+            .collect()
+    }
+
     /// See [`slow_stop::warning`].
     pub fn warn_of_slow_stops(&mut self, stack: &Stack, can_wait: bool) {
         let replaced = self
@@ -108,6 +126,7 @@ impl StackProblem {
     pub const IMAGE_NOT_COPIED: &str = "image_not_copied";
     /// A service would begin to write to a volume of another stack. `swarmer up` asks before it does that.
     pub const VOLUME_OF_OTHER_STACK: &str = "volume_of_other_stack";
+    pub const PLACEMENT_UNMET: &str = "placement_unmet";
     /// A remark about the Compose file, which stays true until the file changes.
     pub const NOTE: &str = "stack_note";
     #[must_use]

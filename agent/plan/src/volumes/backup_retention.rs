@@ -1,18 +1,95 @@
-//! Backup retention: decides which backups of a pinned volume are kept. The policy keeps hourly, daily, recent
+//! Backup retention: decides which backups of a pinned volume are kept. The policy keeps periodic, recent
 //! and manually requested backups, and keeps fewer of each when disk space is low. The last backup before a
 //! volume suddenly shrank is held until an operator releases it.
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use swarmer_core::state::Record;
 
 use super::records::Backup;
+use semver::Version;
 
 const HOUR: u64 = 3_600_000;
 /// Milliseconds between two prunes, which read the trees of all snapshots.
 pub const PRUNE_EVERY: u64 = HOUR;
 /// A volume that shrinks regularly, such as a queue, must not fill the repository with held backups.
 const MOST_HELD: usize = 4;
+
+pub const RETENTION: Record<RetentionSettings> = Record::new("backup-retention");
+/// An older leader would delete the backups that a longer retention keeps.
+pub const RETENTION_INTRODUCED: Version = Version::new(0, 5, 0);
+/// The cluster's state lists every backup.
+const MOST_KEPT: usize = 200;
+
+/// For how many periods of each length (UTC) the last backup is kept. Periods without a backup do not count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Retention {
+    pub hourly: usize,
+    pub daily: usize,
+    pub weekly: usize,
+    pub monthly: usize,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RetentionSettings {
+    pub volumes: Option<Retention>,
+    pub offsite: Option<Retention>,
+}
+
+impl Default for Retention {
+    fn default() -> Self {
+        Self {
+            hourly: 24,
+            daily: 7,
+            weekly: 0,
+            monthly: 0,
+        }
+    }
+}
+
+impl Retention {
+    /// For a new off-site repository.
+    #[must_use]
+    pub fn long() -> Self {
+        Self {
+            weekly: 4,
+            monthly: 6,
+            ..Self::default()
+        }
+    }
+
+    #[must_use]
+    pub fn counts(self) -> [usize; 4] {
+        [self.hourly, self.daily, self.weekly, self.monthly]
+    }
+
+    pub fn check(self) -> Result<(), String> {
+        match self.counts().into_iter().fold(0, usize::saturating_add) {
+            1..=MOST_KEPT => Ok(()),
+            _ => Err(format!(
+                "the retention must keep between 1 and {MOST_KEPT} backups in total"
+            )),
+        }
+    }
+}
+
+/// The hour, the day, the week and the month of a time. Weeks begin on Monday.
+fn periods(time: u64) -> [u64; 4] {
+    let day = time / (24 * HOUR);
+    let stamp = jiff::Timestamp::from_millisecond(time.cast_signed()).unwrap_or_default();
+    let day_of_month = jiff::tz::Offset::UTC
+        .to_datetime(stamp)
+        .day()
+        .unsigned_abs();
+    [
+        time / HOUR,
+        day,
+        (day + 3) / 7,
+        day + 1 - u64::from(day_of_month),
+    ]
+}
 
 /// The size of the backup that was made at `time`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,20 +135,25 @@ pub(super) fn hold(held: &mut Vec<Shrinkage>, new: &Shrinkage) {
 
 /// Returns the backups that are [`kept`] or `held`.
 #[must_use]
-pub fn kept_or_held(backups: &[Backup], short: bool, held: &[Shrinkage]) -> Vec<Backup> {
-    let usual = kept(backups, short);
+pub fn kept_or_held(
+    backups: &[Backup],
+    retention: Retention,
+    short: bool,
+    held: &[Shrinkage],
+) -> Vec<Backup> {
+    let usual = kept(backups, retention, short);
     let is_held = |backup: &Backup| held.iter().any(|one| one.backup == backup.time);
     let stays = |backup: &&Backup| usual.contains(backup) || is_held(backup);
     backups.iter().filter(stays).cloned().collect()
 }
 
-/// Returns the last backup of each of the last 24 hours and 7 days (UTC) that have one, the newest 4, and the
-/// last 4 that were requested within a day. If disk space is `short`, these numbers are 2, 2, 1 and 1.
+/// Returns the last backup of each period of the `retention`, the newest 4, and the
+/// last 4 that were requested within a day. If disk space is `short`, these are 2 of each length, 1 and 1.
 /// The backups that deploys have made within a week count like requested ones, but separately.
 /// `backups` is sorted with the oldest first.
 #[must_use]
-pub fn kept(backups: &[Backup], short: bool) -> Vec<Backup> {
-    let (hours, days, last) = if short { (2, 2, 1) } else { (24, 7, 4) };
+pub fn kept(backups: &[Backup], retention: Retention, short: bool) -> Vec<Backup> {
+    let (most, last) = if short { (2, 1) } else { (MOST_KEPT, 4) };
     let now = backups.last().map_or(0, |newest| newest.time);
     let newest = || backups.iter().rev();
     let asked = newest().filter(|copy| copy.asked && !copy.before_deploy);
@@ -81,9 +163,13 @@ pub fn kept(backups: &[Backup], short: bool) -> Vec<Backup> {
     let recent = newest().take(last).chain(asked.take(last));
     let recent = recent.chain(of_deploys.take(last));
     let mut staying: BTreeSet<_> = recent.map(|copy| &copy.snapshot).collect();
-    for (length, count) in [(HOUR, hours), (24 * HOUR, days)] {
-        let periods = backups.chunk_by(|one, next| one.time / length == next.time / length);
-        let lasts = periods.rev().take(count).filter_map(<[Backup]>::last);
+    for (length, count) in retention.counts().into_iter().enumerate() {
+        let periods =
+            backups.chunk_by(|one, next| periods(one.time)[length] == periods(next.time)[length]);
+        let lasts = periods
+            .rev()
+            .take(count.min(most))
+            .filter_map(<[Backup]>::last);
         staying.extend(lasts.map(|copy| &copy.snapshot));
     }
     let stays = |copy: &&Backup| staying.contains(&copy.snapshot);
@@ -128,5 +214,38 @@ mod tests {
             hold(&mut held, &new);
         }
         assert!(held.iter().map(|one| one.backup).eq([1, 2, 3, 6]));
+    }
+
+    #[test]
+    fn a_year_of_backups_leaves_the_ends_of_weeks_and_months() {
+        let mut backups = Vec::new();
+        for day in 0..365 {
+            backups.push(Backup {
+                time: day * 24 * HOUR,
+                snapshot: day.to_string(),
+                paused: 0,
+                asked: false,
+                before_deploy: false,
+                skipped_command: false,
+            });
+            backups = kept(
+                &backups,
+                Retention {
+                    hourly: 0,
+                    ..Retention::long()
+                },
+                false,
+            );
+        }
+        let date = |one: &Backup| {
+            jiff::Timestamp::from_millisecond(one.time.cast_signed())
+                .unwrap()
+                .strftime("%m-%d")
+                .to_string()
+        };
+        assert_eq!(
+            Vec::from_iter(backups.iter().map(date)).join(" "),
+            "07-31 08-31 09-30 10-31 11-30 12-13 12-20 12-25 12-26 12-27 12-28 12-29 12-30 12-31"
+        );
     }
 }

@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use swarmer_core::state::Record;
 
-use super::backup_retention::{BackupSize, Shrinkage, has_shrunk, hold, kept, kept_or_held};
+use super::backup_retention::{
+    BackupSize, Retention, Shrinkage, has_shrunk, hold, kept, kept_or_held,
+};
 use super::backup_schedule::Schedule;
 use super::backup_verification::Verification;
 use super::records::{Backup, Failure, Repository, Volume, Volumes};
@@ -154,6 +156,7 @@ impl BackupState {
         volume: &Volume,
         (backup, size): (&Backup, BackupSize),
         shrunk: &[Shrinkage],
+        retention: Retention,
         short: bool,
     ) -> usize {
         let mut backups = volume.backups.clone();
@@ -176,8 +179,8 @@ impl BackupState {
         self.forget_since = Some(self.forget_since.map_or(oldest, |since| since.min(oldest)));
 
         backups.push(backup.clone());
-        let staying = kept_or_held(&backups, short, &self.health.held);
-        let usual = kept(&backups, false);
+        let staying = kept_or_held(&backups, retention, short, &self.health.held);
+        let usual = kept(&backups, retention, false);
         let deleted = usual.iter().filter(|one| !staying.contains(one)).count();
         if deleted > 0 {
             let time = backup.time;
@@ -245,11 +248,17 @@ mod tests {
         let shrunk = Vec::from_iter(states.of("db", volume).shrinkage("db", volume, size));
         let (mut thinned, mut held) = (0, Vec::new());
         states.edit("db", volume, |state| {
-            thinned = state.add(volume, (&backup, size), &shrunk, short);
+            thinned = state.add(
+                volume,
+                (&backup, size),
+                &shrunk,
+                Retention::default(),
+                short,
+            );
             held.clone_from(&state.health.held);
         });
         volume.backups.push(backup);
-        volume.backups = kept_or_held(&volume.backups, short, &held);
+        volume.backups = kept_or_held(&volume.backups, Retention::default(), short, &held);
         thinned
     }
 

@@ -52,7 +52,10 @@ pub use adoption::{adopt, adoption_refusal};
 pub use after_pause::{AfterPause, after_pause};
 pub use anonymous::{ImageVolumes, anonymous_volume_warnings, declared_volumes, images_to_inspect};
 pub use awaited::{AWAITS_RESTORE, AwaitedRestore};
-pub use backup_retention::{BackupSize, PRUNE_EVERY, Shrinkage, kept, kept_or_held};
+pub use backup_retention::{
+    BackupSize, PRUNE_EVERY, RETENTION, RETENTION_INTRODUCED, Retention, RetentionSettings,
+    Shrinkage, kept, kept_or_held,
+};
 pub use backup_schedule::Schedule;
 pub use backup_state::{BACKUP_STATES, BackupHealth, BackupState, BackupStates, Thinning};
 pub use backup_verification::{REPAIR_EVERY, Slice, Verification};

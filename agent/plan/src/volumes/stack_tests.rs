@@ -404,10 +404,12 @@ fn the_backups_of_deploys_stay_for_a_week_and_displace_no_requested_backup() {
             skipped_command: false,
             ..backup(minute * MINUTE)
         });
-        backups = kept(&backups, false);
+        backups = kept(&backups, Retention::default(), false);
         match minute {
             1000 => assert!(has(&backups, 0) && !has(&backups, 1)),
-            10_000 => assert!(has(&backups, 2) && has(&kept(&backups, true), 5)),
+            10_000 => {
+                assert!(has(&backups, 2) && has(&kept(&backups, Retention::default(), true), 5))
+            }
             _ => {}
         }
     }

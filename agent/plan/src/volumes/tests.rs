@@ -230,7 +230,7 @@ fn hourly_and_daily_copies_stay_for_a_month_of_copies() {
     let mut backups = Vec::new();
     for quarter in 0..30 * 96 {
         backups.push(copy(quarter * 15 * MINUTE));
-        backups = kept(&backups, false);
+        backups = kept(&backups, Retention::default(), false);
     }
     let newest = (30 * 96 - 1) * 15 * MINUTE;
     let ages = |backups: &[Backup]| -> Vec<u64> {
@@ -248,14 +248,20 @@ fn hourly_and_daily_copies_stay_for_a_month_of_copies() {
             .chain((1..7).map(|day| day * 24))
             .collect::<Vec<_>>()
     );
-    assert_eq!(ages(&kept(&backups, true)), [0, 1, 24]);
+    assert_eq!(
+        ages(&kept(&backups, Retention::default(), true)),
+        [0, 1, 24]
+    );
     let asked = Backup {
         asked: true,
         ..copy(0)
     };
     let later = (1..9).map(|minutes| copy(minutes * MINUTE));
     let all: Vec<Backup> = [asked.clone()].into_iter().chain(later).collect();
-    assert_eq!(kept(&all, true), [asked, copy(8 * MINUTE)]);
+    assert_eq!(
+        kept(&all, Retention::default(), true),
+        [asked, copy(8 * MINUTE)]
+    );
 }
 
 #[test]

@@ -2,22 +2,31 @@
 
 use std::ffi::OsString;
 
-use super::Arguments;
+use super::{Arguments, help};
 use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, Command, CommandFactory as _, Error, FromArgMatches as _};
 use swarmer_cli::commands::applications::docker;
 
 use super::effect::Effect;
-use super::help;
 
 /// Each subcommand with one of these names is also accepted under the others.
 const SYNONYMS: [&[&str]; 2] = [&["ls", "list"], &["rm", "remove", "delete"]];
 /// Commands that list without a subcommand. They accept `ls` and `list`, too.
 const LISTING: [&str; 5] = ["members", "proxy", "policy", "limits", "use"];
 
+/// Words that people try as commands, each with the command that they are looking for.
+const HINTS: [(&str, &str); 6] = [
+    ("rollback", "stack rollback"),
+    ("history", "stack history"),
+    ("ls", "stack ls"),
+    ("list", "stack ls"),
+    ("secret", "env"),
+    ("secrets", "env"),
+];
+
 /// All commands with their aliases and their help.
 pub(super) fn command() -> Command {
-    help::lay_out(with_synonyms(Arguments::command()))
+    help::lay_out(with_synonyms(Arguments::command()), false)
 }
 
 fn with_synonyms(command: Command) -> Command {
@@ -37,7 +46,12 @@ fn with_synonyms(command: Command) -> Command {
 pub(super) fn parse(
     words: impl IntoIterator<Item = OsString>,
 ) -> Result<(Arguments, Effect), Error> {
-    parse_with(&mut command(), words)
+    let words = Vec::from_iter(words);
+    let is_short = words.get(1).is_none_or(|word| word == "-h");
+    parse_with(
+        &mut help::lay_out(with_synonyms(Arguments::command()), is_short),
+        words,
+    )
 }
 
 /// Parses with the result of [`command`], which a caller with many lines builds only once.
@@ -47,8 +61,19 @@ pub(super) fn parse_with(
 ) -> Result<(Arguments, Effect), Error> {
     command.build();
     let words = double_dashes(command, words.into_iter().collect());
+    let hint = HINTS
+        .iter()
+        .find(|(tried, _)| words.get(1).is_some_and(|word| word == tried));
     let matches = command.try_get_matches_from_mut(words);
-    let matches = matches.map_err(|error| without_hidden(error, command))?;
+    let matches = matches.map_err(|mut error| {
+        if let Some((_, wanted)) = hint {
+            error.insert(
+                ContextKind::SuggestedSubcommand,
+                ContextValue::Strings(vec![(*wanted).to_owned()]),
+            );
+        }
+        without_hidden(error, command)
+    })?;
     Ok((Arguments::from_arg_matches(&matches)?, Effect::of(&matches)))
 }
 

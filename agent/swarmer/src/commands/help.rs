@@ -8,7 +8,7 @@ use clap::Command;
 const GROUPS: [(&str, &str); 4] = [
     (
         "Applications",
-        "up down deploy ps stats logs exec run cp restart stop start scale port-forward job stack volume registry proxy certificate docker",
+        "up down env deploy ps stats logs exec run cp restart stop start scale port-forward job stack volume registry proxy certificate docker",
     ),
     (
         "Cluster",
@@ -23,6 +23,10 @@ const GROUPS: [(&str, &str); 4] = [
         "agent config discover trust log-level console version completions",
     ),
 ];
+
+/// The commands of `swarmer -h`, which must fit into 24 lines.
+const EVERYDAY: &str =
+    "init login up down env ps logs exec run restart stack volume backup status ui";
 
 /// For each command, a description and the words after `swarmer`.
 #[rustfmt::skip]
@@ -45,6 +49,11 @@ const EXAMPLES: &[(&str, &[(&str, &str)])] = &[
     ("down", &[
         ("Remove the project's services, and keep their data", "down"),
         ("Also set the data of the stack shop aside", "down --name shop --volumes"),
+    ]),
+    ("env", &[
+        ("Store the variables of the project in this directory", "env import production.env"),
+        ("Enter a new value, and restart the services that use it", "env set MAIL_TOKEN"),
+        ("Store the variables of all previews", "env import preview.env --name 'shop-pr-*'"),
     ]),
     ("deploy", &[
         ("Show what would change", "deploy compose.yml --dry-run"),
@@ -220,19 +229,33 @@ const EXAMPLES: &[(&str, &[(&str, &str)])] = &[
 ];
 
 /// Adds the groups and the examples to the help of `swarmer` and its commands.
-pub(super) fn lay_out(mut root: Command) -> Command {
+pub(super) fn lay_out(mut root: Command, is_short: bool) -> Command {
     let styles = root.get_styles().clone();
     let (header, literal) = (styles.get_header(), styles.get_literal());
-    let mut groups = String::new();
-    for (title, names) in GROUPS {
-        let _ = writeln!(groups, "{header}{title}:{header:#}");
-        for name in names.split(' ') {
-            let about = root.find_subcommand(name).and_then(Command::get_about);
-            let about = about.map(ToString::to_string).unwrap_or_default();
-            let _ = writeln!(groups, "  {literal}{name:<13}{literal:#}{about}");
+    let list = |all: &[(&str, &str)]| {
+        let mut groups = String::new();
+        for (title, names) in all {
+            let _ = writeln!(groups, "{header}{title}:{header:#}");
+            for name in names.split(' ') {
+                let about = root.find_subcommand(name).and_then(Command::get_about);
+                let about = about.map(ToString::to_string).unwrap_or_default();
+                let _ = writeln!(groups, "  {literal}{name:<13}{literal:#}{about}");
+            }
+            groups.push('\n');
         }
-        groups.push('\n');
-    }
+        groups
+    };
+    let usage = "{about}\n\n{usage-heading} {usage}\n\n";
+    let template = match is_short {
+        true => format!(
+            "{usage}{}`swarmer --help` lists all commands, and `swarmer COMMAND --help` explains one.",
+            list(&[("Everyday commands", EVERYDAY)])
+        ),
+        false => format!(
+            "{usage}{}{header}Global options:{header:#}\n{{options}}{{after-help}}",
+            list(&GROUPS)
+        ),
+    };
     for (name, examples) in EXAMPLES {
         let mut text = format!("{header}Examples:{header:#}");
         for (description, words) in *examples {
@@ -243,9 +266,7 @@ pub(super) fn lay_out(mut root: Command) -> Command {
             name => root.mut_subcommand(name, |command| command.after_help(text)),
         };
     }
-    root.help_template(format!(
-        "{{about}}\n\n{{usage-heading}} {{usage}}\n\n{groups}{header}Global options:{header:#}\n{{options}}{{after-help}}"
-    ))
+    root.help_template(template)
 }
 
 #[cfg(test)]

@@ -87,7 +87,9 @@ fn block_snippets(block: &[(usize, &str)]) -> Vec<Snippet> {
 
 /// Splits shell code into simple commands, including those in `$(…)`.
 fn simple_commands(code: &str) -> Vec<String> {
-    let mut code = code.replace("$(command -v swarmer)", "swarmer");
+    let mut code = code
+        .replace("$(command -v swarmer)", "swarmer")
+        .replace("$STACK", "shop");
     let mut commands = Vec::new();
     while let Some(start) = code.rfind("$(")
         && let Some(length) = code[start..].find(')')

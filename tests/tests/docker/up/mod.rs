@@ -15,6 +15,7 @@ mod lifecycle;
 mod returning_nodes;
 mod rolled_back;
 mod slow_stops;
+pub(crate) mod team;
 mod together;
 mod visitors;
 use std::fs;
@@ -198,13 +199,19 @@ pub(crate) fn until<T>(
 pub(crate) struct Project<'c> {
     pub(crate) cluster: &'c Cluster,
     directory: PathBuf,
+    /// Commands use this viewer or deployer token instead of the operator's login.
+    token: Option<String>,
 }
 
 impl<'c> Project<'c> {
     pub(crate) fn new(cluster: &'c Cluster, name: &str) -> Result<Self> {
         let directory = cluster.folder().join("projects").join(name);
         fs::create_dir_all(&directory)?;
-        Ok(Self { cluster, directory })
+        Ok(Self {
+            cluster,
+            directory,
+            token: None,
+        })
     }
 
     pub(crate) fn write(&self, file: &str, text: &str) -> Result<()> {
@@ -238,7 +245,13 @@ impl<'c> Project<'c> {
     pub(crate) fn program(&self, program: impl AsRef<std::ffi::OsStr>) -> Command {
         let mut command = operator(self.cluster).command("env");
         command.arg("-C").arg(&self.directory).arg(program);
-        command.env("SWARMER_CLUSTER", "test:dev");
+        match &self.token {
+            Some(token) => command.env("SWARMER_TOKEN", token).env(
+                "SWARMER_HTTP",
+                format!("https://{}:8501", self.cluster.node("s1").address()),
+            ),
+            None => command.env("SWARMER_CLUSTER", "test:dev"),
+        };
         command
     }
 

@@ -5,6 +5,7 @@ mod django;
 mod example;
 mod half_year;
 mod outside_images;
+mod previews;
 mod shop;
 mod virtual_ips;
 mod visitor;

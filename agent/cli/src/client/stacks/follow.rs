@@ -213,6 +213,11 @@ impl StackClient {
                     .find(|one| Some(one.number) == report.rollback_deploy);
                 let to = rollback.and_then(|rollback| rollback.back_to);
                 output::note(&explain(deploy));
+                if self.options.compatible_migrations {
+                    output::note(
+                        "warning: the migrations, the databases and all data stay as they are",
+                    );
+                }
                 Err(self.rolled_back(to.unwrap_or_default()))
             }
             (Some(DeployResult::Superseded), _) => {

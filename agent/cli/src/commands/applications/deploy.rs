@@ -53,6 +53,9 @@ pub struct Arguments {
     /// If the deploy fails, roll back to the last successful one, unless a job has run or a changed service has a volume
     #[arg(long, alias = "back-on-failure")]
     rollback_on_failure: bool,
+    /// Declare that the previous release works with the migrated data. --rollback-on-failure then also applies after a job, and leaves databases as they are
+    #[arg(long, requires = "rollback_on_failure")]
+    compatible_migrations: bool,
     /// Show the values that the plan masks: those from the environment or an env file, and credentials
     #[arg(long)]
     show_values: bool,
@@ -65,6 +68,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         timeout: arguments.timeout.explicit()?,
         detach: arguments.detach,
         rollback_on_failure: arguments.rollback_on_failure,
+        compatible_migrations: arguments.compatible_migrations,
         show_values: arguments.show_values,
         is_brief: false,
     };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
-use swarmer_plan::deploys::project::DiscardedVolume;
+use swarmer_plan::deploys::project::{DiscardedVolume, RemovedPreview};
 use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
 
 use crate::client::connect::{self, Connect};
@@ -23,10 +23,13 @@ pub struct Arguments {
     /// Also set the data in the stack's volumes aside, so that the next deploy starts empty. Backups and their keys are kept
     #[arg(short, long)]
     volumes: bool,
+    /// For a preview: also delete its volumes, backups, images, certificates and history for good
+    #[arg(long, conflicts_with = "volumes")]
+    purge: bool,
     /// Has no effect: all services of the stack are always removed
     #[arg(long)]
     remove_orphans: bool,
-    /// Do not ask for confirmation. Required with --volumes when there is no terminal
+    /// Do not ask for confirmation. Required with --volumes or --purge when there is no terminal
     #[arg(short, long)]
     yes: bool,
 }
@@ -38,6 +41,24 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         None => arguments.project.load()?.name,
     };
     let client = connect.operator()?.with_timeout(TIMEOUT);
+    if arguments.purge {
+        consent::confirm(
+            &format!("Remove {name}, and delete its data and backups for good"),
+            &[],
+            arguments.yes,
+            connect.json(),
+        )?;
+    } else if arguments.project.name.is_none() && !arguments.volumes && consent::has_terminal() {
+        consent::confirm(
+            &format!("Stop and remove all services of {name}"),
+            &[],
+            arguments.yes,
+            connect.json(),
+        )?;
+    }
+    if arguments.purge || !arguments.volumes && connect.restricted()?.is_some() {
+        return remove_preview(&client, &name, arguments.purge, connect.json()).await;
+    }
     let has_volumes =
         arguments.volumes && confirm(&client, &name, arguments.yes, connect.json()).await?;
     progress::set("Stopping the services");
@@ -76,6 +97,29 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
             "Fix the cause, and run `swarmer down --volumes` again.",
         )),
     }
+}
+
+async fn remove_preview(
+    client: &AgentClient,
+    name: &str,
+    purge: bool,
+    json: bool,
+) -> Result<(), Failure> {
+    progress::set("Removing the preview");
+    let path = format!(
+        "/v1/swarmer/previews/{}{}",
+        escape_path(name),
+        if purge { "?purge" } else { "" }
+    );
+    let answer = connect::ask(client, Request::delete(&path))
+        .await
+        .map_err(projects::needs_0_5_0)?;
+    let answer: RemovedPreview = connect::parse(&answer)?;
+    if json {
+        return output::json(&answer);
+    }
+    output::line(&describe(name, !answer.removed.is_empty(), purge, &[]))?;
+    answer.report.iter().try_for_each(|line| output::line(line))
 }
 
 /// Returns whether the stack has any volumes.

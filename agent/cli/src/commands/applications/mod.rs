@@ -7,6 +7,7 @@ pub(crate) mod deploy;
 mod deploy_pins;
 pub mod docker;
 pub(crate) mod down;
+pub(crate) mod env;
 pub(crate) mod job;
 pub(crate) mod operations;
 pub(crate) mod proxy;

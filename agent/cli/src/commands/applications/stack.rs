@@ -90,7 +90,7 @@ pub(crate) async fn run(command: &StackCommand, connect: &Connect<'_>) -> Result
     }
 }
 
-fn project_stack() -> Result<String, Failure> {
+pub(super) fn project_stack() -> Result<String, Failure> {
     ProjectOptions::default().stack_name().ok_or_else(|| {
         Failure::usage(
             "no stack was named, and this directory has no Compose file",
@@ -159,6 +159,21 @@ fn details(deploy: &DeploySummary) -> String {
     text
 }
 
+/// `--json` has the names of the images.
+fn without_image_names(change: &str) -> String {
+    let Some((service, keys)) = change.split_once(": ") else {
+        return change.to_owned();
+    };
+    let keys = keys.split(", ").map(|key| {
+        if key.starts_with("image: ") {
+            "new image"
+        } else {
+            key
+        }
+    });
+    format!("{service}: {}", Vec::from_iter(keys).join(", "))
+}
+
 fn backup_note(backup: &BackupLink) -> String {
     match (backup.time, backup.ids.is_empty()) {
         (None, _) => "its backup failed".to_owned(),
@@ -221,7 +236,7 @@ async fn history(name: &str, connect: &Connect<'_>) -> Result<(), Failure> {
     }
     // As in a log, the newest is the nearest to the prompt.
     deploys.reverse();
-    let mut table = Table::new(&["DEPLOY", "WHEN (UTC)", "BY", "STATE", "CHANGES"]);
+    let mut table = Table::new(&["DEPLOY", "COMMIT", "WHEN (UTC)", "BY", "STATE", "CHANGES"]);
     for deploy in deploys {
         let state = state(&deploy).to_owned();
         let back = deploy.back_to.map(|number| format!("rollback to {number}"));
@@ -229,10 +244,27 @@ async fn history(name: &str, connect: &Connect<'_>) -> Result<(), Failure> {
             .into_iter()
             .chain(deploy.report.backup.as_ref().map(backup_note))
             .chain(deploy.report.reason.or(deploy.error))
-            .chain(deploy.changes)
+            .chain(
+                deploy
+                    .changes
+                    .iter()
+                    .map(|change| without_image_names(change)),
+            )
             .collect();
         table.row([
             deploy.number.to_string(),
+            deploy
+                .report
+                .commit
+                .map(|one| {
+                    clean(&format!(
+                        "{:.7}{} {:.40}",
+                        one.id,
+                        if one.is_modified { "+" } else { "" },
+                        one.message
+                    ))
+                })
+                .unwrap_or_default(),
             clock::utc(deploy.time),
             deploy.by,
             state,
@@ -247,6 +279,7 @@ async fn roll_back(rollback: &Rollback, connect: &Connect<'_>) -> Result<(), Fai
         timeout: rollback.timeout.explicit()?,
         detach: rollback.detach,
         rollback_on_failure: false,
+        compatible_migrations: false,
         show_values: rollback.show_values,
         is_brief: false,
     };

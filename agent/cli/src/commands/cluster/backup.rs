@@ -1,5 +1,7 @@
 //! `swarmer backup`: the off-site backup of the whole cluster.
 
+mod retention;
+
 use clap::Subcommand;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -36,6 +38,8 @@ pub enum BackupCommand {
     Now,
     /// Read all data of the repository, and check that the newest backup can be restored
     Verify,
+    /// Show or set how long volume backups and off-site backups are kept
+    Retention(retention::Arguments),
     /// Print the recovery key. Store it outside the cluster
     Key,
     /// Stop making off-site backups. The repository and the recovery key are kept
@@ -76,6 +80,7 @@ pub(crate) async fn run(command: &BackupCommand, connect: &Connect<'_>) -> Resul
             let body = json!({ "to": url, "every": every, "env": environment(env)? });
             configure(&client, &body, json).await
         }
+        BackupCommand::Retention(arguments) => retention::run(arguments, &client, json).await,
         BackupCommand::Ls => list(&client, json).await,
         BackupCommand::Now => {
             let (details, lines) = back_up(&client).await?;

@@ -43,7 +43,7 @@ pub enum TokenCommand {
     Create {
         /// Role of the new token: server, worker, operator, viewer or deployer
         role: TokenRole,
-        /// Stack that a deployer may deploy
+        /// Stack that a deployer may deploy, or a pattern for previews, such as 'shop-pr-*'
         #[arg(long, value_name = "NAME")]
         stack: Option<String>,
         /// Time after which a viewer or deployer token expires, such as 12h or 90d (default: never)

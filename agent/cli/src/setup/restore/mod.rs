@@ -131,6 +131,14 @@ impl Arguments {
     /// Reads the credentials, and may ask for the recovery key.
     pub fn source(&self) -> Result<BackupSource, Failure> {
         let url = normal_address(&self.url);
+        if !url.contains([':', '/']) {
+            return Err(Failure::not(
+                format!(
+                    "{url} is not the address of an off-site repository, from which this command rebuilds a whole cluster"
+                ),
+                format!("To restore a stack's data, run `swarmer volume restore --stack {url}`."),
+            ));
+        }
         Ok(BackupSource {
             url: url.to_owned(),
             environment: secrets::environment(url, &self.env)?,

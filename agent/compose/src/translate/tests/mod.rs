@@ -4,6 +4,7 @@ mod backends;
 mod changes;
 mod services;
 mod storage;
+mod variables;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +21,7 @@ struct Case {
     directory: &'static str,
     files: BTreeMap<String, String>,
     choices: Choices,
+    stored: Option<BTreeMap<String, String>>,
     has_ipvs: bool,
     has_old_servers: bool,
     images: BTreeMap<String, ImageFacts>,
@@ -32,6 +34,7 @@ impl Case {
             directory: "/home/ann/shop",
             files: [("compose.yaml".to_owned(), compose.to_owned())].into(),
             choices: Choices::default(),
+            stored: None,
             has_ipvs: true,
             has_old_servers: false,
             images: BTreeMap::new(),
@@ -66,6 +69,7 @@ impl Case {
             _ => None,
         };
         let project = Project {
+            stored: self.stored.as_ref(),
             working_directory: self.directory,
             files: &[],
             env_files: &[],

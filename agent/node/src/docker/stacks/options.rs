@@ -43,7 +43,7 @@ pub struct StackOptions {
     /// These services are removed even without `prune`: the orphans of `swarmer up`, or the services that a
     /// rollback's failed deploy has created.
     pub unwanted: BTreeSet<String>,
-    /// The jobs that a rollback does not run.
+    /// The jobs that a rollback does not run, and the unchanged services that it does not wait for.
     pub skipped: BTreeSet<String>,
     /// The services that Docker had given up on, with the `ForceUpdate` count that starts each again. A fixed
     /// count runs a job only once, however many executors write it.
@@ -68,6 +68,10 @@ pub struct StackOptions {
 /// What only the planner or the executor of a deploy needs. It is not stored.
 #[derive(Clone, Default)]
 pub struct DeployContext {
+    /// The revision of the stored variables from which the stack was made.
+    pub variables: u64,
+    /// The stack was made from the deploy with this number, which must still be the newest.
+    pub follows: Option<u64>,
     /// For a rollback: those of `logins` that come from an earlier deploy, and not from the user.
     pub inherited_logins: BTreeSet<String>,
     pub login_plan: LoginPlan,

@@ -1,6 +1,7 @@
 //! Finds the problems of a stack that can be seen without asking Docker to validate it.
 
 use serde_json::Value;
+use swarmer_plan::policy::side_effects::side_effects;
 use swarmer_plan::spec::json::{container_spec, items, string};
 use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::pins::ServiceVolumes;
@@ -82,6 +83,7 @@ pub(in crate::docker) fn problems(
         .chain(late_ports(stack, found))
         .chain(found.networks_of(stack).problems(options.strictness()))
         .chain(other_writers(stack, &found.services))
+        .chain(side_effects(stack, &found.services))
         .chain(unmet_constraints(stack, found, options))
         .chain(memory(stack, found));
     all.chain(notes).collect()
@@ -91,8 +93,8 @@ fn unmet_constraints(stack: &Stack, found: &Found, options: &StackOptions) -> Ve
     let unmet = stack.services.iter().filter_map(|(name, spec)| {
         let unmet = unmet(spec, &found.nodes)?;
         Some(StackProblem {
-            fails: options.context.back.is_some(),
-            ..StackProblem::warning("placement_unmet", format!(
+            fails: options.context.back.is_some(), service: Some(name.clone()),
+            ..StackProblem::warning(StackProblem::PLACEMENT_UNMET, format!(
                 "service {name} cannot start, because no available node meets its placement constraints: {unmet}"
             ))
         })

@@ -3,7 +3,7 @@
 use swarmer_http::base::limits::STACK_LIMIT;
 use swarmer_http::endpoint::{Endpoint, api, operator, servers};
 
-use crate::http::swarmer::stacks::{self, projects};
+use crate::http::swarmer::stacks::{self, previews, projects, variables};
 use crate::http::swarmer::{
     images, logs, members, network, proxy, snapshots, stats, swarm_services, swarm_tasks,
 };
@@ -89,6 +89,7 @@ pub(super) fn swarm_and_images() -> Vec<Endpoint> {
                 ("detach", "Respond as soon as two servers have stored the deploy, without waiting until it is applied to the Swarm"),
                 ("timeout", "The deploy fails unless it has succeeded within this time (default: 10m)"),
                 ("rollback_on_failure", "If the deploy fails, roll back to the last successful one, unless a job has run or a changed service has a volume"),
+                ("compatible_migrations", "With `rollback_on_failure`, also roll back after a job, and leave databases as they are"),
                 ("show_values", "Do not mask values from the environment or an env file, and credentials"),
                 ("request_id", "Any text of up to 64 bytes; a repeated request with the same ID starts no second deploy"),
                 ("back", "Roll back to the deploy with this number instead of deploying a file; if empty, to the last earlier deploy that succeeded"),
@@ -126,9 +127,23 @@ pub(super) fn compose_projects() -> Vec<Endpoint> {
                 ("detach", "Respond as soon as two servers have stored the deploy"),
                 ("timeout", "The deploy fails unless it has succeeded within this time (default: 10m)"),
                 ("rollback_on_failure", "If the deploy fails, roll back to the last successful one, unless a job has run or a changed service has a volume"),
+                ("compatible_migrations", "With `rollback_on_failure`, also roll back after a job, and leave databases as they are"),
                 ("show_values", "Do not mask values from the environment or an env file, and credentials"),
                 ("request_id", "Any text of up to 64 bytes; a repeated request with the same ID starts no second deploy"),
             ]).body(r#"{"stack": {"name": "shop", "services": {}}, "settings": {}}"#),
+        operator("/v1/swarmer/variables/{name}").up_to(STACK_LIMIT)
+            .on("GET", variables::names).restricted().says("Lists the names of the stored variables of a stack or a pattern")
+            .on("PUT", variables::change).says("Changes stored variables, and deploys the services whose environment changes").query(&[
+                ("dry_run", "Only report what would change"),
+                ("store_only", "Start no deploy"),
+                ("detach", "Respond as soon as two servers have stored the deploy"),
+                ("timeout", "The deploy fails unless it has succeeded within this time (default: 10m)"),
+                ("request_id", "Any text of up to 64 bytes; a repeated request with the same ID starts no second deploy"),
+            ]).body(r#"{"set": {"MAIL_TOKEN": "abc"}, "remove": []}"#),
+        operator("/v1/swarmer/variables-export/{name}")
+            .on("POST", variables::export).deployers().says("Returns the stored variables of a stack or a pattern with their values"),
+        operator("/v1/swarmer/previews/{name}")
+            .on("DELETE", previews::remove).deployers().says("Removes a stack that a deployer token with a pattern has created").query(&[("purge", "Also delete the volumes, backups, images and certificates that only this stack owns")]),
         operator("/v1/swarmer/projects-nodes")
             .on("GET", swarm_services::platforms).deployers().says("Lists the platforms and labels of the Swarm's nodes, from which a deployer's `swarmer up` chooses the platform of a build"),
         operator("/v1/swarmer/projects-image")

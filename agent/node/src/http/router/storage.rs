@@ -125,6 +125,9 @@ pub(super) fn offsite_backup() -> Vec<Endpoint> {
             .on("PUT", offsite::back_up).says("Requests backups of the pinned volumes, followed by an off-site backup"),
         operator("/v1/swarmer/backup-verify")
             .on("PUT", offsite::verify).says("Requests a verification of all data in the off-site repository"),
+        operator("/v1/swarmer/backup-retention")
+            .on("GET", offsite::retention).says("Returns how many backups of each volume, and how many off-site backups, are kept")
+            .on("PUT", offsite::set_retention).says("Sets the retention of `volumes`, `offsite` or both").body(r#"{"volumes": {"hourly": 24, "daily": 7, "weekly": 4, "monthly": 6}}"#),
         operator("/v1/swarmer/backup-key")
             .on("GET", offsite::key).says("Returns the recovery key, which encrypts the off-site backup"),
     ]

@@ -29,9 +29,13 @@ fn image(request: &Request) -> Result<ImageName, Problem> {
 /// Shows an image; without a name, lists all.
 pub(crate) async fn show(api: Api, request: Request) -> Outcome {
     let images = api.parts().images();
-    let stack = request.caller.deployer_stack();
-    let is_visible =
-        |repository: &str| stack.is_none_or(|stack| belongs_to_stack(repository, stack));
+    let is_visible = |repository: &str| {
+        let stack = repository.split('/').next();
+        api.sees_stack(
+            &request,
+            stack.filter(|stack| belongs_to_stack(repository, stack)),
+        )
+    };
     if request.tail().is_empty() {
         let mut all = images?.list().await;
         all.retain(|image| is_visible(&image.repository));

@@ -48,7 +48,7 @@ fn named<'r>(api: &Api, request: &'r Request) -> Result<(&'r str, Job), Problem>
         .named(name)
         .read(&api.store().state())
         .map_err(Problem::failed)?;
-    let job = job.filter(|job| request.caller.sees_stack(job.stack.as_deref()));
+    let job = job.filter(|job| api.sees_stack(request, job.stack.as_deref()));
     let unknown = || RequestError::Refused(Refusal::Unknown(name.to_owned()));
     Ok((name, job.ok_or_else(unknown)?))
 }
@@ -58,7 +58,7 @@ async fn controlled<'r>(api: &Api, request: &'r Request) -> Result<(&'r str, Job
     let deploys = api.parts().deploys()?;
     api.store().linearize().await?;
     let (name, job) = named(api, request)?;
-    if let Some(stack) = request.caller.deployer_stack()
+    if let Some(stack) = request.caller.deployer_stack().and(job.stack.as_deref())
         && let Some(refusal) = Box::pin(deploys.refusal_to_run(stack, name)).await?
     {
         return Err(Problem::Denied(refusal));
@@ -102,7 +102,7 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
     let now = clock::unix_millis();
     let reply = if request.tail().is_empty() {
         let all: Vec<JobOverview> = jobs::all(&api.store().state())
-            .filter(|(_, job)| request.caller.sees_stack(job.stack.as_deref()))
+            .filter(|(_, job)| api.sees_stack(&request, job.stack.as_deref()))
             .map(|(name, job)| overview(name, job, now))
             .collect();
         Reply::json(request.pretty(), &all)
@@ -155,7 +155,7 @@ pub(crate) async fn stop(api: Api, request: Request) -> Outcome {
         .await;
     let lines = log.into_iter().flat_map(|log| log.lines);
     let lines: Vec<String> = lines.map(|line| line.text).collect();
-    let encrypted = api.parts().deploys()?.seal_log(&Output::of(&lines));
+    let encrypted = api.parts().deploys()?.seal_value(&Output::of(&lines));
     if let Some(encrypted) = encrypted.filter(|_| !lines.is_empty()) {
         let put = OUTPUTS
             .named(&run.service)
@@ -231,7 +231,7 @@ pub(crate) async fn log(api: Api, request: Request) -> Outcome {
     if found.run.state.has_ended() {
         let deploys = api.parts().deploys()?;
         let stored = jobs::output(&api.store().state(), &found.run);
-        let output = stored.and_then(|one| deploys.open_log::<Output>(&one.encrypted));
+        let output = stored.and_then(|one| deploys.open_value::<Output>(&one.encrypted));
         if let Some(output) = output {
             (found.text, found.is_cut) = (output.text, output.is_cut);
         }

@@ -33,7 +33,7 @@ pub(crate) async fn of_service(api: Api, request: Request) -> Outcome {
 
 pub(crate) async fn of_stack(api: Api, request: Request) -> Outcome {
     let stack = request.argument("Missing stack name")?;
-    request.caller.check_stack(stack)?;
+    api.check_stack(&request, stack).await?;
     api.parts().manager()?;
     let all = api.parts().swarm_services().await;
     let own = items(&all).filter(|service| stack_of(&service["Spec"]) == Some(stack));

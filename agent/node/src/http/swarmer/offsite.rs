@@ -3,9 +3,12 @@
 
 use serde::Deserialize;
 use serde_json::json;
+use swarmer_cluster::upgrade;
+use swarmer_core::model::Requester;
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
 use swarmer_plan::offsite::{self, OFFSITE, Offsite, Setting, Task, can_run_job, normal_address};
 use swarmer_plan::restore::rehearsal;
+use swarmer_plan::volumes::{RETENTION, RETENTION_INTRODUCED, Retention, RetentionSettings};
 use swarmer_runtime::pki::random;
 
 use super::volumes::record_event;
@@ -130,4 +133,48 @@ pub(crate) async fn turn_off(api: Api, request: Request) -> Outcome {
         .await;
     }
     Ok(Reply::empty())
+}
+
+pub(crate) async fn retention(api: Api, request: Request) -> Outcome {
+    read(&api, &request).await?;
+    let (stored, _) = RETENTION.read_or_default(&api.store().state())?;
+    let answer = RetentionSettings {
+        volumes: Some(stored.volumes.unwrap_or_default()),
+        offsite: Some(stored.offsite.unwrap_or_default()),
+    };
+    Ok(Reply::json(request.pretty(), &answer))
+}
+
+pub(crate) async fn set_retention(api: Api, request: Request) -> Outcome {
+    api.parts().authority()?;
+    let new: RetentionSettings = serde_json::from_slice(&request.body)
+        .map_err(|error| Problem::Bad(format!("invalid retention: {error}")))?;
+    if new == RetentionSettings::default() {
+        return Err(Problem::bad(
+            "the retention names neither volumes nor offsite",
+        ));
+    }
+    new.volumes
+        .into_iter()
+        .chain(new.offsite)
+        .try_for_each(Retention::check)
+        .map_err(Problem::Bad)?;
+    upgrade::require_finished(
+        api.store(),
+        Requester::Operator(request.caller.operator()),
+        &RETENTION_INTRODUCED,
+    )
+    .await?;
+    let edit = |old: &mut RetentionSettings| -> Result<(), VolumeError> {
+        (old.volumes, old.offsite) = (new.volumes.or(old.volumes), new.offsite.or(old.offsite));
+        Ok(())
+    };
+    api.store().update(RETENTION, edit).await?;
+    record_event(
+        &api,
+        &request,
+        "the retention of backups was changed".to_owned(),
+    )
+    .await;
+    retention(api, request).await
 }

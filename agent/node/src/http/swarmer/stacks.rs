@@ -1,7 +1,9 @@
 //! `/v1/swarmer/stacks/NAME`: plans and deploys a Compose file, rolls a stack back, lists its deploys, and
 //! removes it.
 
+pub(crate) mod previews;
 pub(crate) mod projects;
+pub(crate) mod variables;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -77,14 +79,14 @@ struct Input {
     commit: Option<Commit>,
 }
 
-fn name(request: &Request) -> Result<&str, Problem> {
+async fn name<'r>(api: &Api, request: &'r Request) -> Result<&'r str, Problem> {
     let name = request.argument("Missing stack name")?;
     let is_name = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
     if !name.chars().all(is_name) {
         let expected = "a stack name may only contain letters, digits, '-' and '_'";
         return Err(Problem::Bad(expected.to_owned()));
     }
-    request.caller.check_stack(name)?;
+    api.check_stack(request, name).await?;
     Ok(name)
 }
 
@@ -101,7 +103,7 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
             let newest = deploys.summaries(&history).next();
             stacks.entry(name).or_default().newest = newest;
         }
-        stacks.retain(|name, _| request.caller.sees_stack(Some(name)));
+        stacks.retain(|name, _| api.sees_stack(&request, Some(name)));
         return Ok(Reply::json(request.pretty(), &stacks));
     }
     history(api, request).await
@@ -110,13 +112,23 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
 pub(crate) async fn history(api: Api, request: Request) -> Outcome {
     let deploys = api.parts().deploys()?;
     api.store().linearize().await?;
-    let (history, _) = deploys.history(name(&request)?)?;
+    let (history, _) = deploys.history(name(&api, &request).await?)?;
     let all: Vec<DeploySummary> = deploys.summaries(&history).collect();
     Ok(Reply::json(request.pretty(), &all))
 }
 
 pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
-    let name = name(&request)?;
+    let name = name(&api, &request).await?;
+    let removed = remove_stack(&api, &request, name, request.query.has("wait")).await?;
+    Ok(Reply::json(request.pretty(), &removed))
+}
+
+async fn remove_stack(
+    api: &Api,
+    request: &Request,
+    name: &str,
+    waits: bool,
+) -> Result<Vec<String>, Problem> {
     let engine = api.parts().manager()?;
     let deploys = api.parts().deploys()?;
     // `swarmer down --volumes` must find the volumes later, also those of a stack that Docker has deployed.
@@ -129,16 +141,16 @@ pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
         tokio::time::sleep(ON_ITS_WAY).await;
         let _ = engine.remove_stack(name).await;
     }
-    if request.query.has("wait") {
+    if waits {
         engine.wait_for_removed_tasks(name, None).await?;
     }
     let what = format!("the stack {name} was removed");
-    record_event(&api, &request, Subject::Cluster, what, String::new()).await;
-    Ok(Reply::json(request.pretty(), &removed))
+    record_event(api, request, Subject::Cluster, what, String::new()).await;
+    Ok(removed)
 }
 
 pub(crate) async fn deploy(api: Api, request: Request) -> Outcome {
-    let name = name(&request)?;
+    let name = name(&api, &request).await?;
     let query = &request.query;
     if query.has("back") {
         let logins: Logins = parsed(&request)?;
@@ -204,6 +216,7 @@ async fn submit(
         source,
         verdict,
         by: request.caller.operator(),
+        pattern: request.caller.pattern().map(str::to_owned),
         is_dry_run: query.has("dry_run"),
         converts: query.has("convert"),
         shows_values: query.has("show_values"),
@@ -238,6 +251,7 @@ fn verdict(request: &Request, commit: Option<Commit>) -> Result<Verdict, Problem
     }
     Ok(Verdict {
         rollback_on_failure: request.query.has("rollback_on_failure"),
+        compatible_migrations: request.query.has("compatible_migrations"),
         request: id.map(str::to_owned),
         has_default_timeout: timeout.is_none(),
         commit: commit.map(Commit::shortened),

@@ -32,9 +32,10 @@ impl<'r> Scope<'r> {
     /// have used before.
     async fn of(api: &Api, request: &'r Request) -> Result<Self, Problem> {
         let mut scope = Self::requested(api, request).await?;
-        if let (Self::Services(names), Some(own)) = (&mut scope, request.caller.deployer_stack()) {
+        if let (Self::Services(names), Some(_)) = (&mut scope, request.caller.deployer_stack()) {
             let state = api.store().state();
-            let others = histories(&state).filter(|(stack, _)| stack != own);
+            let others =
+                histories(&state).filter(|(stack, _)| !api.sees_stack(request, Some(stack)));
             for deploy in others.flat_map(|(_, history)| history.deploys) {
                 names.retain(|name| !deploy.images.contains_key(name));
             }
@@ -60,7 +61,7 @@ impl<'r> Scope<'r> {
                 let Some(stack) = stack.or(own) else {
                     return Ok(Self::Cluster);
                 };
-                request.caller.check_stack(stack)?;
+                api.check_stack(request, stack).await?;
                 Ok(Self::Services(services_of(api, stack).await?))
             }
             _ => Err(Problem::bad(

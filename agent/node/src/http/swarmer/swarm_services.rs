@@ -207,7 +207,7 @@ pub(crate) async fn crashes(api: Api, request: Request) -> Outcome {
     let is_deployer = request.caller.deployer_stack().is_some();
     for series in &mut crashes.series {
         series.log = (api.parts().deploys()?)
-            .open_log(&std::mem::take(&mut series.sealed_log))
+            .open_value(&std::mem::take(&mut series.sealed_log))
             .unwrap_or_default();
         // The largest container may belong to another stack.
         if let Some(kill) = series.memory_kill.as_mut().filter(|_| is_deployer) {

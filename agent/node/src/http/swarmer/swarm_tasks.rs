@@ -23,7 +23,7 @@ pub(super) async fn list_services(api: &Api, request: &Request) -> Outcome {
     };
     let mut services = Box::pin(engine.service_overviews(&members, &failing)).await?;
     super::jobs::add_results(&api.store().state(), &mut services);
-    services.retain(|service| request.caller.sees_stack(service.stack.as_deref()));
+    services.retain(|service| api.sees_stack(request, service.stack.as_deref()));
     for site in sites {
         let mut services = services.iter_mut();
         if let Some(service) = services.find(|service| service.status.name == site.name) {

@@ -165,6 +165,13 @@ pub(crate) async fn forget(api: Api, request: Request) -> Outcome {
     if volume.blocked.is_none() {
         pinning::check_not_replicated(name, &volume)?;
     }
+    forget_backups(&api, name).await?;
+    record_event(&api, &request, format!("volume {name} was forgotten")).await;
+    Ok(Reply::empty())
+}
+
+/// Deletes a volume's records, its key, and its repository in the cluster.
+pub(super) async fn forget_backups(api: &Api, name: &str) -> Result<(), Problem> {
     record::change(api.store(), |all| {
         all.volumes.remove(name);
         Ok(())
@@ -172,11 +179,10 @@ pub(crate) async fn forget(api: Api, request: Request) -> Outcome {
     .await?;
     pinning::change(api.store(), |pins| drop(pins.unpinned.remove(name))).await?;
     backup_state::remove(api.store(), name).await?;
-    record_event(&api, &request, format!("volume {name} was forgotten")).await;
     if let Ok(images) = api.parts().images() {
         images.delete_repository_of(name).await?;
     }
-    Ok(Reply::empty())
+    Ok(())
 }
 
 pub(super) async fn record_event(api: &Api, request: &Request, what: String) {

@@ -221,3 +221,38 @@ async fn t11_a_deployer_reads_only_the_services_of_its_stack() {
     assert_eq!(listed[0]["name"], "shop_web");
     assert_eq!(listed[1], Value::Null);
 }
+
+#[tokio::test]
+async fn a_pattern_and_a_retention_need_the_new_formats() {
+    let agent = TestAgent::new();
+    upgrade_server(&agent);
+    let of_0_4_0 = swarmer_plan::upgrade::Readers {
+        oldest: "0.4.0".parse().unwrap(),
+        gone: None,
+    };
+    agent
+        .leader
+        .apply(READERS.put(Some(&of_0_4_0), None).unwrap());
+    assert_eq!(
+        create(&agent, json!({ "Role": "deployer", "Stack": "shop" }))
+            .await
+            .status,
+        200
+    );
+    let retention = json!({ "volumes": swarmer_plan::volumes::Retention::long() });
+    for status in [400, 200] {
+        assert_eq!(
+            create(&agent, json!({ "Role": "deployer", "Stack": "shop-*" }))
+                .await
+                .status,
+            status
+        );
+        assert_eq!(
+            as_operator(&agent, "PUT", "backup-retention", retention.clone())
+                .await
+                .status,
+            status
+        );
+        as_operator(&agent, "PUT", "upgrade/finish", Value::Null).await;
+    }
+}

@@ -134,6 +134,14 @@ impl Session<'_> {
             VolumeCommand::Folder(order) => self.directory_command(order).await,
             VolumeCommand::Containers(order) => self.containers(order).await,
             VolumeCommand::Copier(order) => self.copier(order, sink).await,
+            VolumeCommand::Delete => {
+                self.host
+                    .engine
+                    .remove_volume(&self.directory()?.volume)
+                    .await?;
+                self.on_disk(|directory| directory.delete().map(|()| Value::Null))
+                    .await
+            }
             VolumeCommand::Restic(environment, order) => {
                 self.sends_restored = matches!(order, ResticCommand::Restore(_));
                 Restic::new(self.host, self.directory()?, environment)?

@@ -417,6 +417,14 @@ impl VolumeDir {
         Ok(replaced)
     }
 
+    /// Deletes everything outside Docker's own directory.
+    pub(super) fn delete(&self) -> Result {
+        match self.replica().files().exists() {
+            true => Err(refused("its replica is still being removed")),
+            false => Ok(remove_all(&self.directory)?),
+        }
+    }
+
     /// Deletes the files that an unfinished job has left.
     pub(super) fn clear(&self) -> io::Result<()> {
         if self.is_scratch() {

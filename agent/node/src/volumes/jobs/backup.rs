@@ -11,7 +11,7 @@ use maintenance::Attempt;
 pub(super) use parts::run;
 use swarmer_core::model::size;
 use swarmer_plan::volumes::{
-    Backup, BackupCounter, BackupSize, BackupState, Shrinkage, Volume, kept_or_held,
+    Backup, BackupCounter, BackupSize, BackupState, RETENTION, Shrinkage, Volume, kept_or_held,
 };
 use swarmer_runtime::task::{Chain, clock};
 
@@ -87,9 +87,14 @@ impl Work {
         // The state comes first, so that a backup is held before it can expire.
         self.check_job_id().await?;
         let mut results = BTreeMap::new();
+        let retention = RETENTION
+            .read_or_default(&self.context.store.state())?
+            .0
+            .volumes
+            .unwrap_or_default();
         backup_state::change(&self.context.store, &self.volumes, |name, _, state| {
             if let Some(((backup, size), volume)) = new.get(name).zip(self.volumes.get(name)) {
-                let thinned = state.add(volume, (backup, *size), &shrunk, short);
+                let thinned = state.add(volume, (backup, *size), &shrunk, retention, short);
                 results.insert(name.to_owned(), (thinned, state.health.held.clone()));
             }
         })
@@ -105,7 +110,7 @@ impl Work {
                 }
                 volume.repository = begun.schedule.to.clone();
                 volume.backups.push(backup.clone());
-                volume.backups = kept_or_held(&volume.backups, short, held);
+                volume.backups = kept_or_held(&volume.backups, retention, short, held);
                 volume.bytes = Some(size.bytes);
                 volume.backup_counter = counters
                     .get(name)

@@ -1,4 +1,5 @@
 use serde_json::json;
+use swarmer_core::model::grant::Grant;
 use swarmer_core::model::{FailingService, Finding, MemberSummary};
 
 use super::*;
@@ -30,7 +31,7 @@ fn services() -> Value {
 }
 
 fn masked(grant: Grant, mut response: Value) -> Value {
-    Mask::new(&grant, &services()).response(&mut response);
+    Mask::of_stacks(|stack| grant.sees_stack(stack), &services()).response(&mut response);
     response
 }
 
@@ -59,7 +60,7 @@ fn t11_logs_and_errors_do_not_quote_environment_values() {
 #[test]
 fn output_is_hidden_while_the_secrets_are_unknown() {
     let mut response = json!({ "problem": "is down", "evidence": "hunter2x" });
-    Mask::new(&Grant::Viewer, &Value::Null).response(&mut response);
+    Mask::of_stacks(|stack| Grant::Viewer.sees_stack(stack), &Value::Null).response(&mut response);
     assert_eq!(
         response,
         json!({ "problem": "is down", "evidence": HIDDEN })

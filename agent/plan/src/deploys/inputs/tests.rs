@@ -32,6 +32,7 @@ fn input_checks(edit: impl FnOnce(&mut Case)) -> String {
         optional_files: set("local.env"),
         directory: 1,
         git: Some(checkout("example.com/a/shop", "docker/")),
+        ..ProjectInputs::default()
     };
     let mut case = Case {
         now: ProjectInputs {

@@ -16,7 +16,7 @@ use swarmer_plan::deploys::finished::is_finished;
 use swarmer_plan::operations::logs::{Line, keep_tails, parse_time};
 use swarmer_plan::operations::selection::{display_name, name};
 use swarmer_plan::spec::job_labels::is_template;
-use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::json::{string, unix_millis};
 use swarmer_runtime::task::clock;
 
 use super::log_streams::{LogStream, Range};
@@ -50,6 +50,35 @@ pub struct Arguments {
     /// The services or stacks to show [default: the project's services]
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
+}
+
+impl Arguments {
+    /// Describes the last period of the requested log for which the service has no container any more.
+    fn gap(&self, service: &Value, sources: &[Source]) -> Option<String> {
+        let (name, created) = (name(service), unix_millis(&service["CreatedAt"]));
+        let (mut covered, mut gap) = (created, None);
+        for Source { task, .. } in sources.iter().filter(|source| source.service == name) {
+            // Swarm needs a moment to create a task.
+            if task.created.saturating_sub(covered) > 3000 {
+                gap = Some((covered, task.created));
+            }
+            // Nothing is missing after a job has completed.
+            covered = covered.max(if task.has_ended() && task.state != "complete" {
+                task.since
+            } else {
+                u64::MAX
+            });
+        }
+        let (from, until) = gap.filter(|_| self.index.is_none())?;
+        let is_asked = self.since.map_or(self.tail.0.is_none(), |since| {
+            since < i128::from(until) * 1_000_000
+        });
+        let extent = match from == created {
+            true => "begins at".to_owned(),
+            false => format!("has a gap from {} to", clock::utc(from)),
+        };
+        is_asked.then(|| format!("The log of {name} {extent} {} UTC. Docker keeps only the logs of a few containers.", clock::utc(until)))
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -94,6 +123,8 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
             printer.note(format!(
                 "{name} has no container with a log. Run `swarmer ps {name}` to see its tasks."
             ));
+        } else if let Some(gap) = arguments.gap(service, &sources) {
+            printer.note(gap);
         }
     }
     let printed = async {

@@ -49,8 +49,11 @@ type Steps<'s> = BTreeMap<usize, Vec<Change<'s>>>;
 pub(crate) async fn stop(arguments: &StopArguments, connect: &Connect<'_>) -> Result<(), Failure> {
     let options = &arguments.options;
     let services = Services::load(&options.project, connect).await?;
-    let (dependencies, mut steps, mut risks) =
-        (dependencies(&options.project), Steps::new(), Vec::new());
+    let (dependencies, mut steps, mut risks) = (
+        dependencies(&options.project, connect).await,
+        Steps::new(),
+        Vec::new(),
+    );
     if arguments.grace.is_some() {
         output::note("--timeout is ignored: each service's stop_grace_period applies.");
     }
@@ -161,8 +164,11 @@ pub(crate) async fn start(
 ) -> Result<(), Failure> {
     let options = &arguments.options;
     let services = Services::load(&options.project, connect).await?;
-    let (dependencies, mut steps, mut risks) =
-        (dependencies(&options.project), Steps::new(), Vec::new());
+    let (dependencies, mut steps, mut risks) = (
+        dependencies(&options.project, connect).await,
+        Steps::new(),
+        Vec::new(),
+    );
     let selected = services.several(&arguments.services)?.into_iter();
     let selected: BTreeSet<String> = selected.map(|one| name(one).to_owned()).collect();
     let needed = with_dependencies(selected.clone(), &dependencies);
@@ -215,8 +221,14 @@ fn not_stopped(service: &Value, project: Option<&str>) -> String {
 }
 
 /// By the services' names in Docker. Without a project that can be loaded, all services stop or start together.
-fn dependencies(options: &ProjectOptions) -> Dependencies {
-    let Ok(project) = options.load() else {
+async fn dependencies(options: &ProjectOptions, connect: &Connect<'_>) -> Dependencies {
+    let Ok(project) = options
+        .with_stored(connect)
+        .await
+        .as_ref()
+        .unwrap_or(options)
+        .load()
+    else {
         return Dependencies::new();
     };
     let (tree, full) = (project.to_json(), |name: &String| {

@@ -61,3 +61,12 @@ pub(super) fn has_commit(directory: &str, commit: &str) -> bool {
     let is_hash = !commit.is_empty() && commit.bytes().all(|byte| byte.is_ascii_hexdigit());
     is_hash && git(directory, &["cat-file", "-e", commit]).is_some()
 }
+
+/// Whether the checkout certainly lacks a commit in its history. A shallow clone cannot tell.
+pub(super) fn is_behind(directory: &str, commit: &str) -> bool {
+    let is_complete = git(directory, &["rev-parse", "--is-shallow-repository"])
+        .is_some_and(|answer| answer.trim() == "false");
+    is_complete
+        && !(has_commit(directory, commit)
+            && git(directory, &["merge-base", "--is-ancestor", commit, "HEAD"]).is_some())
+}

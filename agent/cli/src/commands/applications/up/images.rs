@@ -84,7 +84,7 @@ pub(super) async fn prepare(
     let answers = join_all(
         missing
             .iter()
-            .map(|image| inspect(&client, image, !dry_run)),
+            .map(|image| inspect(&client, &session.project.name, image, !dry_run)),
     )
     .await;
     for (image, answer) in missing.into_iter().zip(answers) {
@@ -113,11 +113,17 @@ pub(super) async fn prepare(
 }
 
 /// The operator's login for a registry is sent only if the image cannot be read without it.
-async fn inspect(client: &AgentClient, image: &str, fetch: bool) -> Result<ImageAnswer, Failure> {
+async fn inspect(
+    client: &AgentClient,
+    stack: &str,
+    image: &str,
+    fetch: bool,
+) -> Result<ImageAnswer, Failure> {
     let mut request = ImageRequest {
         image: image.to_owned(),
         fetch,
         built: None,
+        stack: Some(stack.to_owned()),
         logins: BTreeMap::new(),
     };
     loop {

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarmer_compose::Translation;
+use swarmer_compose::{LoadedProject, Translation};
 use swarmer_plan::deploys::inputs::{Comparison, ProjectInputs};
 use swarmer_plan::deploys::project::UpRequest;
 use swarmer_plan::spec::checksum::checksum;
@@ -11,6 +11,7 @@ use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 
 use super::git;
 use super::session::Session;
+use crate::client::project::ProjectOptions;
 use crate::failure::Failure;
 use crate::terminal::consent;
 use crate::terminal::table::clean;
@@ -28,22 +29,41 @@ pub(super) fn inputs(session: &Session) -> ProjectInputs {
         env_files: project.env_files.clone(),
         variables: names(&project.used_variables, true),
         optional_files: names(&project.optional_files, true),
+        file_variables: project.uses.base.keys().cloned().collect(),
+        service_variables: project.uses.of_env_files.clone(),
         directory: checksum(&project.directory),
         git: git::checkout(&project.directory),
     }
 }
 
+/// Names the variables whose local values differ from the stored ones.
+pub(super) fn differing_variables(
+    options: &ProjectOptions,
+    project: &LoadedProject,
+) -> Vec<String> {
+    let overridden = Vec::from_iter(project.uses.overridden.iter().cloned());
+    let lists = [
+        (
+            options.ignored_variables(),
+            "the stored variables replace .env, whose values of these are ignored",
+        ),
+        (
+            overridden,
+            "the shell or --env-file overrides these stored variables",
+        ),
+    ];
+    let lists = lists
+        .iter()
+        .filter(|(names, _)| options.stored.revision != 0 && !names.is_empty());
+    lists
+        .map(|(names, text)| format!("{text}: {}", names.join(", ")))
+        .collect()
+}
+
 /// Returns a sentence for each difference from the last successful deploy that suggests a mistake.
 pub(super) fn find(session: &Session, request: &UpRequest, plan: &StackPlan) -> Vec<String> {
-    let (project, state) = (&session.project, &session.state);
-    // A removed stack that has left no data has nothing to lose.
-    let exists = state.command.is_some() || !state.volumes.is_empty();
-    let Some((before, now)) = state
-        .inputs
-        .as_ref()
-        .zip(request.inputs.as_ref())
-        .filter(|_| exists)
-    else {
+    let project = &session.project;
+    let Some((ref before, now)) = session.last_inputs().zip(request.inputs.as_ref()) else {
         return Vec::new();
     };
     let none = BTreeSet::new();

@@ -5,6 +5,7 @@
 //! the server has accepted the plan.
 
 mod build;
+mod doubts;
 pub(super) mod git;
 mod images;
 mod input_checks;
@@ -71,6 +72,9 @@ pub struct Arguments {
     /// Ask no questions, and confirm --convert, replaced volumes and missing inputs. Pipelines are safer without it. Ports are still published only with --publish
     #[arg(short, long)]
     yes: bool,
+    /// Refuse a likely mistake instead of asking or warning, such as an outdated checkout or a dropped host name
+    #[arg(long)]
+    strict: bool,
     /// Do not wait for the result. `swarmer stack history` shows it later
     #[arg(long)]
     detach: bool,
@@ -80,6 +84,9 @@ pub struct Arguments {
     /// If the deploy fails, roll back to the last successful one, unless a job has run or a changed service has a volume
     #[arg(long)]
     rollback_on_failure: bool,
+    /// Declare that the previous release works with the migrated data. --rollback-on-failure then also applies after a job, and leaves databases as they are
+    #[arg(long, requires = "rollback_on_failure")]
+    compatible_migrations: bool,
     /// Show the values that the plan masks: those from the environment or an env file, and credentials
     #[arg(long)]
     show_values: bool,
@@ -88,11 +95,28 @@ pub struct Arguments {
 }
 
 impl Arguments {
+    fn request(
+        &self,
+        session: &Session,
+        translation: &Translation,
+        images: &images::Images,
+    ) -> UpRequest {
+        UpRequest {
+            inputs: Some(input_checks::inputs(session)),
+            commit: git::commit(&session.project.directory),
+            pull: &images.pull | &translation.pulled,
+            unbuilt: images.unbuilt.clone(),
+            remove_orphans: self.remove_orphans,
+            ..session.request(translation)
+        }
+    }
+
     fn options(&self) -> Result<Options, Failure> {
         Ok(Options {
             timeout: self.timeout.explicit()?,
             detach: self.detach,
             rollback_on_failure: self.rollback_on_failure,
+            compatible_migrations: self.compatible_migrations,
             show_values: self.show_values,
             is_brief: !self.verbose,
         })
@@ -112,13 +136,8 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let images = Box::pin(images).await?;
     let translation = images.translate(&session)?;
     let mut request = UpRequest {
-        inputs: Some(input_checks::inputs(&session)),
-        commit: git::commit(&session.project.directory),
-        pull: &images.pull | &translation.pulled,
-        unbuilt: images.unbuilt.clone(),
-        remove_orphans: arguments.remove_orphans,
         ca,
-        ..session.request(&translation)
+        ..arguments.request(&session, &translation, &images)
     };
     let data = LocalData::find(
         &session,
@@ -133,8 +152,12 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let mut plan = stack.plan(query, &mut body).await?;
     add_lines(&mut plan, &session.project);
     let mistakes = input_checks::find(&session, &request, &plan);
+    let doubts = Box::pin(doubts::find(
+        arguments, connect, &session, &request, &mut plan,
+    ))
+    .await;
     let mut news = data.notes.clone();
-    news.extend(session.warnings(&translation, &plan, &mistakes));
+    news.extend(session.warnings(&translation, &plan, &[&mistakes[..], &doubts].concat()));
     let report = Report {
         stack: &session.project.name,
         plan: &plan,
@@ -149,6 +172,12 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
             "Run the command again.",
         ));
     }
+    doubts::confirm(
+        arguments,
+        &session.project.name,
+        &doubts,
+        may_ask && mistakes.is_empty(),
+    )?;
     if dry_run {
         return connect.json().then_some(&plan).map_or(Ok(()), output::json);
     }
@@ -167,11 +196,28 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
 }
 
 async fn open_session(arguments: &Arguments, connect: &Connect<'_>) -> Result<Session, Failure> {
-    let project = arguments.project.load()?;
+    let options = match arguments.project.with_stored(connect).await {
+        Ok(options) => options,
+        Err(refusal @ Failure::Refused { .. }) => return Err(refusal),
+        // An error in the project keeps its exit code without a cluster.
+        Err(failure) => {
+            arguments.project.load().inspect_err(|_| {
+                output::note(&format!(
+                    "warning: cannot read the stored variables: {failure}"
+                ))
+            })?;
+            return Err(failure);
+        }
+    };
+    let mut project = options.load()?;
+    project
+        .warnings
+        .extend(input_checks::differing_variables(&options, &project));
     for warning in &project.warnings {
         output::note(&format!("warning: {}", clean(warning)));
     }
     let mut session = Box::pin(Session::open(connect, project)).await?;
+    session.variables = options.stored.revision;
     check_role(arguments, &session, connect)?;
     session.select(&arguments.services, !arguments.no_deps)?;
     Ok(session)

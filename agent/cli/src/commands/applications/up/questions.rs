@@ -25,7 +25,7 @@ pub(super) struct ChoiceOptions {
     hosts: Vec<(String, Host)>,
     /// Forget the names that --host has given this service
     #[arg(long, value_name = "SERVICE")]
-    no_host: Vec<String>,
+    pub(super) no_host: Vec<String>,
     /// If the proxy is disabled, enable it with this certificate authority: letsencrypt, letsencrypt-staging, cluster, or the URL of an ACME directory. By choosing an ACME CA, you accept its terms of service
     #[arg(long, value_parser = parse_ca)]
     ca: Option<String>,

@@ -72,10 +72,10 @@ impl Report<'_> {
         );
         let renewed = self.plan.new_logins.iter();
         lines.extend(renewed.map(|host| format!("the services get your new login for {host}")));
-        let (old, new): (Vec<_>, Vec<_>) = self
+        let new = self
             .lasting()
-            .partition(|text| shown_before.contains(&id(text)));
-        lines.extend(new.iter().map(|text| warning(text)));
+            .filter(|text| !shown_before.contains(&id(text)));
+        lines.extend(new.map(|text| warning(&text)));
         let current = self
             .plan
             .problems
@@ -83,32 +83,37 @@ impl Report<'_> {
             .filter(|one| !one.fails && one.code != StackProblem::NOTE);
         lines.extend(current.map(|one| warning(&one.what)));
         lines.extend(self.news.iter().map(note_line));
-        if !old.is_empty() && self.plan.changes() {
-            lines.push(format!(
-                "Notes that were shown before: {}. --verbose repeats them.",
-                old.len()
-            ));
-        }
         lines
     }
 
     fn service(&self, service: &ServiceChanges) -> Option<String> {
         let name = name_in_file(&service.name, self.stack).unwrap_or(&service.name);
-        let mut keys = service.keys();
-        if keys.len() > MOST_KEYS {
-            let more = keys.split_off(MOST_KEYS - 1).len();
-            keys.push(format!("{more} more"));
-        }
+        let is_removed = |key: &String| {
+            service.changes.iter().any(|one| {
+                one.key.len() > 1
+                    && one.key[0] == "environment"
+                    && one.to.is_none()
+                    && one.key.join(".") == *key
+            })
+        };
+        let (removed, changed): (Vec<_>, Vec<_>) = service.keys().into_iter().partition(is_removed);
+        let lists = [("changes", changed), ("removes", removed)]
+            .into_iter()
+            .filter(|(_, keys)| !keys.is_empty());
+        let keys = Vec::from_iter(lists.map(|(verb, mut keys)| {
+            if keys.len() > MOST_KEYS {
+                let more = keys.split_off(MOST_KEYS - 1).len();
+                keys.push(format!("{more} more"));
+            }
+            format!("{verb} {}", keys.join(", "))
+        }));
         let heading = match service.act {
             Act::Leave => return None,
             Act::Keep => return Some(format!("{name} (unchanged)")),
             Act::Create => paint(GOOD, format!("{name} (new)")),
             Act::Remove => paint(BAD, format!("{name} (removed)")),
             Act::Update if keys.is_empty() => paint(WARNING, name),
-            Act::Update => paint(
-                WARNING,
-                clean(&format!("{name} (changes {})", keys.join(", "))),
-            ),
+            Act::Update => paint(WARNING, clean(&format!("{name} ({})", keys.join("; ")))),
         };
         Some(match service.how.as_str() {
             "" => heading,
@@ -164,12 +169,6 @@ mod tests {
             ]
         );
         let second = report.lines(&report.warning_ids());
-        assert_eq!(
-            second[3..],
-            [
-                "warning: waits",
-                "Notes that were shown before: 1. --verbose repeats them."
-            ]
-        );
+        assert_eq!(second[3..], ["warning: waits",]);
     }
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarmer_compose::{Inputs, LoadedProject, Note, Translation};
 use swarmer_core::model::{MemberSummary, facts};
+use swarmer_plan::deploys::inputs::ProjectInputs;
 use swarmer_plan::deploys::project::{ProjectState, Settings, UpRequest};
 use swarmer_plan::deploys::restarts::front_servers;
 use swarmer_plan::spec::choices::ImageFacts;
@@ -27,6 +28,8 @@ pub(super) struct Session {
     /// The only services that are deployed, by their names in Docker. `None`: all are.
     selected: Option<BTreeSet<String>>,
     has_old_servers: bool,
+    /// The revision of the stored variables with which the project was loaded, or 0.
+    pub(super) variables: u64,
 }
 
 impl Session {
@@ -69,6 +72,7 @@ impl Session {
             has_old_servers: (status.members.iter())
                 .any(|one| one.role == "server" && is_too_old(&one.version)),
             selected: None,
+            variables: 0,
         })
     }
 
@@ -81,6 +85,7 @@ impl Session {
             reserved_ports: BTreeMap::new(),
             has_old_servers: false,
             selected: None,
+            variables: 0,
         }
     }
 
@@ -166,6 +171,17 @@ impl Session {
         self.translate(&BTreeMap::new())
     }
 
+    /// What the last successful deploy has read, as far as this one must read it too.
+    pub(super) fn last_inputs(&self) -> Option<ProjectInputs> {
+        // A removed stack that has left no data has nothing to lose.
+        let exists = self.state.command.is_some() || !self.state.volumes.is_empty();
+        let inputs = self.state.inputs.as_ref().filter(|_| exists)?;
+        Some(match self.variables {
+            0 => inputs.clone(),
+            _ => inputs.without_file_variables(),
+        })
+    }
+
     fn is_inactive(&self, service: &str) -> bool {
         let short = name_in_file(service, &self.project.name);
         short.is_some_and(|short| self.project.inactive_services.contains(short))
@@ -216,6 +232,7 @@ impl Session {
             may_finish: translation.may_finish.clone(),
             is_partial: self.selected.is_some(),
             started: self.state.now,
+            variables: self.variables,
             orphans: self
                 .state
                 .services

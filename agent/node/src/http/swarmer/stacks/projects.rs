@@ -10,6 +10,7 @@ use swarmer_cluster::peers::inventory;
 use swarmer_core::model::Subject;
 use swarmer_core::state::State;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
+use swarmer_plan::access::previews::claimed_by;
 use swarmer_plan::deploys::executors::old_servers;
 use swarmer_plan::deploys::project::{
     Command, DiscardedVolume, ImageAnswer, ImageRequest, PROJECTS, ProjectState, UpRequest,
@@ -55,7 +56,7 @@ fn require_new_servers(api: &Api) -> Result<(), Problem> {
 }
 
 pub(crate) async fn show(api: Api, request: Request) -> Outcome {
-    let (name, deploys) = (name(&request)?, api.parts().deploys()?);
+    let (name, deploys) = (name(&api, &request).await?, api.parts().deploys()?);
     require_new_servers(&api)?;
     let present = deploys.present(name).await?;
     let undone_jobs = Box::pin(deploys.jobs_to_repeat(name)).await?;
@@ -88,12 +89,13 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
         now: Some(clock::unix_millis()),
         undone_jobs,
         unedited,
+        is_preview: claimed_by(&state, name).is_some(),
     };
     Ok(Reply::json(request.pretty(), &answer))
 }
 
 pub(crate) async fn up(api: Api, request: Request) -> Outcome {
-    let (name, input): (_, UpRequest) = (name(&request)?, parsed(&request)?);
+    let (name, input): (_, UpRequest) = (name(&api, &request).await?, parsed(&request)?);
     require_new_servers(&api)?;
     validate(&input.stack, name).map_err(|why| Problem::Bad(format!("invalid stack: {why}")))?;
     if !input.unbuilt.is_empty() && !request.query.has("dry_run") {
@@ -134,6 +136,7 @@ pub(crate) async fn up(api: Api, request: Request) -> Outcome {
         context: DeployContext {
             pull: input.pull,
             unbuilt: input.unbuilt,
+            variables: input.variables,
             ..DeployContext::default()
         },
         ..StackOptions::default()
@@ -185,9 +188,17 @@ pub(crate) async fn image(api: Api, request: Request) -> Outcome {
         fetch,
         built,
         logins,
+        stack,
     } = parsed(&request)?;
+    if let Some(stack) = &stack {
+        api.check_stack(&request, stack).await?;
+    }
+    let deployer_stack = request
+        .caller
+        .deployer_stack()
+        .map(|own| stack.as_deref().unwrap_or(own));
     let engine = api.parts().manager()?;
-    if let Some(stack) = request.caller.deployer_stack()
+    if let Some(stack) = deployer_stack
         && let Some(why) =
             Box::pin(api.parts().deploys()?.refusal_to_inspect(stack, &image)).await?
     {
@@ -195,7 +206,7 @@ pub(crate) async fn image(api: Api, request: Request) -> Outcome {
     }
     api.store().linearize().await?;
     if let (Some(tag), Ok(images)) = (built, api.parts().images()) {
-        Box::pin(images.mark_built(&image, &tag, request.caller.deployer_stack())).await?;
+        Box::pin(images.mark_built(&image, &tag, deployer_stack)).await?;
     }
     let stored = async { api.parts().images().ok()?.config(&image).await };
     let mut answer = match stored.await {
@@ -212,8 +223,7 @@ pub(crate) async fn image(api: Api, request: Request) -> Outcome {
         answer = ImageAnswer::Found(found);
     }
     if !matches!(answer, ImageAnswer::Found(_))
-        && let Some(copy) =
-            (api.parts().deploys()?).earlier_copy(request.caller.deployer_stack(), &image)
+        && let Some(copy) = (api.parts().deploys()?).earlier_copy(deployer_stack, &image)
         && let Ok(images) = api.parts().images()
         && let Some(config) = images.config(&copy).await
     {
@@ -239,7 +249,7 @@ async fn on_nodes(api: &Api, image: &str) -> Result<Option<ImageFacts>, Problem>
 
 /// Sets the data of a removed stack's volumes aside. A volume that fails stays in the record for the next request.
 pub(crate) async fn discard_volumes(api: Api, request: Request) -> Outcome {
-    let (stack, deploys) = (name(&request)?, api.parts().deploys()?);
+    let (stack, deploys) = (name(&api, &request).await?, api.parts().deploys()?);
     let (store, engine) = (&api.shared_store(), api.parts().manager()?);
     if deploys.present(stack).await?.command.is_some() {
         let why = format!("stack {stack} is running: remove it before its volumes");
@@ -283,7 +293,7 @@ pub(crate) async fn discard_volumes(api: Api, request: Request) -> Outcome {
 }
 
 /// Another stack that has declared the volume, and may need its data even while it is down.
-fn other_declarer(state: &State, stack: &str, volume: &str) -> Option<String> {
+pub(super) fn other_declarer(state: &State, stack: &str, volume: &str) -> Option<String> {
     let mut others = PROJECTS
         .entries(state)
         .filter(|(other, ..)| *other != stack);

@@ -117,3 +117,23 @@ fn a_completed_job_whose_volume_was_moved_does_not_run_again() {
         assert_eq!(!swarm.stuck().is_empty(), is_stuck);
     }
 }
+
+#[test]
+fn a_new_service_may_crash_until_a_minute_after_the_others_are_ready() {
+    let mut swarm = Swarm::of(&[replicated("db", 1), replicated("web", 1)]);
+    (swarm.rollout.goal.gives_up_early, swarm.rollout.deadline) = (true, u64::MAX);
+    swarm.rollout.goal.updated = ["db", "web"].map(str::to_owned).into();
+    swarm.add("db", 1, "starting", 0);
+    for second in 0..3 {
+        swarm.add("web", 1, "failed", second)["Status"]["Err"] = "exit 1".into();
+    }
+    swarm.add("web", 1, "ready", 3);
+    let has_failed = |swarm: &mut Swarm, second| swarm.step(second).contains("web keeps crashing");
+    assert!(!(4..100).any(|second| has_failed(&mut swarm, second)));
+    assert!(swarm.rollout.crashed.contains("web"));
+    swarm.set(0, "running", 100);
+    assert_eq!(
+        (100..200).find(|second| has_failed(&mut swarm, *second)),
+        Some(165)
+    );
+}

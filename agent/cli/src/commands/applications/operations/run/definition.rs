@@ -56,7 +56,12 @@ impl Sources<'_> {
             Err(failure) if !from_project && !has_project => return Err(failure),
             Err(_) => wanted,
         };
-        match self.options.load_with(short)? {
+        match self
+            .options
+            .with_stored(self.connect)
+            .await?
+            .load_with(short)?
+        {
             Some(project) => Box::pin(self.of_project(project, short)).await,
             None => Err(deployed.err().unwrap_or_else(|| {
                 Failure::not(
@@ -116,7 +121,12 @@ impl Sources<'_> {
 
     async fn differences(&self, service: &Value) -> Result<BTreeSet<String>, Failure> {
         let short = display_name(service, self.services.project());
-        let Some(project) = self.options.load_with(short)? else {
+        let Some(project) = self
+            .options
+            .with_stored(self.connect)
+            .await?
+            .load_with(short)?
+        else {
             return Ok(BTreeSet::new());
         };
         let is_built = !project.to_json()["services"][short]["build"].is_null();

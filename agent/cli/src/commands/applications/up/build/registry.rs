@@ -90,6 +90,7 @@ impl Registry {
         };
         let request = ImageRequest {
             image: reference.clone(),
+            stack: repository.split('/').next().map(str::to_owned),
             built: (!self.is_dry_run).then(|| tag.to_owned()),
             ..ImageRequest::default()
         };

@@ -1,0 +1,134 @@
+//! Rendering a deployed stack must give what `swarmer up` would deploy with the same variables.
+
+use swarmer_plan::spec::environment::Variables;
+use swarmer_plan::spec::stack::Stack;
+
+use super::Case;
+use crate::environment::{borrow_templates, render};
+use crate::{read_env_file, write_env_file};
+
+const PROJECT: &str = "
+x-common: &common
+  URL: postgres://app:${PASSWORD}@db/${COMPOSE_PROJECT_NAME}
+services:
+  web:
+    image: web:${TAG:-1}
+    env_file: [before.env, .env, after.env]
+    environment: {<<: *common, PRICE: $$5, FIXED: own, PORT: 80}
+  worker:
+    image: worker
+    environment: ['LEVEL=${LEVEL:-info}', KEY, 'SHELL=$TOKEN']
+  child:
+    extends: worker
+    environment: *common
+  db:
+    image: db
+    environment: {NAME: '{{x}}'}
+";
+
+fn variables(text: &str) -> Variables {
+    read_env_file("", &text.replace(' ', "\n"), &|_| None)
+        .unwrap()
+        .0
+}
+
+fn deployed(stored: Option<&str>) -> Stack {
+    let files = [
+        (".env", "PASSWORD=local\nLOCAL=1"),
+        ("before.env", "KEY=default"),
+        ("after.env", "LAST='a$b'"),
+    ];
+    Case {
+        stored: stored.map(variables),
+        ..Case::new(PROJECT).with(&files)
+    }
+    .done()
+    .stack
+}
+
+#[test]
+fn d6_rendering_equals_a_new_translation() {
+    let sets = [
+        "PASSWORD=a",
+        "PASSWORD='$b{{' KEY=k LEVEL=debug",
+        "FIXED=x LAST=y LEVEL= NEW=1",
+    ];
+    for before in sets.map(Some).into_iter().chain([None]) {
+        for after in sets {
+            let mut stack = deployed(before);
+            let changed = render(&mut stack, &variables(after)).unwrap();
+            assert_eq!(
+                stack.services,
+                deployed(Some(after)).services,
+                "{before:?} to {after}"
+            );
+            assert_eq!(changed.is_empty(), before == Some(after));
+            assert!(
+                !changed.contains("shop_db")
+                    && !stack.services["shop_web"].to_string().contains("LOCAL")
+            );
+            assert!(
+                stack.other_variables.contains_key("TAG")
+                    && !stack.other_variables.contains_key("PASSWORD")
+            );
+        }
+    }
+}
+
+#[test]
+fn a_value_from_the_shell_lasts_until_the_stored_one_changes() {
+    let mut stack = deployed(Some("TOKEN=1"));
+    for (stored, expected) in [
+        ("TOKEN=1 LEVEL=x", "SHELL=from the shell"),
+        ("TOKEN=2", "SHELL=2"),
+        ("TOKEN=1", "SHELL=1"),
+    ] {
+        render(&mut stack, &variables(stored)).unwrap();
+        assert!(
+            stack.services["shop_worker"].to_string().contains(expected),
+            "{stored}"
+        );
+    }
+}
+
+#[test]
+fn a_deploy_of_an_older_version_gets_the_present_values() {
+    let (mut old, present) = (deployed(None), "PASSWORD=new LOCAL=2");
+    old.environments.clear();
+    borrow_templates(&mut old, &deployed(Some(present)), &variables(present));
+    render(&mut old, &variables(present)).unwrap();
+    assert_eq!(old.services, deployed(Some(present)).services);
+}
+
+#[test]
+fn any_value_survives_an_export_and_an_import() {
+    let parts = [
+        "", "a", "$", "${A}", "'", "\"", "\\", "n", "\n", "\r", " ", "#", "é",
+    ];
+    let values = parts.iter().flat_map(|a| {
+        parts
+            .iter()
+            .flat_map(move |b| parts.map(|c| format!("{a}{b}{c}")))
+    });
+    let all: Variables = values
+        .enumerate()
+        .map(|(number, value)| (format!("V{number}"), value))
+        .collect();
+    for text in [
+        write_env_file(&all),
+        write_env_file(&all).replace('\n', "\r\n"),
+    ] {
+        assert_eq!(read_env_file("", &text, &|_| None).unwrap().0, all);
+    }
+}
+
+#[test]
+fn a_service_behind_the_proxy_starts_first_if_it_has_only_uploads() {
+    for (target, is_first) in [("/app/uploads", true), ("/app/db", false)] {
+        let keys = format!(
+            "volumes: ['{target}'], deploy: {{labels: {{swarmer.host: a.example.com, swarmer.port: '80'}}}}"
+        );
+        let spec = &Case::web(&keys).done().stack.services["shop_web"];
+        assert_eq!(spec["UpdateConfig"]["Order"] == "start-first", is_first);
+    }
+}

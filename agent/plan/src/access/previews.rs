@@ -1,0 +1,73 @@
+//! Previews: the stacks that a deployer token for a pattern such as `shop-pr-*` has created (safety.md, T15).
+
+use serde::{Deserialize, Serialize};
+use swarmer_core::model::grant::Grant;
+use swarmer_core::state::{Record, State};
+
+use semver::Version;
+
+/// By stack.
+pub const PREVIEWS: Record<Preview> = Record::new("previews/");
+pub const INTRODUCED: Version = Version::new(0, 5, 0);
+/// Of each pattern, including the removed ones that were not purged.
+pub const MAX_PREVIEWS: usize = 200;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Preview {
+    /// The stack inherits the variables of this pattern.
+    pub pattern: String,
+    /// A token with the pattern has created the stack. Otherwise such tokens have no access to it.
+    pub is_claimed: bool,
+}
+
+#[must_use]
+pub fn matches(pattern: &str, stack: &str) -> bool {
+    let rest = pattern
+        .strip_suffix('*')
+        .and_then(|prefix| stack.strip_prefix(prefix));
+    // With an underscore, the objects of one preview could have the names of another's.
+    rest.is_some_and(|rest| {
+        !rest.is_empty() && rest.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
+    })
+}
+
+/// The pattern whose token has created the stack.
+#[must_use]
+pub fn claimed_by(state: &State, stack: &str) -> Option<String> {
+    let preview = PREVIEWS.named(stack).read(state).ok()?.0?;
+    preview.is_claimed.then_some(preview.pattern)
+}
+
+/// Like [`Grant::sees_stack`], including a pattern's previews.
+#[must_use]
+pub fn sees_stack(state: &State, grant: &Grant, stack: Option<&str>) -> bool {
+    match grant.pattern() {
+        Some(own) => stack
+            .and_then(|stack| claimed_by(state, stack))
+            .is_some_and(|pattern| pattern == own),
+        None => grant.sees_stack(stack),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn t15_a_pattern_matches_only_longer_plain_names() {
+        assert!(matches("shop-pr-*", "shop-pr-7") && matches("shop-pr-*", "shop-pr-fix-login"));
+        for other in [
+            "shop",
+            "shop-pr",
+            "shop-pr-",
+            "shop-prod",
+            "shop-pr-7_db",
+            "shop-pr-*",
+            "Shop-pr-7",
+        ] {
+            assert!(!matches("shop-pr-*", other), "{other}");
+        }
+        assert!(!matches("shop", "shop2"));
+    }
+}

@@ -1,0 +1,44 @@
+//! Ends a deploy whose new service keeps crashing. Docker gives up only on updates.
+
+use super::{Rollout, Services, Stage};
+
+const CRASHES: usize = 3;
+/// A database without a health check counts as ready while it initializes. Its clients may crash for this many
+/// milliseconds.
+const INITIALIZATION: u64 = 60_000;
+
+impl Rollout {
+    pub(super) fn judge_crashes(&mut self, services: &mut Services, elapsed: u64) {
+        let crashing = services.iter().filter(|(name, (one, is_job))| {
+            one.crashes > 0
+                && one.stage < Stage::Finished
+                && !is_job
+                && self.goal.updated.contains(*name)
+        });
+        self.crashed = crashing.map(|(name, _)| name.clone()).collect();
+        let mut others = services
+            .iter()
+            .filter(|(name, _)| !self.crashed.contains(*name));
+        if self.crashed.is_empty() || others.any(|(_, (one, _))| one.stage < Stage::Finished) {
+            self.only_crashes_since = None;
+            return;
+        }
+        let waited = elapsed.saturating_sub(*self.only_crashes_since.get_or_insert(elapsed));
+        let has_changed_others = self
+            .goal
+            .updated
+            .iter()
+            .any(|name| !self.crashed.contains(name));
+        if self.goal.gives_up_early && (waited >= INITIALIZATION || !has_changed_others) {
+            for (name, (one, _)) in services {
+                if self.crashed.contains(name)
+                    && one.crashes >= CRASHES
+                    && one.stage == Stage::Pending
+                {
+                    one.failure
+                        .get_or_insert("keeps crashing (to wait longer, set --timeout)");
+                }
+            }
+        }
+    }
+}

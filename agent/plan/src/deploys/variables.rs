@@ -1,0 +1,117 @@
+//! The variables that the cluster stores for a stack, in place of its project's `.env` (safety.md, D6).
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use swarmer_core::state::{Record, RecordError, State};
+
+use super::DEPLOYS;
+use super::project::PROJECTS;
+use crate::access::previews::{PREVIEWS, matches};
+use crate::spec::environment::Variables;
+use semver::Version;
+
+/// By stack or pattern. A record is deleted with its last variable.
+pub const VARIABLES: Record<SealedVariables> = Record::new("variables/");
+pub const INTRODUCED: Version = Version::new(0, 5, 0);
+/// The code of the warning that a change was only stored.
+pub const NOT_DEPLOYED: &str = "variables_not_deployed";
+/// For all names and values of a stack. Linux starts no program with a longer variable.
+const MAX_BYTES: usize = 128_000;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SealedVariables {
+    /// The names and values, encrypted like a stack's definition, in base64.
+    pub sealed: String,
+}
+
+/// The variables that apply to a stack.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StoredVariables {
+    /// It changes with the variables, and is 0 if there are none.
+    pub revision: u64,
+    pub names: BTreeSet<String>,
+    /// The names whose values come from `pattern`.
+    pub inherited: BTreeSet<String>,
+    pub pattern: Option<String>,
+    #[serde(skip_serializing_if = "Variables::is_empty")]
+    pub values: Variables,
+}
+
+/// The body of `PUT /v1/swarmer/variables/NAME`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VariableChange {
+    pub set: Variables,
+    pub remove: BTreeSet<String>,
+    /// `set` has a whole env file.
+    pub is_import: bool,
+}
+
+#[must_use]
+pub fn is_variable_name(name: &str) -> bool {
+    !name.is_empty()
+        && name
+            .chars()
+            .all(|c| c.is_alphanumeric() || "_.-[]".contains(c))
+}
+
+impl VariableChange {
+    /// No error quotes an invalid name, which may be a misplaced value.
+    pub fn apply(&self, mut variables: Variables) -> Result<Variables, String> {
+        if !self.set.keys().all(|name| is_variable_name(name)) {
+            return Err(
+                "a variable's name may contain only letters, digits and the characters _.-[]"
+                    .to_owned(),
+            );
+        }
+        if let Some((name, _)) = self.set.iter().find(|(_, value)| value.contains('\0')) {
+            return Err(format!(
+                "the value of {name} contains a NUL character: encode binary data with base64"
+            ));
+        }
+        variables.retain(|name, _| !self.remove.contains(name));
+        variables.extend(self.set.clone());
+        match variables
+            .iter()
+            .map(|(name, value)| name.len() + value.len())
+            .sum::<usize>()
+            > MAX_BYTES
+        {
+            true => Err(
+                "a stack's variables are limited to 128 kB: use a secret for a large file"
+                    .to_owned(),
+            ),
+            false => Ok(variables),
+        }
+    }
+}
+
+/// Whether the cluster has no record of a stack with this name.
+#[must_use]
+pub fn is_new_stack(state: &State, stack: &str) -> bool {
+    [
+        DEPLOYS.named(stack).index(state),
+        PROJECTS.named(stack).index(state),
+        VARIABLES.named(stack).index(state),
+        PREVIEWS.named(stack).index(state),
+    ] == [0; 4]
+}
+
+/// The pattern whose variables a stack inherits. A new stack takes that of the caller's token, or else the longest
+/// one that has variables. No later pattern applies to an existing stack.
+pub fn pattern_of(
+    state: &State,
+    stack: &str,
+    of_token: Option<&str>,
+) -> Result<Option<String>, RecordError> {
+    if !is_new_stack(state, stack) {
+        return Ok(PREVIEWS.named(stack).read(state)?.0.map(|one| one.pattern));
+    }
+    let patterns = VARIABLES.entries(state).map(|(name, ..)| name);
+    let longest = patterns
+        .filter(|pattern| matches(pattern, stack))
+        .max_by_key(|pattern| pattern.len());
+    Ok(of_token.or(longest).map(str::to_owned))
+}

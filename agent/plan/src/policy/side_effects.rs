@@ -1,0 +1,143 @@
+//! Warns of two effects of a deploy that its file does not show: a host name ends, or a name becomes ambiguous.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::resources::{Kind, claims};
+use crate::spec::json::{items, string};
+use crate::spec::labels::STACK_LABEL;
+use crate::spec::stack::Stack;
+use crate::stacks::stack_changes::StackProblem;
+
+pub const HOST_DROPPED: &str = "host_dropped";
+pub const NAME_AMBIGUOUS: &str = "name_ambiguous";
+
+/// `services` are those of the Swarm, with the names of their networks.
+#[must_use]
+pub fn side_effects(stack: &Stack, services: &[Value]) -> Vec<StackProblem> {
+    let before: Vec<&Value> = services
+        .iter()
+        .map(|one| &one["Spec"])
+        .filter(|spec| spec["Labels"][STACK_LABEL].is_string())
+        .collect();
+    let (replaced, mut after): (Vec<&Value>, Vec<&Value>) = before
+        .iter()
+        .partition(|spec| stack.services.contains_key(string(&spec["Name"])));
+    after.extend(stack.services.values());
+    let (served, mut problems) = (
+        BTreeSet::from_iter(stack.services.values().flat_map(hosts)),
+        Vec::new(),
+    );
+    for spec in replaced {
+        let name = string(&spec["Name"]);
+        problems.extend(hosts(spec).difference(&served).map(|host| StackProblem {
+            service: Some(name.to_owned()),
+            ..StackProblem::warning(HOST_DROPPED, format!("{name} stops serving {host}. To add a host name, list the old one too. For a separate stack, add --name"))
+        }));
+    }
+    for (alias, other) in &ambiguous(&stack.name, &after) - &ambiguous(&stack.name, &before) {
+        problems.push(StackProblem::warning(NAME_AMBIGUOUS, format!(
+            "the name {alias} would lead to services of both {} and {other}, which share a network: rename one of them, or share only a separate network", stack.name
+        )));
+    }
+    problems
+}
+
+fn hosts(spec: &Value) -> BTreeSet<String> {
+    let routes = claims(spec).into_iter().filter(|one| one.0 == Kind::Host);
+    routes
+        .map(|one| one.1.split('/').next().unwrap_or_default().to_owned())
+        .collect()
+}
+
+/// The names that some service resolves to this stack and to another one, each with that other stack.
+fn ambiguous<'s>(stack: &str, specs: &[&'s Value]) -> BTreeSet<(&'s str, &'s str)> {
+    let (mut by_network, mut views) = (BTreeMap::<&str, Vec<(&str, &str)>>::new(), BTreeSet::new());
+    for spec in specs {
+        let networks = || items(&spec["TaskTemplate"]["Networks"]);
+        for network in networks() {
+            let names = items(&network["Aliases"])
+                .map(|alias| (string(alias), string(&spec["Labels"][STACK_LABEL])));
+            by_network
+                .entry(string(&network["Target"]))
+                .or_default()
+                .extend(names);
+        }
+        views.insert(BTreeSet::from_iter(
+            networks().map(|network| string(&network["Target"])),
+        ));
+    }
+    let mut found = BTreeSet::new();
+    for view in views {
+        let seen: BTreeSet<(&str, &str)> = view
+            .iter()
+            .filter_map(|network| by_network.get(network))
+            .flatten()
+            .copied()
+            .collect();
+        found.extend(
+            seen.iter()
+                .filter(|(alias, owner)| *owner != stack && seen.contains(&(alias, stack))),
+        );
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn spec(name: &str, networks: &[&str], host: &str) -> Value {
+        let (stack, alias) = name.split_once('_').unwrap();
+        let networks = Vec::from_iter(
+            networks
+                .iter()
+                .map(|one| json!({ "Target": one, "Aliases": [alias] })),
+        );
+        json!({ "Name": name, "Labels": { STACK_LABEL: stack, "swarmer.host": host, "swarmer.port": "80" }, "TaskTemplate": { "Networks": networks } })
+    }
+
+    fn codes(present: &[Value], wanted: &[Value]) -> Vec<String> {
+        let services = wanted
+            .iter()
+            .map(|one| (string(&one["Name"]).to_owned(), one.clone()))
+            .collect();
+        let stack = Stack {
+            name: "b".to_owned(),
+            services,
+            ..Stack::default()
+        };
+        let present = Vec::from_iter(present.iter().map(|one| json!({ "Spec": one })));
+        side_effects(&stack, &present)
+            .into_iter()
+            .map(|one| one.code)
+            .collect()
+    }
+
+    #[test]
+    fn a_name_is_ambiguous_if_any_service_sees_both_stacks() {
+        let [theirs, own, web] = [
+            ("a_redis", &["a"][..]),
+            ("b_redis", &["b"]),
+            ("b_web", &["a", "b"]),
+        ]
+        .map(|(name, networks)| spec(name, networks, "x.example.com"));
+        let all = [theirs, own, web];
+        assert!(codes(&all[..1], &all[1..2]).is_empty());
+        assert_eq!(codes(&all[..1], &all[1..]), [NAME_AMBIGUOUS]);
+        assert!(codes(&all, &all[1..]).is_empty());
+    }
+
+    #[test]
+    fn a_host_name_may_be_joined_by_another_but_not_replaced() {
+        let web = |hosts| [spec("b_web", &[], hosts)];
+        assert_eq!(
+            codes(&web("a.example.com"), &web("b.example.com")),
+            [HOST_DROPPED]
+        );
+        assert!(codes(&web("a.example.com"), &web("a.example.com b.example.com")).is_empty());
+    }
+}

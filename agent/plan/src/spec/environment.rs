@@ -1,0 +1,29 @@
+//! How the environment of a service is made from its project's variables. `swarmer up` records this, so that a
+//! server can fill in other values without the project's files.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+pub type Variables = BTreeMap<String, String>;
+
+/// The layers of an environment, of which a later one wins.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct EnvironmentTemplate {
+    /// The values of the env files that come before the project's `.env`.
+    pub defaults: Variables,
+    /// The service has the project's `.env` as an `env_file`.
+    pub takes_all: bool,
+    /// In Compose's syntax. `None` takes the variable of the same name.
+    pub values: BTreeMap<String, Option<String>>,
+    pub overrides: BTreeMap<String, Override>,
+}
+
+/// A variable whose value came from elsewhere, such as the shell. It lasts until the stored value changes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Override {
+    pub value: String,
+    pub replaces: Option<String>,
+}
