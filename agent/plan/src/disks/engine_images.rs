@@ -118,7 +118,12 @@ impl OwnImages {
         let is_deployed = image.references.iter().any(|name| {
             name.contains('@') && seen.uses.get(name).is_some_and(|used| used.by_history)
         });
-        let is_new = is_deployed || image.references.iter().any(|name| is_own(&name));
+        let of_preview = |name: &String| seen.uses.get(name).is_some_and(|used| used.of_preview);
+        let is_new = is_deployed
+            || image
+                .references
+                .iter()
+                .any(|name| is_own(&name) || of_preview(name));
         let mut own = known.or_else(|| {
             is_new.then(|| OwnImage {
                 waits_since: Some(seen.now),
@@ -142,7 +147,7 @@ fn is_unwanted(own: &OwnImage, image: &EngineImage, seen: &Observation<'_>) -> b
     // On a low disk, a rollback has to pull its image from the cluster's registry again.
     let is_needed = image.references.iter().any(|name| {
         let is_spare = seen.is_low && is_in_cluster_registry(name);
-        (seen.uses.get(name)).is_some_and(|used| used.by_service || !is_spare)
+        (seen.uses.get(name)).is_some_and(|used| used.by_service || used.by_history && !is_spare)
     });
     !(own.is_users || is_waiting || is_needed || seen.of_containers.contains(&image.id))
 }

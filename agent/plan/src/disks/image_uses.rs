@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::access::previews;
+use crate::deploys::project::is_in_cluster_registry;
 use crate::spec::image::ImageRef;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -12,6 +14,9 @@ use crate::spec::image::ImageRef;
 pub struct ImageUse {
     pub by_service: bool,
     pub by_history: bool,
+    /// The image belongs to a preview, whose history may be purged before a node has seen the image in it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub of_preview: bool,
 }
 
 /// By reference. Unused references are left out.
@@ -27,11 +32,31 @@ pub fn image_uses(references: &[String], services: &[String], histories: &[Strin
         let used = ImageUse {
             by_service: services.contains(&key),
             by_history: histories.contains(&key),
+            of_preview: false,
         };
         (reference.clone(), used)
     });
     uses.filter(|(_, used)| *used != ImageUse::default())
         .collect()
+}
+
+/// Adds the unused references by digest whose repositories belong to the previews of these patterns.
+pub fn add_previews(uses: &mut ImageUses, references: &[String], patterns: &[&str]) {
+    for reference in references
+        .iter()
+        .filter(|one| one.contains('@') && is_in_cluster_registry(one))
+    {
+        let stack = reference.split('/').nth(1).unwrap_or_default();
+        if patterns
+            .iter()
+            .any(|pattern| previews::matches(pattern, stack))
+        {
+            uses.entry(reference.clone()).or_insert(ImageUse {
+                of_preview: true,
+                ..ImageUse::default()
+            });
+        }
+    }
 }
 
 /// What identifies an image: its digest, or else its name as Docker lists it.

@@ -14,7 +14,7 @@ use serde_json::Value;
 
 pub use build_cache::{Build, Builds, CacheRecord};
 pub use engine_images::{EngineImage, Observation, OwnImages};
-pub use image_uses::{ImageUse, ImageUses, image_uses};
+pub use image_uses::{ImageUse, ImageUses, add_previews, image_uses};
 pub use task_containers::stopped_tasks;
 
 use crate::disk_limits;

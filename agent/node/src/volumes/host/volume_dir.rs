@@ -438,6 +438,10 @@ impl VolumeDir {
 
     /// Deletes the directories of moves, a mirror and an obsolete replica that are a week old at `now` (Unix milliseconds).
     pub(super) fn expire(&self, now: u64) -> io::Result<()> {
+        // A purge has deleted the directory.
+        if !self.directory.exists() {
+            return Ok(());
+        }
         let is_old = |then: Duration| Duration::from_millis(now).saturating_sub(then) > KEPT;
         for entry in fs::read_dir(&self.directory)?.flatten() {
             let name = entry.file_name().into_string().unwrap_or_default();
