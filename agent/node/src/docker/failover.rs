@@ -9,7 +9,7 @@ use std::time::Duration;
 use bollard::models::Service;
 use serde::Serialize;
 use serde_json::{Value, json};
-use swarmer_plan::spec::json::{endpoint_ports, items, string};
+use swarmer_plan::spec::json::{endpoint_ports, items, string, unix_millis};
 use swarmer_plan::spec::replicas::{PASSING, Replicas, TEMPORARY_REPLICAS, is_half_way};
 use swarmer_plan::swarm::{
     FailoverReason, ReplicatedService, TemporaryReplicas, WantedTask, task_volumes_fact,
@@ -30,6 +30,8 @@ pub(super) const TRIES: usize = 50;
 const ACT: &str = "service scale";
 /// Swarm has acted on a changed service or a new task by then, or never will.
 const ACTS_WITHIN: Duration = Duration::from_secs(5);
+/// For this many milliseconds, a temporary replica is kept until a replacement runs.
+const STARTS_WITHIN: u64 = 300_000;
 const SERVICE_ID: &str = "com.docker.swarm.service.id";
 /// The registry login belongs to the specification that is written, which is the previous one both times.
 pub(super) const PREVIOUS_LOGIN: &str = "&registryAuthFrom=previous-spec";
@@ -162,6 +164,7 @@ impl ReplicatedServices {
         let services = self.0.iter().map(|(service, updated)| {
             let mut service = service.clone();
             service.quiet = is_old(updated);
+            service.is_recent = clock::unix_millis().abs_diff(unix_millis(updated)) < STARTS_WITHIN;
             service
         });
         services.collect()

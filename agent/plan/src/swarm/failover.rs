@@ -182,6 +182,12 @@ pub(super) fn steps(view: &SwarmInput<'_>, swarm: &SwarmView, nodes: &Nodes) -> 
     steps
 }
 
+/// Of two tasks that do not run yet, a scale-down would remove the temporary one, which has come further.
+fn is_starting(service: &ReplicatedService, slots: &Slots) -> bool {
+    let asked = service.replicas.asked;
+    service.is_recent && service.obstacle.is_none() && slots.running < asked && slots.placed > asked
+}
+
 /// Decides for one service after another, because they compete for the same nodes.
 struct Planner<'a> {
     tasks: &'a [WantedTask],
@@ -201,6 +207,9 @@ impl Planner<'_> {
                 self.for_lost_tasks(service, &slots, node),
                 FailoverReason::NodeUnreachable(node.clone()),
             ),
+            None if is_starting(service, &slots) => {
+                (service.replicas.stand_ins, FailoverReason::NoLongerNeeded)
+            }
             None => (
                 self.for_forgotten_tasks(service, &slots),
                 FailoverReason::ForgottenTask,

@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::service::ReplicatedService;
 use crate::spec::json::{items, string};
 use crate::spec::placement::{has_platform, meets};
+use crate::spec::task::{TaskState, TaskView};
 use crate::swarm::SwarmNode;
 
 /// What one task takes from its node.
@@ -47,6 +48,7 @@ pub struct WantedTask {
     /// Empty until the task is scheduled.
     node: String,
     /// The task is old enough that the scheduler would have found a node for it.
+    is_running: bool,
     overdue: bool,
     demand: Demand,
 }
@@ -62,6 +64,7 @@ impl WantedTask {
             service: string(&task["ServiceID"]).to_owned(),
             slot: task["Slot"].as_u64().unwrap_or(0),
             node: string(&task["NodeID"]).to_owned(),
+            is_running: TaskView::of(task).state() == TaskState::Running,
             overdue,
             demand,
         }
@@ -73,6 +76,8 @@ impl WantedTask {
 pub(super) struct Slots {
     /// On a node that works.
     pub(super) placed: u64,
+    /// The placed replicas that have started, and have passed their health check.
+    pub(super) running: u64,
     /// On a dead node.
     pub(super) lost: u64,
     /// On no node.
@@ -96,6 +101,8 @@ impl Slots {
             let waiting = tasks.iter().find(|task| task.node.is_empty());
             if tasks.iter().any(is_placed) {
                 counts.placed += 1;
+                counts.running +=
+                    u64::from(tasks.iter().any(|task| is_placed(task) && task.is_running));
             } else if let Some(task) = waiting {
                 counts.pending += 1;
                 counts.stuck += u64::from(task.overdue);

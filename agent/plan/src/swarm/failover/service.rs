@@ -26,6 +26,8 @@ pub struct ReplicatedService {
     pub update: UpdateState,
     /// The service has not changed for some seconds, so Swarm has acted on the last change or never will.
     pub quiet: bool,
+    /// The service was changed so recently that its temporary replicas may still be starting.
+    pub is_recent: bool,
     /// Swarm keeps more tasks than there are replicas. Its orchestrator drops a scale-down if a task changes
     /// state at that moment, and tries again only when the service is updated.
     pub surplus: bool,
@@ -66,6 +68,7 @@ impl ReplicatedService {
                 _ => UpdateState::Paused,
             },
             quiet,
+            is_recent: false,
             surplus: false,
             obstacle: obstacle(spec),
             scaled: spec["Labels"][TEMPORARY_REPLICAS].is_string() && replicas.stand_ins == 0,

@@ -15,6 +15,8 @@ struct World {
     tasks: Vec<(&'static str, u64, &'static str)>,
     quiet: bool,
     surplus: bool,
+    /// The slots whose tasks do not run yet, within the time limit.
+    starting: Vec<u64>,
 }
 
 type Change = fn(&mut World);
@@ -45,6 +47,7 @@ impl World {
             tasks: vec![("api", 1, "sa"), ("api", 2, "sw")],
             quiet: true,
             surplus: false,
+            starting: Vec::new(),
         };
         for (id, last) in [("sa", 1), ("sb", 2), ("sw", 9)] {
             world.scenario.node(id).inspect = json!({
@@ -127,10 +130,11 @@ impl World {
         let read = |service| ReplicatedService::read(service, self.quiet).unwrap();
         let mut services: Vec<ReplicatedService> = self.services.iter().map(read).collect();
         services[0].surplus = self.surplus;
+        services[0].is_recent = !self.starting.is_empty();
         let tasks = self.tasks.iter().map(|(id, slot, node)| {
             let at = services.iter().position(|one| one.id == *id).unwrap();
             let spec = &self.services[at]["Spec"]["TaskTemplate"];
-            let task = json!({ "ServiceID": id, "Slot": slot, "NodeID": node, "Spec": spec });
+            let state = if self.starting.contains(slot) { "starting" } else { "running" }; let task = json!({ "Status": { "State": state }, "ServiceID": id, "Slot": slot, "NodeID": node, "Spec": spec });
             WantedTask::read(&task, Some(&services[at]), true)
         });
         let tasks = tasks.collect();
@@ -386,4 +390,13 @@ fn a_malformed_label_means_no_temporary_replicas() {
     for label in ["", "2", "a+1", "4+-1", "18446744073709551615+4"] {
         assert_eq!(Replicas::read(3, Some(label)), Replicas::read(3, None));
     }
+}
+
+#[test]
+fn a_temporary_replica_stays_until_enough_replicas_run() {
+    let mut world = World::raised();
+    (world.tasks[1], world.starting) = (("api", 2, "sb"), vec![2, 3]);
+    assert_eq!(world.round().0, []);
+    world.starting = vec![2];
+    assert_eq!(world.round().0, [(2, 0, NoLongerNeeded)]);
 }
