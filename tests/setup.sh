@@ -356,6 +356,8 @@ all | packages)
     have psql postgresql-client
     [ -d /usr/lib/postgresql ] || want postgresql
     have dnsmasq dnsmasq-base
+    have knotd knot
+    have unbound unbound
     have update-ca-certificates ca-certificates
     have ssh-keygen openssh-client
     # Backups over SFTP are tested against a real server.
@@ -422,6 +424,7 @@ terraform)
 soak)
     have redis-cli redis-tools
     have patroni patroni
+    have named bind9
     [ -d /usr/lib/python3/dist-packages/consul ] || want python3-consul
     # The applications that `swarmer up` deploys.
     have nginx nginx

@@ -41,6 +41,16 @@ impl Pebble {
     /// Starts a Pebble that issues certificates with this `lifetime`. The machines' hosts files resolve the CA's
     /// name and all `hosts` to `s1`, so no request leaves the lab.
     pub fn start(cluster: &Cluster, hosts: &[&str], lifetime: Duration) -> Result<Self> {
+        Self::start_with(cluster, hosts, lifetime, &[])
+    }
+
+    /// The same with further arguments for Pebble.
+    pub fn start_with(
+        cluster: &Cluster,
+        hosts: &[&str],
+        lifetime: Duration,
+        arguments: &[&str],
+    ) -> Result<Self> {
         let directory = cluster.folder().join("pebble");
         fs::create_dir_all(&directory)?;
         let mut openssl = process::child_command("sh");
@@ -67,6 +77,7 @@ impl Pebble {
         let s1 = cluster.node("s1");
         let mut command = s1.command(binary::target_directory()?.join(PROGRAM));
         command.arg("-config").arg(directory.join("config.json"));
+        command.args(arguments);
         command.envs([("PEBBLE_VA_NOSLEEP", "1"), ("PEBBLE_WFE_NONCEREJECT", "0")]);
         let process = Process::spawn("pebble", command, &directory.join("log"))?;
         let root = directory.join("root.pem");

@@ -50,7 +50,10 @@ impl ZoneLookup<'_> {
             }
             Question::Ours(zone, subject) => match qtype {
                 RecordType::SOA => LookupResult::Answer(self.authority(zone)),
-                RecordType::NS => LookupResult::Answer(self.name_servers(zone)),
+                // BIND rejects the apex's records as the answer for another name.
+                RecordType::NS if apex(zone) == Owner::Tail(labels.len()) => {
+                    LookupResult::Answer(self.name_servers(zone))
+                }
                 _ => self.ours(zone, &subject, qtype, labels),
             },
         }
@@ -230,6 +233,7 @@ impl ZoneLookup<'_> {
             master: zone_names.master.clone(),
             mailbox: zone_names.mailbox.clone(),
             serial: self.view.serial(),
+            negative_ttl: 0,
         };
         Record {
             owner: apex(zone),
@@ -276,7 +280,7 @@ impl ZoneLookup<'_> {
     }
 }
 
-fn positive() -> Answer {
+pub(super) fn positive() -> Answer {
     Answer {
         authoritative: true,
         ..Answer::bare(ResponseCode::NoError)
@@ -292,7 +296,7 @@ fn apex(zone: Zone) -> Owner {
     })
 }
 
-fn address_data(address: IpAddr, qtype: RecordType) -> Option<Data> {
+pub(super) fn address_data(address: IpAddr, qtype: RecordType) -> Option<Data> {
     match (address, qtype) {
         (IpAddr::V4(address), RecordType::A | RecordType::ANY) => Some(Data::A(address)),
         (IpAddr::V6(address), RecordType::AAAA | RecordType::ANY) => Some(Data::Aaaa(address)),

@@ -14,11 +14,13 @@ mod answer;
 mod bind;
 pub mod bridges;
 mod cache;
+mod delegation;
 mod health;
 mod name;
 mod names;
 mod nodes;
 mod packet;
+mod public;
 mod record;
 mod recurse;
 mod request;
@@ -42,6 +44,7 @@ use futures_util::stream::FuturesUnordered;
 use ipnet::{IpNet, Ipv4Net};
 use swarmer_core::model::Name;
 use swarmer_core::state::State;
+use swarmer_plan::proxy::zone::PublicZone;
 use swarmer_runtime::task::{Shutdown, TaskHandle, spawn};
 
 pub use bind::{DnsError, Protocols};
@@ -92,6 +95,47 @@ fn empty_state() -> StateSource {
 /// A DNS server with its ports bound.
 pub struct Dns {
     listeners: Vec<(Listener, Arc<Responder>)>,
+    pub public: PublicDns,
+}
+
+/// Controls what the server answers for the cluster's public zone.
+#[derive(Clone)]
+pub struct PublicDns {
+    responder: Arc<Responder>,
+}
+
+impl PublicDns {
+    /// Without `addresses`, the zone's names are refused. With `insiders`, all other clients get only the zone.
+    pub fn set(
+        &self,
+        zone: Option<&PublicZone>,
+        addresses: Vec<IpAddr>,
+        insiders: Option<Vec<IpNet>>,
+    ) {
+        *self.responder.public.view.write() =
+            insiders.map(|insiders| Arc::new(public::View::new(zone, addresses, insiders)));
+    }
+
+    #[must_use]
+    pub fn has_zone(&self) -> bool {
+        self.responder
+            .public
+            .view
+            .read()
+            .as_ref()
+            .is_some_and(|view| view.apex.is_some())
+    }
+
+    /// Binds a further address, at which every client is a stranger.
+    pub fn bind(&self, address: IpAddr) -> Result<Dns, DnsError> {
+        Ok(Dns {
+            listeners: vec![(
+                Listener::open(address, 53, false)?,
+                Arc::clone(&self.responder),
+            )],
+            public: self.clone(),
+        })
+    }
 }
 
 impl Dns {
@@ -145,7 +189,15 @@ impl Dns {
             registry: config.registry,
             ttl: config.ttl,
             cache: Arc::default(),
+            public: Arc::default(),
+            is_public: false,
             stats,
+        };
+        let public = PublicDns {
+            responder: Arc::new(Responder {
+                is_public: true,
+                ..responder.clone()
+            }),
         };
         let for_containers = Arc::new(responder.also_for(&config.recurse_for_later));
         let responder = Arc::new(responder);
@@ -156,6 +208,7 @@ impl Dns {
         let later = later.map(|listener| (listener, Arc::clone(&for_containers)));
         Ok(Self {
             listeners: now.chain(later).collect(),
+            public,
         })
     }
 

@@ -95,10 +95,7 @@ impl Upstreams {
             RecordType::AAAA => RecordType::AAAA,
             _ => RecordType::A,
         };
-        let mut query = vec![0, 0, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
-        query.extend(name.as_bytes());
-        query.extend(u16::from(qtype).to_be_bytes());
-        query.extend([0, 1]);
+        let query = query(name, qtype, true);
         let answer = self.forward(&query, query.len(), Transport::Udp).await;
         let Some(Ok(message)) = answer.map(|bytes| Message::from_vec(&bytes)) else {
             return Vec::new();
@@ -113,6 +110,17 @@ impl Upstreams {
             });
         records.take(MAX_ADDRESSES).collect()
     }
+}
+
+pub(super) fn query(name: &WireName, qtype: RecordType, is_recursive: bool) -> Vec<u8> {
+    let header = [0, 0, u8::from(is_recursive), 0, 0, 1, 0, 0, 0, 0, 0, 0];
+    [
+        &header,
+        name.as_bytes(),
+        &u16::from(qtype).to_be_bytes(),
+        &[0, 1],
+    ]
+    .concat()
 }
 
 /// Asks one server. The answer has an id of its own.

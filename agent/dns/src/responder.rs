@@ -1,5 +1,6 @@
 //! Handles a query of either transport: from a packet to an answer.
 
+use super::public::{Admission, Public, View};
 use crate::StateSource;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::{DNSClass, RecordType};
 use ipnet::IpNet;
 use swarmer_core::model::REGISTRY_SERVICE;
+use swarmer_runtime::task::clock;
 
 use super::answer::{LookupResult, ZoneLookup};
 use super::bridges::LocalContainers;
@@ -51,6 +53,9 @@ pub(super) struct Responder {
     /// The TTL of answers, in seconds.
     pub(super) ttl: u32,
     pub(super) cache: Arc<Cache>,
+    pub(super) public: Arc<Public>,
+    /// The listener exists only for the public zone.
+    pub(super) is_public: bool,
     pub(super) stats: Arc<DnsStats>,
 }
 
@@ -100,7 +105,22 @@ impl Responder {
         shuffler: &mut Shuffler,
         out: &mut Vec<u8>,
     ) -> Response {
-        let request = match Request::read(packet) {
+        let view = self.public.view.read().clone();
+        let is_stranger = self.is_stranger(view.as_deref(), client);
+        let admission = match is_stranger {
+            true => self.public.admit(client, transport, clock::now()),
+            false => Admission::Answer,
+        };
+        let read = match admission {
+            Admission::Drop => Err(Unreadable::Ignored),
+            _ => Request::read(packet),
+        };
+        let request = match read {
+            Ok(request) if admission == Admission::Truncate => {
+                self.stats.truncated();
+                packet::truncated(&request, out);
+                return Response::Answered;
+            }
             Ok(request) => request,
             Err(Unreadable::Ignored) => {
                 self.stats.dropped();
@@ -114,9 +134,17 @@ impl Responder {
             }
         };
         self.stats.asked(transport);
-        let trusted = self.may_recurse(client);
-        let limit = limit(&request, trusted, transport);
-        let kind = match self.decide(&request, client, trusted, shuffler) {
+        let trusted = !is_stranger && self.may_recurse(client);
+        let limit = match transport {
+            Transport::Udp if is_stranger => PLAIN_UDP,
+            _ => limit(&request, trusted, transport),
+        };
+        let public = refusal(&request)
+            .map(Answer::bare)
+            .or_else(|| view?.answer(&request, &self.state, shuffler));
+        let public = public.or_else(|| is_stranger.then(|| Answer::bare(ResponseCode::Refused)));
+        let kind = match public.map_or_else(|| self.decide(&request, client, trusted, shuffler), Ok)
+        {
             Ok(answer) => {
                 self.write(&request, &answer, trusted, limit, out);
                 return Response::Answered;
@@ -139,9 +167,6 @@ impl Responder {
         trusted: bool,
         shuffler: &mut Shuffler,
     ) -> Result<Answer, Kind> {
-        if let Some(code) = refusal(request) {
-            return Ok(Answer::bare(code));
-        }
         let recurse = trusted && !self.upstreams_for(client).is_empty();
         if self.nodes.is_some() {
             let srv = request.qtype == RecordType::SRV;
@@ -287,7 +312,22 @@ impl Responder {
         self.registry.filter(is_here)
     }
 
-    /// Whether `client` may use the upstreams.
+    fn is_stranger(&self, view: Option<&View>, client: IpAddr) -> bool {
+        let client = client.to_canonical();
+        self.is_public
+            || view.is_some_and(|view| {
+                !view.insiders.iter().any(|one| one.contains(&client))
+                    && !self.containers.contains(client)
+            })
+    }
+
+    /// Whether the client may use the TCP connections that strangers cannot exhaust.
+    pub(super) fn is_privileged(&self, client: IpAddr) -> bool {
+        let view = self.public.view.read().clone();
+        !self.is_stranger(view.as_deref(), client) && (view.is_some() || self.may_recurse(client))
+    }
+
+    /// Whether `client` may use the upstreams, unless it is a stranger.
     pub(super) fn may_recurse(&self, client: IpAddr) -> bool {
         let client = client.to_canonical();
         self.recurse_for

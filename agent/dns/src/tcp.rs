@@ -73,7 +73,7 @@ pub(super) async fn serve(
                 continue;
             }
         };
-        let trusted = responder.may_recurse(client.ip());
+        let trusted = responder.is_privileged(client.ip());
         let Some(share) = limits.take(client.ip(), trusted) else {
             responder.stats.crowded();
             continue;

@@ -16,6 +16,7 @@ pub mod node_checks;
 pub mod offsite;
 mod operations;
 pub mod proxy;
+pub mod public_zone;
 pub mod registry;
 pub mod restore;
 pub mod rpc_server;

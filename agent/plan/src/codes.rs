@@ -123,6 +123,11 @@ pub const VOLUME_SHRUNK: &str = "volume_shrunk";
 pub const VOLUME_STRAY_TASK: &str = "volume_stray_task";
 pub const VOLUME_USED_UNSAFELY: &str = "volume_used_unsafely";
 pub const VOLUMES_AWAIT_UPGRADE: &str = "volumes_await_upgrade";
+pub const ZONE_ADDRESS_FAILING: &str = "zone_address_failing";
+pub const ZONE_DELEGATION_WRONG: &str = "zone_delegation_wrong";
+pub const ZONE_DNS_UNREACHABLE: &str = "zone_dns_unreachable";
+pub const ZONE_LACKS_SERVER: &str = "zone_lacks_server";
+pub const ZONE_RECORD_MISSING: &str = "zone_record_missing";
 pub const VOTERS_MISSING: &str = "voters_missing";
 pub const WORKERS_UNREACHABLE: &str = "workers_unreachable";
 

@@ -72,11 +72,12 @@ pub(crate) async fn close_when_leaving(shared: Arc<Shared>) {
 
 async fn close(shared: &Shared) {
     if shared.now().accepts() {
+        let notice = LEAVE_NOTICE.max(Duration::from_secs(shared.now().leave_notice));
         tracing::info!(
-            "this node is leaving the cluster; the health path fails now, and ports 80 and 443 close in {} s",
-            LEAVE_NOTICE.as_secs()
+            "this node is leaving the cluster or shutting down; the health path fails now, and ports 80 and 443 close in {} s",
+            notice.as_secs()
         );
-        tokio::time::sleep(LEAVE_NOTICE).await;
+        tokio::time::sleep(notice).await;
     }
     shared.change(|view| {
         if view.membership == Membership::Leaving {

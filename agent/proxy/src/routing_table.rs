@@ -39,6 +39,8 @@ pub(crate) struct RoutingTable {
     /// This process has received SIGTERM.
     pub(crate) stops: bool,
     pub(crate) membership: Membership,
+    /// In seconds.
+    pub(crate) leave_notice: u64,
     pub(crate) trusted: Arc<Vec<IpNet>>,
     pub(crate) own: Option<Own>,
     pub(crate) peers: Arc<BTreeMap<NodeId, Peer>>,
@@ -145,6 +147,7 @@ impl Shared {
                 }
             }),
             AgentMessage::CheckKey(key) => self.change(|view| view.check_key = Some(key.into())),
+            AgentMessage::LeaveNotice(seconds) => self.change(|view| view.leave_notice = seconds),
             AgentMessage::Leaving => self.change(|view| {
                 if view.membership == Membership::Member {
                     view.membership = Membership::Leaving;

@@ -42,6 +42,8 @@ pub const PROXY_UNREACHABLE: &str = "proxy_unreachable";
 pub const PROXY_TRAFFIC: &str = "proxy_traffic";
 /// Of the cluster's leader: what is wrong with names and certificates, as JSON of subjects and problems.
 pub const ENTRY_WRONG: &str = "entry_wrong";
+/// Of servers: the public DNS zone and the health of its addresses, as JSON.
+pub const PUBLIC_ZONE: &str = "public_zone";
 /// How many layers and manifests of the registry's images a server still has to copy; `?`: it has not
 /// compared them yet.
 pub const IMAGES_MISSING: &str = "images_missing";

@@ -55,6 +55,8 @@ pub enum AgentMessage {
     Leaving,
     /// The value of [`CHECK_HEADER`]. It is random, and changes when the agent restarts.
     CheckKey(String),
+    /// The seconds between `Leaving` and the close of the ports, if they are more than [`LEAVE_NOTICE`].
+    LeaveNotice(u64),
 }
 
 /// The credentials with which proxies authenticate each other. Nothing else accepts them.

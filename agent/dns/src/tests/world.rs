@@ -162,6 +162,8 @@ impl World {
         let stats = Arc::new(DnsStats::default());
         Responder {
             cache: Arc::default(),
+            public: Arc::default(),
+            is_public: false,
             zones: Zones::of(&word(DC), &word(STACK)).unwrap(),
             nodes: None,
             state: self.source(),

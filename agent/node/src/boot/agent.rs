@@ -65,6 +65,7 @@ pub(super) struct Agent {
     pub(super) proxy_metrics: Arc<ProxyMetrics>,
     pub(super) tasks: Tasks,
     pub(super) machine_stop: MachineStop,
+    pub(super) public_dns: swarmer_dns::PublicDns,
 }
 
 impl Agent {
@@ -93,6 +94,8 @@ impl Agent {
         let dns_stats = Arc::new(DnsStats::default());
         let dns_config = dns_config(&config, &node, &disk, bridges.clone())?;
         let dns = Dns::bind(dns_config, store.state_source(), Arc::clone(&dns_stats))?;
+        let public_dns = dns.public.clone();
+        crate::public_zone::load_saved(&public_dns, &disk, &config.firewall, node.address);
         tasks.critical("dns", dns.serve(tasks.shutdown().clone()));
         let services = LocalServices::open(node.catalog_row(), Some(disk.clone()))?;
         let engine = Arc::new(LocalEngine::new(&config.docker.socket));
@@ -133,6 +136,7 @@ impl Agent {
             proxy_metrics,
             tasks,
             machine_stop,
+            public_dns,
         };
         agent.serve_rpc(listeners.rpc)?;
         // Units that start after this one can rely on DNS and HTTP, with or without a cluster.

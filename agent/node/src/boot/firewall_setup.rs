@@ -25,6 +25,12 @@ pub(super) async fn prepare(config: &Config) {
 
 pub(super) fn start(agent: &Agent) {
     let config = &agent.config;
+    if config.docker.enabled {
+        agent.tasks.spawn(
+            "dead nodes",
+            firewall::dead_nodes::run(Arc::clone(&agent.store), agent.tasks.shutdown().clone()),
+        );
+    }
     if !config.firewall.enabled {
         return;
     }
@@ -43,6 +49,7 @@ pub(super) fn start(agent: &Agent) {
         store: Arc::clone(&agent.store),
         engine: Arc::clone(&agent.engine),
         disk: agent.disk.clone(),
+        public_dns: agent.public_dns.clone(),
         report: Arc::clone(&agent.report),
     };
     let running = firewall.run(agent.tasks.shutdown());

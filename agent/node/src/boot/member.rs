@@ -105,6 +105,7 @@ fn start_parts(
             docker_setup::deploys(joined, server);
             alert_setup::start(joined);
             first_server::remember_others(agent);
+            serve_zone(agent);
         }
         None => raft_setup::follow(joined),
     }
@@ -204,6 +205,21 @@ impl Joined<'_> {
         let close_proxy = self.proxy_leave.close(limit);
         Ok(leave::leave(node, disk, store, raft, swarm, reason, close_proxy).await?)
     }
+}
+
+fn serve_zone(agent: &Agent) {
+    let _ = agent.api.parts().public_dns.set(agent.public_dns.clone());
+    let server = crate::public_zone::ZoneServer {
+        node: Arc::clone(&agent.node),
+        store: Arc::clone(&agent.store),
+        dns: agent.public_dns.clone(),
+        disk: agent.disk.clone(),
+        firewall: agent.config.firewall.clone(),
+        report: Arc::clone(&agent.report),
+    };
+    agent
+        .tasks
+        .critical("public zone", server.run(agent.tasks.shutdown().clone()));
 }
 
 fn serve_https(joined: &Joined<'_>, listener: TcpListener) -> Result<(), AgentError> {

@@ -35,7 +35,7 @@ use super::agent::Agent;
 use super::docker_setup;
 use super::error::AgentError;
 use super::member::Joined;
-use crate::proxy::{CertificateRenewal, ProxyConfigServer, ProxyLeave};
+use crate::proxy::{CertificateRenewal, ProxyConfigServer};
 use crate::rpc_server::Services;
 use crate::services::failures;
 use crate::swarm;
@@ -120,7 +120,7 @@ pub(super) async fn connect(
         report: Arc::clone(&agent.report),
         front: docker_setup::front_certificate(&agent.node)?,
         volumes: None,
-        proxy_leave: ProxyLeave::default(),
+        proxy_leave: agent.machine_stop.proxy.clone(),
     })
 }
 

@@ -139,6 +139,7 @@ pub(super) fn stop_on_signals(tasks: &Tasks, machine: MachineStop) -> Result<(),
             _ = interrupt.recv() => tracing::info!("received SIGINT: stopping"),
             () = shutdown.begun() => return,
         }
+        machine.withdraw().await;
         machine.check().await;
         shutdown.begin();
     });

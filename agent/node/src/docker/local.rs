@@ -14,7 +14,6 @@ use bollard::{API_DEFAULT_VERSION, Docker};
 use futures_util::TryFutureExt as _;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use swarmer_core::proxy::protocol::PORT;
 use swarmer_plan::network::encryption::DEFAULT_MTU;
 use swarmer_plan::spec::latency::{Latency, MAX_EXTRA_TIME};
 use swarmer_plan::swarm::Availability::{Active, Drain, Pause};
@@ -42,10 +41,6 @@ const REPEAT_AFTER: Duration = Duration::from_millis(500);
 const SWARM_TIMEOUT: Duration = Duration::from_secs(30);
 /// A recovered Swarm may have to wait for an election.
 const REVIVE_TIMEOUT: Duration = Duration::from_secs(60);
-/// The kernel completes a TCP handshake even on a busy node. A dead node delays its failover by this long.
-const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
-/// Every engine in a Swarm listens on this port, also a worker's.
-const GOSSIP_PORT: u16 = 7946;
 
 /// The prefix of each network's addresses, as Docker has it by default.
 const SUBNET: u32 = 24;
@@ -440,12 +435,7 @@ impl Engine for LocalEngine {
     }
 
     fn probe(&self, address: IpAddr) -> BoxFuture<'_, bool> {
-        Box::pin(async move {
-            let ports = [GOSSIP_PORT, PORT];
-            let targets = ports.map(|port| SocketAddr::new(address, port).to_string());
-            let answer = tokio::time::timeout(PROBE_TIMEOUT, reach::answering(&targets));
-            matches!(answer.await, Ok(Some(_)))
-        })
+        Box::pin(reach::is_running(address))
     }
 }
 

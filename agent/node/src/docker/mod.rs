@@ -25,7 +25,7 @@ mod pinned;
 mod placeholders;
 mod polled;
 mod proxy;
-mod reach;
+pub(crate) mod reach;
 mod read;
 mod real_mounts;
 mod sequence;

@@ -1,6 +1,7 @@
 //! The members-only firewall: keeps this node's nftables table in line with the cluster's members.
 //! [`swarmer_plan::network::firewall`] decides the rules.
 
+pub(crate) mod dead_nodes;
 pub mod isolation;
 pub(crate) mod nft;
 mod swarm_peers;
@@ -87,6 +88,7 @@ pub(crate) struct Firewall {
     pub(crate) engine: Arc<LocalEngine>,
     pub(crate) disk: DataDir,
     pub(crate) report: Arc<Report>,
+    pub(crate) public_dns: swarmer_dns::PublicDns,
 }
 
 impl Firewall {
@@ -142,6 +144,7 @@ impl TableLoop {
             rules.members = members;
         }
         rules.swarm = swarm;
+        rules.has_public_zone = self.node.public_dns.has_zone();
         let interfaces = if_addrs::get_if_addrs().unwrap_or_default().into_iter();
         let names = interfaces.map(|interface| interface.name);
         rules.foreign_bridges = names.filter(|name| is_foreign_bridge(name)).collect();

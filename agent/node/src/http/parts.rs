@@ -58,6 +58,8 @@ pub struct Parts {
     pub(crate) stats: OnceLock<Collector>,
     /// Set if this node's members-only firewall is enabled.
     pub(crate) firewall: OnceLock<Firewall>,
+    /// Only servers have it.
+    pub(crate) public_dns: OnceLock<swarmer_dns::PublicDns>,
     /// Docker's last list of the Swarm's services, and when the engine last answered or failed.
     known_services: Mutex<(Arc<Value>, Option<Instant>)>,
 }
@@ -79,6 +81,7 @@ impl Parts {
             swarm_copies: OnceLock::new(),
             deploys: OnceLock::new(),
             images: OnceLock::new(),
+            public_dns: OnceLock::new(),
             package: OnceLock::new(),
             usage: OnceLock::new(),
             recoveries: OnceLock::new(),

@@ -6,9 +6,11 @@ use std::time::Duration;
 use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::store::Store;
 use swarmer_core::model::{MemberStatus, Topic};
+use swarmer_plan::proxy::zone::ZONE;
 use swarmer_runtime::task::Shutdown;
 
 use super::systemd;
+use crate::proxy::ProxyLeave;
 
 /// Without a leader the node can't leave DNS, and must not wait for it.
 const OUT_OF_DNS: Duration = Duration::from_secs(1);
@@ -19,6 +21,7 @@ pub(crate) struct MachineStop {
     store: Arc<Store>,
     /// Begins when it is known that the machine shuts down.
     pub(crate) begun: Shutdown,
+    pub(crate) proxy: ProxyLeave,
 }
 
 impl MachineStop {
@@ -27,6 +30,17 @@ impl MachineStop {
             node: Arc::clone(node),
             store: Arc::clone(store),
             begun: Shutdown::new(),
+            proxy: ProxyLeave::default(),
+        }
+    }
+
+    /// If a server of a public zone is shutting down, returns when its proxy has given notice and closed (Z4).
+    pub(crate) async fn withdraw(&self) {
+        if self.store.is_replica()
+            && ZONE.index(&self.store.state()) != 0
+            && systemd::machine_is_stopping().await
+        {
+            self.proxy.close(Duration::MAX).await;
         }
     }
 

@@ -12,6 +12,7 @@ use instant_acme::{
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use swarmer_core::model::Op;
+use swarmer_plan::proxy::zone::{DNS_CHALLENGES, ZONE};
 use swarmer_plan::proxy::{CHALLENGES, Certificate, OrderFailure};
 use swarmer_runtime::pki::NodeKey;
 use swarmer_runtime::pki::proxy::{certified, site_request};
@@ -83,7 +84,7 @@ impl Acme<'_> {
         };
         let (authority, name) = (self.account.authority, attempt.name);
         let key = records::open_key(authority, name, &attempt.record.order_key)?;
-        self.answer_challenges(&mut order).await?;
+        self.answer_challenges(name, &mut order).await?;
         self.wait_while(OrderStatus::Pending, &mut order).await?;
         if order.state().status == OrderStatus::Ready {
             let request = site_request(&NodeKey::from_pem(&key)?, name)?;
@@ -182,7 +183,7 @@ impl Acme<'_> {
         account.new_order(&NewOrder::new(names)).await
     }
 
-    async fn answer_challenges(&self, order: &mut Order) -> Result<(), ProxyError> {
+    async fn answer_challenges(&self, name: &str, order: &mut Order) -> Result<(), ProxyError> {
         if order.state().status != OrderStatus::Pending {
             return Ok(());
         }
@@ -192,15 +193,28 @@ impl Acme<'_> {
             if authorization.status != AuthorizationStatus::Pending {
                 continue;
             }
+            let by_dns = name.starts_with("*.") && ZONE.index(&self.account.store.state()) != 0;
             let unsupported = "the CA offers no HTTP-01 challenge for this host name: upload wildcard certificates with \
-                 `swarmer certificate put`";
+                 `swarmer certificate put`, or set up `swarmer proxy zone`";
             let mut challenge = authorization
-                .challenge(ChallengeType::Http01)
+                .challenge(if by_dns {
+                    ChallengeType::Dns01
+                } else {
+                    ChallengeType::Http01
+                })
                 .ok_or_else(|| ProxyError::Wrong(unsupported.to_owned()))?;
-            let response = challenge.key_authorization().as_str().to_owned();
-            let key = format!("{CHALLENGES}{}", challenge.token);
+            let proof = challenge.key_authorization();
+            let (prefix, response) = match by_dns {
+                true => (DNS_CHALLENGES, proof.dns_value()),
+                false => (CHALLENGES, proof.as_str().to_owned()),
+            };
+            let key = format!("{prefix}{}", challenge.token);
             let put = Op::put_raw(key, Some(response.into()));
             self.account.store.write(put).await?;
+            if by_dns {
+                // A server that still has only an earlier challenge would answer with that.
+                tokio::time::sleep(POLL).await;
+            }
             // A proxy that has not received the token yet waits for it, so the CA can start at once.
             if challenge.status == ChallengeStatus::Pending {
                 match challenge.set_ready().await {

@@ -12,6 +12,7 @@ use swarmer_core::model::facts;
 use swarmer_core::proxy::protocol::{AgentMessage, Credentials, Keys, ProxyMessage, Trouble};
 use swarmer_core::proxy::site::Site;
 use swarmer_core::proxy::traffic::TrafficBySite;
+use swarmer_plan::proxy::zone::{NOTICE, ZONE};
 use swarmer_plan::proxy::{Ask, Inspections, Instances, News, Task, Unreachable, diagnose};
 use swarmer_runtime::pki::{Csr, NodeKey, Validity};
 use swarmer_runtime::task::{Chain, RepeatedLog, Shutdown, clock, spawn};
@@ -169,6 +170,12 @@ impl Link {
             is_leaving = self.leave.requested.is_begun();
             let (instances, unreachable) = self.local_tasks(&known, inspector).unzip();
             let mut messages = known.messages(&self.node, instances);
+            if is_leaving
+                && let Source::Here(server) = &self.source
+                && ZONE.index(&server.store.state()) != 0
+            {
+                messages.push(("notice".to_owned(), AgentMessage::LeaveNotice(NOTICE)));
+            }
             messages.extend(known.serve_message(is_leaving, is_closed));
             send(&mut writer, &mut sent, messages).await?;
             self.report_problems(&problems, &unreachable.unwrap_or_default());

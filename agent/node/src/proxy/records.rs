@@ -13,6 +13,7 @@ use swarmer_core::model::Requester;
 use swarmer_core::proxy::names::Zones;
 use swarmer_core::proxy::site::wanted;
 use swarmer_core::state::{RecordError, State};
+use swarmer_plan::proxy::zone::ZONE;
 use swarmer_plan::proxy::{
     CERTIFICATES, CLUSTER, Certificate, Inventory, Outlook, RETAINED, SETTING, Setting, Sites,
     key_context, of_traefik, renewal, retained_record, sites as decide,
@@ -52,6 +53,12 @@ pub async fn set(
 ) -> Result<(), ProxyError> {
     if let Some(setting) = setting {
         setting.check().map_err(ProxyError::Wrong)?;
+        if setting.certificates_only && ZONE.index(&store.state()) != 0 {
+            return Err(ProxyError::Wrong(
+                "the public zone needs the proxy's health path: first run `swarmer proxy zone rm`"
+                    .to_owned(),
+            ));
+        }
     }
     let op = SETTING.put(setting, None)?;
     Ok(store.write_for(by, op).await.map(drop)?)
@@ -164,13 +171,20 @@ pub fn inventory(state: &State, node: &LocalNode) -> Result<Inventory, RecordErr
         Ok((name.to_owned(), RETAINED.decode(bytes)?))
     });
     let in_service = certificates(state)?.into_iter();
-    Ok(Inventory {
+    let has_acme = setting
+        .as_ref()
+        .is_some_and(|one| one.directory().is_some());
+    let mut inventory = Inventory {
         ca: setting.map(|setting| setting.ca).unwrap_or_default(),
         wanted: wanted(&active).into_iter().map(str::to_owned).collect(),
         certificates: in_service.map(|(name, (one, _))| (name, one)).collect(),
         retained: retained.collect::<Result<_, RecordError>>()?,
         now: now(),
-    })
+    };
+    if let Some(zone) = ZONE.read(state)?.0.filter(|_| has_acme) {
+        zone.want_wildcard(&mut inventory);
+    }
+    Ok(inventory)
 }
 
 /// The time in Unix seconds.

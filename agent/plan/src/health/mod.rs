@@ -26,6 +26,7 @@ mod services;
 mod swarm;
 mod volume_versions;
 mod volumes;
+pub mod zone;
 
 use std::time::Duration;
 
@@ -74,6 +75,7 @@ pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
     findings.extend(volumes::findings(status));
     findings.extend(volume_versions::finding(status));
     findings.extend(proxy::findings(status));
+    findings.extend(zone::ZoneHealth::of(status).findings());
     findings.extend(super::jobs::reported(status));
     findings.extend(limits::findings(status));
     findings.extend(alerts::findings(status));

@@ -32,6 +32,9 @@ pub struct Rules {
     pub bridges: BTreeSet<IpAddr>,
     pub dns_port: u16,
     pub http_port: u16,
+    /// Opens the DNS port. It is not saved, because only a running agent of this version limits what strangers get.
+    #[serde(skip)]
+    pub has_public_zone: bool,
     /// This host's interfaces for which [`is_foreign_bridge`] is true.
     pub foreign_bridges: BTreeSet<String>,
 }
@@ -124,7 +127,8 @@ impl Rules {
         let trusted = hosts(&self.members).chain(self.allow.iter().copied());
         rules.extend(matching("saddr", trusted, "accept"));
         // Another DNS server on this host, at another address, stays reachable.
-        let listening = hosts(self.bridges.iter().chain(&self.address));
+        let closed = self.address.filter(|_| !self.has_public_zone);
+        let listening = hosts(self.bridges.iter().chain(&closed));
         let dns = format!(
             "meta l4proto {{ tcp, udp }} th dport {} counter drop",
             self.dns_port
@@ -142,6 +146,21 @@ impl Rules {
             rules.join("\n    ")
         )
     }
+}
+
+pub const ZONE_TABLE: &str = "swarmer-zone";
+
+/// Limits strangers' packets to a public zone's `addresses`, before they can fill the socket that containers use too.
+#[must_use]
+pub fn zone_table(addresses: &BTreeSet<IpAddr>, insiders: &[IpNet]) -> String {
+    let mut rules = vec!["iifname { \"lo\", \"docker0\", \"docker_gwbridge\" } accept".to_owned()];
+    rules.extend(matching("saddr", insiders.iter().copied(), "accept"));
+    let limit = "meta l4proto { tcp, udp } th dport 53 limit rate over 10000/second burst 200 packets counter drop";
+    rules.extend(matching("daddr", hosts(addresses), limit));
+    format!(
+        "table inet {ZONE_TABLE} {{\nchain input {{\ntype filter hook input priority -290\n{}\n}}\n}}\n",
+        rules.join("\n")
+    )
 }
 
 fn hosts<'a>(addresses: impl IntoIterator<Item = &'a IpAddr>) -> impl Iterator<Item = IpNet> {
@@ -179,6 +198,7 @@ mod tests {
     #[test]
     fn n1_members_reach_all_ports_and_other_swarm_nodes_only_those_of_the_swarm() {
         let rules = Rules {
+            has_public_zone: false,
             members: addresses(&["192.0.2.2", "10.1.0.5", "2001:db8::2"]),
             allow: vec!["10.0.0.0/8".parse().unwrap()],
             swarm: SwarmPeers {
@@ -210,6 +230,14 @@ mod tests {
 }
 "#;
         assert_eq!(rules.table(), expected);
+        let open = Rules {
+            has_public_zone: true,
+            ..rules
+        };
+        assert_eq!(
+            open.table(),
+            expected.replace("172.17.0.1/32, 192.0.2.2/32", "172.17.0.1/32")
+        );
     }
 
     #[test]

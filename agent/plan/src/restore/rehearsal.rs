@@ -11,6 +11,7 @@ use super::services::{StoppedService, stop_by_constraint};
 use crate::alerts::targets::TARGETS;
 use crate::offsite::OFFSITE;
 use crate::operations::change_check::unstoppable;
+use crate::proxy::zone::ZONE;
 use crate::spec::job_labels::is_template;
 use crate::spec::json::string;
 use crate::spec::replicas::Replicas;
@@ -44,7 +45,11 @@ pub fn rules(original: &BTreeSet<IpAddr>) -> String {
 pub(super) fn changes(state: &State) -> Result<Vec<Op>, RecordError> {
     let revocations = state.tokens().map(|token| Op::TokenRevoke(token.id));
     Ok(revocations
-        .chain([TARGETS.put(None, None)?, OFFSITE.put(None, None)?])
+        .chain([
+            TARGETS.put(None, None)?,
+            OFFSITE.put(None, None)?,
+            ZONE.put(None, None)?,
+        ])
         .collect())
 }
 

@@ -12,7 +12,7 @@ const CHANGING: &[&str] = &[
     "alert add", "alert rm", "alert mute", "alert heartbeat",
     "backup to", "backup now", "backup off",
     "registry rm", "registry prune", "registry policy set", "registry policy rm",
-    "proxy on", "proxy off", "certificate put", "certificate renew", "certificate remove",
+    "proxy on", "proxy off", "proxy zone set", "proxy zone rm", "certificate put", "certificate renew", "certificate remove",
     "members add", "members remove", "members expect", "leave", "recover", "limits set", "swarm adopt", "snapshot restore",
     "upgrade", "upgrade pause", "upgrade resume", "upgrade undo", "upgrade abort", "upgrade finish",
     "token create", "token rotate", "token revoke", "services register", "services deregister",
@@ -78,7 +78,7 @@ mod tests {
     /// `docker`, `log-level` and `swarm encryption` depend on their arguments.
     const READ_ONLY_OR_LOCAL: &str = "agent,demo,demo kill,demo start,demo stop,status,why,audit,members,limits,kv get,kv list,kv export,watch,services,\
         catalog services,catalog nodes,catalog datacenters,ps,stats,job ls,job history,job logs,stack ls,stack history,volume ls,volume key,registry ls,\
-        registry tags,registry inspect,registry policy,proxy,proxy serve,certificate list,ui,docker,discover,dns serve,\
+        registry tags,registry inspect,registry policy,proxy,proxy serve,proxy zone,certificate list,ui,docker,discover,dns serve,\
         dns snippet,dns explain,token new,token derive,token list,login,use,upgrade status,cloud-init,config check,\
         config schema,snapshot save,snapshot save-swarm,snapshot inspect,ca show,trust,log-level,swarm encryption,console,version,\
         init,join,uninstall,logs,port-forward,restore,alert ls,alert test,backup ls,backup verify,backup key,backup retention,env ls,env export,completions,engine-starting,engine-stopping,agent-whole,replication,\

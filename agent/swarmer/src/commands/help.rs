@@ -136,6 +136,7 @@ const EXAMPLES: &[(&str, &[(&str, &str)])] = &[
     ]),
     ("proxy", &[
         ("Serve HTTPS with certificates from Let's Encrypt", "proxy on --ca letsencrypt"),
+        ("Keep dead servers out of public DNS", "proxy zone set apps.example.com --ns ns1.example.com,ns2.example.com"),
         ("Show the service that each host name is routed to", "proxy"),
     ]),
     ("certificate", &[

@@ -157,6 +157,8 @@ fn remove_agent(runtime: &Runtime, record: &Record) -> Result<(), Failure> {
         for table in [
             "swarmer-fence",
             "swarmer-forward",
+            "swarmer-failover",
+            "swarmer-zone",
             probes::TABLE,
             rehearsal::TABLE,
         ] {

@@ -8,6 +8,7 @@ use swarmer_cli::restore::services::{self, NotRunning};
 use swarmer_cli::terminal::output;
 use swarmer_core::model::{duration, size};
 use swarmer_node::restore::{Download, Installed, Machine};
+use swarmer_plan::proxy::zone::ZONE;
 use swarmer_runtime::task::clock;
 
 use super::agent::VolumeResult;
@@ -63,6 +64,11 @@ pub(crate) fn plan(download: &Download, machine: Option<&Machine>) -> Vec<String
     match download.is_rehearsal() {
         true => lines.extend(REHEARSAL.map(str::to_owned)),
         false => lines.extend(consequences),
+    }
+    if let Ok((Some(zone), _)) = ZONE.read(download.state())
+        && !download.is_rehearsal()
+    {
+        lines.push(format!("Point {} at the new servers. Until then, the owners of the old addresses could answer for {}.", Vec::from_iter(zone.name_servers.into_keys()).join(", "), zone.name));
     }
     lines.extend(download.warnings().iter().map(|text| warning(text)));
     lines

@@ -18,6 +18,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The engine must not wait longer than this for an agent that has lost its cluster.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+/// A server of a public zone first withdraws its address, and closes its proxy.
+const WITHDRAWAL: Duration = Duration::from_secs(50);
 /// The agent's record of how the engine came into the cluster's Swarm.
 const RECORD: &str = "swarm.json";
 
@@ -110,7 +112,16 @@ pub(crate) async fn stopping(arguments: &Arguments, connect: &Connect<'_>) -> Re
         return Ok(());
     };
     let client = AgentClient::new(Target::Socket(connect.socket_of(&config)));
-    let client = client.with_timeout(STOP_TIMEOUT);
+    let client = client.with_timeout(
+        match config
+            .data_dir
+            .join(swarmer_node::public_zone::SAVED)
+            .exists()
+        {
+            true => STOP_TIMEOUT + WITHDRAWAL,
+            false => STOP_TIMEOUT,
+        },
+    );
     let request = Request::put("/v1/swarmer/engine/stopping", "");
     connect::ask(&client, request).await.map(drop)
 }

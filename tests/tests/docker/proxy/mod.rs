@@ -5,6 +5,7 @@ mod from_outside;
 mod grpc;
 mod labels;
 mod socket_io;
+pub(crate) mod zone;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

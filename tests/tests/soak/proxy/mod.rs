@@ -3,3 +3,4 @@
 mod numbers;
 mod traefik;
 mod two_versions;
+mod zone;

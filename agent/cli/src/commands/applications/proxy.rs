@@ -1,5 +1,7 @@
 //! `swarmer proxy`: configures the HTTPS reverse proxy, and runs its process.
 
+mod zone;
+
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
@@ -49,6 +51,8 @@ enum Act {
     },
     /// Disable the proxy. Certificates are kept
     Off,
+    /// Show or set the public DNS zone, in which the servers list only the addresses that work
+    Zone(zone::Arguments),
     /// Run the proxy process, as swarmer-entry.service does
     #[command(hide = true)]
     Serve {
@@ -99,6 +103,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
             connect::ask(&operator, Request::put(PROXY, body.to_string())).await?;
             note_dropped_options(&before, &body);
         }
+        Some(Act::Zone(arguments)) => return Box::pin(zone::run(arguments, connect)).await,
         Some(Act::Off) => drop(connect::ask(&operator, Request::delete(PROXY)).await?),
         // `main` has taken care of it.
         Some(Act::Serve { .. }) => return Ok(()),

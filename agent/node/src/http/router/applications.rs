@@ -5,7 +5,7 @@ use swarmer_http::endpoint::{Endpoint, api, operator, servers};
 
 use crate::http::swarmer::stacks::{self, previews, projects, variables};
 use crate::http::swarmer::{
-    images, logs, members, network, proxy, snapshots, stats, swarm_services, swarm_tasks,
+    images, logs, members, network, proxy, snapshots, stats, swarm_services, swarm_tasks, zone,
 };
 
 #[rustfmt::skip]
@@ -37,6 +37,10 @@ pub(super) fn reverse_proxy() -> Vec<Endpoint> {
             .on("DELETE", proxy::remove_certificate).says("Removes a TLS certificate of the reverse proxy. A valid public certificate is kept until it is replaced or expires").query(&[("force", "Delete the certificate at once, even if it is valid and in use")])
             .on("GET", proxy::certificates).viewers().says("Lists the TLS certificates of services, without their private keys")
             .lists("Lists the TLS certificates of services, without their private keys"),
+        operator("/v1/swarmer/entry-zone")
+            .on("GET", zone::show).viewers().says("Returns the public DNS zone for which the servers answer, or null")
+            .on("PUT", zone::set).says("Makes the servers answer for a public DNS zone").body(r#"{"name": "apps.example.com", "name_servers": ["ns1.example.com", "ns2.example.com"]}"#)
+            .on("DELETE", zone::remove).says("Stops answering for the public DNS zone"),
         operator("/v1/swarmer/certificates-renew/{name}")
             .on("PUT", proxy::renew_certificates).says("Retries the failed order of a TLS certificate at once, or all failed orders if the name is empty").query(&[("force", "Order a new certificate even if the current one is not due for renewal")]),
     ]

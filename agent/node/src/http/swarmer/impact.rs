@@ -59,7 +59,12 @@ pub(crate) async fn of_removal(api: &Api, node: &str, how: Removal) -> Impact {
         }
     }
     let state = api.store().state();
-    removal::impact(&status, node, &only_on(&state, node), how)
+    let mut impact = removal::impact(&status, node, &only_on(&state, node), how);
+    let member = status.members.iter().find(|one| one.name == node);
+    impact
+        .costs
+        .extend(member.and_then(|one| health::zone::ZoneHealth::of(&status).removal_cost(one)));
+    impact
 }
 
 pub(crate) async fn of_expecting(api: &Api, voters: u32) -> Impact {

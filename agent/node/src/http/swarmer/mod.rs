@@ -29,3 +29,4 @@ pub(crate) mod tokens;
 pub(crate) mod ui;
 pub(crate) mod upgrades;
 pub(crate) mod volumes;
+pub(crate) mod zone;

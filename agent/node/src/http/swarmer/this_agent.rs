@@ -22,6 +22,7 @@ pub(crate) async fn engine_starting(api: Api) -> Outcome {
 /// The Docker Engine is about to stop: takes its containers out of DNS, and the whole node if this machine is
 /// shutting down. If it leads the Swarm, another one does afterwards.
 pub(crate) async fn engine_stopping(api: Api) -> Outcome {
+    api.parts().machine_stop.withdraw().await;
     let hand_over = async {
         if let Some(unit) = &api.parts().engine_unit {
             unit.stopping().await;

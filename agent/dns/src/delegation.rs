@@ -1,0 +1,122 @@
+//! Asks outside name servers about the cluster's public zone.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use futures_util::future::join_all;
+use hickory_proto::op::Message;
+use hickory_proto::rr::{Name, RData, RecordType};
+use swarmer_plan::proxy::zone::{PublicZone, ZoneLookups};
+
+use super::name::WireName;
+use super::stats::Transport;
+use super::{PublicDns, recurse};
+
+fn text(name: &Name) -> String {
+    name.to_ascii().trim_end_matches('.').to_ascii_lowercase()
+}
+
+/// The NS records of `zone`, in an answer or a referral.
+fn name_servers(message: &Message, zone: &str) -> BTreeSet<String> {
+    let records = message
+        .answers
+        .iter()
+        .chain(&message.authorities)
+        .filter(|one| text(&one.name) == zone);
+    records
+        .filter_map(|one| match &one.data {
+            RData::NS(server) => Some(text(&server.0)),
+            _ => None,
+        })
+        .collect()
+}
+
+impl PublicDns {
+    /// Asks one server without recursion, or else this node's recursors.
+    async fn ask(&self, server: Option<IpAddr>, name: &str, qtype: RecordType) -> Option<Message> {
+        let query = recurse::query(&WireName::parse(name)?, qtype, server.is_none());
+        let answer = match server {
+            Some(server) => recurse::ask((server, 53).into(), &query, query.len(), Transport::Udp)
+                .await
+                .ok(),
+            None => {
+                self.responder
+                    .upstreams
+                    .forward(&query, query.len(), Transport::Udp)
+                    .await
+            }
+        };
+        Message::from_vec(&answer?).ok()
+    }
+
+    async fn resolve(&self, name: &str) -> Option<BTreeSet<IpAddr>> {
+        let (four, six) = tokio::join!(
+            self.ask(None, name, RecordType::A),
+            self.ask(None, name, RecordType::AAAA)
+        );
+        let records = four?.answers.into_iter().chain(six?.answers);
+        Some(records.filter_map(|one| one.data.ip_addr()).collect())
+    }
+
+    /// Whether a server, or else a recursor, has this cluster's SOA record for the zone.
+    pub async fn answers_for(&self, server: Option<IpAddr>, zone: &PublicZone) -> bool {
+        let answers = self
+            .ask(server, &zone.name, RecordType::SOA)
+            .await
+            .map(|one| one.answers);
+        answers.iter().flatten().any(|one| matches!(&one.data, RData::SOA(soa) if zone.name_servers.contains_key(&text(&soa.mname))))
+    }
+
+    pub async fn has_mail_records(&self, name: &str) -> bool {
+        let answers = self
+            .ask(None, name, RecordType::MX)
+            .await
+            .map(|one| one.answers);
+        answers
+            .iter()
+            .flatten()
+            .any(|one| one.record_type() == RecordType::MX && text(&one.name) == name)
+    }
+
+    /// A recursor would return the zone's own NS records, so the parent's servers are asked.
+    async fn delegation(&self, zone: &str) -> Option<BTreeSet<String>> {
+        let (mut parent, mut servers) = (zone, BTreeSet::new());
+        while servers.is_empty() {
+            parent = parent.split_once('.')?.1;
+            servers = name_servers(&self.ask(None, parent, RecordType::NS).await?, parent);
+        }
+        for server in servers.into_iter().take(2) {
+            for address in self
+                .resolve(&server)
+                .await
+                .unwrap_or_default()
+                .into_iter()
+                .take(2)
+            {
+                if let Some(referral) = self.ask(Some(address), zone, RecordType::NS).await {
+                    return Some(name_servers(&referral, zone));
+                }
+            }
+        }
+        None
+    }
+
+    pub async fn look_up(&self, zone: &PublicZone) -> ZoneLookups {
+        let lookups = zone
+            .name_servers
+            .keys()
+            .cloned()
+            .map(|name| async move { self.resolve(&name).await.map(|found| (name, found)) });
+        let (addresses, delegation) = tokio::join!(
+            join_all(Vec::from_iter(lookups)),
+            self.delegation(&zone.name)
+        );
+        // A resolver remembers servers that have refused a zone.
+        let resolves = !zone.addresses().is_empty() && self.answers_for(None, zone).await;
+        ZoneLookups {
+            addresses: addresses.into_iter().flatten().collect(),
+            delegation,
+            resolves,
+        }
+    }
+}

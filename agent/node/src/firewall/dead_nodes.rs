@@ -1,0 +1,101 @@
+//! Refuses this engine's new gossip connections to dead nodes. Before Docker starts the first task of an overlay
+//! network, it connects to that network's nodes, and would wait 10 s for a dead one (safety.md, S6).
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use swarmer_cluster::store::{Store, Watch};
+use swarmer_core::model::{MemberStatus, Topic};
+use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
+
+use super::nft::Nft;
+use crate::docker::reach::{self, GOSSIP_PORT, PROBE_MARK};
+
+const TABLE: &str = "swarmer-failover";
+/// After so many rounds of a second, Docker's gossip has given the node up too.
+const ROUNDS: u32 = 60;
+
+struct DeadNodes {
+    store: Arc<Store>,
+    members: Watch,
+    /// The nodes without a lease, and the rounds since the last of them lost it.
+    suspects: (BTreeSet<IpAddr>, u32),
+    rejected: BTreeSet<IpAddr>,
+}
+
+pub(crate) async fn run(store: Arc<Store>, shutdown: Shutdown) {
+    let members = store.watch(vec![Topic::Members]);
+    let round = DeadNodes {
+        store,
+        members,
+        suspects: (BTreeSet::new(), 0),
+        rejected: BTreeSet::new(),
+    };
+    Looper::new("dead nodes", Duration::from_mins(1), &shutdown)
+        .run(round)
+        .await;
+}
+
+/// The entries expire, so that they do not outlast a stopped agent. Open connections are not affected.
+fn rules(dead: &BTreeSet<IpAddr>) -> String {
+    let tables = dead.iter().enumerate().map(|(number, address)| {
+        let family = if address.is_ipv4() { "ip" } else { "ip6" };
+        format!("table inet {TABLE} {{
+  set node{number} {{ typeof {family} daddr; flags timeout; elements = {{ {address} timeout 10s }}; }}
+  chain node{number} {{
+    type filter hook output priority 0
+    {family} daddr @node{number} tcp dport {GOSSIP_PORT} tcp flags == syn meta mark != {PROBE_MARK} reject with tcp reset
+  }}
+}}
+")
+    });
+    Vec::from_iter(tables).concat()
+}
+
+impl Round for DeadNodes {
+    type Error = Infallible;
+
+    async fn wake(&mut self) {
+        self.members.changed().await;
+    }
+
+    async fn round(&mut self) -> Result<Next, Infallible> {
+        let state = self.store.state();
+        let lapsed = state
+            .members()
+            .filter(|one| matches!(one.status, MemberStatus::Lapsed | MemberStatus::Failed));
+        let lapsed: BTreeSet<IpAddr> = lapsed
+            .map(|one| one.address)
+            .filter(|one| !one.is_loopback())
+            .collect();
+        let rounds = if lapsed.is_subset(&self.suspects.0) {
+            self.suspects.1.saturating_add(1)
+        } else {
+            0
+        };
+        self.suspects = (lapsed, rounds);
+        let probed = Vec::from_iter(self.suspects.0.iter().copied().filter(|_| rounds < ROUNDS));
+        let answers = join_all(probed.iter().copied().map(reach::is_running)).await;
+        let dead: BTreeSet<IpAddr> = probed
+            .iter()
+            .zip(answers)
+            .filter(|(_, runs)| !runs)
+            .map(|(address, _)| *address)
+            .collect();
+        if (dead != self.rejected || !dead.is_empty() && rounds.is_multiple_of(5))
+            && let Err(error) = Nft::default().load(TABLE, &rules(&dead)).await
+        {
+            tracing::debug!(%error, "a failover may wait for a dead node");
+        }
+        self.rejected = dead;
+        Ok(if probed.is_empty() {
+            Next::OnTick
+        } else {
+            Next::After(Duration::from_secs(1))
+        })
+    }
+}

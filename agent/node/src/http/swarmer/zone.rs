@@ -1,0 +1,115 @@
+//! `/v1/swarmer/entry-zone`, for `swarmer proxy zone`.
+
+use serde::Deserialize;
+use swarmer_core::model::{Role, Subject, version_of};
+use swarmer_http::base::{Outcome, Problem, Reply, Request};
+use swarmer_plan::proxy::zone::{INTRODUCED, PublicZone, ZONE};
+
+use super::swarm_services::record_event;
+use crate::http::Api;
+use crate::proxy;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewZone {
+    name: String,
+    name_servers: Vec<String>,
+}
+
+pub(crate) async fn show(api: Api, request: Request) -> Outcome {
+    api.parts().authority()?;
+    Ok(Reply::json(
+        request.pretty(),
+        &ZONE.read(&api.store().state())?.0,
+    ))
+}
+
+fn check_cluster(api: &Api, zone: &str) -> Result<(), Problem> {
+    let (state, node) = (api.store().state(), api.node());
+    let mut servers = state.members().filter(|one| one.role == Role::Server);
+    let own = format!(".{}.{}", node.dc, node.stack);
+    let why = if let Some(unfit) =
+        servers.find(|one| version_of(one) < INTRODUCED || one.ports.dns != 53)
+    {
+        format!(
+            "a public zone needs version {INTRODUCED} and DNS port 53 on all servers, but {} has {} and {}",
+            unfit.name, unfit.version, unfit.ports.dns
+        )
+    } else if state
+        .members()
+        .filter(|one| one.role == Role::Server)
+        .count()
+        < 2
+    {
+        "a public zone needs at least two servers: for one server, use an A record".to_owned()
+    } else if proxy::setting(&state)?.is_none_or(|one| one.certificates_only) {
+        "a public zone needs the proxy's health path: first run `swarmer proxy on`, without --certificates-only".to_owned()
+    } else if [&own, ".consul"]
+        .iter()
+        .any(|suffix| zone.ends_with(suffix))
+    {
+        format!("{zone} is one of the cluster's internal names")
+    } else {
+        return Ok(());
+    };
+    Err(Problem::Bad(why))
+}
+
+pub(crate) async fn set(api: Api, request: Request) -> Outcome {
+    api.parts().authority()?;
+    let new: NewZone = serde_json::from_slice(&request.body)
+        .map_err(|error| Problem::Bad(format!("invalid zone: {error}")))?;
+    api.store().linearize().await?;
+    let (dns, (earlier, _)) = (
+        api.parts().public_dns.get().ok_or(Problem::Starting)?,
+        ZONE.read(&api.store().state())?,
+    );
+    let has_served = earlier
+        .as_ref()
+        .is_some_and(|one| !one.addresses().is_empty());
+    let mut zone = PublicZone::new(&new.name, &new.name_servers, earlier).map_err(Problem::Bad)?;
+    check_cluster(&api, &zone.name)?;
+    let lookups = dns.look_up(&zone).await;
+    // A resolver that found the servers unprepared for their delegation would avoid them for minutes.
+    let is_ours = lookups
+        .delegation
+        .iter()
+        .flatten()
+        .any(|name| zone.name_servers.contains_key(name));
+    if !is_ours && dns.has_mail_records(&zone.name).await {
+        return Err(Problem::Bad(format!(
+            "{} has mail records, which would disappear: choose a subdomain of it",
+            zone.name
+        )));
+    }
+    zone.learn(lookups);
+    if has_served && zone.addresses().is_empty() {
+        return Err(Problem::bad(
+            "none of the new name servers resolves, so the zone would have no address: first add their A records",
+        ));
+    }
+    api.store().write(ZONE.put(Some(&zone), None)?).await?;
+    record_event(
+        &api,
+        &request,
+        Subject::Cluster,
+        format!("the public zone {} was set", zone.name),
+        String::new(),
+    )
+    .await;
+    Ok(Reply::json(request.pretty(), &zone))
+}
+
+pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
+    api.parts().authority()?;
+    api.store().write(ZONE.put(None, None)?).await?;
+    record_event(
+        &api,
+        &request,
+        Subject::Cluster,
+        "the public zone was removed".to_owned(),
+        String::new(),
+    )
+    .await;
+    Ok(Reply::empty())
+}

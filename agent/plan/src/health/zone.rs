@@ -1,0 +1,132 @@
+//! Findings about the public DNS zone.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, facts, is_alive};
+
+use crate::codes;
+use crate::proxy::zone::{PublicZone, ZoneReport};
+
+fn report(member: &MemberSummary) -> Option<ZoneReport> {
+    serde_json::from_str(member.report.get(facts::PUBLIC_ZONE)?).ok()
+}
+
+/// The reports of the living servers.
+pub struct ZoneHealth<'s>(Vec<(&'s str, ZoneReport)>);
+
+impl<'s> ZoneHealth<'s> {
+    #[must_use]
+    pub fn of(status: &'s ClusterStatus) -> Self {
+        let alive = status.members.iter().filter(|one| is_alive(one));
+        Self(
+            alive
+                .filter_map(|one| Some((one.name.as_str(), report(one)?)))
+                .collect(),
+        )
+    }
+
+    /// Whether all other servers list the address. A host reaches itself in spite of a firewall, and behind NAT
+    /// it may not reach itself at all. `None`: no other server has tried the address.
+    pub fn fails(
+        &self,
+        address: IpAddr,
+        list: fn(&ZoneReport) -> &BTreeSet<IpAddr>,
+    ) -> Option<bool> {
+        let others = self.0.iter().filter(|(_, one)| {
+            !one.local.contains(&address) && one.zone.addresses().contains(&address)
+        });
+        others.map(|(_, one)| list(one).contains(&address)).min()
+    }
+
+    fn of_addresses(&self, zone: &PublicZone) -> Vec<Finding> {
+        let mut findings = Vec::new();
+        for (name, addresses) in &zone.name_servers {
+            findings.extend(zone.unresolved.contains(name).then(|| {
+                Finding::warns(codes::ZONE_RECORD_MISSING, name, "does not resolve")
+                    .next("Add an A record with the public address of a server.")
+            }));
+            for address in addresses.iter().copied() {
+                if self.fails(address, |one| &one.without_proxy) == Some(true) {
+                    findings.push(Finding::warns(codes::ZONE_ADDRESS_FAILING, name, format!("has no healthy proxy at {address}"))
+                        .next("Check the server and its port 80. If the server is gone for good, change the record at once, because the address's next owner could answer for the zone."));
+                } else if self.fails(address, |one| &one.without_dns) == Some(true) {
+                    findings.push(Finding::warns(codes::ZONE_DNS_UNREACHABLE, name, format!("does not answer for {} at {address}", zone.name))
+                        .next("Open port 53 for UDP and TCP at your provider, and with `ufw allow 53`. The address must be that of a server with version 0.5.0 or later."));
+                }
+            }
+        }
+        findings
+    }
+
+    #[must_use]
+    pub fn findings(&self) -> Vec<Finding> {
+        let Some((_, ZoneReport { zone, .. })) = self.0.first() else {
+            return Vec::new();
+        };
+        let mut findings = self.of_addresses(zone);
+        if !zone.is_delegated() {
+            let found =
+                Vec::from_iter(zone.delegation.iter().flatten().map(String::as_str)).join(", ");
+            let problem = match found.as_str() {
+                "" => "is not delegated to the cluster".to_owned(),
+                _ if zone.resolves => {
+                    format!("is delegated to {found}, which differs from the cluster's list")
+                }
+                _ => format!("is delegated to {found}, but does not resolve"),
+            };
+            findings.push(
+                Finding::warns(codes::ZONE_DELEGATION_WRONG, &zone.name, problem).next(
+                    "Run `swarmer proxy zone` to see the records that the parent zone needs.",
+                ),
+            );
+        }
+        // Behind NAT, no server has one of the addresses itself.
+        let local = BTreeSet::from_iter(self.0.iter().flat_map(|(_, one)| &one.local));
+        let elsewhere = zone
+            .name_servers
+            .values()
+            .filter(|all| !all.iter().any(|one| local.contains(one)));
+        let unlisted = Vec::from_iter(
+            self.0
+                .iter()
+                .filter(|(_, one)| one.local.is_empty())
+                .map(|(name, _)| *name),
+        );
+        if unlisted.len() > elsewhere.count() {
+            findings.push(
+                Finding::warns(
+                    codes::ZONE_LACKS_SERVER,
+                    &zone.name,
+                    "lacks the record of a server",
+                )
+                .evidence(format!(
+                    "No name server has the address of {}.",
+                    unlisted.join(" or ")
+                ))
+                .next("Give each server a name, and list all with `swarmer proxy zone set`."),
+            );
+        }
+        findings
+            .into_iter()
+            .map(|one| one.set_apart(true))
+            .collect()
+    }
+
+    /// Names the record that must change before a server is removed.
+    #[must_use]
+    pub fn removal_cost(&self, server: &MemberSummary) -> Option<String> {
+        let zone = &self.0.first().filter(|_| server.role == "server")?.1.zone;
+        let mut own = report(server).unwrap_or_default().local;
+        own.extend(server.address.parse::<IpAddr>());
+        let record = zone
+            .name_servers
+            .iter()
+            .find(|(_, all)| !all.is_disjoint(&own));
+        let record = record.map_or("any name server's record for this host", |(name, _)| name);
+        Some(format!(
+            "First change or remove {record}, because the address's next owner could answer for {}.",
+            zone.name
+        ))
+    }
+}
