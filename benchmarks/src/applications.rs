@@ -1,6 +1,7 @@
 //! What ten times the services and pinned volumes cost: the idle leader, its Docker Engine, and everyday commands.
 
 mod cpu_time;
+pub(crate) mod failover;
 mod setup;
 mod stacks;
 

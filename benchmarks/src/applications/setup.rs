@@ -36,7 +36,7 @@ pub(super) struct Setup {
     revision: usize,
     _proxies: Vec<Process>,
     _alert_target: Receiver,
-    cluster: Cluster,
+    pub(super) cluster: Cluster,
 }
 
 impl Setup {
@@ -163,7 +163,7 @@ impl Setup {
         self.run(&["status", "--check"]).map(drop)
     }
 
-    fn deploy(&self, stack: &str, content: &Value) -> Result<String> {
+    pub(super) fn deploy(&self, stack: &str, content: &Value) -> Result<String> {
         let file = self.cluster.folder().join(format!("{stack}.yml"));
         fs::write(&file, format!("{content:#}"))?;
         self.run(&["deploy", &file.to_string_lossy()])
