@@ -39,7 +39,7 @@ export async function findBadRelease(page, folder) {
     await page.getByRole("region", { name: section }).getByRole("link", { name: link }).waitFor();
   }
   const deploys = page.getByRole("region", { name: "Deploys" });
-  await deploys.getByRole("row", { name: /Deploy 2 succeeded.*Rewrite the checkout <img.* [0-9a-f]{7} by Anna shop_web: command/ }).waitFor();
+  await deploys.getByRole("row", { name: /^Rewrite the checkout <img.* [0-9a-f]{7} by Anna .*Deploy 2 succeeded.* shop_web: command/ }).waitFor();
 
   const errors = page.getByRole("figure", { name: "5xx responses per minute" });
   // The longer periods are read once a minute, so the hour must have all requests first.
@@ -76,7 +76,7 @@ export async function findBadRelease(page, folder) {
 
   await deploys.getByRole("button", { name: "Roll back to deploy 1" }).click();
   await page.getByRole("dialog").getByRole("button", { name: "Roll back to deploy 1" }).click();
-  await deploys.getByRole("row", { name: /Deploy 3 succeeded.*Open the shop/ }).waitFor();
+  await deploys.getByRole("row", { name: /Open the shop.*Deploy 3 succeeded/ }).waitFor();
 }
 
 export async function backUp(page) {
