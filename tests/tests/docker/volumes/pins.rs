@@ -4,10 +4,9 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use harness::Cluster;
 use harness::phases::Phases;
 use harness::process::{output, printed};
-use harness::wait;
+use harness::{Cluster, wait};
 
 use super::{
     PRUNE_VOLUMES, docker, is_possible, is_refused, sh, start, status_says, swarmer, until,
@@ -144,9 +143,19 @@ fn v1_a_pin_survives_files_and_commands_that_lack_it() -> Result<()> {
             &format!("docker service update -d {change} app_db"),
         )
     };
+    // The leader could otherwise restore the constraint before any task has started.
+    cluster.node("s1").pause()?;
     update(&format!(
         "--constraint-rm '{PIN}' --constraint-rm 'node.role == worker' --constraint-add node.role==manager"
     ))?;
+    until(&cluster, "the task runs on the other directory", || {
+        sh(
+            &cluster,
+            "s1",
+            "grep start /var/lib/docker/volumes/app_db/_data/rows",
+        )
+    })?;
+    cluster.node("s1").resume()?;
     let dropped = Instant::now();
     until(&cluster, "the constraint is back", || {
         ensure!(has_pin(&cluster)?);
