@@ -73,7 +73,7 @@ impl Inventory {
             // An uploaded certificate prevents orders for its names, so the record gets another issuer.
             REMOVED.clone_into(&mut next.by);
         }
-        match self.is_managed(name) || record.is_uploaded() && self.is_in_use(name) {
+        match self.serves(name, record) {
             true => Removal::Replace(next),
             false => Removal::Retain(next),
         }

@@ -35,6 +35,10 @@ impl Certificate {
 }
 
 impl Inventory {
+    pub(super) fn serves(&self, name: &str, record: &Certificate) -> bool {
+        self.is_managed(name) || record.is_uploaded() && self.is_in_use(name)
+    }
+
     /// A retained certificate that should be served again, with its host name: one from the configured CA,
     /// or a removed upload for a host name that has no other certificate.
     #[must_use]
@@ -64,7 +68,10 @@ impl Inventory {
             let is_superseded = self.certificates.get(name).is_some_and(|current| {
                 let has_same_issuer = current.is_uploaded() && retained.is_uploaded()
                     || current.is_issued_by(&self.ca) && retained.is_issued_by(&self.ca);
-                has_same_issuer && current.ends >= retained.ends
+                // A removal retains an unused certificate a moment before it deletes that certificate's record.
+                has_same_issuer
+                    && current.ends >= retained.ends
+                    && (current.ends > retained.ends || self.serves(name, current))
             });
             !retained.is_valid(self.now) || is_superseded
         })
