@@ -233,6 +233,10 @@ pub struct TokenSummary {
     /// In milliseconds of cluster time; for a restricted token, in Unix milliseconds.
     pub created: u64,
     pub revoked: bool,
+    /// In Unix milliseconds, if the date is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub created_at: Option<u64>,
+
     /// A deployer's stack.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stack: Option<String>,
@@ -291,4 +295,12 @@ pub struct Installed {
     pub is_over: bool,
     /// Why the host kept or rolled back to its previous package. It is empty if the installation succeeded.
     pub why: String,
+}
+
+impl TokenSummary {
+    /// See [`swarmer_core::model::TokenRow::is_founding`].
+    #[must_use]
+    pub fn is_founding(&self) -> bool {
+        self.created == 0 && self.description.is_empty()
+    }
 }

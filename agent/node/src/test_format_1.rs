@@ -173,9 +173,6 @@ fn its_secrets_open() {
         let context = format!("proof key {}", own.id());
         let proof_key = open(&key, &context, &row.sealed_proof_key).unwrap();
         assert_eq!(proof_key, own.proof_key().expose());
-        if let Some(wrapped) = &row.wrapped_data_key {
-            assert_eq!(own.unwrap(wrapped).unwrap().expose(), key.expose());
-        }
     }
 
     // With the CA's key it signs itself a new certificate (T5).

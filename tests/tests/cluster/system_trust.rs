@@ -71,6 +71,11 @@ fn trust_installs_the_ca_and_undo_removes_it() -> Result<()> {
     );
     ensure!(!trusts(machine, server)?, "it was done anyway");
 
+    phases.phase("the form for the registry changes only Docker's certificates");
+    process::run(&mut machine.swarmer(&[&trust[..], &["--yes", "--registry"]].concat())?)?;
+    process::run(machine.command("test").args(["-s", certs]))?;
+    ensure!(!trusts(machine, server)?, "curl trusts it");
+
     phases.phase("with a yes, programs on this machine trust the cluster");
     process::run(&mut machine.swarmer(&[&trust[..], &["--yes"]].concat())?)?;
     ensure!(trusts(machine, server)?, "curl does not trust it");

@@ -222,3 +222,78 @@ fn t9_who_was_removed_or_revoked_is_cut_off_at_once() -> Result<()> {
     ensure!(accepted && output.contains("Permission denied"), "{output}");
     Ok(())
 }
+
+#[test]
+fn t17_revoking_the_server_token_ends_its_login_and_keeps_the_operator_logged_in() -> Result<()> {
+    let cluster = Cluster::of(1).start()?;
+    let (own, colleague) = (cluster.log_in()?, cluster.folder().join("colleague"));
+    let swarmer = |line: &str, files: &Path| {
+        process::output(
+            Command::new(binary::swarmer()?)
+                .args(line.split(' '))
+                .arg("--cluster")
+                .arg(files),
+        )
+    };
+    let said = |line: &str, files: &Path| swarmer(line, files).map(|one| process::printed(&one));
+    let log_in = |token: &str| -> Result<String> {
+        let mut login = Command::new(binary::swarmer()?);
+        login.args([
+            "login",
+            &cluster.node("s1").rpc_address().to_string(),
+            "--dir",
+        ]);
+        Ok(process::printed(&process::output(
+            login.arg(&colleague).env("SWARMER_TOKEN", token),
+        )?))
+    };
+    ensure!(log_in(cluster.token())?.contains("Logged in"));
+    said(
+        "token create deployer --stack shop --description pipeline",
+        &colleague,
+    )?;
+
+    // An older command sends only this request.
+    let mut rotate = Command::new("curl");
+    rotate
+        .current_dir(&own)
+        .args("-sSf --cacert ca.pem --cert cert.pem --key key.pem -X PUT".split(' '));
+    process::run(rotate.args([
+        "-d",
+        r#"{"Role": "server"}"#,
+        &format!(
+            "https://{}:8501/v1/swarmer/tokens/rotate",
+            cluster.node("s1").address()
+        ),
+    ]))?;
+    ensure!(said("status", &colleague)?.contains("operator login is still valid"));
+
+    let rotated = swarmer("token rotate server", &own)?;
+    let (token, notes) = (
+        String::from_utf8(rotated.stdout)?,
+        String::from_utf8(rotated.stderr)?,
+    );
+    ensure!(
+        token.starts_with("swarmer-server-") && token.lines().count() == 1,
+        "{token}{notes}"
+    );
+    for part in [
+        "Every colleague",
+        "Your login now uses",
+        "The worker token",
+        "pipeline",
+    ] {
+        ensure!(notes.contains(part), "{notes}");
+    }
+    let status = said("status", &own)?;
+    ensure!(
+        status.contains("healthy") && !status.contains("still valid"),
+        "{status}"
+    );
+    ensure!(said("token ls", &own)?.contains("derived from the founding token"));
+    for refusal in [said("token ls", &colleague)?, log_in(cluster.token())?] {
+        ensure!(refusal.contains("was revoked"), "{refusal}");
+    }
+    ensure!(log_in(&token)?.contains("Use an operator token"));
+    Ok(())
+}

@@ -15,6 +15,7 @@ pub(crate) mod releases;
 pub(crate) mod replacement;
 pub(crate) mod replication;
 mod restricted_tokens;
+mod secret_masking;
 mod servers_leave;
 mod silent_nodes;
 pub(crate) mod stacks;

@@ -46,9 +46,13 @@ pub(crate) async fn log_in(
     directory: Option<&Path>,
     renews: bool,
 ) -> Result<Session, Failure> {
+    let is_derived = token.role() == Role::Server;
     let token = operator_token(token)?;
     let key = NodeKey::generate()?;
-    let login = request(addresses, &token, &key).await?;
+    let login = request(addresses, &token, &key).await.map_err(|failure| match failure {
+Failure::Join(error) if is_derived && !matches!(error, JoinError::Rpc(_)) => Failure::not(Chain(&error).to_string(),
+"Only the server token with which the cluster was created can log in, until it is revoked. Use an operator token from `swarmer token create operator`, or run `swarmer login root@HOST`."),
+other => other })?;
     let (stack, dc) = (name(&login.stack)?, name(&login.dc)?);
     if login.servers.is_empty() {
         return Err(Failure::not(
@@ -253,6 +257,24 @@ async fn renew(files: &OperatorFiles, cluster: &ClusterFile) -> Result<String, F
     let token = files
         .token()?
         .ok_or_else(|| Failure::not("this login did not store an operator token", ""))?;
+    let login = request_again(files, cluster, &token).await?;
+    // The directory may be read-only, as in CI. The certificate then serves only this command.
+    let _ = files.save_renewal(login.certificate.as_str(), login.servers);
+    Ok(login.certificate)
+}
+
+/// Moves an existing login to another operator token.
+pub(crate) async fn change_token(files: &OperatorFiles, token: &Token) -> Result<(), Failure> {
+    let login = request_again(files, &files.cluster()?, token).await?;
+    files.save_token(token)?;
+    files.save_renewal(&login.certificate, login.servers)
+}
+
+async fn request_again(
+    files: &OperatorFiles,
+    cluster: &ClusterFile,
+    token: &Token,
+) -> Result<Login, Failure> {
     swarmer_runtime::nat::set(files.nat());
     let mut addresses = cluster.rpc();
     // A name or a load balancer still leads to the cluster after all servers have been replaced.
@@ -262,14 +284,12 @@ async fn renew(files: &OperatorFiles, cluster: &ClusterFile) -> Result<String, F
     }
     addresses.sort_unstable();
     addresses.dedup();
-    let login = request(&addresses, &token, &files.key()?).await?;
+    let login = request(&addresses, token, &files.key()?).await?;
     if login.ca != files.ca()? {
         return Err(Failure::not(
             "the servers now belong to a new cluster with another CA",
             "",
         ));
     }
-    // The directory may be read-only, as in CI. The certificate then serves only this command.
-    let _ = files.save_renewal(login.certificate.as_str(), login.servers);
-    Ok(login.certificate)
+    Ok(login)
 }

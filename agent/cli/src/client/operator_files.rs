@@ -301,7 +301,7 @@ impl OperatorFiles {
         self.create()?;
         self.write(KEY, &key.pem(), 0o600)?;
         match token {
-            Some(token) => self.write(TOKEN, &format!("{}\n", token.expose()), 0o600)?,
+            Some(token) => self.save_token(token)?,
             None => self.remove(TOKEN)?,
         }
         self.write(CA, &login.ca, 0o644)?;
@@ -311,6 +311,10 @@ impl OperatorFiles {
             rpc: rpc.to_vec(),
             ..ClusterFile::new(&login.stack, &login.dc, &login.servers)
         })
+    }
+
+    pub(super) fn save_token(&self, token: &Token) -> Result<(), Failure> {
+        self.write(TOKEN, &format!("{}\n", token.expose()), 0o600)
     }
 
     /// Saves the login of a viewer or deployer. It never replaces an operator's, whose token may exist only here.

@@ -146,6 +146,11 @@ pub struct BackupSource {
     pub skips_volume_check: bool,
     #[serde(default)]
     pub is_rehearsal: bool,
+    #[serde(default)]
+    pub replaces_keys: bool,
+    /// The server token of the new keys, if the operator has chosen it.
+    #[serde(default)]
+    pub token: Option<String>,
 }
 
 /// What the hosts of a restore must know about the backup beforehand.
@@ -167,6 +172,9 @@ pub struct Backup {
     /// The addresses of all its nodes. A program that cannot rehearse reports none.
     #[serde(default)]
     pub addresses: BTreeSet<IpAddr>,
+    /// An older program ignores the request for new keys.
+    #[serde(default)]
+    pub replaces_keys: bool,
     /// Sentences for the operator.
     pub description: Vec<String>,
 }

@@ -8,7 +8,7 @@ use swarmer_plan::health;
 use swarmer_runtime::task::clock;
 
 use super::colour::{BAD, GOOD, PLAIN, WARNING, paint};
-use super::table::Table;
+use super::table::{Table, clean};
 
 /// A node renews its certificate long before only this many seconds are left.
 const RENEWAL_OVERDUE: u64 = 24 * 3600;
@@ -39,7 +39,7 @@ pub(crate) fn render(status: &ClusterStatus, answering: Option<&[bool]>) -> Stri
         Some(Severity::Warns) => WARNING,
         None => GOOD,
     };
-    let summary = paint(colour, health::summary(&status.findings));
+    let summary = paint(colour, clean(&health::summary(&status.findings)));
     let _ = writeln!(text, "health    {summary}");
     describe_all(&mut text, &status.findings);
     if status.cluster.is_none() {
@@ -61,7 +61,7 @@ pub(crate) fn describe_all(text: &mut String, findings: &[Finding]) {
             let _ = writeln!(text, "{:<10}Consequences:", "");
         }
         for finding in consequences {
-            let _ = writeln!(text, "{:<10}- {finding}", "");
+            let _ = writeln!(text, "{:<10}- {}", "", clean(&finding.to_string()));
             details(text, finding, 12);
         }
     }
@@ -75,14 +75,18 @@ fn describe(text: &mut String, finding: &Finding) {
     };
     let since = finding.since.map(|since| format!(", for {}", age(since)));
     let since = since.unwrap_or_default();
-    let _ = writeln!(text, "\n{severity}   {finding}{since}");
+    let _ = writeln!(
+        text,
+        "\n{severity}   {}{since}",
+        clean(&finding.to_string())
+    );
     details(text, finding, 10);
 }
 
 fn details(text: &mut String, finding: &Finding, indent: usize) {
     for more in [&finding.evidence, &finding.cost, &finding.next] {
         if !more.is_empty() {
-            let _ = writeln!(text, "{:<indent$}{more}", "");
+            let _ = writeln!(text, "{:<indent$}{}", "", clean(more));
         }
     }
 }

@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use swarmer_core::model::{CheckStatus, JsonVersion, NodeRow, Op, Refusal, Reply, ServiceRow};
 use swarmer_plan::services::checks::expired_output;
 use swarmer_plan::services::sync::{CatalogRows, LocalCheck, LocalRows, Step, WrittenIds, plan};
+use swarmer_plan::spec::mask::Secrets;
 use swarmer_runtime::disk::{DataDir, DiskError};
 use swarmer_runtime::task::clock;
 use tokio::sync::watch as signal;
@@ -45,6 +46,8 @@ pub struct LocalServices {
     /// Metadata of the machine, from its cloud.
     machine: Mutex<BTreeMap<String, String>>,
     rows: Mutex<LocalRows>,
+    /// The secrets of the registrator's containers, by service id in lower case.
+    secrets: Mutex<BTreeMap<String, Secrets>>,
     changed: signal::Sender<u64>,
     syncing: tokio::sync::Mutex<WrittenIds>,
     saving: tokio::sync::Mutex<()>,
@@ -63,6 +66,8 @@ impl LocalServices {
         };
         for check in rows.checks.values_mut() {
             check.restored = true;
+            // Earlier versions stored the definition unmasked.
+            Secrets::default().mask_check(&mut check.row.definition);
             check.row.node.clone_from(&node.name);
         }
         for service in rows.services.values_mut() {
@@ -73,6 +78,7 @@ impl LocalServices {
             node,
             machine: Mutex::default(),
             rows: Mutex::new(rows),
+            secrets: Mutex::default(),
             changed: signal::Sender::new(0),
             syncing: tokio::sync::Mutex::default(),
             saving: tokio::sync::Mutex::new(()),

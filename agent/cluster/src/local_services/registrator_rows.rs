@@ -1,14 +1,30 @@
 //! The registrator's services, stored beside those that clients have registered.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swarmer_plan::services::registrator::{DesiredService, Step, engine_check_id, suspend};
 use swarmer_plan::services::sync::LocalRows;
+use swarmer_plan::spec::mask::Secrets;
 use swarmer_runtime::disk::DiskError;
 
 use super::{LocalServices, is_of, put_check, set_result};
 
 impl LocalServices {
+    pub fn set_secrets(&self, secrets: BTreeMap<String, Secrets>) {
+        *self.secrets.lock() = secrets;
+    }
+
+    /// What to mask in the output of a service's checks. Returns `None` until its container has been inspected.
+    pub fn secrets_of(&self, service: &str) -> Option<Secrets> {
+        let service = service.to_lowercase();
+        let is_managed = self.rows.lock().managed.contains_key(&service);
+        match is_managed {
+            true => self.secrets.lock().get(&service).cloned(),
+            false => Some(Secrets::default()),
+        }
+    }
+
     /// Applies the steps of [`swarmer_plan::services::registrator::plan`], all at once.
     pub async fn apply_registrator(&self, steps: Vec<Step>) -> Result<(), DiskError> {
         let results_only = steps

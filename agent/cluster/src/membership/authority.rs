@@ -11,10 +11,12 @@ use futures_util::future::BoxFuture;
 use swarmer_api::credentials::{FounderBundle, NodeCredentials, ServerSecrets};
 use swarmer_api::join_messages::{Description, JoinReply, Login};
 use swarmer_core::model::{
-    CaRow, ClusterId, Member, MemberStatus, NodeId, Op, Operator, Reply, Requester, Role, TokenId,
-    TokenRow,
+    CaRow, ClusterId, ClusterTime, Member, MemberStatus, NodeId, Op, Operator, Reply, Requester,
+    Role, TokenId, TokenRow,
 };
+use swarmer_core::state::RecordError;
 use swarmer_core::state::epoch::Epoch;
+use swarmer_plan::access::join_tokens::{TOKEN_DATES, TokenDate};
 use swarmer_plan::membership::bootstrap::{BootstrapState, Proposal, ServerInfo};
 use swarmer_plan::membership::returning::Readmission;
 use swarmer_runtime::pki::{
@@ -40,6 +42,8 @@ pub enum AuthorityError {
     Pki(#[from] PkiError),
     #[error(transparent)]
     Store(#[from] StoreError),
+    #[error(transparent)]
+    Record(#[from] RecordError),
     #[error("{0}")]
     Refused(String),
 }
@@ -124,8 +128,16 @@ impl Authority {
         let seed = open(&self.data_key(), JOIN_KEY, &self.ca_row().sealed_join_key)?;
         let join_key = JoinKey::from_seed(&seed)?;
         let token = Token::mint(role, &join_key.fingerprint());
-        let created = self.store.state().time();
+        // Only founding tokens have the time 0.
+        let created = self.store.state().time().max(ClusterTime(1));
         let row = new_cluster::token_row(&token, &self.data_key(), description, created)?;
+        let date = TOKEN_DATES.named(&row.id.to_string()).put(
+            Some(&TokenDate {
+                created: clock::unix_millis(),
+            }),
+            None,
+        )?;
+        self.store.write(date).await?;
         self.write(by, Op::TokenPut(Box::new(row))).await?;
         Ok(token)
     }

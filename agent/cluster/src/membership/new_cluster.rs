@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use swarmer_api::credentials::FounderBundle;
 use swarmer_core::model::{
-    Amounts, CaRow, ClusterId, ClusterTime, Genesis, NodeId, Role, TokenId, TokenRow,
+    Amounts, CaRow, ClusterId, ClusterTime, Genesis, Name, NodeId, Role, TokenId, TokenRow,
 };
 use swarmer_plan::membership::bootstrap::{BootstrapState, Proposal, ServerInfo};
 use swarmer_runtime::pki::{Ca, Csr, DataKey, PkiError, ProofKey, Token, open, random, seal};
@@ -62,6 +62,49 @@ pub fn own_proof_key(own: &Token, asked: TokenId, role: Role) -> Result<ProofKey
     }
 }
 
+/// The secrets with which a cluster begins.
+pub struct ClusterKeys {
+    ca: Ca,
+    pub data_key: DataKey,
+    pub authority: CaRow,
+    pub tokens: Vec<TokenRow>,
+}
+
+/// The server token, and the worker and operator tokens that are derived from it.
+pub fn founding_tokens(token: &Token) -> Result<[Token; 3], PkiError> {
+    Ok([
+        token.clone(),
+        token.derive(Role::Worker)?,
+        token.derive(Role::Operator)?,
+    ])
+}
+
+impl ClusterKeys {
+    pub fn generate(
+        token: &Token,
+        cluster: ClusterId,
+        (stack, dc): (&Name, &Name),
+        now: SystemTime,
+    ) -> Result<Self, NewClusterError> {
+        let join_key = token
+            .join_key()
+            .ok_or(NewClusterError::NotAServerToken(token.role()))?;
+        let (ca, data_key) = (Ca::generate(cluster, stack, dc, now)?, DataKey::generate());
+        let rows = founding_tokens(token)?
+            .map(|token| token_row(&token, &data_key, "", ClusterTime::default()));
+        Ok(Self {
+            tokens: rows.into_iter().collect::<Result<_, _>>()?,
+            authority: CaRow {
+                cert_pem: ca.cert_pem().to_owned(),
+                sealed_key: seal(&data_key, CA_KEY, ca.key_der())?,
+                sealed_join_key: seal(&data_key, JOIN_KEY, join_key.seed())?,
+            },
+            ca,
+            data_key,
+        })
+    }
+}
+
 /// Makes the cluster's first secrets and this founder's credentials.
 pub fn found(
     node: &LocalNode,
@@ -77,19 +120,7 @@ pub fn found(
             return Err(NewClusterError::BadFounder(*id));
         }
     }
-    let join_key = token
-        .join_key()
-        .ok_or(NewClusterError::NotAServerToken(token.role()))?;
-    let ca = Ca::generate(cluster, &node.stack, &node.dc, now)?;
-    let data_key = DataKey::generate();
-    let mut tokens = Vec::new();
-    for token in [
-        token.clone(),
-        token.derive(Role::Worker)?,
-        token.derive(Role::Operator)?,
-    ] {
-        tokens.push(token_row(&token, &data_key, "", ClusterTime::default())?);
-    }
+    let keys = ClusterKeys::generate(token, cluster, (&node.stack, &node.dc), now)?;
     let genesis = Genesis {
         cluster,
         stack: node.stack.clone(),
@@ -99,19 +130,15 @@ pub fn found(
             .values()
             .map(|announced| announced.member.clone())
             .collect(),
-        ca: CaRow {
-            cert_pem: ca.cert_pem().to_owned(),
-            sealed_key: seal(&data_key, CA_KEY, ca.key_der())?,
-            sealed_join_key: seal(&data_key, JOIN_KEY, join_key.seed())?,
-        },
-        tokens,
+        ca: keys.authority,
+        tokens: keys.tokens,
         limits: Amounts::LIMITS,
     };
     let csr = Csr::new(&node.key, node.name.as_str())?;
-    let certificate = sign_with(&ca, node, cluster, &csr, &node.member(), now)?;
+    let certificate = sign_with(&keys.ca, node, cluster, &csr, &node.member(), now)?;
     Ok(FounderBundle {
         genesis,
-        data_key: *data_key.expose(),
+        data_key: *keys.data_key.expose(),
         certificate,
     })
 }
@@ -124,10 +151,6 @@ pub fn token_row(
     created: ClusterTime,
 ) -> Result<TokenRow, PkiError> {
     let id = token.id();
-    let wrapped_data_key = match token.role() {
-        Role::Server => Some(token.wrap(data_key)?),
-        Role::Worker | Role::Operator => None,
-    };
     Ok(TokenRow {
         id,
         role: token.role(),
@@ -138,7 +161,7 @@ pub fn token_row(
             &format!("{PROOF_KEY}{id}"),
             token.proof_key().expose(),
         )?,
-        wrapped_data_key,
+        wrapped_data_key: None,
     })
 }
 

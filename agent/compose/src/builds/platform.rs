@@ -26,12 +26,15 @@ fn of_platform(platform: &str) -> &str {
 
 /// Reduces Docker's list of nodes to what decides a build's platform, for a client without access to the Docker API.
 #[must_use]
-pub fn summaries(nodes: &Value) -> Value {
+pub fn summaries(nodes: &Value, sees_volume: impl Fn(&str) -> bool) -> Value {
     let summary = |node: &Value| {
-        let description = &node["Description"];
+        let (description, mut spec) = (&node["Description"], node["Spec"].clone());
+        if let Some(Value::Object(labels)) = spec.get_mut("Labels") {
+            labels.retain(|key, _| key.strip_prefix("volume.").is_none_or(&sees_volume));
+        }
         json!({
             "ID": node["ID"],
-            "Spec": node["Spec"],
+            "Spec": spec,
             "Status": { "Addr": node["Status"]["Addr"] },
             "Description": {
                 "Hostname": description["Hostname"],

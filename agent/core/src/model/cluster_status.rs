@@ -60,6 +60,12 @@ pub struct ClusterStatus {
     /// Whether `swarmer restore --rehearse` has created this cluster.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_rehearsal: bool,
+    /// When the cluster's CA expires, in Unix milliseconds. Only servers report this field and the next.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ca_expires: Option<u64>,
+    /// The ID of a revoked server token whose derived operator token is still valid.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub revoked_with_login: Option<String>,
     /// Why the leader's part is missing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,

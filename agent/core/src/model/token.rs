@@ -49,8 +49,16 @@ pub struct TokenRow {
     pub created: ClusterTime,
     /// The key that verifies proofs, encrypted with the servers' data key.
     pub sealed_proof_key: Vec<u8>,
-    /// Server tokens only: the data key, encrypted with the token, for recovery.
+    /// Unused. Versions before 0.5.0 stored the data key here, encrypted with a server token.
     pub wrapped_data_key: Option<Vec<u8>>,
+}
+
+impl TokenRow {
+    /// Whether this is the server token with which the cluster's keys were created, or was derived from it.
+    #[must_use]
+    pub fn is_founding(&self) -> bool {
+        self.created == ClusterTime::default() && self.description.is_empty()
+    }
 }
 
 impl fmt::Debug for TokenRow {

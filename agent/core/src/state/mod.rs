@@ -163,6 +163,11 @@ impl State {
         self.trust.ca()
     }
 
+    /// Replaces the CA and drops all join tokens. No agent may be running on this state.
+    pub fn reset_trust(&mut self, ca: CaRow) {
+        self.trust = Trust::with_ca(ca);
+    }
+
     #[must_use]
     pub fn token(&self, id: TokenId) -> Option<&Arc<TokenRow>> {
         self.trust.token(id)

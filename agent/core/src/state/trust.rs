@@ -18,6 +18,13 @@ pub(super) struct Trust {
 }
 
 impl Trust {
+    pub(super) fn with_ca(ca: CaRow) -> Self {
+        Self {
+            ca: Some(Arc::new(ca)),
+            ..Self::default()
+        }
+    }
+
     pub(super) fn ca(&self) -> Option<&CaRow> {
         self.ca.as_deref()
     }

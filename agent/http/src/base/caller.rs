@@ -41,7 +41,7 @@ pub struct Caller {
     pub token: Option<TokenId>,
     /// What a viewer's or deployer's token grants. Such a caller has no `role`.
     pub grant: Option<Grant>,
-    /// Why the caller's viewer or deployer token was not accepted.
+    /// Why the caller's token was not accepted.
     pub refused: Option<TokenRefusal>,
     pub via: Via,
 }

@@ -7,6 +7,7 @@ use swarmer_core::model::{
 };
 use swarmer_plan::services::checks::{ALIAS, CheckSpec, OUTPUT_MAX, Probe};
 use swarmer_plan::services::sync::LocalCheck;
+use swarmer_plan::spec::mask::Secrets;
 
 use super::probe_input::probe_of;
 use crate::base::{Caller, Object, Problem};
@@ -118,7 +119,8 @@ impl CheckInput {
     }
 
     /// The check as this agent stores it. Its id and name must be set.
-    pub(crate) fn local(self, node: &str, service: Option<&ServiceRow>) -> LocalCheck {
+    pub(crate) fn local(mut self, node: &str, service: Option<&ServiceRow>) -> LocalCheck {
+        Secrets::default().mask_check(&mut self.definition);
         let status = self.status.unwrap_or(CheckStatus::Critical);
         let row = CheckRow {
             node: node.to_owned(),

@@ -22,7 +22,7 @@ use swarmer_cluster::membership::restricted_tokens;
 use swarmer_core::config::ContainerAccess;
 use swarmer_core::model::{NodeId, Role, TokenId};
 use swarmer_plan::access::TokenRefusal;
-use swarmer_runtime::pki::RestrictedToken;
+use swarmer_runtime::pki::{PeerIdentity, RestrictedToken, Token};
 use swarmer_runtime::task::{ConnectionLimits, Place, Shutdown};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
@@ -137,6 +137,9 @@ async fn tls_connection(
     };
     let shown = stream.get_ref().1.peer_certificates();
     let holder = shown.and_then(|chain| (tls.certificate)(chain));
+    let presented = shown
+        .filter(|_| holder.is_none())
+        .and_then(|chain| PeerIdentity::from_der(chain.first()?).ok()?.token);
     // Clients with a token keep their address's share.
     let place = match holder {
         Some(_) => place.authenticated(),
@@ -155,7 +158,7 @@ async fn tls_connection(
             match (known, token) {
                 (Some(known), _) => known,
                 (None, Some(token)) => with_token(token, tls, &server.api).await,
-                (None, None) => Caller::tls(None),
+                (None, None) => stranger(presented, &server.api),
             }
         }
     };
@@ -199,14 +202,27 @@ async fn with_token(token: String, tls: &Tls, api: &Api) -> Caller {
             },
         };
     }
+    let presented = Token::parse(&token).ok().map(|token| token.id());
     let by = api.logins().operator(&token, &api.store().state());
     let shown = match by {
         Some(by) => Some((Role::Operator, by)),
         None => (tls.token)(token).await.map(|(role, id)| (role, Some(id))),
     };
+    match shown {
+        Some((role, token)) => Caller {
+            token,
+            ..Caller::tls(Some((role, None)))
+        },
+        None => stranger(presented, api),
+    }
+}
+
+/// A caller without a role, who is told if the token that it has presented or logged in with was revoked.
+fn stranger(token: Option<TokenId>, api: &Api) -> Caller {
+    let revoked = token.filter(|id| api.store().state().is_revoked(*id));
     Caller {
-        token: shown.and_then(|(_, id)| id),
-        ..Caller::tls(shown.map(|(role, _)| (role, None)))
+        refused: revoked.map(|_| TokenRefusal::Revoked),
+        ..Caller::tls(None)
     }
 }
 

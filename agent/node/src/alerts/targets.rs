@@ -7,7 +7,7 @@ use swarmer_runtime::task::clock;
 
 use super::target_url::{TargetUrl, UrlError};
 
-const ENCRYPTION_CONTEXT: &str = "alert-target-url";
+pub(crate) const ENCRYPTION_CONTEXT: &str = "alert-target-url";
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NewTargetError {

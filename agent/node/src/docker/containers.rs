@@ -15,7 +15,9 @@ use swarmer_plan::services::checks::Tail;
 use swarmer_plan::services::registrator::signal_number;
 use swarmer_plan::spec::container::Container;
 use swarmer_plan::spec::latency::Latency;
+use swarmer_plan::spec::mask::Secrets;
 use swarmer_plan::spec::swarm::SwarmService;
+use swarmer_runtime::http_client::escape_path;
 use swarmer_runtime::task::clock;
 
 use super::error::EngineError;
@@ -57,7 +59,7 @@ pub type Events = BoxStream<'static, Result<Event, EngineError>>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ended {
     pub code: i64,
-    /// Its end, of the requested length.
+    /// Its end, of the requested length, with the container's secrets masked.
     pub output: String,
 }
 
@@ -177,6 +179,11 @@ impl Containers for LocalEngine {
     ) -> BoxFuture<'a, Result<Ended, EngineError>> {
         Box::pin(async move {
             let act = "exec";
+            let secrets = Secrets::of_container(
+                &self
+                    .get(act, &format!("/containers/{}/json", escape_path(container)))
+                    .await?,
+            );
             let made = self
                 .call(act, limit, async |docker| {
                     let command = CreateExecOptions {
@@ -193,7 +200,9 @@ impl Containers for LocalEngine {
                     docker.start_exec(&made.id, None::<StartExecOptions>).await
                 })
                 .await?;
-            let output = bounded(act, limit, printed(started, most)).await?;
+            let output = bounded(act, limit, printed(started, most))
+                .await?
+                .text(&secrets);
             let ended = self
                 .call(act, limit, async |docker| {
                     docker.inspect_exec(&made.id).await
@@ -226,12 +235,12 @@ fn happened(event: EventMessage) -> Option<Event> {
 }
 
 /// Reads the output to its end, since the command would block otherwise.
-async fn printed(started: StartExecResults, most: usize) -> String {
+async fn printed(started: StartExecResults, most: usize) -> Tail {
     let mut tail = Tail::new(most);
     if let StartExecResults::Attached { mut output, .. } = started {
         while let Some(Ok(part)) = output.next().await {
             tail.push(&part.into_bytes());
         }
     }
-    tail.text()
+    tail
 }

@@ -36,6 +36,7 @@ mod specs;
 pub mod stacks;
 mod storage;
 mod surplus;
+mod swarm_ca;
 mod task_volumes;
 #[cfg(test)]
 pub(crate) mod test_engine;

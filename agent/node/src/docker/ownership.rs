@@ -17,6 +17,16 @@ use super::stacks::{NETWORKS, lasting_spec, name_networks};
 use super::volumes::is_anonymous;
 
 impl LocalEngine {
+    /// A clause for each service that has access to its host.
+    pub(crate) async fn services_with_host_access(&self) -> Result<Vec<String>, EngineError> {
+        let specs = self
+            .with_network_names(&[], self.list_services(Filter::ALL).await?)
+            .await;
+        let describe =
+            |spec: &Value| Some(format!("{} {}", string(&spec["Name"]), host_access(spec)?));
+        Ok(specs.iter().filter_map(describe).collect())
+    }
+
     /// The specifications of all services, the Swarm's networks, configs and secrets, and the name of the first
     /// version of each later one.
     pub async fn swarm_objects(

@@ -15,6 +15,7 @@ use swarmer_plan::proxy;
 use swarmer_plan::services::registrator::is_ours;
 use swarmer_plan::spec::container::{Binding, Container, Health, HealthStatus, Port, Protocol};
 use swarmer_plan::spec::labels::STACK_LABEL;
+use swarmer_plan::spec::mask::Secrets;
 use swarmer_plan::spec::stopped::is_stopped;
 use swarmer_plan::spec::swarm::{SwarmPort, SwarmService};
 use swarmer_plan::spec::task::TaskView;
@@ -245,7 +246,8 @@ fn ingress(port: &EndpointPortConfig) -> Option<SwarmPort> {
 
 /// A container that runs; `None`: it does not.
 pub(super) fn container(answer: ContainerInspectResponse) -> Option<Container> {
-    let inspect = serde_json::to_value(&answer).map(without_environment);
+    let inspect = serde_json::to_value(&answer).unwrap_or_default();
+    let secrets = Secrets::of_container(&inspect);
     let state = answer.state.unwrap_or_default();
     let runs = state.running == Some(true) && state.restarting != Some(true);
     let id = answer.id.filter(|_| runs)?;
@@ -264,7 +266,10 @@ pub(super) fn container(answer: ContainerInspectResponse) -> Option<Container> {
             HealthStatusEnum::EMPTY | HealthStatusEnum::NONE => return None,
         };
         let output = last.and_then(|last| last.output).unwrap_or_default();
-        Some(Health { status, output })
+        Some(Health {
+            status,
+            output: secrets.mask(&output),
+        })
     });
     let mut container = Container {
         id,
@@ -276,7 +281,8 @@ pub(super) fn container(answer: ContainerInspectResponse) -> Option<Container> {
         started: state.started_at.unwrap_or_default(),
         network_mode: host.network_mode.unwrap_or_default(),
         health,
-        inspect: inspect.unwrap_or_default(),
+        inspect: without_environment(inspect),
+        secrets,
         ..Container::default()
     };
     fill(&mut container, config, settings);

@@ -17,7 +17,7 @@ use swarmer_plan::spec::job_labels::is_template;
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::one_off::is_run_of;
-use swarmer_plan::spec::task::{TaskState, TaskView};
+use swarmer_plan::spec::task::{TaskState, TaskView, masked_error};
 
 use super::error::EngineError;
 use super::failover;
@@ -288,7 +288,7 @@ fn errors(places: Vec<Vec<&Value>>, names: &HashMap<&str, &str>, lacks: bool) ->
             task["Spec"] == wanted["Spec"] && task["JobIteration"] == wanted["JobIteration"]
         });
         same_version.find_map(|task| {
-            let error = string(&task["Status"]["Err"]).to_owned();
+            let error = masked_error(task);
             let node = task["NodeID"].as_str().and_then(|id| names.get(id));
             (!error.is_empty()).then(|| TaskError {
                 node: node.copied().unwrap_or_default().to_owned(),

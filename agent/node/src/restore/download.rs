@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use swarmer_cluster::membership::new_cluster::JOIN_KEY;
+use swarmer_api::credentials::ServerSecrets;
+use swarmer_cluster::membership::new_cluster::{JOIN_KEY, founding_tokens};
 use swarmer_core::model::{Role, size};
 use swarmer_core::state::{ClusterInfo, State};
 use swarmer_plan::offsite::{Manifest, OffsiteBackup};
@@ -19,6 +20,7 @@ use swarmer_runtime::rpc;
 use super::OnStep;
 use super::error::{Result, refused};
 use super::machine::{Machine, WorkDirectory};
+use super::new_keys::NewKeys;
 use super::volumes::{refusal, unreadable, verify};
 use crate::offsite::{Contents, Repository, VolumeBackups};
 
@@ -33,6 +35,9 @@ pub struct Source {
     /// A volume whose backup cannot be read does not prevent the restore.
     pub skips_volume_check: bool,
     pub is_rehearsal: bool,
+    pub replaces_keys: bool,
+    /// The server token of the new keys, if the operator has chosen it.
+    pub token: Option<String>,
 }
 
 pub struct Download {
@@ -41,6 +46,7 @@ pub struct Download {
     /// New tokens for a server, a worker and an operator.
     pub tokens: [Token; 3],
     pub(super) source: Source,
+    pub(super) new_keys: Option<NewKeys>,
     pub(super) repository: Repository,
     pub(super) contents: Contents,
     pub(super) swarm: Option<SwarmCopy>,
@@ -73,6 +79,19 @@ impl Download {
         let seed = open(&key, JOIN_KEY, &contents.secrets.authority.sealed_join_key)?;
         let fingerprint = JoinKey::from_seed(&seed)?.fingerprint();
         let roles = [Role::Server, Role::Worker, Role::Operator];
+        let create = || {
+            NewKeys::load_or_create(
+                &work.data_dir,
+                source.token.as_deref(),
+                &cluster,
+                &contents.state,
+            )
+        };
+        let new_keys = source.replaces_keys.then(create).transpose()?;
+        let tokens = match &new_keys {
+            Some(keys) => founding_tokens(&keys.token()?)?,
+            None => roles.map(|role| Token::mint(role, &fingerprint)),
+        };
         let caches = work.join("volumes");
         let mut volumes = Box::pin(VolumeBackups::choose(&repository, &contents, &caches)).await?;
         for (name, error) in &volumes.unreadable {
@@ -84,7 +103,8 @@ impl Download {
         Ok(Self {
             backup: backup.clone(),
             cluster,
-            tokens: roles.map(|role| Token::mint(role, &fingerprint)),
+            tokens,
+            new_keys,
             volumes,
             source,
             repository,
@@ -113,6 +133,18 @@ impl Download {
     #[must_use]
     pub fn is_rehearsal(&self) -> bool {
         self.source.is_rehearsal
+    }
+
+    #[must_use]
+    pub fn replaces_keys(&self) -> bool {
+        self.new_keys.is_some()
+    }
+
+    /// The secrets of the restored cluster.
+    pub(super) fn secrets(&self) -> &ServerSecrets {
+        self.new_keys
+            .as_ref()
+            .map_or(&self.contents.secrets, |keys| &keys.secrets)
     }
 
     /// The addresses of the members in the backup, and of the manager in its Swarm.

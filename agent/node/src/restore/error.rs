@@ -20,6 +20,8 @@ pub(super) type Result<T = ()> = std::result::Result<T, RestoreError>;
 pub enum RestoreError {
     #[error("cannot isolate this host from the original cluster")]
     Isolation(#[from] crate::firewall::isolation::IsolationError),
+    #[error("cannot close the Swarm's port while its CA is replaced")]
+    Firewall(#[from] crate::firewall::NftError),
     #[error(transparent)]
     Repository(#[from] VolumeError),
     #[error(transparent)]

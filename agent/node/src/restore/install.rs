@@ -8,8 +8,10 @@ use swarmer_api::credentials::{self, NodeCredentials, RESTORING};
 use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::membership::{authority, new_cluster};
 use swarmer_cluster::raft::snapshot;
+use swarmer_core::model::{Op, TokenRow};
 use swarmer_core::state::epoch::{Recovery, epoch_of};
 use swarmer_plan::offsite::{OFFSITE, Owner};
+use swarmer_plan::restore::new_keys::checklist;
 use swarmer_plan::restore::{NewCluster, StoppedService};
 use swarmer_plan::swarm::{Progress, Records, Revival, Source};
 use swarmer_plan::volumes::{AwaitedRestore, VOLUMES, Volumes};
@@ -19,12 +21,14 @@ use swarmer_runtime::task::clock;
 
 use super::OnStep;
 use super::download::Download;
-use super::error::{RestoreError, Result, cannot};
+use super::error::{RestoreError, Result, cannot, refused};
 use super::installed::{AwaitedVolume, Installed};
 use super::machine::Machine;
+use super::new_keys::FORMAT;
 use super::swarm::SwarmRecovery;
 use super::volumes::awaited;
 use crate::boot::load_node;
+use crate::docker::LocalEngine;
 use crate::firewall::isolation;
 use crate::offsite::record_after_restore;
 use crate::registry::import_blobs;
@@ -38,7 +42,10 @@ struct Installer<'a> {
     machine: &'a Machine,
     disk: DataDir,
     node: LocalNode,
+
+    /// The data keys of the restored cluster and of the backup.
     key: DataKey,
+    old_key: DataKey,
 }
 
 /// The Swarm after its recovery. All fields are empty if the backup has no Swarm.
@@ -47,6 +54,7 @@ struct RecoveredSwarm {
     recovery_record: Option<Revival>,
     node: Option<String>,
     stopped: Vec<StoppedService>,
+    with_host_access: Vec<String>,
 }
 
 /// Makes this machine the cluster's only server. `configuration` is the text that the command writes afterwards, if
@@ -61,7 +69,8 @@ pub async fn install(
     let node = load_node(&machine.config, &disk, machine.address);
     let installer = Installer {
         node: node.map_err(|error| RestoreError::Node(Box::new(error)))?,
-        key: DataKey::from_bytes(download.contents.secrets.data_key),
+        key: DataKey::from_bytes(download.secrets().data_key),
+        old_key: DataKey::from_bytes(download.contents.secrets.data_key),
         download,
         machine,
         disk,
@@ -73,7 +82,8 @@ pub async fn install(
         on_step("Isolating this host from the original cluster");
         isolation::isolate(disk.root(), &download.addresses()).await?;
     }
-    disk.write_atomic(RESTORING, b"", PRIVATE)?;
+    let keys = download.new_keys.as_ref().map(|keys| FORMAT.encode(keys));
+    disk.write_atomic(RESTORING, &keys.transpose()?.unwrap_or_default(), PRIVATE)?;
 
     let recovery = installer.take_over(on_step).await?;
     let images = machine.config.images();
@@ -98,6 +108,10 @@ pub async fn install(
         volumes: awaited_volumes(&volumes, &awaited),
         warnings: download.warnings(),
         is_rehearsal: download.is_rehearsal(),
+        new_keys: download
+            .replaces_keys()
+            .then(|| checklist(download.state(), &swarm.with_host_access))
+            .transpose()?,
     };
     installer.write_state(&recovery, swarm, awaited)?;
     installed.save(disk.root())?;
@@ -181,19 +195,73 @@ impl Installer<'_> {
             Records::read(state)?.next_revival(&self.node.member(), Source::Copy, state.time());
         let recovery = SwarmRecovery {
             machine: self.machine,
-            stored: StoredCopies::new(self.disk.clone(), self.key.clone()),
+            stored: StoredCopies::new(self.disk.clone(), self.old_key.clone()),
             snapshot,
             generation: next.value.generation,
             volumes: awaited.keys().cloned().collect(),
             is_rehearsal: self.download.is_rehearsal(),
+            replaces_keys: self.download.replaces_keys(),
         };
         let (record, stopped) = recovery.run().await?;
         self.disk.write_versioned(MEMORY, MEMORY_VERSION, &record)?;
+        let mut with_host_access = Vec::new();
+        if self.download.replaces_keys() {
+            remove_directory(&self.disk.path(SWARM_FILES.directory))?;
+            with_host_access = LocalEngine::new(&self.machine.config.docker.socket)
+                .services_with_host_access()
+                .await?;
+        }
         Ok(RecoveredSwarm {
+            with_host_access,
             recovery_record: Some(next.value.with(Progress::Done)),
             node: Some(record.node),
             stopped,
         })
+    }
+
+    /// Replaces the deploys' files, and returns the new name of each by its old one.
+    fn reseal_deploys(&self, names: BTreeSet<String>) -> Result<BTreeMap<String, String>> {
+        let [old, new] = [&self.old_key, &self.key]
+            .map(|key| StoredCopies::of_deploys(self.disk.clone(), key.clone()));
+        let mut digests = BTreeMap::new();
+        for name in names {
+            let plain = old
+                .read(&name)?
+                .ok_or_else(|| refused(format!("the backup's deploy {name} is missing")))?;
+            self.disk
+                .remove(&format!("{}/{name}", DEPLOY_FILES.directory))?;
+            digests.extend(
+                new.put(&new.seal(&plain)?, None)?
+                    .map(|digest| (name, digest)),
+            );
+        }
+        Ok(digests)
+    }
+
+    fn added_tokens(&self) -> Result<Vec<TokenRow>> {
+        let time = self.download.state().time();
+        let row = |token| {
+            Ok(new_cluster::token_row(
+                token,
+                &self.key,
+                "created by swarmer restore",
+                time,
+            )?)
+        };
+        self.download.tokens.iter().map(row).collect()
+    }
+
+    fn offsite_record(&self) -> Result<Op> {
+        let (state, source) = (self.download.state(), &self.download.source);
+        let mut offsite = record_after_restore(
+            state,
+            &self.key,
+            &source.address,
+            source.environment.clone(),
+        )?;
+        // Status shows this backup until the next one has listed the repository.
+        offsite.progress.backups = vec![self.download.backup.clone()];
+        Ok(OFFSITE.put(Some(&offsite), None)?)
     }
 
     fn write_state(
@@ -202,21 +270,17 @@ impl Installer<'_> {
         swarm: RecoveredSwarm,
         volumes: BTreeMap<String, AwaitedRestore>,
     ) -> Result {
-        let (mut state, source) = (self.download.state().clone(), &self.download.source);
-        let environment = source.environment.clone();
-        let mut offsite = record_after_restore(&state, &self.key, &source.address, environment)?;
-        // Status shows this backup until the next one has listed the repository.
-        offsite.progress.backups = vec![self.download.backup.clone()];
-        let mut tokens = Vec::new();
-        for token in &self.download.tokens {
-            let description = "created by swarmer restore";
-            tokens.push(new_cluster::token_row(
-                token,
-                &self.key,
-                description,
-                state.time(),
-            )?);
-        }
+        let mut state = self.download.state().clone();
+        let mut deploy_contents = self.copy_files(DEPLOY_FILES.directory)?;
+        let (tokens, records) = match &self.download.new_keys {
+            Some(keys) => {
+                let digests = self.reseal_deploys(deploy_contents)?;
+                keys.apply_to(&mut state, &self.old_key, &digests)?;
+                deploy_contents = digests.into_values().collect();
+                (keys.rows.clone(), Vec::new())
+            }
+            None => (self.added_tokens()?, vec![self.offsite_record()?]),
+        };
         let server = self.node.member();
         let cluster = NewCluster {
             recovery,
@@ -226,8 +290,8 @@ impl Installer<'_> {
             stopped: &swarm.stopped,
             volumes,
             listings: self.download.volumes.listings.clone(),
-            deploy_contents: self.copy_files(DEPLOY_FILES.directory)?,
-            records: vec![OFFSITE.put(Some(&offsite), None)?],
+            deploy_contents,
+            records,
             now: clock::unix_millis(),
         };
         cluster.apply_to(&mut state)?;
@@ -242,7 +306,7 @@ impl Installer<'_> {
 
     fn write_credentials(&self) -> Result {
         let (node, cluster) = (&self.node, self.download.cluster.cluster);
-        let secrets = self.download.contents.secrets.clone();
+        let secrets = self.download.secrets().clone();
         let credentials = NodeCredentials {
             node: node.id,
             cluster,

@@ -14,6 +14,7 @@ use swarmer_plan::swarm::Availability;
 use swarmer_runtime::disk;
 
 use super::error::{Result, cannot, refused};
+use super::new_keys::NewKeys;
 use crate::docker::{EngineError, LocalEngine};
 
 const FILE: &str = "restore.json";
@@ -41,6 +42,9 @@ pub struct Installed {
     pub warnings: Vec<String>,
     #[serde(default)]
     pub is_rehearsal: bool,
+    /// If the restore has replaced the keys: what the operator must still do.
+    #[serde(default)]
+    pub new_keys: Option<Vec<String>>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -65,8 +69,19 @@ impl Installed {
             .any(|name| data_dir.join(name).exists())
     }
 
-    /// Refuses to continue a rehearsal as a restore, or a restore as a rehearsal.
-    pub fn check_mode(data_dir: &Path, is_rehearsal: bool) -> Result {
+    /// Refuses to continue an interrupted restore with other options.
+    pub fn check_mode(data_dir: &Path, is_rehearsal: bool, replaces_keys: bool) -> Result {
+        let installed = Self::load(data_dir)?.map(|one| one.new_keys.is_some());
+        if replaces_keys && installed == Some(false) {
+            return Err(refused(
+                "this machine has been restored with the old keys: reinstall it before you use --new-keys",
+            ));
+        }
+        if !replaces_keys && (installed == Some(true) || NewKeys::load(data_dir)?.is_some()) {
+            return Err(refused(
+                "a restore with new keys has begun on this machine: continue it with --new-keys",
+            ));
+        }
         match (crate::firewall::isolation::is_saved(data_dir), is_rehearsal) {
             (true, false) => Err(refused(
                 "a rehearsal has begun on this machine: continue it with --rehearse, or restore on a fresh machine",

@@ -26,6 +26,7 @@ const STATE_BYTES: u64 = 200_000_000;
 
 /// A locked directory inside the data directory, which is deleted when this is dropped.
 pub struct WorkDirectory {
+    pub(super) data_dir: PathBuf,
     path: PathBuf,
     run: PathBuf,
     /// The data directory, if it did not exist before.
@@ -62,6 +63,7 @@ impl WorkDirectory {
         let run = path.join(random::u64().to_string());
         disk::make_directory(&run)?;
         Ok(Self {
+            data_dir: data_dir.to_owned(),
             path,
             run,
             created,

@@ -12,6 +12,7 @@ mod error;
 pub mod install;
 mod installed;
 mod machine;
+mod new_keys;
 mod swarm;
 mod volumes;
 

@@ -12,14 +12,16 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use swarmer_plan::restore::{StoppedService, is_at_rest, prepare_service, rehearsal};
+use swarmer_plan::restore::{StoppedService, is_at_rest, new_keys, prepare_service, rehearsal};
 use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::swarm::{EngineState, LocalRecord, Origin, SwarmCopy};
 use swarmer_runtime::task::clock;
 
 use super::error::{Result, cannot, refused};
 use super::machine::Machine;
 use crate::docker::{Edit, Engine as _, Filter, LocalEngine, NodeChange};
+use crate::firewall::nft::Nft;
 use crate::swarm::copies::{self, StoredCopies};
 use crate::swarm::{SWARM_PORT, networks};
 
@@ -28,6 +30,7 @@ const RENAMED: &str = "containers-during-swarmer-restore";
 /// A busy engine may give up in the middle of a recovery.
 const ATTEMPTS: usize = 3;
 const POLL: Duration = Duration::from_millis(100);
+const ROTATES_WITHIN: Duration = Duration::from_mins(3);
 const TASKS_END_WITHIN: Duration = Duration::from_mins(2);
 
 pub(super) struct SwarmRecovery<'a> {
@@ -38,6 +41,7 @@ pub(super) struct SwarmRecovery<'a> {
     /// The pinned volumes that have a backup.
     pub(super) volumes: BTreeSet<String>,
     pub(super) is_rehearsal: bool,
+    pub(super) replaces_keys: bool,
 }
 
 impl SwarmRecovery<'_> {
@@ -45,6 +49,11 @@ impl SwarmRecovery<'_> {
     pub(super) async fn run(&self) -> Result<(LocalRecord, Vec<StoppedService>)> {
         let engine = LocalEngine::new(&self.machine.config.docker.socket);
         let root = engine.info().await?.root;
+        if self.replaces_keys {
+            Nft::default()
+                .load(new_keys::TABLE, &new_keys::rules(SWARM_PORT))
+                .await?;
+        }
         let mut started = self.start(&engine, &root).await;
         for _ in 1..ATTEMPTS {
             if started.is_err() {
@@ -68,6 +77,10 @@ impl SwarmRecovery<'_> {
                 ));
             }
             tokio::time::sleep(POLL).await;
+        }
+        if self.replaces_keys {
+            replace_ca(&engine).await?;
+            Nft::default().load(new_keys::TABLE, "").await?;
         }
         allow_containers(Path::new(&root))?;
         let record = LocalRecord {
@@ -121,10 +134,10 @@ impl SwarmRecovery<'_> {
             if reasons.is_none() && self.is_rehearsal {
                 reasons = rehearsal::stop_service(&mut spec);
             }
-            if let Some(reasons) = reasons {
-                stopped.push(reasons);
+            if reasons.is_some() || is_run(string(&spec["Name"])) {
                 ids.insert(id.to_owned());
             }
+            stopped.extend(reasons);
             if spec != service["Spec"] {
                 let replaced = engine.edit_service(id, |_, present| {
                     present.clone_from(&spec);
@@ -136,6 +149,30 @@ impl SwarmRecovery<'_> {
         stopped.sort_by(|a, b| a.name.cmp(&b.name));
         Ok((stopped, ids))
     }
+}
+
+/// Rotates the Swarm's CA, which also replaces its join tokens. Docker rotates whenever the counter changes, and
+/// every recovery of the Swarm sets it to 0. The second rotation therefore keeps a later recovery from causing one.
+async fn replace_ca(engine: &LocalEngine) -> Result {
+    for counter in [1, 0] {
+        let (before, _) = engine.swarm_ca().await?;
+        let deadline = clock::now() + ROTATES_WITHIN;
+        loop {
+            // The engine interrupts requests while it changes its own certificate.
+            let last = match engine.swarm_ca().await {
+                Ok((ca, Some(settled))) if ca != before && settled == counter => break,
+                _ => engine.set_ca_counter(counter).await,
+            };
+            if clock::now() > deadline {
+                last?;
+                return Err(refused(
+                    "Docker did not replace the Swarm's CA in time: check its log with `journalctl -u docker`",
+                ));
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+    Ok(())
 }
 
 /// `root` is Docker's data directory.

@@ -16,6 +16,7 @@ use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
 use swarmer_cluster::store::Store;
 use swarmer_core::model::{CheckStatus, Ports};
 use swarmer_plan::services::checks::{CheckSpec, HttpProbe, Probe, cut_output};
+use swarmer_plan::spec::mask::{MARGIN, Secrets};
 use swarmer_runtime::http_client::{self, AddressFilter, Cause, HttpClient, without_password};
 use swarmer_runtime::task::Chain;
 use tokio::net::UdpSocket;
@@ -46,8 +47,8 @@ pub(super) struct Means {
     pub(super) node: String,
 }
 
-/// Runs a check once, for no longer than its timeout.
-pub(super) async fn run(spec: &CheckSpec, means: &Means) -> Finding {
+/// Runs a check once, for no longer than its timeout. Without `secrets`, an HTTP check has no output.
+pub(super) async fn run(spec: &CheckSpec, secrets: Option<Secrets>, means: &Means) -> Finding {
     let (limit, most) = (spec.timeout, spec.output_max);
     match &spec.probe {
         // Commands are ended at the timeout. The catalog answers at once.
@@ -59,16 +60,28 @@ pub(super) async fn run(spec: &CheckSpec, means: &Means) -> Finding {
         _ => {}
     }
     let finding = tokio::time::timeout(limit, answer(spec, means)).await;
-    finding.unwrap_or_else(|_| {
+    let mut finding = finding.unwrap_or_else(|_| {
         let what = target(&spec.probe);
         critical(format!("{what}: no answer within {limit:?}"))
-    })
+    });
+    if let Probe::Http(probe) = &spec.probe {
+        let masked = secrets.map(|mut secrets| {
+            secrets.add_query(&probe.url);
+            secrets.mask(&finding.output)
+        });
+        finding.output = masked.unwrap_or_default();
+    }
+    // The engine has masked and cut a command's output.
+    if !matches!(spec.probe, Probe::Command { .. }) {
+        finding.output = cut_output(finding.output, most);
+    }
+    finding
 }
 
 async fn answer(spec: &CheckSpec, means: &Means) -> Finding {
     let (reach, own_ports) = (spec.reach, means.own_ports);
     let allowed: AddressFilter = Arc::new(move |to| reach.allows(to, is_agent(to, own_ports)));
-    let mut finding = match &spec.probe {
+    match &spec.probe {
         Probe::Tcp { address } => tcp(address, &allowed).await,
         Probe::Udp { address } => udp(address, &allowed, spec.timeout / 2).await,
         Probe::Http(probe) => http(probe, spec, allowed).await,
@@ -80,14 +93,11 @@ async fn answer(spec: &CheckSpec, means: &Means) -> Finding {
                 );
             };
             let run = engine.run(container, args, spec.output_max, spec.timeout);
-            // Its output is cut already.
-            return command(run.await);
+            command(run.await)
         }
         // The others ask nobody.
         _ => critical("internal error: this type of health check cannot be run".into()),
-    };
-    finding.output = cut_output(finding.output, spec.output_max);
-    finding
+    }
 }
 
 /// Whether an agent with these ports listens at `to`, one of this host's addresses.
@@ -261,7 +271,10 @@ async fn follow(
         Cause::Tls(cause) => format!("tls: {cause}"),
         cause => cause.to_string(),
     })?;
-    Ok((answer.status(), read(answer, spec.output_max).await))
+    Ok((
+        answer.status(),
+        read(answer, spec.output_max.saturating_add(MARGIN)).await,
+    ))
 }
 
 /// The first bytes of a body; the rest is left unread.

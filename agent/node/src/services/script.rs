@@ -7,6 +7,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process_group};
 use swarmer_core::model::{CheckStatus, duration};
 use swarmer_plan::services::checks::{OUTPUT_MAX, Tail};
+use swarmer_plan::spec::mask::Secrets;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::unix::pipe::Receiver;
 use tokio::process::{Child, Command};
@@ -41,12 +42,12 @@ pub(super) async fn run(args: &[String], limit: Duration, most: usize) -> Findin
     match ended.await {
         Ok(Ok(status)) => {
             group.has_ended();
-            Finding::of_command(status.code().map(i64::from), tail.text())
+            Finding::of_command(status.code().map(i64::from), tail.text(&Secrets::default()))
         }
         Ok(Err(error)) => critical(format!("cannot read the command's result: {error}")),
         Err(_) => {
             let text = format!("Timed out ({}) running check", duration::format(limit));
-            critical(match tail.text() {
+            critical(match tail.text(&Secrets::default()) {
                 printed if printed.is_empty() => text,
                 printed => format!("{text}\n\n{printed}"),
             })

@@ -3,6 +3,7 @@
 //! A restricted token is never exchanged for a certificate, is not in the state's token table, and has no
 //! [`Role`](crate::model::Role). An older node therefore cannot mistake it for an operator's token (T10).
 
+pub mod join_tokens;
 pub mod previews;
 mod tokens;
 pub mod visibility;

@@ -1,20 +1,15 @@
 //! What viewers and deployers see of responses, service specifications and the cluster's status (T11).
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use std::sync::LazyLock;
 
-use regex::Regex;
 use serde_json::Value;
 use swarmer_core::model::{ClusterStatus, facts};
 
+use crate::spec::credentials::is_credential;
 use crate::spec::json::{container_spec, items, string};
-use crate::spec::labels::{IMAGE_LABEL, STACK_LABEL};
+use crate::spec::labels::STACK_LABEL;
+use crate::spec::mask::{HIDDEN, PUBLIC_LABELS, Secrets, mask_urls, variables};
 use crate::spec::one_off::RUN_STACK_LABEL;
-use crate::stacks::masking::{HIDDEN, is_credential};
-
-/// A shorter value may be an ordinary word, so it is masked only after its variable's name.
-const SHORTEST_SECRET: usize = 6;
 
 /// Fields of responses whose text comes from containers, checks or Docker, and may quote a secret.
 const FREE_TEXT_FIELDS: &str = "Output Notes What output evidence problem cause seen what decided error reason \
@@ -31,16 +26,6 @@ const HIDDEN_IN_SPEC: [&str; 4] = [
     "/ContainerSpec/Healthcheck/Test",
     "/LogDriver/Options",
 ];
-/// The labels whose values are shown. Any other label may hold a password.
-const PUBLIC_LABELS: [&str; 7] = [
-    STACK_LABEL,
-    IMAGE_LABEL,
-    "swarmer.host",
-    "swarmer.port",
-    "swarmer.cron",
-    "swarmer.cron.timezone",
-    "swarmer.cron.timeout",
-];
 /// What a deployer sees of a node's report. The other facts name services and volumes of other stacks.
 const DEPLOYER_FACTS: [&str; 6] = [
     facts::CERTIFICATE_EXPIRES,
@@ -51,12 +36,6 @@ const DEPLOYER_FACTS: [&str; 6] = [
     facts::SWARM_NODE,
 ];
 
-/// Matches the user and password of a URL.
-static URL_USER: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(r#"://[^\s"/]+@"#).ok());
-/// Matches a URL with its query.
-static URL_QUERY: LazyLock<Option<Regex>> =
-    LazyLock::new(|| Regex::new(r#"(://[^\s"?]+)\?[^\s"]*[^\s":,.)]"#).ok());
-
 /// The stack of a service or of a run, from its labels.
 #[must_use]
 pub fn stack_of(spec: &Value) -> Option<&str> {
@@ -66,17 +45,11 @@ pub fn stack_of(spec: &Value) -> Option<&str> {
         .or_else(|| labels[RUN_STACK_LABEL].as_str())
 }
 
-fn variables(spec: &Value) -> impl Iterator<Item = (&str, &str)> {
-    items(&container_spec(spec)["Env"]).filter_map(|entry| string(entry).split_once('='))
-}
-
 /// Masks the values of the services that one caller may see.
 #[derive(Debug, Default)]
 pub struct Mask {
-    /// `NAME=value` for each environment variable.
-    assignments: BTreeSet<String>,
-    /// The values that look like credentials, the longest first.
-    secrets: Vec<String>,
+    secrets: Secrets,
+
     /// Docker has not listed the services, so any output could contain a secret.
     hides_output: bool,
 }
@@ -87,38 +60,14 @@ impl Mask {
     #[must_use]
     pub fn of_stacks(is_visible: impl Fn(Option<&str>) -> bool, services: &Value) -> Self {
         let specs = items(services).flat_map(|one| [&one["Spec"], &one["PreviousSpec"]]);
-        let mut mask = Self {
-            hides_output: !services.is_array(),
-            ..Self::default()
-        };
+        let mut secrets = Secrets::default();
         for spec in specs.filter(|spec| is_visible(stack_of(spec))) {
-            mask.add(spec);
+            secrets.add(spec, container_spec(spec));
         }
-        // One secret may contain another, as a URL contains its password.
-        mask.secrets
-            .sort_by(|a, b| (Reverse(a.len()), a).cmp(&(Reverse(b.len()), b)));
-        mask.secrets.dedup();
-        mask
-    }
-
-    fn add(&mut self, spec: &Value) {
-        let container = container_spec(spec);
-        let assigned = variables(spec).filter(|(_, value)| !value.is_empty());
-        self.assignments
-            .extend(assigned.map(|(name, value)| format!("{name}={value}")));
-        let labels = [&spec["Labels"], &container["Labels"]];
-        let labels = labels.into_iter().filter_map(Value::as_object).flatten();
-        let labels = labels.map(|(name, value)| (name.as_str(), string(value)));
-        let labels = labels.filter(|(name, _)| !PUBLIC_LABELS.contains(name));
-        let values = variables(spec).chain(labels);
-        let credentials = values.filter(|(name, value)| is_credential(name, value));
-        let parts = credentials.flat_map(|(_, value)| value.lines().chain(url_password(value)));
-        // Masking a part of the service's name or image would reveal the value.
-        let public = [string(&spec["Name"]), string(&container["Image"])];
-        let parts = parts.filter(|part| {
-            part.len() >= SHORTEST_SECRET && !public.iter().any(|name| name.contains(part))
-        });
-        self.secrets.extend(parts.map(str::to_owned));
+        Self {
+            secrets,
+            hides_output: !services.is_array(),
+        }
     }
 
     /// Masks a JSON response of the API.
@@ -140,7 +89,7 @@ impl Mask {
                     self.field(name, value);
                 }
             }
-            Value::String(text) if is_in(FREE_TEXT_FIELDS) => *text = self.text(text),
+            Value::String(text) if is_in(FREE_TEXT_FIELDS) => *text = self.secrets.mask(text),
             Value::String(text) => *text = mask_setting(text),
             _ => {}
         }
@@ -150,44 +99,10 @@ impl Mask {
     fn fact(&self, fact: &mut Value) {
         match serde_json::from_str(string(fact)) {
             Ok(mut document @ (Value::Array(_) | Value::Object(_))) => {
-                each_string(&mut document, &|text| *text = self.text(text));
+                each_string(&mut document, &|text| *text = self.secrets.mask(text));
                 *fact = document.to_string().into();
             }
             _ => self.field("", fact),
-        }
-    }
-
-    fn text(&self, text: &str) -> String {
-        let mut text = text.to_owned();
-        for secret in &self.secrets {
-            if text.contains(secret) {
-                text = text.replace(secret, HIDDEN);
-            }
-        }
-        if text.contains('=') {
-            // Of two values that begin alike, the longer one comes first.
-            for assignment in self.assignments.iter().rev() {
-                mask_assignment(&mut text, assignment);
-            }
-        }
-        mask_urls(&text)
-    }
-}
-
-fn url_password(value: &str) -> Option<&str> {
-    let (user, _) = value.split_once("://")?.1.rsplit_once('@')?;
-    Some(user.split_once(':')?.1)
-}
-
-/// Masks the value wherever the text has `NAME=value` as a whole word.
-fn mask_assignment(text: &mut String, assignment: &str) {
-    let is_word = |c: char| c.is_alphanumeric() || c == '_';
-    let value_at = assignment.find('=').map_or(0, |at| at + 1);
-    let starts: Vec<usize> = text.match_indices(assignment).map(|(at, _)| at).collect();
-    for start in starts.into_iter().rev() {
-        let end = start + assignment.len();
-        if !text[..start].ends_with(is_word) && !text[end..].starts_with(is_word) {
-            text.replace_range(start + value_at..end, HIDDEN);
         }
     }
 }
@@ -200,19 +115,6 @@ fn mask_setting(text: &str) -> String {
         }
         _ => mask_urls(text),
     }
-}
-
-fn mask_urls(text: &str) -> String {
-    if !text.contains("://") {
-        return text.to_owned();
-    }
-    let (Some(user), Some(query)) = (URL_USER.as_ref(), URL_QUERY.as_ref()) else {
-        return HIDDEN.to_owned();
-    };
-    let text = user.replace_all(text, format!("://{HIDDEN}@"));
-    // The parenthesis of a value that is masked already would be left behind.
-    let text = query.replace_all(&text, format!("${{1}}?{HIDDEN}"));
-    text.replace(&format!("?{HIDDEN})"), &format!("?{HIDDEN}"))
 }
 
 fn each_string(value: &mut Value, change: &dyn Fn(&mut String)) {
@@ -281,7 +183,7 @@ pub fn limit_status(status: &mut ClusterStatus, stack: &str, services: &Value) {
     let specs = items(services).map(|one| &one["Spec"]);
     let mut own = BTreeSet::new();
     for spec in specs.filter(|spec| stack_of(spec) == Some(stack)) {
-        let registered = variables(spec)
+        let registered = variables(container_spec(spec))
             .filter(|(name, _)| name.starts_with("SERVICE_") && name.ends_with("_NAME"));
         own.extend(registered.map(|(_, name)| name));
         own.insert(string(&spec["Name"]));

@@ -10,7 +10,7 @@ use swarmer_core::state::Record;
 use crate::codes;
 use crate::spec::checksum::checksum;
 use crate::spec::json::{string, unix_millis};
-use crate::spec::task::{TaskState, TaskView};
+use crate::spec::task::{TaskState, TaskView, masked_error};
 
 /// By the name of the service.
 pub const CRASHES: Record<Crashes> = Record::new("crashes/");
@@ -92,7 +92,7 @@ impl Crash {
             node: node.to_owned(),
             time,
             exit_code: container["ExitCode"].as_i64().unwrap_or(0),
-            error: string(&status["Err"]).to_owned(),
+            error: masked_error(task),
             version: u32::try_from(checksum(task["Spec"].to_string()) >> 32).unwrap_or(0),
         })
     }

@@ -9,6 +9,7 @@ mod disks;
 mod epochs;
 mod exits;
 mod images;
+mod keys;
 mod limits;
 mod lost_volumes;
 mod machines;
@@ -72,6 +73,7 @@ pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
     findings.extend(pinned::findings(status));
     findings.extend(backups::findings(status));
     findings.extend(offsite::findings(status));
+    findings.extend(keys::findings(status));
     findings.extend(volumes::findings(status));
     findings.extend(volume_versions::finding(status));
     findings.extend(proxy::findings(status));

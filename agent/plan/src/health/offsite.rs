@@ -1,5 +1,5 @@
 //! Findings about the off-site backup, and the line of `swarmer status` on backups. The findings are warnings, so
-//! they never block an upgrade. A cluster without an off-site backup has none.
+//! they never block an upgrade.
 
 use swarmer_core::model::{ClusterStatus, Finding, duration};
 
@@ -37,10 +37,25 @@ pub fn backups_line(status: &ClusterStatus) -> Option<String> {
 }
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
-    let offsite = summary(status).filter(|offsite| !offsite.to.is_empty());
-    let found = offsite.map(|offsite| findings_of(&offsite, status.swarm.locked, status.time));
-    let found = found.into_iter().flatten();
+    let found = match summary(status) {
+        Some(offsite) if offsite.needs_repository => vec![needs_repository()],
+        Some(offsite) if !offsite.to.is_empty() => {
+            findings_of(&offsite, status.swarm.locked, status.time)
+        }
+        _ => Vec::new(),
+    }
+    .into_iter();
     found.map(|finding| finding.set_apart(true)).collect()
+}
+
+fn needs_repository() -> Finding {
+    Finding::warns(
+        codes::OFFSITE_NEEDS_REPOSITORY,
+        SUBJECT,
+        "has stopped, because the cluster has new keys",
+    )
+    .cost("This cluster is not backed up off-site.")
+    .next("Run `swarmer backup to URL` with an empty repository, or `swarmer backup off`.")
 }
 
 fn findings_of(offsite: &Summary, is_locked: bool, now: u64) -> Vec<Finding> {

@@ -19,7 +19,7 @@ use crate::spec::labels::STACK_LABEL;
 use crate::spec::node::NodeView;
 use crate::spec::pins::ServiceVolumes;
 use crate::spec::stopped::is_stopped;
-use crate::spec::task::{TaskState, TaskView};
+use crate::spec::task::{TaskState, TaskView, masked_error};
 use crate::volumes::{VolumeJobKind, VolumeRequest, Volumes};
 
 const MINUTE: u64 = 60_000;
@@ -287,7 +287,7 @@ fn is_down(node: Option<&Value>) -> bool {
 /// `task` is null if the service has none. `elapsed` counts from the run's start.
 fn follow_task(run: &mut Run, task: &Value, node: Option<&Value>, elapsed: u64, now: u64) {
     let status = &task["Status"];
-    let (state, error) = (string(&status["State"]), string(&status["Err"]));
+    let (state, error) = (string(&status["State"]), &*masked_error(task));
     if let Some(node) = node {
         run.node = Some(string(&node["Description"]["Hostname"]).to_owned());
     }

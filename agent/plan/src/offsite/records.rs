@@ -20,13 +20,16 @@ const KEPT_ANSWERS: usize = 8;
 #[serde(default)]
 pub struct Offsite {
     /// The recovery key, encrypted with the data key. It is created before the first repository and never changes,
-    /// so it opens every off-site repository that the cluster has ever used.
+    /// so it opens every off-site repository that the cluster has used since its keys were created.
     pub key: String,
     pub setting: Option<Setting>,
     /// The leader works on the first request.
     pub requests: Vec<Request>,
     pub answers: Vec<Answer>,
     pub progress: Progress,
+    /// A restore with new keys has ended the backups, and no operator has turned them off since.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub needs_repository: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -111,6 +114,9 @@ pub struct Summary {
     pub since: u64,
     /// The time of the newest complete backup.
     pub newest: Option<u64>,
+    /// See [`Offsite::needs_repository`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_repository: bool,
     pub health: Health,
 }
 
@@ -136,7 +142,10 @@ impl Offsite {
     #[must_use]
     pub fn summary(&self) -> Summary {
         let Some(setting) = &self.setting else {
-            return Summary::default();
+            return Summary {
+                needs_repository: self.needs_repository,
+                ..Summary::default()
+            };
         };
         let newest = self.progress.backups.iter().rfind(|one| one.complete);
         Summary {
@@ -145,6 +154,7 @@ impl Offsite {
             since: self.progress.since,
             newest: newest.map(|backup| backup.time),
             health: self.progress.health.clone(),
+            needs_repository: false,
         }
     }
 
@@ -197,6 +207,7 @@ impl Offsite {
 
     /// Ends the backups and cancels all requests. The key stays.
     pub fn turn_off(&mut self) {
+        self.needs_repository = false;
         (self.setting, self.progress) = (None, Progress::default());
         for request in self.requests.clone() {
             self.answer(Answer {

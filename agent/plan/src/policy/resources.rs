@@ -11,7 +11,9 @@ use super::specs::{entries, has_driver_options, is_empty, is_reserved_label};
 use crate::proxy::{auth_service_names, misspelled, of_traefik, sites};
 use crate::services::registrator::given_names;
 use crate::spec::json::{container_spec, endpoint_ports, items, string};
-use crate::spec::labels::{ALLOWED_NAMES, CACHE_LABEL, IMAGE_LABEL, SHARED_LABEL, STACK_LABEL};
+use crate::spec::labels::{
+    ALLOWED_NAMES, CACHE_LABEL, IMAGE_LABEL, REPLICATE_LABEL, SHARED_LABEL, STACK_LABEL,
+};
 use crate::spec::pins::pinned_by;
 use crate::spec::stack::Stack;
 use crate::spec::stopped::STOPPED_LABEL;
@@ -26,13 +28,14 @@ pub(super) const FILE_REFERENCES: [(Kind, &str, &str, &str); 2] = [
 ];
 /// The reserved labels that only affect their own service, or whose values are checked as resources. Each also
 /// stands for the labels below it, such as `swarmer.cron.timeout`.
-const OWN_LABELS: [&str; 24] = [
+const OWN_LABELS: [&str; 25] = [
     STACK_LABEL,
     IMAGE_LABEL,
     CACHE_LABEL,
     SHARED_LABEL,
     ALLOWED_NAMES,
     STOPPED_LABEL,
+    REPLICATE_LABEL,
     "swarmer:finished",
     "swarmer:may-finish",
     "swarmer.allow",

@@ -83,6 +83,12 @@ fn mount_problem(mount: &Value) -> Option<String> {
             "mounts the volume {source} with a driver or driver options"
         )),
         "volume" | "tmpfs" => None,
+        "bind"
+            if mount["ReadOnly"] == true
+                && ["/etc/localtime", "/etc/timezone"].contains(&source) =>
+        {
+            None
+        }
         _ if source.ends_with("docker.sock") => Some(format!("mounts the Docker socket {source}")),
         _ => Some(format!("mounts the host path {source}")),
     }

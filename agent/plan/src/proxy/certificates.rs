@@ -74,7 +74,7 @@ impl Certificate {
         !self.order.is_empty() && is_same_ca(&self.order_at, ca)
     }
 
-    pub(super) fn is_uploaded(&self) -> bool {
+    pub(crate) fn is_uploaded(&self) -> bool {
         self.by == BY_HAND || self.by == REMOVED
     }
 

@@ -4,6 +4,7 @@
 
 mod backups;
 mod configuration;
+pub mod new_keys;
 pub mod rehearsal;
 mod services;
 mod state;

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::spec::json::{container_spec, items, string};
+use crate::spec::one_off::is_run;
 use crate::spec::pins::ServiceVolumes;
 use crate::spec::task::{TaskState, TaskView};
 
@@ -27,6 +28,11 @@ pub fn prepare_service(spec: &mut Value, restored: &BTreeSet<String>) -> Option<
     // The restored Swarm would start an interrupted run of a scheduled job again.
     if crate::jobs::job_of(spec).is_some() {
         crate::jobs::disable(spec);
+        return None;
+    }
+    // A one-off command must not run a second time.
+    if is_run(&service.name) && service.replicas.is_some() {
+        spec["Mode"]["Replicated"]["Replicas"] = json!(0);
         return None;
     }
     if service.replicas == Some(0) {

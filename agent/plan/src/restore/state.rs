@@ -38,7 +38,7 @@ pub struct NewCluster<'a> {
     pub recovery: &'a Recovery,
     /// The only member.
     pub server: &'a Member,
-    /// They are added to the tokens in the backup, which stay valid.
+    /// They are added to the tokens in the state.
     pub tokens: Vec<TokenRow>,
     /// The finished recovery of the Swarm. `None`: the backup has no Swarm, so the agent creates one.
     pub swarm: Option<Revival>,
@@ -59,7 +59,11 @@ impl NewCluster<'_> {
         // Workers go first, because one of them may have the new server's name or address.
         let workers = state.members().filter(|member| member.role != Role::Server);
         for worker in workers.map(|member| member.id).collect::<Vec<_>>() {
-            self.apply(state, Op::MemberRemove(worker, RemovalReason::Asked))?;
+            apply(
+                state,
+                self.now,
+                Op::MemberRemove(worker, RemovalReason::Asked),
+            )?;
         }
         state.recover(self.recovery)?;
         let mut changes = vec![Op::MemberJoin(Box::new(self.server.clone()))];
@@ -89,18 +93,9 @@ impl NewCluster<'_> {
             changes.extend(super::rehearsal::changes(state)?);
         }
         changes.extend(self.stopped.iter().map(event));
-        changes.into_iter().try_for_each(|op| self.apply(state, op))
-    }
-
-    fn apply(&self, state: &mut State, op: Op) -> Result<(), StateError> {
-        let command = Command {
-            clock: self.now,
-            ..Command::new(state.time(), op)
-        };
-        match state.apply(state.index() + 1, &command, &mut Vec::new()) {
-            Reply::Refused(refusal) => Err(StateError::Refused(refusal)),
-            _ => Ok(()),
-        }
+        changes
+            .into_iter()
+            .try_for_each(|op| apply(state, self.now, op))
     }
 
     /// Every volume keeps its lost owner, so that no node gets its label before its data (V1).
@@ -184,6 +179,17 @@ impl NewCluster<'_> {
     }
 }
 
+pub(super) fn apply(state: &mut State, clock: u64, op: Op) -> Result<(), StateError> {
+    let command = Command {
+        clock,
+        ..Command::new(state.time(), op)
+    };
+    match state.apply(state.index() + 1, &command, &mut Vec::new()) {
+        Reply::Refused(refusal) => Err(StateError::Refused(refusal)),
+        _ => Ok(()),
+    }
+}
+
 fn cancel_jobs(volume: &mut Volume) {
     (volume.job, volume.request, volume.blocked) = (None, None, None);
     volume.stopped = false;
@@ -209,11 +215,11 @@ pub(super) fn record_backups(volume: &mut Volume, listing: &BTreeMap<u64, String
     volume.backups = backups.collect();
 }
 
-fn put<T: Serialize>(record: &Record<T>, value: &T) -> Result<Op, RecordError> {
+pub(super) fn put<T: Serialize>(record: &Record<T>, value: &T) -> Result<Op, RecordError> {
     record.put(Some(value), None)
 }
 
-fn delete_all(state: &State, prefix: &str) -> Vec<Op> {
+pub(super) fn delete_all(state: &State, prefix: &str) -> Vec<Op> {
     let entries = state.internal_under(prefix);
     let keys = entries.map(|(key, ..)| key.to_owned());
     keys.map(|key| Op::put_raw(key, None)).collect()

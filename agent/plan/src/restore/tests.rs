@@ -332,3 +332,11 @@ fn e4_a_rehearsal_stops_every_kind_of_service() {
         );
     }
 }
+
+#[test]
+fn a_one_off_command_is_neither_repeated_nor_listed() {
+    let mut spec = service(&json!([]), &["node.hostname == w1"]);
+    spec["Name"] = json!("app-run-0a1b2c3d4e5f");
+    assert_eq!(prepare_service(&mut spec, &BTreeSet::new()), None);
+    assert_eq!(spec["Mode"]["Replicated"]["Replicas"], 0);
+}

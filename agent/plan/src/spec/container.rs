@@ -8,6 +8,8 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::mask::Secrets;
+
 #[derive(Clone, Default, PartialEq)]
 pub struct Container {
     pub id: String,
@@ -35,6 +37,7 @@ pub struct Container {
     pub stop_timeout: Option<u64>,
     /// `docker inspect` without the environment, for tags with fields.
     pub inspect: Value,
+    pub secrets: Secrets,
 }
 
 /// Without labels, environment and `inspect`, which may contain secrets.

@@ -5,6 +5,7 @@ use serde::de::value::{Error, StrDeserializer};
 use serde_json::Value;
 
 use super::json::{items, string, unix_millis};
+use super::mask::Secrets;
 use super::node::NodeView;
 use super::placement::meets;
 
@@ -198,4 +199,14 @@ pub fn is_current(task: &Value, node: &Value, service: &Value) -> bool {
 fn qualifies(node: &Value, service: &Value) -> bool {
     let mut constraints = items(&service["Spec"]["TaskTemplate"]["Placement"]["Constraints"]);
     !node.is_null() && constraints.all(|one| meets(node, string(one)))
+}
+
+/// Docker's error for a task, with the task's secrets masked. It quotes a command that cannot be started.
+#[must_use]
+pub fn masked_error(task: &Value) -> String {
+    let (error, mut secrets) = (string(&task["Status"]["Err"]), Secrets::default());
+    if error.contains(['"', '=']) {
+        secrets.add(task, &task["Spec"]["ContainerSpec"]);
+    }
+    secrets.mask(error)
 }

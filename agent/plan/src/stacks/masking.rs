@@ -4,17 +4,14 @@
 //! literally and it does not look like a credential. The structure of a service stays readable even if it comes
 //! from a variable: its image, ports, mounts, networks, its schedule, and the numbers and constraints under `deploy`.
 
-mod credentials;
-
 use std::cmp::Reverse;
 
-pub(crate) use self::credentials::is_credential;
 use super::stack_changes::{Change, StackPlan, is_command, service_changes};
+use crate::spec::credentials::is_credential;
 use crate::spec::job_labels;
+pub use crate::spec::mask::HIDDEN;
 use crate::spec::stack::Stack;
 
-/// Replaces a masked value.
-pub const HIDDEN: &str = "(hidden)";
 /// How a plan shows a variable without a value, and one with an empty value.
 const NO_VALUE: [&str; 2] = ["(none)", "\"\""];
 /// In the text of a mount, the volume's own options begin with one of these.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::spec::json::{container_spec, items, string};
-use crate::spec::task::{TaskState, TaskView};
+use crate::spec::task::{TaskState, TaskView, masked_error};
 
 /// The longest wait for a task that is still being prepared, or whose health check has not passed yet.
 pub const LONGEST_START: Duration = Duration::from_mins(10);
@@ -71,7 +71,10 @@ pub fn task_start(
         if earlier.contains(string(&task["ID"])) {
             continue;
         }
-        let (state, error) = (TaskView::of(task).raw_state(), &task["Status"]["Err"]);
+        let (state, error) = (
+            TaskView::of(task).raw_state(),
+            Some(masked_error(task)).filter(|error| !error.is_empty()),
+        );
         let is_wanted = matches!(
             TaskView::of(task).desired_state(),
             TaskState::Running | TaskState::Ready
@@ -81,10 +84,10 @@ pub fn task_start(
             (true, TaskState::Complete) => return TaskStart::Running,
             (true, TaskState::Failed | TaskState::Rejected) => {
                 failures += 1;
-                reason = error.as_str().or(reason);
+                reason = error.or(reason);
             }
             (true, _) => is_starting |= is_wanted,
-            (false, TaskState::Pending) if is_wanted => reason = reason.or(error.as_str()),
+            (false, TaskState::Pending) if is_wanted => reason = reason.or(error),
             (false, _) => {}
         }
     }
@@ -97,7 +100,7 @@ pub fn task_start(
         return TaskStart::Waiting;
     }
     let timeout = || format!("no task was running after {} s", limit.as_secs());
-    TaskStart::Failed(reason.map_or_else(timeout, str::to_owned))
+    TaskStart::Failed(reason.unwrap_or_else(timeout))
 }
 
 #[cfg(test)]

@@ -18,9 +18,9 @@ use swarmer_core::model::{
     ClusterId, KeyFingerprint, Name, NodeId, REGISTRY_SERVICE, Role, TokenId,
 };
 
-const CA_LIFETIME: Duration = Duration::from_secs(3650 * 24 * 3600);
+const CA_LIFETIME: Duration = Duration::from_secs(36_500 * 24 * 3600);
 const LEAF_LIFETIME: Duration = Duration::from_secs(72 * 3600);
-/// Every CA is valid from here on (2000-01-01), and at least until ten years after the second date
+/// Every CA is valid from here on (2000-01-01), and at least until 100 years after the second date
 /// (2026-01-01): the clock of the machine that makes it may be wrong.
 const CA_BEGINS: Duration = Duration::from_secs(946_684_800);
 const CA_MADE: Duration = Duration::from_secs(1_767_225_600);

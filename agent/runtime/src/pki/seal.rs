@@ -1,4 +1,4 @@
-//! Encryption at rest: the data key for the cluster's secrets, and its own encryption by a token.
+//! Encryption at rest: the data key for the cluster's secrets.
 
 use std::fmt;
 
@@ -8,8 +8,6 @@ use super::{PkiError, random};
 
 /// The first byte of everything encrypted.
 const VERSION: u8 = 1;
-/// The context of a data key that is encrypted by a token.
-const WRAPPED: &str = "data-key";
 
 /// The random key with which the CA's key and other secrets are encrypted (T4). All servers have it.
 #[derive(Clone)]
@@ -27,8 +25,7 @@ pub enum SealError {
         "cannot decrypt {context}: the data was encrypted with another key or for another purpose, or has been modified"
     )]
     WrongKey { context: String },
-    #[error("a data key must have 32 bytes, not {found}")]
-    NotADataKey { found: usize },
+
     #[error("cannot encrypt {context}: the data is too long")]
     TooLong { context: String },
 }
@@ -55,19 +52,6 @@ impl fmt::Debug for DataKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("DataKey(..)")
     }
-}
-
-/// Encrypts the data key with a key derived from a token.
-pub(super) fn wrap(under: &[u8; 32], key: &DataKey) -> Result<Vec<u8>, PkiError> {
-    Ok(seal_under(under, WRAPPED, &key.0)?)
-}
-
-/// Opens what [`wrap`] made.
-pub(super) fn unwrap(under: &[u8; 32], wrapped: &[u8]) -> Result<DataKey, PkiError> {
-    let bytes = open_under(under, WRAPPED, wrapped)?;
-    let found = bytes.len();
-    let key = bytes.try_into();
-    Ok(DataKey(key.map_err(|_| SealError::NotADataKey { found })?))
 }
 
 /// Encrypts `plain` with ChaCha20-Poly1305 (RFC 8439): version byte, random nonce, ciphertext, tag.

@@ -9,7 +9,7 @@ use super::base32::{self, DecodeError};
 use super::derive::{hkdf, sha256};
 use super::join_key::{JoinFingerprint, JoinKey};
 use super::proof::ProofKey;
-use super::seal::{self, DataKey};
+
 use super::{PkiError, random};
 
 pub(super) const PREFIX: &str = "swarmer-";
@@ -192,23 +192,6 @@ impl Token {
     #[must_use]
     pub fn join_fingerprint(&self) -> Option<JoinFingerprint> {
         self.join
-    }
-
-    /// Encrypts the data key with this server token, for recovery.
-    pub fn wrap(&self, key: &DataKey) -> Result<Vec<u8>, PkiError> {
-        seal::wrap(&self.wrapping_key()?, key)
-    }
-
-    /// Decrypts what [`wrap`](Self::wrap) made.
-    pub fn unwrap(&self, wrapped: &[u8]) -> Result<DataKey, PkiError> {
-        seal::unwrap(&self.wrapping_key()?, wrapped)
-    }
-
-    fn wrapping_key(&self) -> Result<[u8; 32], TokenError> {
-        match self.role {
-            Role::Server => Ok(hkdf(&self.secret, "wrap")),
-            Role::Worker | Role::Operator => Err(self.not_a_server()),
-        }
     }
 
     fn not_a_server(&self) -> TokenError {

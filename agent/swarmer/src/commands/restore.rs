@@ -36,7 +36,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let existing = path.exists().then(|| read_config(path)).transpose()?;
     let data_dir = existing.as_ref().map(|config| config.data_dir.clone());
     let data_dir = data_dir.unwrap_or_else(|| DATA_FOLDER.into());
-    Installed::check_mode(&data_dir, arguments.rehearse).map_err(unchanged)?;
+    Installed::check_mode(&data_dir, arguments.rehearse, arguments.new_keys).map_err(unchanged)?;
     let installed = match Installed::load(&data_dir).map_err(unchanged)? {
         Some(installed) if !options.dry_run => {
             show_step("Continuing the interrupted restore");

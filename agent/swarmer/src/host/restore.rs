@@ -22,7 +22,12 @@ pub(super) async fn describe(source: BackupSource) -> Result<(), Failure> {
     let program =
         std::env::current_exe().map_err(|error| Failure::file("find", "this program", error))?;
     let work = WorkDirectory::open(&program.with_file_name("backup")).map_err(unchanged)?;
-    Installed::check_mode(Path::new(DATA_DIR), source.is_rehearsal).map_err(unchanged)?;
+    Installed::check_mode(
+        Path::new(DATA_DIR),
+        source.is_rehearsal,
+        source.replaces_keys,
+    )
+    .map_err(unchanged)?;
     let is_named = source.backup.is_some();
     let download = Box::pin(restore::begin(source, work, &|_| {})).await?;
     let installed = Installed::load(Path::new(DATA_DIR)).map_err(unchanged)?;
@@ -48,6 +53,7 @@ pub(super) async fn describe(source: BackupSource) -> Result<(), Failure> {
         manager: download.former_manager().map(|address| address.ip()),
         running: download.running_servers().await,
         addresses: download.addresses(),
+        replaces_keys: download.replaces_keys(),
         description: restore::report::plan(&download, None),
     })
 }
@@ -58,7 +64,12 @@ fn on_step(step: &str) {
 
 pub(super) async fn run(request: Restore) -> Result<(), Failure> {
     let _lock = record::lock(false)?;
-    Installed::check_mode(Path::new(DATA_DIR), request.source.is_rehearsal).map_err(unchanged)?;
+    Installed::check_mode(
+        Path::new(DATA_DIR),
+        request.source.is_rehearsal,
+        request.source.replaces_keys,
+    )
+    .map_err(unchanged)?;
     let path = Path::new(NODE_CONFIG);
     let installed = match Installed::load(Path::new(DATA_DIR)).map_err(unchanged)? {
         Some(installed) => installed,

@@ -47,6 +47,8 @@ pub(crate) async fn begin(
         backup: source.backup,
         skips_volume_check: source.skips_volume_check,
         is_rehearsal: source.is_rehearsal,
+        replaces_keys: source.replaces_keys,
+        token: source.token,
     };
     Box::pin(Download::begin(source, work, on_step))
         .await

@@ -9,6 +9,7 @@ use swarmer_cli::terminal::output;
 use swarmer_core::model::{duration, size};
 use swarmer_node::restore::{Download, Installed, Machine};
 use swarmer_plan::proxy::zone::ZONE;
+use swarmer_plan::restore::new_keys::OLD_BACKUPS;
 use swarmer_runtime::task::clock;
 
 use super::agent::VolumeResult;
@@ -53,10 +54,10 @@ pub(crate) fn plan(download: &Download, machine: Option<&Machine>) -> Vec<String
         format!("It contains: {}.", parts.join(", ")),
     ];
     let consequences = [
-        "Everything written since then is lost, and tokens that were revoked since then are valid again.".to_owned(),
+        match download.replaces_keys() { true => "Everything written since then is lost. The cluster gets new keys, so all tokens, logins and issued certificates end.", false => "Everything written since then is lost, and tokens that were revoked since then are valid again." }.to_owned(),
         match machine {
             Some(machine) => format!("This machine becomes the cluster's only server, at {}, and takes over the repository.", machine.address),
-            None => "The restored cluster takes over the repository.".to_owned(),
+            None if download.replaces_keys() => "The restored cluster will need a new repository for its backups.".to_owned(), None => "The restored cluster takes over the repository.".to_owned(),
         },
         format!("These former members are removed: {}.", members.join(", ")),
         "If any of them still runs, services run twice. If a server has survived, run `swarmer recover` there instead.".to_owned(),
@@ -89,6 +90,7 @@ pub(crate) fn print(
             "cluster": installed.cluster, "node": installed.node, "join": installed.rpc,
             "backup_time": installed.backup_time, "tokens": tokens, "volumes": volumes,
             "stopped": installed.stopped, "warnings": installed.warnings, "not_running": not_running,
+            "new_keys": installed.new_keys,
         }));
     }
     let mut lines = vec![format!(
@@ -99,6 +101,8 @@ pub(crate) fn print(
     lines.extend(services::lines(not_running));
     let earlier = if installed.is_rehearsal {
         "do not work in this rehearsal"
+    } else if installed.new_keys.is_some() {
+        "no longer work"
     } else {
         "stay valid"
     };
@@ -117,6 +121,7 @@ pub(crate) fn print(
             "Do not give a machine the address {former} until all servers have joined, because the Swarm knows this server under that address until then."
         ));
     }
+    lines.extend(installed.new_keys.as_ref().map(|_| OLD_BACKUPS.to_owned()));
     output::line(&lines.join("\n"))
 }
 
@@ -151,6 +156,17 @@ pub(crate) fn summary(installed: &Installed, volumes: &[VolumeResult]) -> Vec<St
             service.reasons.join("; ")
         ));
         lines.push(format!("    {}", service.start));
+    }
+    if let Some(steps) = &installed.new_keys {
+        lines.extend([
+            String::new(),
+            "The cluster has new keys. These steps remain:".to_owned(),
+        ]);
+        lines.extend(
+            steps
+                .iter()
+                .map(|step| format!("  - {}", step.replace(char::is_control, " "))),
+        );
     }
     lines
 }

@@ -132,6 +132,35 @@ fn no_file_is_too_long() {
 }
 
 #[test]
+fn e5_a_restore_with_new_keys_knows_every_place_that_encrypts() {
+    let seals = |source: &Source| {
+        source.tokens.windows(3).any(|at| {
+            at[1].text == "seal" && at[2].text == "(" && !["fn", "."].contains(&at[0].text.as_str())
+        })
+    };
+    let found = all_sources()
+        .into_iter()
+        .filter(seals)
+        .map(|source| source.name);
+    let found = BTreeSet::from_iter(found.filter(|name| !name.contains("/raft/log/")));
+    let known = [
+        "cluster/src/membership/new_cluster.rs",
+        "cluster/src/recovery/mod.rs",
+        "node/src/alerts/targets.rs",
+        "node/src/proxy/acme_account.rs",
+        "node/src/proxy/records.rs",
+        "node/src/restore/new_keys.rs",
+        "node/src/swarm/copies/stored.rs",
+        "node/src/volumes/record.rs",
+    ];
+    assert_eq!(
+        Vec::from_iter(found),
+        known,
+        "handle the new secret in node/src/restore/new_keys.rs"
+    );
+}
+
+#[test]
 fn the_decisions_are_pure() {
     let all = all_sources();
     let below = |path| {

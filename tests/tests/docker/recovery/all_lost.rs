@@ -1,6 +1,7 @@
 //! All machines of a cluster are lost, and `swarmer restore` brings it back from S3 on a machine with another name
 //! and address.
 
+mod new_keys;
 mod rehearsal;
 pub(crate) mod site;
 

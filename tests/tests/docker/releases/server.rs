@@ -33,7 +33,7 @@ pub(super) fn needs() -> Vec<Need> {
     [lab::ENGINE_NEEDS, pebble::NEEDS, &programs].concat()
 }
 
-pub(super) fn machine(node: &Node) -> Result<Arc<Machine>> {
+pub(crate) fn machine(node: &Node) -> Result<Arc<Machine>> {
     match node.place() {
         Place::Machine(machine) => Ok(machine),
         Place::Loopback => bail!("{} is not on a machine of a lab", node.name()),

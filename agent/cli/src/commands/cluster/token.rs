@@ -1,5 +1,7 @@
 //! `swarmer token`.
 
+mod revocation;
+
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
@@ -8,10 +10,11 @@ use serde_json::{Value, json};
 use swarmer_api::responses::{CreatedToken, TokenRole, TokenSummary};
 use swarmer_core::model::grant::Grant;
 use swarmer_core::model::{Role, duration};
-use swarmer_runtime::http_client::{Request, escape_path};
+use swarmer_runtime::http_client::Request;
 use swarmer_runtime::pki::Token;
 use swarmer_runtime::task::clock;
 
+use self::revocation::Revocation;
 use crate::client::connect::{self, Connect, TOKEN};
 use crate::commands::applications::registry::age;
 use crate::failure::Failure;
@@ -65,7 +68,8 @@ pub enum TokenCommand {
     /// Revoke a token.
     ///
     /// Nodes can no longer join with the token, operators who logged in with it are logged out, and requests with
-    /// it are refused. Requires operator access.
+    /// it are refused. Revoking a server token also ends the operator login that is derived from it. Requires
+    /// operator access.
     Revoke {
         /// ID of the token, as shown by `swarmer token list`
         id: String,
@@ -99,33 +103,43 @@ pub(crate) async fn run(command: &TokenCommand, connect: &Connect<'_>) -> Result
             make(&format!("{TOKENS}/create"), &body, connect).await
         }
         TokenCommand::Rotate { role, yes } => {
-            let costs = [revoked(
+            let rows: Vec<TokenSummary> = connect::read(&connect.operator()?, ALL_TOKENS).await?;
+            let revocation = Revocation::of(&rows, |row| row.role == TokenRole::Join(*role));
+            let cost = revoked(
                 TokenRole::Join(*role),
                 "All other tokens of this role will be",
-            )];
-            yes.to(&format!("Create a new {role} token"), &costs)?;
-            make(&format!("{TOKENS}/rotate"), &json!({"Role": role}), connect).await
+            );
+            revocation.confirm(yes, &format!("Create a new {role} token"), cost)?;
+            Box::pin(revocation.end_login(connect)).await?;
+            make(&format!("{TOKENS}/rotate"), &json!({"Role": role}), connect).await?;
+            revocation.report_remaining();
+            Ok(())
         }
-        TokenCommand::Revoke { id, yes } => {
-            if yes.is_needed() {
-                let rows: Vec<TokenSummary> =
-                    connect::read(&connect.operator()?, ALL_TOKENS).await?;
-                if let Some(row) = rows.iter().find(|row| row.id == *id && !row.revoked) {
-                    let costs = [revoked(row.role, "The token will be")];
-                    yes.to(&format!("Revoke the {} token {id}", row.role), &costs)?;
-                }
-            }
-            let path = format!("{TOKENS}/revoke/{}", escape_path(id));
-            let answer = connect::ask(&connect.operator()?, Request::put(&path, "")).await?;
-            match connect.json() {
-                true => output::json(&connect::parse::<Value>(&answer)?),
-                false => output::line(&format!(
-                    "{id} is revoked: the cluster no longer accepts it"
-                )),
-            }
-        }
+        TokenCommand::Revoke { id, yes } => Box::pin(revoke(id, yes, connect)).await,
         TokenCommand::List => list(connect).await,
     }
+}
+
+async fn revoke(id: &str, yes: &Yes, connect: &Connect<'_>) -> Result<(), Failure> {
+    let rows: Vec<TokenSummary> = connect::read(&connect.operator()?, ALL_TOKENS).await?;
+    let revocation = Revocation::of(&rows, |row| row.id.eq_ignore_ascii_case(id));
+    if let Some(role) = revocation.role() {
+        revocation.confirm(
+            yes,
+            &format!("Revoke the {role} token {id}"),
+            revoked(role, "The token will be"),
+        )?;
+    }
+    revocation.end_login(connect).await?;
+    let answer = revocation::revoke(id, connect).await?;
+    match connect.json() {
+        true => output::json(&answer)?,
+        false => output::line(&format!(
+            "{id} is revoked: the cluster no longer accepts it"
+        ))?,
+    }
+    revocation.report_remaining();
+    Ok(())
 }
 
 fn lifetime(text: &str) -> Result<Duration, String> {
@@ -162,7 +176,7 @@ async fn list(connect: &Connect<'_>) -> Result<(), Failure> {
         return output::json(&connect::parse::<Value>(&answer)?);
     }
     let rows: Vec<TokenSummary> = connect::parse(&answer)?;
-    // Scripts that read the table of join tokens find the same columns as before.
+    // Scripts that read the table of join tokens find the released columns in their places.
     let has_restricted = rows
         .iter()
         .any(|row| matches!(row.role, TokenRole::Restricted(_)));
@@ -174,8 +188,9 @@ async fn list(connect: &Connect<'_>) -> Result<(), Failure> {
             "STACK",
             "EXPIRES (UTC)",
             "DESCRIPTION",
+            "CREATED (UTC)",
         ]),
-        false => Table::new(&["ID", "ROLE", "STATE", "DESCRIPTION"]),
+        false => Table::new(&["ID", "ROLE", "STATE", "DESCRIPTION", "CREATED (UTC)"]),
     };
     for row in rows {
         let state = match row.expires {
@@ -184,12 +199,18 @@ async fn list(connect: &Connect<'_>) -> Result<(), Failure> {
             _ => "valid",
         };
         let (role, state) = (row.role.to_string(), state.to_owned());
+        let created = row.created_at.map(clock::utc).unwrap_or_default();
+        let description = match row.role {
+            _ if !row.is_founding() => row.description,
+            TokenRole::Join(Role::Server) => "founding token".to_owned(),
+            _ => "derived from the founding token".to_owned(),
+        };
         if has_restricted {
             let expires = row.expires.map_or_else(|| "never".to_owned(), clock::utc);
             let stack = row.stack.unwrap_or_default();
-            table.row([row.id, role, state, stack, expires, row.description]);
+            table.row([row.id, role, state, stack, expires, description, created]);
         } else {
-            table.row([row.id, role, state, row.description]);
+            table.row([row.id, role, state, description, created]);
         }
     }
     output::raw(table.render().as_bytes())

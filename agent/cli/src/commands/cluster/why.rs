@@ -7,14 +7,15 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use clap::Args;
+use swarmer_core::model::grant::RestrictedRole;
 
 use crate::client::cluster_status;
 use crate::client::connect::{self, Connect};
 use crate::client::project::full_name;
 use crate::commands::discovery::services::Node;
 use crate::failure::Failure;
-use crate::terminal::output;
-use crate::terminal::status_text;
+use crate::terminal::table::clean;
+use crate::terminal::{output, status_text};
 use swarmer_api::swarm::ServiceOverview;
 use swarmer_core::model::{EventSummary, Finding};
 use swarmer_runtime::http_client::{AgentClient, escape_path};
@@ -61,6 +62,14 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
             return Err(Failure::not(
                 format!("there is no node, service or stack {about:?}"),
                 "`swarmer members`, `swarmer ps` and `swarmer services` list the nodes and services",
+            ));
+        }
+        if connect
+            .restricted()?
+            .is_some_and(|token| token.role() == RestrictedRole::Deployer)
+        {
+            return output::line(&format!(
+                "{about} has no findings that this token can see, and a deployer token cannot read events"
             ));
         }
         return output::line(&format!("no events have been recorded for {about} yet"));
@@ -161,9 +170,9 @@ fn render(events: &[EventSummary]) -> String {
             .map(String::as_str)
             .filter(|more| !more.is_empty())
             .collect();
-        let _ = writeln!(text, "{}  {}", clock::utc(event.time), event.what);
+        let _ = writeln!(text, "{}  {}", clock::utc(event.time), clean(&event.what));
         if !more.is_empty() {
-            let _ = writeln!(text, "{:21}{}", "", more.join("; "));
+            let _ = writeln!(text, "{:21}{}", "", clean(&more.join("; ")));
         }
         let after = event
             .cause
@@ -172,7 +181,9 @@ fn render(events: &[EventSummary]) -> String {
         let _ = writeln!(
             text,
             "{:21}by {}, Raft index {}{after}",
-            "", event.by, event.index
+            "",
+            clean(&event.by),
+            event.index
         );
     }
     text

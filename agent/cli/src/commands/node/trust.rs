@@ -21,6 +21,9 @@ pub struct Arguments {
     /// Cluster whose CA to trust: one that you are logged in to, or the path of its credentials directory. Optional if it is your default cluster
     #[arg(value_name = "STACK:DC")]
     of: Option<String>,
+    /// Trust the CA only in Docker, and only for the cluster's registry
+    #[arg(long)]
+    registry: bool,
     /// Show the changes without making them
     #[arg(long)]
     dry_run: bool,
@@ -51,7 +54,9 @@ impl Plan {
 }
 
 pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
-    check_system(Os::CURRENT, &arguments.root, arguments.undo)?;
+    check_system(Os::CURRENT, &arguments.root, arguments.undo).map_err(|failure| match arguments.registry {
+true => Failure::not("`swarmer trust --registry` changes only Linux, but this machine runs macOS", "Docker Desktop reads the output of `swarmer ca show` from ~/.docker/certs.d/REGISTRY:PORT/ca.crt when it starts. `swarmer status` names the registry."),
+false => failure })?;
     let connect = &connect.to(arguments.of.as_ref());
     let of = connect.required_cluster()?;
     let files = OperatorFiles::find(of)?;
@@ -82,6 +87,12 @@ pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fa
     match connect.json() {
         true => print(&plan, true),
         false => output::line(match arguments.undo {
+            true if arguments.registry => {
+                "done: Docker's certificates for the cluster's registry are removed"
+            }
+            false if arguments.registry => {
+                "done: Docker on this machine trusts the cluster's registry"
+            }
             true => "done: this machine no longer trusts the cluster's CA",
             false => {
                 "done: this machine trusts the cluster's CA. Restart running programs, and add the CA separately to programs with their own trust store (browsers, Java)"
@@ -110,6 +121,18 @@ fn check_system(os: Os, root: &Path, undo: bool) -> Result<(), Failure> {
 
 fn make(arguments: &Arguments, stack: &str, dc: &str, ca: &str) -> Result<Plan, Failure> {
     let root = &arguments.root;
+    let step = |file| match arguments.undo {
+        true => plan::remove(file),
+        false => plan::install(file, ca),
+    };
+    let docker = plan::docker_files(root, stack, dc, arguments.registry_port);
+    let mut steps = Vec::from_iter(docker.into_iter().map(step));
+    if arguments.registry {
+        return Ok(Plan {
+            steps,
+            command: None,
+        });
+    }
     let family = plan::family(root).ok_or_else(|| {
         Failure::not(
             format!(
@@ -119,15 +142,10 @@ fn make(arguments: &Arguments, stack: &str, dc: &str, ca: &str) -> Result<Plan, 
             "install the package ca-certificates, or print the CA with `swarmer ca show` and add it to your trust store manually",
         )
     })?;
-    let step = |file| match arguments.undo {
-        true => plan::remove(file),
-        false => plan::install(file, ca),
-    };
+
     let system = step(plan::system_file(root, family, stack, dc));
     let command = command(arguments, family, &system);
-    let docker = plan::docker_files(root, stack, dc, arguments.registry_port);
-    let mut steps = vec![system];
-    steps.extend(docker.into_iter().map(step));
+    steps.insert(0, system);
     Ok(Plan { steps, command })
 }
 
@@ -146,7 +164,7 @@ fn summary(arguments: &Arguments, of: &str, plan: &Plan) -> String {
     }
     if plan.is_nothing() {
         text.push_str("nothing needs to be done\n");
-    } else if !arguments.undo {
+    } else if !arguments.undo && !arguments.registry {
         let _ = writeln!(
             text,
             "After this change, programs on this machine will trust every certificate that the servers of {of} sign, for any host name."
@@ -158,11 +176,16 @@ fn summary(arguments: &Arguments, of: &str, plan: &Plan) -> String {
 /// Root has another home folder, so the command names the folder of the files.
 fn needs_root(arguments: &Arguments, files: &OperatorFiles) -> Failure {
     let directory = std::path::absolute(files.directory()).unwrap_or(files.directory().to_owned());
+    let registry = if arguments.registry {
+        " --registry"
+    } else {
+        ""
+    };
     let undo = if arguments.undo { " --undo" } else { "" };
     Failure::not(
         "changing this machine's trust store requires root",
         format!(
-            "run `sudo swarmer trust {}{undo}`, or preview the changes without root by using --dry-run",
+            "run `sudo swarmer trust {}{registry}{undo}`, or preview the changes without root by using --dry-run",
             directory.display()
         ),
     )

@@ -42,6 +42,12 @@ pub struct Arguments {
     /// Try the restore on spare hosts while the original cluster runs. The copy writes to no repository, and starts no service
     #[arg(long, conflicts_with = "ignore_running_servers")]
     pub rehearse: bool,
+    /// Replace the CA, all tokens and all other keys of the cluster, for example after a theft. The hosts must be reinstalled
+    #[arg(long, conflicts_with = "rehearse")]
+    pub new_keys: bool,
+    /// With --new-keys: read the new server token, from `swarmer token new`, from this file (default: a random token)
+    #[arg(long, value_name = "FILE", requires = "new_keys")]
+    token_file: Option<PathBuf>,
     /// Without hosts: the network, address or interface of this node, if the machine has no configuration file (default: the address that routes to the former servers)
     #[arg(long, value_name = "NETWORK", conflicts_with = "hosts")]
     pub admin_network: Option<String>,
@@ -140,6 +146,12 @@ impl Arguments {
             ));
         }
         Ok(BackupSource {
+            replaces_keys: self.new_keys,
+            token: self
+                .token_file
+                .as_deref()
+                .map(secrets::server_token)
+                .transpose()?,
             url: url.to_owned(),
             environment: secrets::environment(url, &self.env)?,
             key: secrets::recovery_key(self.key_file.as_deref())?,

@@ -3,6 +3,7 @@
 
 use swarmer_core::model::Finding;
 use swarmer_plan::codes;
+use swarmer_plan::restore::new_keys::OLD_BACKUPS;
 use swarmer_runtime::pki::Token;
 
 use super::{Arguments, services};
@@ -116,7 +117,14 @@ async fn read_backup(
     host.print("Reading the backup");
     // A large repository may take longer than a check is allowed to.
     let printed = host.start("backup", source).await?.finish().await?;
-    host.parse(&printed)
+    let backup: Backup = host.parse(&printed)?;
+    if source.replaces_keys && !backup.replaces_keys {
+        return Err(Failure::not(
+            "the package for the hosts cannot replace the cluster's keys",
+            "Use version 0.5.0 or later.",
+        ));
+    }
+    Ok(backup)
 }
 
 async fn check(
@@ -139,12 +147,15 @@ async fn check(
     }
     arguments.check_addresses(&survey.addresses, &backup.addresses)?;
     let is_resumed = restoration::is_resumed(&survey.candidates);
-    check_login(
-        operator,
-        backup,
-        is_resumed || arguments.ignore_running_servers || arguments.rehearse,
-    )
-    .await?;
+    // An interrupted restore with new keys may have logged in with its new CA.
+    if !(is_resumed && arguments.new_keys) {
+        check_login(
+            operator,
+            backup,
+            is_resumed || arguments.ignore_running_servers || arguments.rehearse,
+        )
+        .await?;
+    }
     // Only the hosts of an interrupted restore can be servers of this cluster themselves.
     if !is_resumed {
         arguments.check_original(&backup.running)?;
@@ -269,6 +280,9 @@ impl Restoration {
             true => "This is a rehearsal. Destroy its hosts when you are done.",
             false => "If the hosts have new addresses, point your DNS records to them.",
         })?;
+        if self.source.replaces_keys {
+            output::line(OLD_BACKUPS)?;
+        }
         volumes.map(|_| not_running)
     }
 

@@ -1,5 +1,8 @@
 //! Reads the recovery key and the repository's credentials. Neither is ever an argument, which other users could see.
 
+use swarmer_core::model::Role;
+use swarmer_runtime::pki::Token;
+
 use crate::client::volumes;
 use crate::failure::Failure;
 use crate::terminal::{consent, progress};
@@ -50,6 +53,17 @@ pub(super) fn recovery_key(file: Option<&Path>) -> Result<String, Failure> {
             ),
         )),
         key => Ok(key.to_owned()),
+    }
+}
+
+pub(super) fn server_token(file: &Path) -> Result<String, Failure> {
+    let token: Token = text_file::read(file)?.parse()?;
+    match token.role() {
+        Role::Server => Ok(token.expose()),
+        _ => Err(Failure::usage(
+            format!("{} does not contain a server token", file.display()),
+            "Create one with `swarmer token new`.",
+        )),
     }
 }
 

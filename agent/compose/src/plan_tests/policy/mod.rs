@@ -148,6 +148,13 @@ impl Swarm {
     }
 }
 
+#[test]
+fn a_deployer_may_read_the_time_zone_and_replicate_a_volume() {
+    let keys = "volumes: ['/etc/localtime:/etc/localtime:ro', '/etc/timezone:/tz:ro', 'd:/d']";
+    let stack = shop(keys, "volumes: {d: {labels: {swarmer.replicate: 'true'}}}");
+    assert_eq!(Swarm::new().deployer(stack), Ok(()));
+}
+
 /// One test for each Compose file: the keys of the service, the top-level sections, and the reason.
 macro_rules! refused_files {
     ($($name:ident: $keys:literal, $sections:literal => $why:literal;)*) => {$(
@@ -160,6 +167,7 @@ macro_rules! refused_files {
 
 refused_files! {
     t12_a_host_path: "volumes: ['/etc:/host:ro']", "" => "mounts the host path /etc";
+    t12_a_writable_time_zone: "volumes: ['/etc/localtime:/etc/localtime']", "" => "the host path /etc/localtime";
     t12_a_relative_host_path: "volumes: ['./data:/data']", "" => "the host path /ci/data";
     t12_the_docker_socket: "volumes: ['/var/run/docker.sock:/s']", "" => "the Docker socket";
     t12_volume_driver_options: "volumes: ['d:/d']", "volumes: {d: {driver_opts: {o: bind, device: /}}}" => "driver options";

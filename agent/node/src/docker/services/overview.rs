@@ -23,7 +23,7 @@ use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::one_off::{RUN_LABEL, is_never_restarted, is_server};
 use swarmer_plan::spec::replicas::Replicas;
 use swarmer_plan::spec::slow_stop;
-use swarmer_plan::spec::task::{TaskView, is_current};
+use swarmer_plan::spec::task::{TaskView, is_current, masked_error};
 use swarmer_plan::stacks::completed_jobs::retired_at;
 use swarmer_plan::swarm::{Records, crowded};
 use swarmer_runtime::http_client::Request;
@@ -286,9 +286,7 @@ fn task(found: &Value, service: &Value, nodes: &NodeStates<'_>) -> Task {
     };
     let status = &found["Status"];
     let state = TaskView::of(found).state_name();
-    let error = status["Err"]
-        .as_str()
-        .filter(|error| !error.is_empty() && state != "complete");
+    let error = Some(masked_error(found)).filter(|error| !error.is_empty() && state != "complete");
     Task {
         id: string(&found["ID"]).to_owned(),
         slot: found["Slot"].as_u64().unwrap_or(0),
@@ -300,7 +298,7 @@ fn task(found: &Value, service: &Value, nodes: &NodeStates<'_>) -> Task {
         created: unix_millis(&found["CreatedAt"]),
         since: unix_millis(&status["Timestamp"]),
         image: original(string(&found["Spec"]["ContainerSpec"]["Image"])),
-        error: error.map(str::to_owned),
+        error,
     }
 }
 

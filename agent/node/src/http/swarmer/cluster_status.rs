@@ -1,23 +1,25 @@
 //! What the cluster tells about itself: `/v1/swarmer/status`, `services`, `events` and `ca`.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use serde::Serialize;
 use swarmer_api::responses::Ca;
 use swarmer_cluster::store::{Answer, NO_LEADER, Question, StatusReport};
 use swarmer_core::model::{
-    CheckStatus, ClusterStatus, Finding, Member, MemberStatus, MemberSummary, NodeId, Topic, facts,
-    is_reserved,
+    CheckStatus, ClusterStatus, Finding, Member, MemberStatus, MemberSummary, NodeId, Topic,
+    duration, facts, is_reserved,
 };
 use swarmer_core::state::State;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint, read};
 use swarmer_http::consul::status::lease_check;
+use swarmer_plan::access::join_tokens;
 use swarmer_plan::access::visibility::limit_status;
 use swarmer_plan::deploys::DEPLOYS;
 use swarmer_plan::health;
 use swarmer_plan::services::failures;
 use swarmer_plan::upgrade::rolling::in_place::IN_PLACE;
 use swarmer_plan::volumes::{VOLUMES, refresh_pinned};
+use swarmer_runtime::pki::Validity;
 use swarmer_runtime::task::clock;
 
 use crate::http::Api;
@@ -246,6 +248,8 @@ fn view(api: &Api, state: &State, report: &StatusReport, problem: Option<String>
         time: clock::unix_millis(),
         findings: Vec::new(),
         is_rehearsal: api.store().is_rehearsal(),
+        ca_expires: ca_expires(state),
+        revoked_with_login: join_tokens::revoked_with_login(state).map(|id| id.to_string()),
         left_drained: IN_PLACE
             .read(state)
             .ok()
@@ -293,4 +297,9 @@ fn member_view(
         services: state.catalog().services_of(name).count(),
         report: lease.map(|lease| lease.report.clone()).unwrap_or_default(),
     }
+}
+
+fn ca_expires(state: &State) -> Option<u64> {
+    let end = Validity::of_pem(&state.ca()?.cert_pem).ok()?.not_after;
+    Some(duration::millis(end.duration_since(UNIX_EPOCH).ok()?))
 }

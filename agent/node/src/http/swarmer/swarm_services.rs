@@ -4,6 +4,7 @@ use serde_json::json;
 use swarmer_compose::builds::platform;
 use swarmer_core::model::{NewEvent, Requester, Subject};
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint, restricted};
+use swarmer_plan::access::previews;
 use swarmer_plan::deploys::project::{PROJECTS, ProjectRecord, own_volumes};
 use swarmer_plan::health::crashes::CRASHES;
 use swarmer_plan::jobs::{self, JOBS};
@@ -12,6 +13,7 @@ use swarmer_plan::operations::run::request::{RunRequest, validate};
 use swarmer_plan::spec::slow_stop::Writers;
 use swarmer_plan::swarm::Availability;
 use swarmer_plan::upgrade::can_await_stops;
+use swarmer_plan::volumes::VOLUMES;
 
 use super::swarm_tasks;
 use crate::deploys::DeployError;
@@ -233,9 +235,21 @@ pub(crate) async fn show_node(api: Api, request: Request) -> Outcome {
 
 pub(crate) async fn platforms(api: Api, request: Request) -> Outcome {
     let nodes = api.parts().manager()?.list_nodes(Filter::ALL).await?;
+    let state = api.store().state();
+    let (pinned, _) = VOLUMES.read_or_default(&state)?;
+    let sees_volume = |name: &str| {
+        let stack = pinned
+            .volumes
+            .get(name)
+            .and_then(|volume| volume.stack.as_deref());
+        request
+            .caller
+            .grant
+            .is_none_or(|grant| previews::sees_stack(&state, &grant, stack))
+    };
     Ok(Reply::json(
         request.pretty(),
-        &platform::summaries(&nodes.into()),
+        &platform::summaries(&nodes.into(), sees_volume),
     ))
 }
 

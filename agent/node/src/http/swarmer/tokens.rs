@@ -8,7 +8,7 @@ use swarmer_core::model::grant::Grant;
 use swarmer_core::model::{Role, TokenId, TokenRow, duration};
 use swarmer_core::state::State;
 use swarmer_http::base::{Object, Outcome, Problem, Reply, Request};
-use swarmer_plan::access::{self, RestrictedTokenRow};
+use swarmer_plan::access::{self, RestrictedTokenRow, join_tokens};
 use swarmer_runtime::pki::Token;
 
 use crate::http::Api;
@@ -20,6 +20,7 @@ fn restricted_view(id: TokenId, row: RestrictedTokenRow) -> TokenSummary {
         description: row.description,
         created: row.created,
         revoked: row.revoked,
+        created_at: Some(row.created),
         stack: row.grant.stack().map(str::to_owned),
         expires: row.expires,
     }
@@ -32,6 +33,7 @@ fn view(row: &TokenRow, state: &State) -> TokenSummary {
         description: row.description.clone(),
         created: row.created.0,
         revoked: state.is_revoked(row.id),
+        created_at: join_tokens::created_at(state, row.id),
         stack: None,
         expires: None,
     }

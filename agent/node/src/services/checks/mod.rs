@@ -104,12 +104,16 @@ impl Runner {
     }
 
     fn start(&mut self, rows: &LocalRows, check: String) {
-        let Some(spec) = rows.check(&check).map(|check| check.spec.clone()) else {
+        let Some(found) = rows.check(&check) else {
             return;
         };
+        let (spec, secrets) = (
+            found.spec.clone(),
+            self.local.secrets_of(&found.row.service_id),
+        );
         let means = Arc::clone(&self.means);
         self.running.spawn(async move {
-            let finding = probe::run(&spec, &means).await;
+            let finding = probe::run(&spec, secrets, &means).await;
             Run {
                 check,
                 spec,

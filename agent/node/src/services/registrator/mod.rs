@@ -284,6 +284,7 @@ impl RegistratorLoop {
             swarm: &self.swarm_services,
         });
         let steps = local.read(|rows| plan(&mut desired, rows));
+        local.set_secrets(std::mem::take(&mut desired.secrets));
         self.log_warnings(desired);
         self.apply(steps).await
     }

@@ -2,6 +2,7 @@ use swarmer_core::model::{CheckDefinition, CheckRow};
 
 use super::*;
 use crate::services::sync::LocalCheck;
+use crate::spec::mask::Secrets;
 
 const S: Duration = Duration::from_secs(1);
 
@@ -209,9 +210,12 @@ fn an_alias_has_the_worst_status_of_what_it_follows() {
 fn the_end_of_a_long_output_is_kept() {
     let mut tail = Tail::new(5);
     tail.push(b"12345");
-    assert_eq!(tail.clone().text(), "12345");
+    assert_eq!(tail.clone().text(&Secrets::default()), "12345");
     tail.push(b"67890\n");
-    assert_eq!(tail.text(), "Captured 5 of 11 bytes\n...\n7890\n");
+    assert_eq!(
+        tail.text(&Secrets::default()),
+        "Captured 5 of 11 bytes\n...\n7890\n"
+    );
 }
 
 #[test]

@@ -165,6 +165,7 @@ fn finish(draft: Draft, subject: &Subject<'_>, warnings: &mut Warnings<'_>) -> L
             CheckStatus::Critical
         }
     };
+    subject.container.secrets.mask_check(&mut definition);
     spec.probe = probe;
     spec.reach = Reach::Container {
         own: Some(subject.target),

@@ -5,6 +5,9 @@ use std::collections::BTreeMap;
 use swarmer_core::model::{META_PAIRS, meta_problem};
 
 use super::Warnings;
+use crate::spec::container::Container;
+use crate::spec::credentials::{is_credential, is_evident_credential};
+use crate::spec::mask::HIDDEN;
 
 const PREFIX: &str = "SERVICE_";
 /// These set fields of the service; all others become its metadata.
@@ -20,6 +23,8 @@ pub(super) struct Metadata {
 
 #[derive(Clone, Debug)]
 struct Value {
+    /// The whole name of the variable or label.
+    source: String,
     text: String,
     /// From a key with the port's number, `SERVICE_80_…`.
     own: bool,
@@ -54,6 +59,15 @@ pub(super) fn is_allowed(key: &str, value: &str, allowed: Option<&String>) -> bo
     })
 }
 
+impl Value {
+    fn is_credential_of(&self, container: &Container) -> bool {
+        let mut variables = container.env.iter();
+        variables.any(|(name, text)| (name, text) == (&self.source, &self.text))
+            && container.labels.get(&self.source) != Some(&self.text)
+            && is_evident_credential(&self.source, &self.text)
+    }
+}
+
 impl Metadata {
     /// The values for `port`. Later ones replace earlier ones, but those with the port's number
     /// always take precedence.
@@ -64,8 +78,8 @@ impl Metadata {
     ) -> Self {
         let mut values: BTreeMap<String, Value> = BTreeMap::new();
         let port = port.to_string();
-        for (key, text) in pairs {
-            let Some(key) = key.strip_prefix(PREFIX) else {
+        for (source, text) in pairs {
+            let Some(key) = source.strip_prefix(PREFIX) else {
                 continue;
             };
             if key.len().max(text.len()) > LONGEST {
@@ -87,7 +101,14 @@ impl Metadata {
             };
             if own || values.get(&key).is_none_or(|before| !before.own) {
                 let text = text.to_owned();
-                values.insert(key, Value { text, own });
+                values.insert(
+                    key,
+                    Value {
+                        source: source.to_owned(),
+                        text,
+                        own,
+                    },
+                );
             }
         }
         Self { values }
@@ -104,8 +125,12 @@ impl Metadata {
         self.values.get(key).is_some_and(|value| value.own)
     }
 
-    /// The service's metadata, without what the catalog would refuse.
-    pub(super) fn meta(&self, warnings: &mut Warnings<'_>) -> BTreeMap<String, String> {
+    /// The service's metadata, without credentials and without what the catalog would refuse.
+    pub(super) fn meta(
+        &self,
+        container: &Container,
+        warnings: &mut Warnings<'_>,
+    ) -> BTreeMap<String, String> {
         let mut meta = BTreeMap::new();
         for (key, value) in &self.values {
             if CONSUMED.contains(&key.as_str()) {
@@ -114,6 +139,8 @@ impl Metadata {
             // Warnings contain keys, never values: those may be secrets.
             if let Some(problem) = meta_problem(key, &value.text) {
                 warnings.add(format!("SERVICE_{} is ignored: {problem}", show(key)));
+            } else if value.is_credential_of(container) {
+                warnings.add(format!("SERVICE_{} is left out of the catalog, because it looks like a credential; use a label to publish it", show(key)));
             } else if meta.len() == META_PAIRS {
                 let what = "is ignored: a service can have at most";
                 warnings.add(format!(
@@ -121,7 +148,15 @@ impl Metadata {
                     show(key)
                 ));
             } else {
-                meta.insert(key.clone(), value.text.clone());
+                let text = match key.as_str() {
+                    "check_http" | "check_https" => container.secrets.mask_check_url(&value.text),
+                    "check_cmd" | "check_script" if is_credential("", &value.text) => {
+                        HIDDEN.to_owned()
+                    }
+                    "check_cmd" | "check_script" => container.secrets.mask(&value.text),
+                    _ => value.text.clone(),
+                };
+                meta.insert(key.clone(), text);
             }
         }
         meta
@@ -204,7 +239,8 @@ mod tests {
             ("SERVICE_81_X", "of another port"),
         ];
         let mut list = Vec::new();
-        let meta = read(&pairs, 80).meta(&mut Warnings::new("web", &mut list));
+        let meta =
+            read(&pairs, 80).meta(&Container::default(), &mut Warnings::new("web", &mut list));
         let wanted = [("check_http", "/health"), ("empty", ""), ("region", "us")];
         let wanted = wanted.map(|(key, value)| (key.to_owned(), value.to_owned()));
         assert_eq!(meta, BTreeMap::from(wanted));
@@ -231,7 +267,8 @@ mod tests {
             .map(|(key, value)| (key.as_str(), value.as_str()));
         let mut list = Vec::new();
         let mut warnings = Warnings::new("web", &mut list);
-        let meta = Metadata::read(pairs, 80, &mut warnings).meta(&mut warnings);
+        let meta =
+            Metadata::read(pairs, 80, &mut warnings).meta(&Container::default(), &mut warnings);
         assert_eq!((meta.len(), list.len()), (META_PAIRS, 70 - META_PAIRS));
     }
 }

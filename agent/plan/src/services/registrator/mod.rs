@@ -27,6 +27,7 @@ use self::ports::ReachablePort;
 use super::sync::{LocalCheck, Managed};
 use crate::spec::container::{Container, Health, Port};
 use crate::spec::labels::ALLOWED_NAMES;
+use crate::spec::mask::Secrets;
 use crate::spec::swarm::SwarmService;
 pub use checks::engine_check_id;
 pub use metadata::{given_names, is_ours};
@@ -60,6 +61,8 @@ pub struct Desired {
     pub services: BTreeMap<String, DesiredService>,
     /// What is wrong with the containers' metadata, for the log.
     pub warnings: Vec<String>,
+    /// What to mask in the output of checks, by service id in lower case.
+    pub secrets: BTreeMap<String, Secrets>,
 }
 
 /// The services that should be registered for the containers.
@@ -198,6 +201,9 @@ impl<'a> Builder<'a> {
         self.desired.warnings.append(&mut list);
         if let Some(desired) = service {
             let key = desired.service.id.to_lowercase();
+            self.desired
+                .secrets
+                .insert(key.clone(), container.secrets.clone());
             self.desired.services.insert(key, desired);
         }
     }
@@ -228,7 +234,7 @@ impl<'a> Builder<'a> {
             tags: self.tags(source, metadata, warnings),
             address: own.map(|own| own.to_string()).unwrap_or_default(),
             port: source.port.port,
-            meta: metadata.meta(warnings),
+            meta: metadata.meta(container, warnings),
             weights: Weights::default(),
             enable_tag_override: false,
             tagged_addresses: own.map(|_| tagged_addresses(target)).unwrap_or_default(),

@@ -122,7 +122,7 @@ fn a_ca_is_valid_now_whatever_the_clock_of_its_maker_says() {
         0,
         in_2026 - 700 * 24 * HOUR,
         in_2026,
-        in_2026 + 3650 * 24 * HOUR,
+        in_2026 + 36_500 * 24 * HOUR,
     ] {
         let validity = Validity::of_pem(ca(CLUSTER, at(clock)).cert_pem()).unwrap();
         assert!(validity.holds(at(in_2026)), "made at {clock}");

@@ -224,6 +224,6 @@ fn t3_a_stolen_worker_token_cannot_pose_as_a_server() {
     let found = Role::Worker;
     let refused = Some(TokenError::NotAServerToken { found }.into());
     assert!(stolen.join_key().is_none());
-    assert_eq!(stolen.wrap(&DataKey::generate()).err(), refused);
+
     assert_eq!(stolen.derive(Role::Operator).err(), refused);
 }

@@ -65,6 +65,7 @@ pub(crate) struct Site {
     _s3: Process,
     pub(crate) cluster: Cluster,
     originals: Vec<String>,
+    pub(super) url: String,
     pub(crate) fresh: Vec<String>,
 }
 
@@ -107,6 +108,7 @@ impl Site {
             cluster,
             originals,
             fresh,
+            url: URL.to_owned(),
         };
         site.wait_for_swarm(site.cluster.node("s1"), servers, servers + 1)?;
         Ok(site)
@@ -206,13 +208,16 @@ impl Site {
     }
 
     pub(crate) fn back_up(&self) -> Result<()> {
-        let s1 = self.cluster.node("s1");
-        run(s1
-            .swarmer_as_root(&["backup", "to", URL, "--env", ENV])?
+        self.back_up_from(self.cluster.node("s1"))
+    }
+
+    pub(super) fn back_up_from(&self, server: &Node) -> Result<()> {
+        run(server
+            .swarmer_as_root(&["backup", "to", &self.url, "--env", ENV])?
             .envs(CREDENTIALS))?;
         fs::write(
             self.file("key"),
-            run(&mut s1.swarmer_as_root(&["backup", "key"])?)?,
+            run(&mut server.swarmer_as_root(&["backup", "key"])?)?,
         )?;
         Ok(())
     }
@@ -224,7 +229,9 @@ impl Site {
     }
 
     pub(super) fn restore_command(&self, flags: &str) -> Result<Command> {
-        let mut command = self.first().swarmer(&["restore", URL, "--env", ENV])?;
+        let mut command = self
+            .first()
+            .swarmer(&["restore", &self.url, "--env", ENV])?;
         command.args(words(flags)).envs(CREDENTIALS);
         command.env(
             "SWARMER_RECOVERY_KEY",

@@ -423,3 +423,31 @@ fn a_port_that_is_published_only_on_ipv6_gets_no_ipv4_name() {
     });
     assert_eq!(lines(&on_ipv6_node), ["n1:web:80 web :8081"]);
 }
+
+#[test]
+fn t16_only_credentials_from_the_environment_are_left_out_of_the_metadata() {
+    let commit = "0123456789abcdef0123456789abcdef01234567";
+    let env = [
+        ("SERVICE_ROLE_KEY", "planted"),
+        ("SERVICE_80_DB", "postgres://me:planted@db/shop"),
+        ("SERVICE_COMMIT", commit),
+        ("SERVICE_HOME", "https://a.test:8443/@me"),
+        ("SERVICE_CHECK_HTTP", "/up?t=planted"),
+    ];
+    let mut web = container("web", &["8080:80"], &env);
+    web.labels.insert("SERVICE_SHARD_KEY".into(), "eu".into());
+    let found = desired_for(&[web]);
+    let one = found.services.values().next().unwrap();
+    assert_eq!(
+        Vec::from_iter(one.service.meta.values()),
+        ["/up?(hidden)", commit, "https://a.test:8443/@me", "eu"]
+    );
+    assert_eq!(found.warnings.len(), 2);
+    let check = one.check.as_ref().unwrap();
+    assert!(!format!("{:?}", (&check.row, &found.warnings)).contains("planted"));
+    assert!(
+        serde_json::to_string(&check.spec)
+            .unwrap()
+            .contains("/up?t=planted")
+    );
+}

@@ -51,12 +51,38 @@ pub(crate) fn is_credential(name: &str, value: &str) -> bool {
     let mut names_in_value = setting
         .captures_iter(value)
         .filter_map(|found| found.name("flag").or_else(|| found.name("name")));
-    // By convention `PASSWORD_FILE` holds the path of a secret, not the secret.
-    let is_path = name.to_ascii_lowercase().ends_with("file") && value.starts_with('/');
-    (is_credential_name(name) && !is_path)
+    is_named_credential(name, value)
         || form.is_match(value)
         || names_in_value.any(|name| is_credential_name(name.as_str()))
         || (value.contains("hooks.slack.com/") || value.contains("/api/webhooks/"))
+}
+
+/// A stricter test, for values that are left out instead of masked: only the name or a password in a URL counts.
+pub(crate) fn is_evident_credential(name: &str, value: &str) -> bool {
+    let has_token = value.contains("://") && query(value).any(|(name, _)| is_credential_name(name));
+    is_named_credential(name, value)
+        || has_token
+        || url_password(value).is_some_and(|password| !password.contains('/'))
+}
+
+pub(super) fn url_password(value: &str) -> Option<&str> {
+    let (user, _) = value.split_once("://")?.1.rsplit_once('@')?;
+    Some(user.split_once(':')?.1)
+}
+
+/// The names and values in the query of a URL or path.
+pub(super) fn query(url: &str) -> impl Iterator<Item = (&str, &str)> {
+    let parameters = url
+        .split_once('?')
+        .into_iter()
+        .flat_map(|(_, query)| query.split('&'));
+    parameters.map(|one| one.split_once('=').unwrap_or(("", one)))
+}
+
+fn is_named_credential(name: &str, value: &str) -> bool {
+    // By convention `PASSWORD_FILE` holds the path of a secret, not the secret.
+    let is_path = name.to_ascii_lowercase().ends_with("file") && value.starts_with('/');
+    is_credential_name(name) && !is_path
 }
 
 fn is_credential_name(name: &str) -> bool {

@@ -1,0 +1,46 @@
+//! When server, worker and operator tokens were created, and which of them are derived from another.
+
+use serde::{Deserialize, Serialize};
+use swarmer_core::model::{Change, Role, TokenId};
+use swarmer_core::state::{Record, State};
+
+/// One record per token, named after its ID. A token's own row has only the cluster's time, which is no date.
+pub const TOKEN_DATES: Record<TokenDate> = Record::new("access/token-dates/");
+
+#[derive(Serialize, Deserialize)]
+pub struct TokenDate {
+    /// In Unix milliseconds.
+    pub created: u64,
+}
+
+/// The date of a token from an earlier version is known only while its event is kept.
+#[must_use]
+pub fn created_at(state: &State, id: TokenId) -> Option<u64> {
+    let (recorded, _) = TOKEN_DATES.named(&id.to_string()).read(state).ok()?;
+    let event = || {
+        state
+            .events()
+            .iter()
+            .find(|event| matches!(event.change, Change::TokenCreated { token, .. } if token == id))
+    };
+    recorded
+        .map(|date| date.created)
+        .or_else(|| Some(event()?.time))
+}
+
+fn founding(state: &State, role: Role) -> Option<TokenId> {
+    Some(
+        state
+            .tokens()
+            .find(|row| row.role == role && row.is_founding())?
+            .id,
+    )
+}
+
+/// The revoked server token that still logs in, because its derived operator token is valid.
+#[must_use]
+pub fn revoked_with_login(state: &State) -> Option<TokenId> {
+    let operator = founding(state, Role::Operator)?;
+    founding(state, Role::Server)
+        .filter(|server| state.is_revoked(*server) && !state.is_revoked(operator))
+}
