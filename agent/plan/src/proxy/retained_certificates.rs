@@ -108,6 +108,7 @@ mod tests {
         let upload = ("*.a.com", issued(REMOVED, 0, 200));
         for (wanted, current, restores, deletes) in [
             ("", vec![], false, false),
+            ("", vec![("*.a.com", issued("hand", 0, 200))], false, false),
             ("shop.a.com", vec![], true, false),
             (
                 "shop.a.com",

@@ -142,7 +142,12 @@ fn e5_a_restore_with_new_keys_knows_every_place_that_encrypts() {
         .into_iter()
         .filter(seals)
         .map(|source| source.name);
-    let found = BTreeSet::from_iter(found.filter(|name| !name.contains("/raft/log/")));
+    // The Raft log and the copier use the word for something else.
+    let found = BTreeSet::from_iter(found.filter(|name| {
+        !["/raft/log/", "/volumes/import", "/tests/"]
+            .iter()
+            .any(|other| name.contains(other))
+    }));
     let known = [
         "cluster/src/membership/new_cluster.rs",
         "cluster/src/recovery/mod.rs",

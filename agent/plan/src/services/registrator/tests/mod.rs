@@ -429,7 +429,7 @@ fn t16_only_credentials_from_the_environment_are_left_out_of_the_metadata() {
     let commit = "0123456789abcdef0123456789abcdef01234567";
     let env = [
         ("SERVICE_ROLE_KEY", "planted"),
-        ("SERVICE_80_DB", "postgres://me:planted@db/shop"),
+        ("SERVICE_DB", "postgres://me:planted@db/shop"),
         ("SERVICE_COMMIT", commit),
         ("SERVICE_HOME", "https://a.test:8443/@me"),
         ("SERVICE_CHECK_HTTP", "/up?t=planted"),
