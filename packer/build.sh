@@ -47,7 +47,8 @@ tar -C "$work" --sort=name --owner=0 --group=0 --mtime=@0 -cf "$out/payload.tar"
 
 case ${BASE:-local} in
 local)
-    packer/base.sh "$out/base.qcow2"
+    # A process that copied the host's mounts meanwhile would keep the image's partition busy.
+    unshare --mount --propagation private packer/base.sh "$out/base.qcow2"
     base=$(readlink -f "$out/base.qcow2")
     set -- -var "base_image=$base" -var base_checksum=none "$@"
     ;;
@@ -74,7 +75,7 @@ finish() {
         iso_hash=$hash-$(sha256sum packer/iso.sh | cut -c1-12)
         if [ ! -f "$iso" ] || [ "$(cat "$iso.stamp" 2>/dev/null)" != "$iso_hash" ]; then
             rm -f "$iso.stamp"
-            packer/iso.sh "$made" "$iso" >&2
+            unshare --mount --propagation private packer/iso.sh "$made" "$iso" >&2
             echo "$iso_hash" >"$iso.stamp"
         fi
         ln -sf "$name.iso" "$out/image.iso"

@@ -76,9 +76,33 @@ jobs:
           path: target/dist/
           if-no-files-found: error
 
+  box:
+    needs: linux
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v4
+        with:
+          name: dist-linux
+          path: target/dist/
+      - run: install target/dist/swarmer_*_linux_amd64 target/swarmer
+      - name: Build the Vagrant box with the released program
+        uses: ./.github/actions/debian
+        with:
+          command: make box --assume-old=build SWARMER=target/swarmer
+      - uses: actions/upload-artifact@v4
+        with:
+          name: dist-box
+          path: target/image/swarmer-*-libvirt.box
+          compression-level: 0
+          if-no-files-found: error
+
   # This job is separate so that the build scripts of dependencies never run with write permission.
   publish:
-    needs: [test, release-check, linux, macos]
+    needs: [test, release-check, linux, macos, box]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
@@ -93,7 +117,7 @@ jobs:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
         run: |
-          sha256sum swarmer_*_darwin_* >>SHA256SUMS
+          sha256sum swarmer_*_darwin_* swarmer-*.box >>SHA256SUMS
           sha256sum --check SHA256SUMS
           gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "Swarmer ${GITHUB_REF_NAME#v}" \
             --notes "CHANGELOG.md lists the changes." ./*
