@@ -42,6 +42,7 @@ use crate::rpc_server::inventory::InventoryServer;
 use crate::service_health::FailureReporter;
 use crate::services::checks;
 use crate::services::registrator::{RegistratorLoop, Tasks};
+use crate::swarm::activity::SwarmActivity;
 use crate::swarm::copies::{CopyLoop, transfer};
 use crate::swarm::{
     EngineUnit, FromServer, FromState, JoinInfo, NodeSettingsLoop, ServerParts, SwarmLoop,
@@ -302,6 +303,7 @@ pub(super) fn deploys(joined: &Joined<'_>, server: &RaftServer) {
             report: Arc::clone(&joined.report),
             deploys,
             settled: None,
+            activity: SwarmActivity::default(),
         };
         let failures = Box::pin(failures.run(shutdown.clone()));
         agent.tasks.critical("failed services", failures);

@@ -17,14 +17,13 @@ use swarmer_plan::spec::container::Container;
 use swarmer_plan::spec::latency::Latency;
 use swarmer_plan::spec::mask::Secrets;
 use swarmer_plan::spec::swarm::SwarmService;
-use swarmer_runtime::http_client::escape_path;
+use swarmer_runtime::http_client::{Request, escape_path};
 use swarmer_runtime::task::clock;
 
 use super::error::EngineError;
-use super::lists::Filter;
 use super::local::{LocalEngine, bounded};
 use super::read;
-use super::specs::typed;
+use super::specs::parse;
 
 /// Events are requested from a little before the list of containers that follows, so that none is
 /// missed; some come twice.
@@ -159,10 +158,14 @@ impl Containers for LocalEngine {
 
     fn services(&self) -> BoxFuture<'_, Result<Option<Vec<SwarmService>>, EngineError>> {
         Box::pin(async {
-            match self.list_services(Filter::ALL).await {
-                Ok(listed) => {
-                    let listed: Vec<_> = typed("service ls", &listed.into())?;
-                    Ok(Some(read::registrator_services(&listed)))
+            let act = "service ls";
+            match self.send(act, Request::get("/services")).await {
+                Ok(body) => {
+                    let services = self.polled.registrator_services.parse(body, |body| {
+                        let listed: Option<Vec<_>> = parse(act, body)?;
+                        Ok(read::registrator_services(&listed.unwrap_or_default()))
+                    })?;
+                    Ok(Some(Vec::clone(&services)))
                 }
                 Err(EngineError::Api { .. }) => Ok(None),
                 Err(error) => Err(error),

@@ -2,12 +2,15 @@
 //! grows with the number of containers.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bollard::models::{ContainerSummary, VolumeListResponse};
 use serde_json::Value;
 use swarmer_plan::spec::json::items;
+use swarmer_runtime::http_client::Request;
 
 use super::error::EngineError;
+use super::lists::parse_list;
 use super::local::LocalEngine;
 use super::real_mounts::{RealMounts, classify};
 use super::specs::typed;
@@ -16,18 +19,21 @@ use super::volumes::{LocalVolume, SERVICE, local};
 pub struct Inventory {
     /// A manager without a quorum may list its containers, but not its volumes.
     volumes: Result<Value, EngineError>,
-    containers: Value,
+    containers: Arc<Value>,
 }
 
 impl LocalEngine {
     /// The containers are listed last, so that a new volume does not seem to be unused.
     pub async fn inventory(&self) -> Result<Inventory, EngineError> {
+        let (volumes, act) = (self.get("volume ls", "/volumes").await, "container ls");
+        let body = self.send(act, Request::get("/containers/json")).await?;
+        let containers = self
+            .polled
+            .containers
+            .parse(body, |body| Ok(parse_list(act, body)?.into()))?;
         Ok(Inventory {
-            volumes: self.get("volume ls", "/volumes").await,
-            containers: self
-                .get_all("container ls", "/containers/json")
-                .await?
-                .into(),
+            volumes,
+            containers,
         })
     }
 }
@@ -60,7 +66,7 @@ mod tests {
     fn an_unreadable_list_of_volumes_is_an_error_but_the_services_are_known() {
         let inventory = Inventory {
             volumes: Ok(Value::Null),
-            containers: json!([{ "Labels": { SERVICE: "db" } }, { "Labels": null }]),
+            containers: json!([{ "Labels": { SERVICE: "db" } }, { "Labels": null }]).into(),
         };
         assert_eq!(Vec::from_iter(inventory.services()), ["db"]);
         assert!(inventory.into_volumes().is_err());

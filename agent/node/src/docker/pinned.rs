@@ -153,7 +153,7 @@ impl LocalEngine {
             true => bytes::Bytes::from_static(b"[]"),
             false => self.send("service ps", Request::get(&path)).await?,
         };
-        let tasks = self.polled.tasks.list(tasks)?;
+        let tasks = self.polled.tasks.list("service ps", tasks)?;
         let tasks = TasksByService::new(tasks.iter());
         let services = all.iter().map(|(raw, service)| ServiceVolumes {
             tasks: Tasks::of(raw, tasks.of(raw)),

@@ -23,9 +23,13 @@ impl LocalEngine {
     pub async fn set_placeholders(&self, volumes: &BTreeSet<String>) -> Result<(), EngineError> {
         let filter = escape(&json!({ "label": [LABEL] }).to_string());
         let path = format!("/containers/json?all=true&filters={filter}");
-        let (listed, mut missing) = (self.get_all("container ls", &path).await?, volumes.clone());
+        let body = self.send("container ls", Request::get(&path)).await?;
+        let (listed, mut missing) = (
+            self.polled.placeholders.list("container ls", body)?,
+            volumes.clone(),
+        );
         let mut result = Ok(());
-        for container in &listed {
+        for container in listed.iter() {
             if !missing.remove(string(&container["Labels"][LABEL])) {
                 let path = format!("/containers/{}", escape_path(string(&container["Id"])));
                 let removed = self.ask("container rm", Request::delete(&path)).await;

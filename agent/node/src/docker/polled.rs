@@ -10,6 +10,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use serde_json::Value;
 use swarmer_plan::spec::pins;
+use swarmer_plan::spec::swarm::SwarmService;
 
 use super::error::EngineError;
 use super::failover::ReplicatedServices;
@@ -21,6 +22,9 @@ pub(super) struct Polled {
     pub(super) services: LastResponse<Vec<(Value, pins::ServiceVolumes)>>,
     pub(super) services_with_counts: LastResponse<(ReplicatedServices, Vec<Service>)>,
     pub(super) tasks: LastResponse<Vec<Value>>,
+    pub(super) registrator_services: LastResponse<Vec<SwarmService>>,
+    pub(super) containers: LastResponse<Value>,
+    pub(super) placeholders: LastResponse<Vec<Value>>,
     pub(super) task_volumes: LastResponse<String>,
 }
 
@@ -45,8 +49,12 @@ impl<T> LastResponse<T> {
 }
 
 impl LastResponse<Vec<Value>> {
-    pub(super) fn list(&self, body: Bytes) -> Result<Arc<Vec<Value>>, EngineError> {
-        self.parse(body, |body| parse_list("service ps", body))
+    pub(super) fn list(
+        &self,
+        act: &'static str,
+        body: Bytes,
+    ) -> Result<Arc<Vec<Value>>, EngineError> {
+        self.parse(body, |body| parse_list(act, body))
     }
 }
 
@@ -57,7 +65,7 @@ mod tests {
     #[test]
     fn only_the_same_bytes_give_the_previous_result() {
         let last = LastResponse::<Vec<Value>>::default();
-        let list = |body: &'static str| last.list(Bytes::from(body)).unwrap();
+        let list = |body: &'static str| last.list("ls", Bytes::from(body)).unwrap();
         let first = list("[1]");
         assert!(Arc::ptr_eq(&first, &list("[1]")));
         assert_eq!(*list("[2]"), [2]);

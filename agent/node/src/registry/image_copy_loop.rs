@@ -18,6 +18,7 @@ use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
 use super::images::Images;
 use crate::deploys::{DeployError, Deploys};
 use crate::docker::{Filter, LocalEngine};
+use crate::swarm::activity::SwarmActivity;
 
 const TICK: Duration = Duration::from_secs(5);
 const EXPIRE_EVERY: Duration = Duration::from_secs(30);
@@ -31,6 +32,7 @@ pub struct ImageCopyLoop {
     last_expiry: Instant,
     /// Whether the cluster has had copies since this agent started. A service may name a copy that was deleted.
     has_seen_copies: bool,
+    activity: SwarmActivity,
 }
 
 impl ImageCopyLoop {
@@ -47,6 +49,7 @@ impl ImageCopyLoop {
             delays: BTreeMap::new(),
             last_expiry: clock::now(),
             has_seen_copies: false,
+            activity: SwarmActivity::default(),
         };
         Looper::new("image copies", TICK, &shutdown)
             .run_cancellable(this)
@@ -169,7 +172,7 @@ impl Round for ImageCopyLoop {
         self.has_seen_copies |= !Copies::of(&store.state()).is_empty();
         let is_due = clock::now() - self.last_expiry >= EXPIRE_EVERY;
         // An engine that is not a working manager is reported elsewhere.
-        if (self.has_seen_copies || is_due)
+        if (is_due || self.has_seen_copies && !self.activity.is_unchanged(&self.engine).await)
             && let Err(error) = Box::pin(self.repair(is_due)).await
         {
             tracing::debug!(

@@ -15,6 +15,7 @@ use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 use crate::deploys::{DeployError, Deploys};
 use crate::docker::LocalEngine;
 use crate::docker::services::{ServiceProblems, cluster_nodes};
+use crate::swarm::activity::SwarmActivity;
 
 const TICK: Duration = Duration::from_secs(5);
 
@@ -26,6 +27,7 @@ pub(crate) struct FailureReporter {
     pub(crate) deploys: Arc<Deploys>,
     /// See [`LocalEngine::service_problems`].
     pub(crate) settled: Option<u64>,
+    pub(crate) activity: SwarmActivity,
 }
 
 impl FailureReporter {
@@ -48,6 +50,9 @@ impl FailureReporter {
                 return Ok(());
             }
         }
+        if self.activity.is_unchanged(&self.engine).await && self.settled.is_some() {
+            return Ok(());
+        }
         let Some(problems) = self
             .engine
             .service_problems(&members, &mut self.settled)
@@ -56,8 +61,7 @@ impl FailureReporter {
             return Ok(());
         };
         self.publish(&problems);
-        let recorded = crashes::record(&self.store, &self.deploys, problems.crashes).await;
-        recorded.inspect_err(|_| self.settled = None)
+        crashes::record(&self.store, &self.deploys, problems.crashes).await
     }
 
     fn publish(&self, problems: &ServiceProblems) {
@@ -80,6 +84,7 @@ impl Round for FailureReporter {
     async fn round(&mut self) -> Result<Next, Infallible> {
         // An engine that does not answer, and a lost quorum, are reported elsewhere.
         if let Err(error) = Box::pin(self.review()).await {
+            self.settled = None;
             tracing::debug!(%error, "cannot review the services that have failed");
         }
         Ok(Next::OnTick)

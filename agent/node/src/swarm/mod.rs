@@ -1,6 +1,7 @@
 //! Keeps this node's Docker Engine in the cluster's one Swarm. [`swarmer_plan::swarm`] decides
 //! the steps.
 
+pub(crate) mod activity;
 mod changes;
 pub mod copies;
 mod engine_start;

@@ -30,6 +30,7 @@ use super::jobs::{Context, SeparateRestores};
 use super::waiting::Waiting;
 use super::{pinning, record, replication, survey};
 use crate::docker::Filter;
+use crate::swarm::activity::SwarmActivity;
 
 /// The coordinator polls, because the engine does not announce new services.
 const TICK: Duration = Duration::from_secs(2);
@@ -54,6 +55,9 @@ pub(crate) struct Coordinator {
     seen: u64,
     records: Arc<Records>,
     idle: Option<IdleRound>,
+    activity: SwarmActivity,
+    /// The last listing. Only idle rounds use it again.
+    services: Option<(RecordIndexes, Arc<Vec<ServiceVolumes>>)>,
     /// The running jobs, by job ID.
     running: BTreeMap<u64, (VolumeJobKind, AbortOnDrop)>,
     holdings: BTreeMap<NodeId, (Instant, Holdings)>,
@@ -76,6 +80,8 @@ impl Coordinator {
             seen: 0,
             records: Arc::default(),
             idle: None,
+            activity: SwarmActivity::default(),
+            services: None,
             running: BTreeMap::new(),
             holdings: BTreeMap::new(),
             started: BTreeMap::new(),
@@ -123,7 +129,17 @@ impl Coordinator {
         let (recorded, pins) = (&records.volumes, &records.pins);
         let context = Arc::clone(&self.context);
         let is_recorded = |name: &str| recorded.volumes.contains_key(name);
-        let services = context.engine.services_with_volumes(is_recorded).await?;
+        let list = || context.engine.services_with_volumes(is_recorded);
+        let is_unchanged = self.activity.is_unchanged(&context.engine).await;
+        let known = self
+            .services
+            .take()
+            .filter(|(indexes, _)| is_unchanged && *indexes == records.indexes);
+        let (mut services, is_fresh) = match known {
+            Some((_, services)) => (services, false),
+            None => (Arc::new(list().await?), true),
+        };
+        self.services = Some((records.indexes, Arc::clone(&services)));
         Box::pin(self.end_waits(members, &services)).await;
         let is_unused = recorded.volumes.is_empty() && pins.unpinning.is_empty();
         if is_unused && services.iter().all(|one| one.pins.is_empty()) {
@@ -144,6 +160,9 @@ impl Coordinator {
             .take_if(|idle| !idle.is_repeated_by(records.indexes, &listed, &view));
         if self.idle.is_some() {
             return self.watch_restores_and_tasks(&view).await;
+        }
+        if !is_fresh {
+            services = Arc::new(list().await?);
         }
         self.decide(members, records, &services, &listed).await
     }

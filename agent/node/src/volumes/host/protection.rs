@@ -83,14 +83,11 @@ impl<'a> Protection<'a> {
 }
 
 fn marked_or_quarantined(all: &[VolumeDir]) -> Vec<Directory> {
-    let directories = all.iter().map(|one| {
-        let holding = one.holding();
-        Directory {
-            volume: one.volume.clone(),
-            mark: holding.mark,
-            is_quarantined: holding.quarantine.is_some(),
-            ..Directory::default()
-        }
+    let directories = all.iter().map(|one| Directory {
+        volume: one.volume.clone(),
+        mark: one.replica_mark().or_else(|| one.mark()),
+        is_quarantined: one.quarantined().is_some(),
+        ..Directory::default()
     });
     directories
         .filter(|one| one.mark.is_some() || one.is_quarantined)

@@ -173,7 +173,7 @@ impl VolumeDir {
     }
 
     /// A quarantine is over when Docker has removed the volume or has created its directory again.
-    fn quarantined(&self) -> Option<PathBuf> {
+    pub(super) fn quarantined(&self) -> Option<PathBuf> {
         let place = self
             .directory
             .join(fs::read_link(self.path(QUARANTINE)).ok()?);
