@@ -519,6 +519,7 @@ bench)
     from_go consul/consul github.com/hashicorp/consul@v1.12.9 build
     set -- v3.7.5 "$here/benchmarks/src/clients.go"
     pinned target/bench-etcd "$1 $(sha256sum <"$2")" etcd_and_clients "$@"
+    docker_plugins
     from_conda bench-proxies nginx=1.31.1 traefik=3.6.12
     ;;
 esac

@@ -2,6 +2,7 @@
 
 mod cpu_time;
 pub(crate) mod failover;
+pub(crate) mod release;
 mod setup;
 mod stacks;
 

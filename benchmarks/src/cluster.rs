@@ -37,6 +37,8 @@ pub(crate) enum Product {
     Haproxy,
     Nginx,
     Traefik,
+    /// buildx and Docker Compose on one machine.
+    Compose,
     /// Swarmer's proxy, with the backend behind a second node's proxy. The figure is the sum of both.
     TwoNodes,
     /// The same with the other build.
@@ -58,6 +60,7 @@ impl Product {
             Self::Haproxy => "haproxy",
             Self::Nginx => "nginx",
             Self::Traefik => "traefik",
+            Self::Compose => "compose",
             Self::TwoNodes => "two-nodes",
             Self::TwoNodesBefore => "two-nodes-before",
             Self::TwoNginx => "two-nginx",

@@ -87,6 +87,7 @@ pub(crate) fn start(product: Product, programs: &Programs, shape: Shape) -> Resu
         Product::Haproxy
         | Product::Nginx
         | Product::Traefik
+        | Product::Compose
         | Product::TwoNodes
         | Product::TwoNodesBefore
         | Product::TwoNginx => {

@@ -36,7 +36,7 @@ bench: measures Swarmer beside its peers, where those are installed
   --quick           medians of 3, short loads
   --rounds N        medians of N (default 5)
   --only LIST       of: formation,failure,disk,puts,gets,dns,idle,sizes,memory,watchers,
-                    proxy,proxy-posts,proxy-websockets,applications,failover (these five need root)
+                    proxy,proxy-posts,proxy-websockets,applications,failover,release (these six need root)
   --counts LIST     only these numbers of clients, workers or services
   --clients LIST    for puts and gets, of: go,own (default: both)
   --peers LIST      of: etcd,consul,dnsmasq,knotd,limit,haproxy,nginx,traefik,two-nodes,two-nginx,
@@ -125,7 +125,7 @@ fn main() -> ExitCode {
 fn run(options: Options) -> Result<()> {
     let mut bench = options.bench;
     type Section = fn(&mut Bench) -> Result<()>;
-    let sections: [(&str, Section); 15] = [
+    let sections: [(&str, Section); 16] = [
         ("formation", formation::measure),
         ("failure", failure::measure),
         ("disk", constant::measure_disk),
@@ -141,6 +141,7 @@ fn run(options: Options) -> Result<()> {
         ("proxy-websockets", proxy::websockets::measure),
         ("applications", applications::measure),
         ("failover", applications::failover::measure),
+        ("release", applications::release::measure),
     ];
     let only = options.only.unwrap_or_default();
     let only: Vec<&str> = only.split(',').filter(|word| !word.is_empty()).collect();

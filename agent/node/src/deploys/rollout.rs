@@ -24,6 +24,9 @@ use super::{Content, DeployError, Deploys};
 use crate::docker::{EngineError, MayContinue};
 use crate::exits;
 
+/// While a short deploy has services left to write, each pause delays the release.
+const FAST_POLL: Duration = Duration::from_millis(50);
+const FAST_FOR: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(200);
 /// A rollout that has lasted this long is observed less often.
 const SLOW_AFTER: Duration = Duration::from_secs(60);
@@ -196,8 +199,7 @@ impl Deploys {
                     self.report_waiting(deploy, &waiting).await?;
                     self.report_crashes(deploy, &rollout.crashed).await?;
                 }
-                let is_early = elapsed < SLOW_AFTER;
-                tokio::time::sleep(if is_early { POLL } else { SLOW_POLL }).await;
+                tokio::time::sleep(poll_interval(rollout, elapsed)).await;
             }
             RolloutStep::Succeed => {
                 let mut warnings =
@@ -415,5 +417,15 @@ fn is_final(error: &EngineError) -> bool {
             !is_read && *status != 409 && !error.may_pass()
         }
         _ => false,
+    }
+}
+
+fn poll_interval(rollout: &Rollout, elapsed: Duration) -> Duration {
+    if elapsed < FAST_FOR && !rollout.is_all_applied() {
+        FAST_POLL
+    } else if elapsed < SLOW_AFTER {
+        POLL
+    } else {
+        SLOW_POLL
     }
 }

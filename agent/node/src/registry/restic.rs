@@ -1,6 +1,7 @@
 //! The cluster's own repositories of volumes' copies: restic's REST protocol, version 2, under
 //! `/restic/VOLUME/`. A file is content as a layer is, and its name is committed after enough servers have it.
 
+use bytes::Bytes;
 use futures_util::stream;
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
@@ -97,18 +98,50 @@ impl Images {
             None => {
                 let all = Limited::new(body, LONGEST_CONFIG).collect().await;
                 let all = all.map_err(Refusal::denied)?.to_bytes();
-                let digest = digest_of(&all, Algorithm::Sha256);
-                self.store_all(&digest, stream::iter([Ok(all)]), Purpose::Request)
-                    .await?;
-                digest
+                return self.restic_store_bytes(all).await;
             }
         };
+        self.restic_replicate(digest).await
+    }
+
+    async fn restic_store_bytes(&self, all: Bytes) -> Result<ResticFile, Refusal> {
+        let digest = digest_of(&all, Algorithm::Sha256);
+        self.store_all(&digest, stream::iter([Ok(all)]), Purpose::Request)
+            .await?;
+        self.restic_replicate(digest).await
+    }
+
+    async fn restic_replicate(&self, digest: Digest) -> Result<ResticFile, Refusal> {
         self.copy(std::slice::from_ref(&digest)).await?;
         let size = self
             .blobs
             .want(&digest)
             .ok_or_else(|| Refusal::no_blob(&digest))?;
         Ok(ResticFile { digest, size })
+    }
+
+    pub(crate) fn has_restic_key(&self, volume: &str, id: &str) -> bool {
+        self.index
+            .record::<ResticFile>(&format!("{RESTIC}{volume}/keys/{id}"))
+            .is_some()
+    }
+
+    /// Returns the key's ID.
+    pub(crate) async fn add_restic_key(
+        &self,
+        volume: &str,
+        content: Bytes,
+    ) -> Result<String, String> {
+        let file = self
+            .restic_store_bytes(content)
+            .await
+            .map_err(|refusal| refusal.to_string())?;
+        let (id, record) = (file.digest.hex().to_owned(), json!(file).to_string());
+        let written = self
+            .index
+            .write(format!("{RESTIC}{volume}/keys/{id}"), Some(record.into()))
+            .await;
+        written.map(|()| id).map_err(|error| error.to_string())
     }
 
     /// Its content is freed as that of deleted images is.

@@ -59,9 +59,37 @@ fn opened_outside(cluster: &Cluster, written: usize) -> Result<usize> {
     let listed = run(plain_restic(cluster, "shop_db", &operator)?.args(["snapshots", "--json"]))?;
     let count = |list: &Value| list.as_array().map(Vec::len);
     ensure!(count(&serde_json::from_str(&listed)?) == count(&about(cluster, "shop_db")?["copies"]));
+    has_a_fast_key(cluster, &operator)?;
     let mut worker = plain_restic(cluster, "shop_db", &token(cluster, "worker")?)?;
     ensure!(!output(worker.arg("snapshots"))?.status.success());
     Ok(copied)
+}
+
+/// restic would silently use its slow key if it could not open the agent's.
+fn has_a_fast_key(cluster: &Cluster, token: &str) -> Result<()> {
+    // `restic key list` locks the repository.
+    until(cluster, "no backup is running", || {
+        ensure!(about(cluster, "shop_db")?["doing"].is_null());
+        Ok(())
+    })?;
+    let fast_key = |hint: &str| {
+        let mut restic = plain_restic(cluster, "shop_db", token)?;
+        let keys: Vec<Value> = serde_json::from_str(&run(restic.args([
+            "key",
+            "list",
+            "--json",
+            "--key-hint",
+            hint,
+        ]))?)?;
+        ensure!(keys.len() == 2, "{keys:?}");
+        Ok(keys
+            .into_iter()
+            .find(|key| key["userName"] == "swarmer")
+            .unwrap_or_default())
+    };
+    let key = fast_key(fast_key("")?["id"].as_str().unwrap_or_default())?;
+    ensure!(key["current"] == true, "{key}");
+    Ok(())
 }
 
 fn wrong_repositories_are_told(cluster: &Cluster) -> Result<()> {

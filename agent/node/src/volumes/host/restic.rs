@@ -1,6 +1,7 @@
 //! Runs restic, 0.14 or later, for the backups of a volume and for the off-site backup.
 
 mod adoption;
+mod fast_key;
 pub(crate) mod locks;
 mod output;
 mod ownership;
@@ -128,6 +129,9 @@ impl<'h> Restic<'h> {
         Ok(match order {
             ResticCommand::Open { first } => {
                 let short = self.open(first).await?;
+                if let Err(error) = Box::pin(self.add_fast_key()).await {
+                    tracing::warn!(volume = self.directory.volume, %error, "cannot add the key file that makes restic start faster");
+                }
                 self.require_ownership().await?;
                 json!(short)
             }
@@ -303,6 +307,7 @@ impl<'h> Restic<'h> {
             .env("TMPDIR", self.directory.path(""))
             .env("TZ", "UTC");
         command.envs(&self.environment);
+        command.envs(self.key_hint().map(|id| ("RESTIC_KEY_HINT", id)));
         command
     }
 

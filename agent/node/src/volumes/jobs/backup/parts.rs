@@ -17,6 +17,10 @@ use crate::volumes::commands::ContainerCommand;
 use crate::volumes::error::{Result, VolumeError, refused};
 use crate::volumes::jobs::transfer::{Transfer, are_still_unchanged, catch_up, live_passes};
 
+/// A job with at most this many parts, whose volumes are at most this large, mostly waits. Its parts take no turns.
+const SMALL_PARTS: usize = 3;
+const SMALL_BYTES: u64 = 100_000_000;
+
 #[derive(Clone, Copy)]
 enum Step {
     /// Opens the repositories, and runs the pre-backup commands.
@@ -90,8 +94,16 @@ async fn capture(parts: &mut [Part], may_skip_pause: bool) -> u64 {
 
 /// For steps that run restic or copy much data. Afterwards, the parts that have failed so far are ended.
 async fn in_turn(parts: &mut Vec<Part>, step: Step) {
+    let mut volumes = parts.iter().flat_map(|part| part.before.values());
+    let is_small = parts.len() <= SMALL_PARTS
+        && volumes.all(|one| one.bytes.is_some_and(|bytes| bytes <= SMALL_BYTES));
+    if is_small {
+        at_once(parts, step).await;
+    }
     for mut part in std::mem::take(parts) {
-        Box::pin(part.take(step)).await;
+        if !is_small {
+            Box::pin(part.take(step)).await;
+        }
         match part.failure.take() {
             Some(error) => Box::pin(part.fail(error)).await,
             None => parts.push(part),
