@@ -46,13 +46,18 @@ pub(crate) async fn log_in(
     directory: Option<&Path>,
     renews: bool,
 ) -> Result<Session, Failure> {
+    let advice = "Only the server token with which the cluster was created can log in, until it is revoked. Use an operator token from `swarmer token create operator`, or run `swarmer login root@HOST`.";
     let is_derived = token.role() == Role::Server;
     let token = operator_token(token)?;
     let key = NodeKey::generate()?;
-    let login = request(addresses, &token, &key).await.map_err(|failure| match failure {
-Failure::Join(error) if is_derived && !matches!(error, JoinError::Rpc(_)) => Failure::not(Chain(&error).to_string(),
-"Only the server token with which the cluster was created can log in, until it is revoked. Use an operator token from `swarmer token create operator`, or run `swarmer login root@HOST`."),
-other => other })?;
+    let login = request(addresses, &token, &key)
+        .await
+        .map_err(|failure| match failure {
+            Failure::Join(error) if is_derived && !matches!(error, JoinError::Rpc(_)) => {
+                Failure::not(Chain(&error).to_string(), advice)
+            }
+            other => other,
+        })?;
     let (stack, dc) = (name(&login.stack)?, name(&login.dc)?);
     if login.servers.is_empty() {
         return Err(Failure::not(

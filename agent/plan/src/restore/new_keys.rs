@@ -107,13 +107,13 @@ pub fn replace_strings<E: From<StateError>>(
 /// What the operator must still do. `old` is the state in the backup.
 pub fn checklist(old: &State, with_host_access: &[String]) -> Result<Vec<String>, RecordError> {
     let mut steps = Vec::from([
-"Replace the storage credentials, and run `swarmer backup to URL` with an empty repository. Keep its new recovery key.",
-"Replace your applications' secrets and stored variables, registry passwords, alert URLs, ACME bindings and uploaded certificates.",
-"Create new tokens for colleagues and CI, and replace the join tokens in configuration files, user data and secret stores.",
-"On each machine that trusts the old CA, run `swarmer trust --undo`. Then log in and trust the cluster again.",
-"Revoke the old public HTTPS certificates at their CA. They stay valid until then.",
-"Reinstall every old node before it returns, including those that were offline.",
-].map(str::to_owned));
+        "Replace the storage credentials, and run `swarmer backup to URL` with an empty repository. Keep its new recovery key.",
+        "Replace your applications' secrets and stored variables, registry passwords, alert URLs, ACME bindings and uploaded certificates.",
+        "Create new tokens for colleagues and CI, and replace the join tokens in configuration files, user data and secret stores.",
+        "On each machine that trusts the old CA, run `swarmer trust --undo`. Then log in and trust the cluster again.",
+        "Revoke the old public HTTPS certificates at their CA. They stay valid until then.",
+        "Reinstall every old node before it returns, including those that were offline.",
+    ].map(str::to_owned));
     let (volumes, _) = VOLUMES.read_or_default(old)?;
     let outside = volumes
         .volumes

@@ -53,11 +53,20 @@ pub(crate) fn plan(download: &Download, machine: Option<&Machine>) -> Vec<String
         ),
         format!("It contains: {}.", parts.join(", ")),
     ];
+    let loss = match download.replaces_keys() {
+        true => {
+            "Everything written since then is lost. The cluster gets new keys, so all tokens, logins and issued certificates end."
+        }
+        false => {
+            "Everything written since then is lost, and tokens that were revoked since then are valid again."
+        }
+    };
     let consequences = [
-        match download.replaces_keys() { true => "Everything written since then is lost. The cluster gets new keys, so all tokens, logins and issued certificates end.", false => "Everything written since then is lost, and tokens that were revoked since then are valid again." }.to_owned(),
+        loss.to_owned(),
         match machine {
             Some(machine) => format!("This machine becomes the cluster's only server, at {}, and takes over the repository.", machine.address),
-            None if download.replaces_keys() => "The restored cluster will need a new repository for its backups.".to_owned(), None => "The restored cluster takes over the repository.".to_owned(),
+            None if download.replaces_keys() => "The restored cluster will need a new repository for its backups.".to_owned(),
+            None => "The restored cluster takes over the repository.".to_owned(),
         },
         format!("These former members are removed: {}.", members.join(", ")),
         "If any of them still runs, services run twice. If a server has survived, run `swarmer recover` there instead.".to_owned(),

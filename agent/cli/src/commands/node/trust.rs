@@ -54,9 +54,14 @@ impl Plan {
 }
 
 pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
-    check_system(Os::CURRENT, &arguments.root, arguments.undo).map_err(|failure| match arguments.registry {
-true => Failure::not("`swarmer trust --registry` changes only Linux, but this machine runs macOS", "Docker Desktop reads the output of `swarmer ca show` from ~/.docker/certs.d/REGISTRY:PORT/ca.crt when it starts. `swarmer status` names the registry."),
-false => failure })?;
+    let problem = "`swarmer trust --registry` changes only Linux, but this machine runs macOS";
+    let advice = "Docker Desktop reads the output of `swarmer ca show` from ~/.docker/certs.d/REGISTRY:PORT/ca.crt when it starts. `swarmer status` names the registry.";
+    check_system(Os::CURRENT, &arguments.root, arguments.undo).map_err(
+        |failure| match arguments.registry {
+            true => Failure::not(problem, advice),
+            false => failure,
+        },
+    )?;
     let connect = &connect.to(arguments.of.as_ref());
     let of = connect.required_cluster()?;
     let files = OperatorFiles::find(of)?;

@@ -19,8 +19,8 @@ use crate::volumes::record::PASSWORD;
 const HINT: &str = "key-hint";
 const LOG_N: u8 = 4;
 
-/// Every server computes the same file, so a repository gets only one. The salt depends on the encrypted text, so
-/// no derived key encrypts a second one.
+/// Every server computes the same file, so a repository gets only one. The salt depends on the master key, so
+/// each derived key encrypts only one message, and a fixed nonce is safe.
 fn key_file(password: &str, master_key: &Value) -> Result<String> {
     let plain = master_key.to_string();
     let salt = hmac::sign(

@@ -17,7 +17,7 @@ use crate::volumes::commands::ContainerCommand;
 use crate::volumes::error::{Result, VolumeError, refused};
 use crate::volumes::jobs::transfer::{Transfer, are_still_unchanged, catch_up, live_passes};
 
-/// A job with at most this many parts, whose volumes are at most this large, mostly waits. Its parts take no turns.
+/// The parts of a job run concurrently if there are at most this many, and no volume exceeds [`SMALL_BYTES`].
 const SMALL_PARTS: usize = 3;
 const SMALL_BYTES: u64 = 100_000_000;
 
