@@ -430,6 +430,7 @@ fn t16_only_credentials_from_the_environment_are_left_out_of_the_metadata() {
     let env = [
         ("SERVICE_ROLE_KEY", "planted"),
         ("SERVICE_DB", "postgres://me:planted@db/shop"),
+        ("SERVICE_QUEUE", "amqp://me:planted/x@queue"),
         ("SERVICE_COMMIT", commit),
         ("SERVICE_HOME", "https://a.test:8443/@me"),
         ("SERVICE_CHECK_HTTP", "/up?t=planted"),
@@ -442,7 +443,7 @@ fn t16_only_credentials_from_the_environment_are_left_out_of_the_metadata() {
         Vec::from_iter(one.service.meta.values()),
         ["/up?(hidden)", commit, "https://a.test:8443/@me", "eu"]
     );
-    assert_eq!(found.warnings.len(), 2);
+    assert_eq!(found.warnings.len(), 3);
     let check = one.check.as_ref().unwrap();
     assert!(!format!("{:?}", (&check.row, &found.warnings)).contains("planted"));
     assert!(
