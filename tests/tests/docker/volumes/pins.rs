@@ -110,6 +110,45 @@ fn stops_a_renamed_stack(cluster: &Cluster) -> Result<()> {
     docker(cluster, "service rm new_db").map(drop)
 }
 
+fn restores_a_dropped_constraint(cluster: &Cluster) -> Result<()> {
+    let update = |change: &str| {
+        sh(
+            cluster,
+            "s1",
+            &format!("docker service update -d {change} app_db"),
+        )
+    };
+    // The leader could otherwise restore the constraint before any task has started.
+    cluster.node("s1").pause()?;
+    update(&format!(
+        "--constraint-rm '{PIN}' --constraint-rm 'node.role == worker' --constraint-add node.role==manager"
+    ))?;
+    until(cluster, "the task runs on the other directory", || {
+        sh(
+            cluster,
+            "s1",
+            "grep start /var/lib/docker/volumes/app_db/_data/rows",
+        )
+    })?;
+    cluster.node("s1").resume()?;
+    let dropped = Instant::now();
+    until(cluster, "the constraint is back", || {
+        ensure!(has_pin(cluster)?);
+        Ok(())
+    })?;
+    eprintln!("the constraint was back after {:?}", dropped.elapsed());
+    status_says(cluster, "a task of app_db used another directory on s1")?;
+    let aside = "grep old /var/lib/docker/swarmer-volumes/app_db/aside-*/rows";
+    until(cluster, "the other directory is set aside", || {
+        sh(cluster, "s1", aside)
+    })?;
+    update("--constraint-rm node.role==manager")?;
+    has_started(cluster, 2)?;
+    swarmer(cluster, "volume pin app_db")?;
+    status_says(cluster, "health healthy")?;
+    Ok(())
+}
+
 #[test]
 fn v1_a_pin_survives_files_and_commands_that_lack_it() -> Result<()> {
     if !is_possible("v1_a_pin_survives_files_and_commands_that_lack_it", &[]) {
@@ -136,41 +175,7 @@ fn v1_a_pin_survives_files_and_commands_that_lack_it() -> Result<()> {
     has_started(&cluster, 1)?;
 
     phases.phase("plain Docker drops the constraint and sends the task to another node");
-    let update = |change: &str| {
-        sh(
-            &cluster,
-            "s1",
-            &format!("docker service update -d {change} app_db"),
-        )
-    };
-    // The leader could otherwise restore the constraint before any task has started.
-    cluster.node("s1").pause()?;
-    update(&format!(
-        "--constraint-rm '{PIN}' --constraint-rm 'node.role == worker' --constraint-add node.role==manager"
-    ))?;
-    until(&cluster, "the task runs on the other directory", || {
-        sh(
-            &cluster,
-            "s1",
-            "grep start /var/lib/docker/volumes/app_db/_data/rows",
-        )
-    })?;
-    cluster.node("s1").resume()?;
-    let dropped = Instant::now();
-    until(&cluster, "the constraint is back", || {
-        ensure!(has_pin(&cluster)?);
-        Ok(())
-    })?;
-    eprintln!("the constraint was back after {:?}", dropped.elapsed());
-    status_says(&cluster, "a task of app_db used another directory on s1")?;
-    let aside = "grep old /var/lib/docker/swarmer-volumes/app_db/aside-*/rows";
-    until(&cluster, "the other directory is set aside", || {
-        sh(&cluster, "s1", aside)
-    })?;
-    update("--constraint-rm node.role==manager")?;
-    has_started(&cluster, 2)?;
-    swarmer(&cluster, "volume pin app_db")?;
-    status_says(&cluster, "health healthy")?;
+    restores_a_dropped_constraint(&cluster)?;
 
     phases.phase("plain Docker deploys the file under another name");
     stops_a_renamed_stack(&cluster)?;

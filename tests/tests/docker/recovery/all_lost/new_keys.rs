@@ -157,6 +157,28 @@ fn old_credentials_are_refused(site: &Site, old_keys: &str) -> Result<()> {
     Ok(())
 }
 
+/// Returns the server token that the interrupted restore has chosen.
+fn interrupt_restore(site: &Site) -> Result<String> {
+    fs::write(site.file("old-token"), site.cluster.token())?;
+    site.is_refused(
+        &format!(
+            "--yes --new-keys --token-file {}",
+            site.file("old-token").display()
+        ),
+        "belongs to the old cluster",
+    )?;
+    let mut interrupted = site.spawn_restore_with("--yes --new-keys")?;
+    site.wait_for_step(&mut interrupted, "Taking over")?;
+    interrupted.kill()?;
+    let token = sh(
+        site.first(),
+        "grep -o 'swarmer-server-[a-z0-9]*' /var/lib/swarmer/restoring",
+    )?;
+    let refusal = printed(&output(&mut site.restore_command("--yes")?)?);
+    ensure!(refusal.contains("continue it with --new-keys"), "{refusal}");
+    Ok(token)
+}
+
 #[test]
 fn e5_no_old_credential_opens_a_cluster_that_is_restored_with_new_keys() -> Result<()> {
     let name = "e5_no_old_credential_opens_a_cluster_that_is_restored_with_new_keys";
@@ -179,23 +201,7 @@ fn e5_no_old_credential_opens_a_cluster_that_is_restored_with_new_keys() -> Resu
     }
 
     phases.phase("the restore is interrupted, and continues with the same keys");
-    fs::write(site.file("old-token"), site.cluster.token())?;
-    site.is_refused(
-        &format!(
-            "--yes --new-keys --token-file {}",
-            site.file("old-token").display()
-        ),
-        "belongs to the old cluster",
-    )?;
-    let mut interrupted = site.spawn_restore_with("--yes --new-keys")?;
-    site.wait_for_step(&mut interrupted, "Taking over")?;
-    interrupted.kill()?;
-    let token = sh(
-        site.first(),
-        "grep -o 'swarmer-server-[a-z0-9]*' /var/lib/swarmer/restoring",
-    )?;
-    let refusal = printed(&output(&mut site.restore_command("--yes")?)?);
-    ensure!(refusal.contains("continue it with --new-keys"), "{refusal}");
+    let token = interrupt_restore(&site)?;
     let proxy = entry(site.first())?;
     let report = site.restore_with("--yes --new-keys")?;
     ensure!(
