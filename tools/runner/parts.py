@@ -68,7 +68,7 @@ PARTS = [
     Part(
         "engine-29",
         "^docker::(stacks|volumes::moves|swarm_recovery)::|^soak::images::engines::|::an_image_with_a_skipped_layer"
-        "|^systemd::hosts::",
+        "|^systemd::hosts::first_cluster::",
         weekly=f"{ON_EACH_ENGINE}|^docker::(up|registrator|swarm)::|::stacks_outlive_the_registry",
         variant=Variant(engine="29"),
     ),
