@@ -107,7 +107,8 @@ fn wait_for_replication(cluster: &Cluster, survivor: &Node, lost: &[&Node]) -> R
     let files = |node: &Node| -> Result<BTreeSet<String>> {
         let mut find = node.command("find");
         find.arg(node.folder().join("registry"));
-        let listed = run(find.args(["-type", "f", "-printf", "%P\\n"]))?;
+        // The size excludes restic's locks, which may be deleted before the third server replicates them.
+        let listed = run(find.args(["-type", "f", "-size", "+220c", "-printf", "%P\\n"]))?;
         Ok(listed.lines().map(str::to_owned).collect())
     };
     until(cluster, "the survivor has all blobs", || {
