@@ -32,6 +32,13 @@ while :; do
     sleep 0.5
 done
 "#;
+const LIFT_RATE_LIMIT: &str = "(
+    grep -q ' 0: cs:' /proc/drbd
+    timeout 300 sh -c 'until grep -q cs:Verify /proc/drbd; do sleep 3; done'
+    drbdsetup disk-options 0 --c-min-rate=0
+    while grep -q cs:Verify /proc/drbd; do sleep 3; done
+    drbdsetup disk-options 0 --c-min-rate=10M
+) >/dev/null 2>&1 &";
 
 pub(crate) struct Site {
     writers: Vec<Process>,
@@ -331,8 +338,23 @@ impl Site {
     /// Waits until all nodes work and the replicas are in sync, and checks the rows.
     pub(crate) fn heals(&self) -> Result<(String, String)> {
         uml::wait_for_swarm(&self.guests)?;
+        self.speed_up_verification()?;
         self.in_sync()?;
         self.has_all_rows()?;
         self.in_sync()
+    }
+
+    /// While the clients write, DRBD limits a verification to 10 MB/s. This lifts the limit until it has ended.
+    fn speed_up_verification(&self) -> Result<()> {
+        let volume = self.until("the standby is back", |volume| {
+            let replication = &volume["replication"];
+            replication["risk"].is_null() || replication["is_unverified"] == true
+        })?;
+        if volume["replication"]["is_unverified"] == true {
+            for guest in &self.guests {
+                guest.sh(LIFT_RATE_LIMIT)?;
+            }
+        }
+        Ok(())
     }
 }
