@@ -7,6 +7,12 @@ use serde_json::json;
 
 use super::{Project, is_possible, sh, start_with, until};
 
+fn has_nodes(project: &Project, count: usize) -> Result<()> {
+    let nodes = project.docker("node ls -q")?;
+    ensure!(nodes.lines().count() == count, "{nodes}");
+    Ok(())
+}
+
 #[test]
 fn t14_removed_nodes_return_with_their_engines_and_restored_data_wins() -> Result<()> {
     if !is_possible("t14_removed_nodes_return_with_their_engines", &[]) {
@@ -35,19 +41,17 @@ fn t14_removed_nodes_return_with_their_engines_and_restored_data_wins() -> Resul
         project.prints("why web", "has all its replicas on s4")
     })?;
 
-    phases.phase("s4 is off, w1 is cut off, and one volume is restored");
+    phases.phase("w1 is cut off, s4 is off, and one volume is restored");
+    // The Swarm's leader saves w1's label. If that is s4, an election could outlast this test's short `reap`.
+    cluster.net().isolate("w1")?;
+    until(cluster, "w1 is removed", || has_nodes(&project, 4))?;
     cluster.node("s4").kill()?;
     cluster.engine("s4").kill()?;
-    cluster.net().isolate("w1")?;
+    until(cluster, "s4 is removed", || has_nodes(&project, 3))?;
     let on_s1 = |line: &str| {
         let words: Vec<&str> = line.split(' ').collect();
         harness::process::run(&mut cluster.node("s1").swarmer_as_root(&words)?)
     };
-    until(cluster, "the Swarm has removed both nodes", || {
-        let nodes = project.docker("node ls -q")?;
-        ensure!(nodes.lines().count() == 3, "{nodes}");
-        Ok(())
-    })?;
     // The operator works on w1.
     on_s1("volume restore shop_restored --yes")?;
 
