@@ -11,12 +11,17 @@ pub(super) fn findings(status: &ClusterStatus) -> impl Iterator<Item = Finding> 
         .ca_expires
         .map(|end| end.saturating_sub(status.time).div_ceil(DAY));
     let ca = left.filter(|days| *days <= 365).map(|days| {
-let problem = match days { 0 => "has expired".to_owned(), 1 => "expires within a day".to_owned(), _ => format!("expires in {days} days") };
-let cost = "Docker and browsers reject the certificates of an expired CA, including the registry's.";
-let next = "Move the cluster to reinstalled hosts with `swarmer restore --new-keys`, which creates a new CA.";
-Finding::warns(codes::CA_EXPIRING, "the cluster's CA", problem)
-.cost(cost)
-.next(next) });
+        let problem = match days {
+            0 => "has expired".to_owned(),
+            1 => "expires within a day".to_owned(),
+            _ => format!("expires in {days} days"),
+        };
+        let cost = "Docker and browsers reject the certificates of an expired CA, including the registry's.";
+        let next = "Move the cluster to reinstalled hosts with `swarmer restore --new-keys`, which creates a new CA.";
+        Finding::warns(codes::CA_EXPIRING, "the cluster's CA", problem)
+            .cost(cost)
+            .next(next)
+    });
     let login = status.revoked_with_login.as_ref().map(|id| {
         Finding::warns(
             codes::TOKEN_STILL_LOGS_IN,
