@@ -128,7 +128,7 @@ impl EngineError {
     }
 
     /// Docker does not use the status 404 for every missing Swarm object.
-    pub(super) fn is_not_found(&self) -> bool {
+    pub(crate) fn is_not_found(&self) -> bool {
         self.mentions("not found")
     }
 

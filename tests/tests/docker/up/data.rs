@@ -100,3 +100,29 @@ pub(super) fn check_conversion(cluster: &Cluster) -> Result<()> {
         )
         .map(drop)
 }
+
+/// Docker removes a service at once, while its container may still be writing.
+pub(super) fn check_removed_service(cluster: &Cluster) -> Result<()> {
+    let project = Project::new(cluster, "archive")?;
+    let compose = format!(
+        "services:
+  db:
+    image: {BASE}
+    command: [sh, -c, 'trap \"sleep 15; echo last >/data/rows; exit\" TERM; sleep 1000 & wait']
+    stop_grace_period: 1m
+    volumes: ['rows:/data']
+    deploy: {{ placement: {{ constraints: [node.role == worker] }} }}
+volumes: {{ rows: {{}} }}"
+    );
+    project.write("compose.yaml", &compose)?;
+    project.run("up")?;
+    sh(cluster.node("s1"), "docker service rm archive_db")?;
+    project.run("volume move archive_rows s1")?;
+    ensure!(project.owner("archive_rows")?.name() == "s1");
+    ensure!(project.in_volume("archive_rows", "cat rows")? == "last\n");
+
+    let by_hand = format!("docker run -d --name reader -v archive_rows:/data {BASE} sleep 1000");
+    sh(cluster.node("s1"), &by_hand)?;
+    project.fails("volume move archive_rows w1", "the container reader on s1")?;
+    sh(cluster.node("s1"), "docker rm -f reader").map(drop)
+}

@@ -46,6 +46,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("builds", builds::check),
     ("local data", data::check),
     ("conversion", data::check_conversion),
+    ("a removed service", data::check_removed_service),
 ];
 
 #[test]

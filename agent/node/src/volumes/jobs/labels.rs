@@ -17,6 +17,9 @@ use crate::volumes::link::Link;
 const POLL: Duration = Duration::from_millis(40);
 /// The wait in addition to a service's grace period. An engine syncs its disk when a container ends.
 const ENDS_WITHIN: Duration = Duration::from_secs(60);
+/// The grace period of a removed service is no longer known.
+const REMOVED_ENDS_WITHIN: Duration = Duration::from_mins(3);
+const REMOVED_POLL: Duration = Duration::from_millis(500);
 
 /// What happens to a volume's label on its owner.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -57,17 +60,29 @@ impl Work {
         self.services.iter().any(|one| one.name == service)
     }
 
-    /// Fails if a container uses the volume that removing the label would not stop.
+    /// Fails if a container uses the volume that removing the label would not stop. It first waits for the
+    /// containers of removed services, which are stopping already.
     pub(super) async fn check_users(&self, owner: &mut Link) -> Result {
-        let users: Vec<(String, String)> = owner.containers(ContainerCommand::List).await?;
-        match users.iter().find(|(_, service)| !self.is_pinned(service)) {
-            Some((name, _)) => Err(refused(format!(
-                "the container {name} on {} uses the volume but is not part of a pinned service: stop the \
-                 container first",
-                owner.name
-            ))),
-            None => Ok(()),
+        let deadline = clock::now() + REMOVED_ENDS_WITHIN;
+        loop {
+            let users: Vec<(String, String)> = owner.containers(ContainerCommand::List).await?;
+            let Some((name, service)) = users.iter().find(|(_, one)| !self.is_pinned(one)) else {
+                return Ok(());
+            };
+            if service.is_empty() || clock::now() > deadline || !self.is_removed(service).await {
+                return Err(refused(format!(
+                    "the container {name} on {} uses the volume but is not part of a pinned service: stop the \
+                     container first",
+                    owner.name
+                )));
+            }
+            tokio::time::sleep(REMOVED_POLL).await;
         }
+    }
+
+    async fn is_removed(&self, service: &str) -> bool {
+        let found = self.context.engine.inspect_service(service).await;
+        found.is_err_and(|error| error.is_not_found())
     }
 
     /// Afterwards no container runs on the directories of these owners, and none can start (V2).
