@@ -443,6 +443,9 @@ dist)
     have python3 python3
     python3 -c 'import ensurepip' >/dev/null 2>&1 || want python3-venv
     have npm npm
+    # The benchmarks produce the profile for the compiler.
+    have dnsperf dnsperf
+    have h2load nghttp2-client
     ;;
 bench)
     have dnsmasq dnsmasq-base
@@ -513,6 +516,7 @@ consul)
     ;;
 dist)
     cross_compilers
+    from_conda llvm "llvm-tools=$(cd "$here" && rustc -vV | sed -n 's/^LLVM version: //p')"
     pinned target/ui-packages "$(sha256sum <"$here/agent/ui/package-lock.json")" ui_packages
     ;;
 bench)

@@ -40,18 +40,15 @@ jobs:
 
   linux:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
-    # tests/setup.sh installs its tools as root on Debian 12.
-    container: rust:1-bookworm
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - name: Build the programs, the packages, the licence notices and their checksums
-        run: |
-          git config --global --add safe.directory "$GITHUB_WORKSPACE"
-          rustup toolchain install
-          .ci/release "$GITHUB_REF_NAME"
+        uses: ./.github/actions/debian
+        with:
+          command: env SWARMER_RELEASE_URL=${{ env.SWARMER_RELEASE_URL }} .ci/release ${{ github.ref_name }}
       - uses: actions/upload-artifact@v4
         with:
           name: dist-linux

@@ -3,6 +3,7 @@
 # and SHA256SUMS. `make dist` installs the tools and runs this script.
 #
 # SWARMER_RELEASE_URL  the URL at which the directory will be published; the programs download their packages from it
+# SWARMER_REQUIRE_PGO  if set, the build fails instead of leaving out profile-guided optimization
 set -eu
 cd "$(dirname "$0")/../.."
 target=${CARGO_TARGET_DIR:-target}
@@ -26,13 +27,29 @@ check_glibc() {
     printf '%s\n' "$needed" $glibc | sort -CV || fail "$1 needs glibc $needed, but a release must run with $glibc."
 }
 
+# Prints what this machine lacks for pgo.sh.
+missing_for_pgo() {
+    unshare --net --mount --pid --fork true 2>/dev/null || echo 'full root privileges'
+    [ -x target/llvm/bin/llvm-profdata ] || echo 'llvm-profdata, which make dist installs with micromamba'
+    for tool in dnsperf h2load; do command -v $tool >/dev/null || echo $tool; done
+}
+
+missing=$(missing_for_pgo)
+[ -z "$missing" ] || [ -z "${SWARMER_REQUIRE_PGO:-}" ] || fail "Profile-guided optimization needs:
+$missing"
+
 rm -rf "$dist"
 mkdir -p "$dist"
 cp LICENSE-MIT LICENSE-APACHE "$dist"
 python3 tools/dist/notices.py >"$dist/NOTICES"
 
 for cpu in x86_64 aarch64; do
-    tools/dist/cargo.sh zigbuild $cpu-unknown-linux-gnu.$glibc --release -p swarmer
+    system=$cpu-unknown-linux-gnu.$glibc
+    if [ $cpu = "$(uname -m)" ] && [ -z "$missing" ]; then
+        tools/dist/pgo.sh $system
+    else
+        tools/dist/cargo.sh zigbuild $system --release -p swarmer
+    fi
     check_glibc "$(program $cpu)"
 done
 
@@ -49,3 +66,5 @@ cd "$dist"
 sums=$(sha256sum -- *)
 echo "$sums" | tee SHA256SUMS
 echo "dist: the files are in $dist"
+[ -z "$missing" ] || echo "dist: The programs were built without profile-guided optimization, which needs:
+$missing"

@@ -73,6 +73,13 @@ PARTS = [
         variant=Variant(engine="29"),
     ),
     Part("arm64", "^soak::arm64::", variant=Variant(dist=True), stage=2),
+    # The released program is compiled differently from the one that the first stage tests.
+    Part(
+        "dist",
+        "^cluster::histories::|^docker::(proxy::from_outside::|up::compose_projects_|volumes::backups::)",
+        variant=Variant(dist=True),
+        stage=2,
+    ),
     Part("macos", command="make check-macos", stage=2),
     Part("terraform", command="make test-terraform", stage=2),
     Part("machine-images", command="make test-image", stage=2),
