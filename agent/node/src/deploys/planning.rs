@@ -11,8 +11,8 @@ use swarmer_plan::deploys::verdict::verdict_of;
 use swarmer_plan::deploys::{finished, migrations};
 use swarmer_plan::policy::limit_service_names;
 use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::stacks::completed_jobs;
 use swarmer_plan::stacks::observation::Observation;
+use swarmer_plan::stacks::retired_jobs;
 use swarmer_plan::stacks::rollback::irreversible;
 use swarmer_plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
 use swarmer_plan::volumes::{PINS, StackPins, VOLUMES};
@@ -52,7 +52,7 @@ impl Deploys {
                 succeeded.is_some_and(|deploy| deploy.images.contains_key(name))
             });
         finished::before_plan(stack, &options.may_finish, &observation);
-        completed_jobs::before_plan(stack, &observation);
+        retired_jobs::before_plan(stack, &observation);
         let (record, _) = PROJECTS
             .named(&stack.name)
             .read_or_default(&self.store.state())?;
@@ -73,7 +73,7 @@ impl Deploys {
             options.skipped.extend(plan.excuse_unplaced());
         }
         let goal = self.plan_restarts(stack, options, &observation, &mut plan)?;
-        completed_jobs::after_plan(stack, &plan);
+        retired_jobs::after_plan(stack, &plan);
         pins.after_plan(stack, &mut plan);
         Box::pin(self.review_logins(stack, options, &observation, &mut plan)).await?;
         Box::pin(self.check_starts(stack, &observation, &mut plan)).await?;

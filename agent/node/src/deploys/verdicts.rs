@@ -11,10 +11,12 @@ use swarmer_plan::deploys::rollout::Failure;
 use swarmer_plan::deploys::verdict::{Outcome, VERDICTS, Verdict, Verdicts, verdict_of};
 use swarmer_plan::deploys::{DEPLOYS, Deploy, DeploySummary, History};
 use swarmer_plan::stacks::masking::mask_texts;
+use swarmer_plan::stacks::retired_jobs;
 use swarmer_plan::volumes::VOLUMES;
 use swarmer_runtime::task::clock;
 
 use super::{DeployError, Deploys};
+use crate::docker::{EngineError, in_sequence};
 
 const LOG_LINES: u64 = 15;
 /// The verdict is replicated to every node, so longer log lines are cut.
@@ -86,6 +88,9 @@ impl Deploys {
         if !history.is_current(deploy) || verdict.is_none_or(|one| one.outcome.is_some()) {
             return Ok(());
         }
+        if let Err(error) = Box::pin(self.retire_failed_jobs(stack)).await {
+            tracing::warn!(stack, %error, "cannot keep Swarm from repeating the stack's failed jobs");
+        }
         self.change_verdict(deploy, |verdict| {
             verdict.outcome.get_or_insert_with(|| outcome.clone());
             verdict.waiting.clear();
@@ -107,6 +112,13 @@ impl Deploys {
             };
             let by = Requester::Operator(deploy.operator);
             self.store.add_event(by, event).await;
+        }
+        Ok(())
+    }
+
+    async fn retire_failed_jobs(&self, stack: &str) -> Result<(), EngineError> {
+        for job in retired_jobs::failed(&self.engine.observe_stack(stack).await?) {
+            in_sequence(|| self.engine.retire_job(job)).await?;
         }
         Ok(())
     }

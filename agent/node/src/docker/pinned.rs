@@ -11,7 +11,7 @@ use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::json::{TasksByService, string, unix_millis};
 use swarmer_plan::spec::pins::{HERE, ServiceVolumes, Tasks, constraint, label, set_pin};
 use swarmer_plan::spec::task::{TaskState, TaskView};
-use swarmer_plan::stacks::completed_jobs;
+use swarmer_plan::stacks::retired_jobs;
 use swarmer_runtime::http_client::{Request, escape, escape_path};
 
 use super::error::EngineError;
@@ -183,10 +183,10 @@ impl LocalEngine {
         self.update_spec(&found, &spec).await
     }
 
-    /// Retires the service if it is a job that has completed, so that Swarm does not repeat it.
+    /// Retires the service if it is a job that has completed or failed, so that Swarm does not repeat it.
     pub async fn retire_job(&self, name: &str) -> Result<(), EngineError> {
         let found = self.editable_service(name).await?;
-        match completed_jobs::retired(&found, &self.list_tasks(Filter::services(&[name])).await?) {
+        match retired_jobs::retired(&found, &self.list_tasks(Filter::services(&[name])).await?) {
             Some(spec) => self.update_spec(&found, &spec).await,
             None => Ok(()),
         }

@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::super::stacks::observation::Observation;
 use crate::spec::job_labels::is_template;
+use crate::spec::job_runs::{completions, failed_run};
 use crate::spec::json::{string, unix_millis};
 use crate::spec::node::NodeView;
 use crate::spec::one_off::is_one_shot;
@@ -136,17 +137,11 @@ impl<'c> Check<'c> {
 
     /// `None` for the global modes.
     fn replicas(&self) -> Option<usize> {
-        let mode = &self.service["Spec"]["Mode"];
-        let (service, job) = (&mode["Replicated"], &mode["ReplicatedJob"]);
-        if service.is_null() && job.is_null() {
-            return None;
-        }
-        let counts = [
-            &service["Replicas"],
-            &job["TotalCompletions"],
-            &job["MaxConcurrent"],
-        ];
-        let count = counts.into_iter().find_map(Value::as_u64).unwrap_or(1);
+        let spec = &self.service["Spec"];
+        let count = match &spec["Mode"]["Replicated"] {
+            Value::Null => completions(spec)?,
+            service => service["Replicas"].as_u64().unwrap_or(1),
+        };
         usize::try_from(count).ok()
     }
 
@@ -247,7 +242,7 @@ impl<'c> Check<'c> {
         let is_short = slots.iter().filter(|slot| !slot.is_abandoned).count() < wanted;
         let mut abandoned = slots.iter().filter(|slot| slot.is_abandoned);
         let is_own = |slot: &Slot<'_>| slot.history.first().is_some_and(|task| self.is_own(*task));
-        if is_short && abandoned.any(is_own) {
+        if is_short && abandoned.any(is_own) || failed_run(&self.service["Spec"]).is_some() {
             return Some("has failed, and Docker will not restart it");
         }
         let is_overdue = |task: TaskView<'_>| {

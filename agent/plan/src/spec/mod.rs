@@ -9,6 +9,7 @@ pub mod environment;
 pub mod image;
 pub mod image_copy;
 pub mod job_labels;
+pub mod job_runs;
 pub mod json;
 pub mod labels;
 pub mod latency;

@@ -4,6 +4,7 @@ use serde::Deserialize;
 use serde::de::value::{Error, StrDeserializer};
 use serde_json::Value;
 
+use super::job_runs::{failed_run, run_of};
 use super::json::{items, string, unix_millis};
 use super::mask::Secrets;
 use super::node::NodeView;
@@ -185,15 +186,18 @@ impl<'o> TaskView<'o> {
 /// task's node, or null.
 #[must_use]
 pub fn is_current(task: &Value, node: &Value, service: &Value) -> bool {
+    // Swarm has counted the retirement of a failed job, and each update since then, as a run without tasks.
+    if let Some(run) = failed_run(&service["Spec"]) {
+        return run_of(task) == run;
+    }
     let number = |value: &Value| value.as_u64().unwrap_or(0);
     let (own, wanted) = (&task["Spec"], &service["Spec"]["TaskTemplate"]);
     // Swarm keeps a task if only the placement has changed and its node still qualifies.
     let is_placed = own["Placement"] == wanted["Placement"] || qualifies(node, service);
-    let run = number(&service["JobStatus"]["JobIteration"]["Index"]);
     is_placed
         && REPLACING.iter().all(|key| own[key] == wanted[key])
         && number(&own["ForceUpdate"]) == number(&wanted["ForceUpdate"])
-        && number(&task["JobIteration"]["Index"]) == run
+        && run_of(task) == run_of(&service["JobStatus"])
 }
 
 fn qualifies(node: &Value, service: &Value) -> bool {

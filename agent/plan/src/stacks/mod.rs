@@ -1,10 +1,10 @@
 //! What a deploy would change in a stack, and what it observes.
 
 pub mod agent_ports;
-pub mod completed_jobs;
 pub mod deferred;
 pub mod masking;
 pub mod objects;
 pub mod observation;
+pub mod retired_jobs;
 pub mod rollback;
 pub mod stack_changes;

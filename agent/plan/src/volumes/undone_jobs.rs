@@ -6,8 +6,8 @@ use super::records::Volumes;
 use super::restores::Restores;
 use crate::spec::stack::Stack;
 use crate::spec::task::TaskState;
-use crate::stacks::completed_jobs::{end, retired_at};
 use crate::stacks::observation::Observation;
+use crate::stacks::retired_jobs::{end, retired_at};
 use crate::stacks::rollback;
 
 /// Returns each such job with the restored volume. A job writes to its own volumes and those of its dependencies.

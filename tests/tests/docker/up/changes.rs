@@ -67,7 +67,7 @@ pub(super) fn check_restore(cluster: &Cluster) -> Result<()> {
     project.compose(json!({
         "services": {
             "db": { "volumes": ["data:/data"] },
-            "migrate": { "run": "echo $V >>/data/schema", "volumes": ["data:/data"] },
+            "migrate": { "run": "echo $V >>/data/schema; test ! -e /data/fails", "volumes": ["data:/data"] },
             "web": { "depends_on": { "migrate": { "condition": "service_completed_successfully" } } },
         },
         "volumes": { "data": {} },
@@ -88,6 +88,24 @@ pub(super) fn check_restore(cluster: &Cluster) -> Result<()> {
     project.prints("up", "has undone its last run")?;
     project.prints("up", "nothing has changed")?;
     ensure!(project.inside("db", "cat /data/schema")? == "1\n2");
+    check_failed_migration(&project)
+}
+
+/// Rule D7, in the manual's procedure to undo a migration.
+fn check_failed_migration(project: &Project<'_>) -> Result<()> {
+    project.inside("db", "touch /data/fails")?;
+    project.write(".env", "V=3")?;
+    project.fails("up", "schema_migrate has failed")?;
+    let inspect = "service inspect schema_migrate -f {{.Spec.Mode.ReplicatedJob.TotalCompletions}}";
+    let wanted = project.docker(inspect)?;
+    project.run("stack rollback --yes")?;
+    project.run("volume restore schema_data --yes")?;
+    project.prints("ps", "the job failed: task: non-zero exit (1)")?;
+    project.in_volume("schema_data", "rm fails")?;
+    project.prints("up", "has failed, so it runs again")?;
+    let schema = project.inside("db", "cat /data/schema")?;
+    ensure!(schema == "1\n2\n3", "these migrations ran: {schema:?}");
+    ensure!(wanted.trim() == "0", "an election would have run the job");
     Ok(())
 }
 

@@ -7,7 +7,7 @@ use swarmer_plan::spec::json::container_spec;
 use swarmer_plan::spec::replicas::Replicas;
 use swarmer_plan::spec::slow_stop::{Writers, differ_in_tasks};
 use swarmer_plan::spec::stopped;
-use swarmer_plan::stacks::completed_jobs;
+use swarmer_plan::stacks::retired_jobs;
 
 use crate::docker::{Edit, EngineError, LocalEngine};
 
@@ -74,7 +74,7 @@ fn apply(
         return Err(EngineError::refused("service update", obstacle.problem));
     }
     if matches!(change, ServiceChange::Restart | ServiceChange::Image(_)) {
-        completed_jobs::reactivate(spec);
+        retired_jobs::reactivate(spec);
     }
     let task = &mut spec["TaskTemplate"];
     match change {

@@ -17,6 +17,7 @@ use swarmer_plan::health::service_health::{Health, Mode, NodeState, Service, Tas
 use swarmer_plan::jobs::job_of;
 use swarmer_plan::spec::image_copy::original;
 use swarmer_plan::spec::job_labels::{CRON_LABEL, is_template};
+use swarmer_plan::spec::job_runs::completions;
 use swarmer_plan::spec::json::{TasksByService, items, string, unix_millis};
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::node::NodeView;
@@ -24,7 +25,7 @@ use swarmer_plan::spec::one_off::{RUN_LABEL, is_never_restarted, is_server};
 use swarmer_plan::spec::replicas::Replicas;
 use swarmer_plan::spec::slow_stop;
 use swarmer_plan::spec::task::{TaskView, is_current, masked_error};
-use swarmer_plan::stacks::completed_jobs::retired_at;
+use swarmer_plan::stacks::retired_jobs::retired_at;
 use swarmer_plan::swarm::{Records, crowded};
 use swarmer_runtime::http_client::Request;
 use swarmer_runtime::task::clock;
@@ -253,10 +254,8 @@ fn node_states<'n>(nodes: &'n [Value], members: &'n ClusterNodes) -> NodeStates<
 
 fn service(found: &Value, tasks: &TasksByService<'_>, nodes: &NodeStates<'_>) -> Service {
     let modes = &found["Spec"]["Mode"];
-    let (mode, replicas) = if let Some(job) = modes.get("ReplicatedJob") {
-        let completions = job["TotalCompletions"].as_u64();
-        let completions = completions.or_else(|| job["MaxConcurrent"].as_u64());
-        (Mode::ReplicatedJob, completions)
+    let (mode, replicas) = if let Some(count) = completions(&found["Spec"]) {
+        (Mode::ReplicatedJob, Some(count))
     } else if modes.get("GlobalJob").is_some() {
         (Mode::GlobalJob, None)
     } else if modes.get("Global").is_some() {

@@ -1,11 +1,12 @@
-//! Keeps Swarm from repeating a completed job, such as a migration, when its volume is moved or restored.
+//! Keeps Swarm from repeating a job that has ended, which could apply a harmful migration again.
 //!
-//! The volume's node loses its label then. Swarm marks even the job's completed task as rejected, and later replaces
-//! it, which would apply a harmful migration again to the data that was just restored. The job is therefore *retired*
-//! first: it asks for no completions, and a label says when it had completed.
+//! Swarm repeats a failed job whenever it elects a leader. When a job's volume is moved or restored, it even marks a
+//! completed task as rejected, and replaces it. The job is therefore *retired* first: it asks for no completions,
+//! and a label says when it had completed, or which run has failed.
 
 use serde_json::{Value, json};
 
+use crate::spec::job_runs::{FAILED, failed_run, retirement, run_of};
 use crate::spec::json::{string, unix_millis};
 use crate::spec::labels::FINISHED_LABEL;
 use crate::spec::one_off::is_run;
@@ -17,8 +18,7 @@ use crate::stacks::stack_changes::StackPlan;
 /// When a retired job has completed, in Unix milliseconds. `None` for any other service.
 #[must_use]
 pub fn retired_at(spec: &Value) -> Option<u64> {
-    let time = spec["Labels"][FINISHED_LABEL].as_str()?.parse().ok()?;
-    (spec["Mode"]["ReplicatedJob"]["TotalCompletions"] == 0).then_some(time)
+    retirement(spec)?.parse().ok()
 }
 
 /// The number of tasks of a job that runs all of them at once, as the jobs of Compose files do.
@@ -29,14 +29,14 @@ fn task_count(spec: &Value) -> Option<u64> {
     (job.is_object() && total == at_once && total > 0).then_some(total)
 }
 
-fn retire(spec: &mut Value, time: u64) {
-    spec["Labels"][FINISHED_LABEL] = json!(time.to_string());
+fn retire(spec: &mut Value, label: &str) {
+    spec["Labels"][FINISHED_LABEL] = json!(label);
     spec["Mode"]["ReplicatedJob"]["TotalCompletions"] = json!(0);
 }
 
 /// Lets a retired job run again.
 pub fn reactivate(spec: &mut Value) {
-    if retired_at(spec).is_some() {
+    if retirement(spec).is_some() {
         let job = &mut spec["Mode"]["ReplicatedJob"];
         job["TotalCompletions"] = job["MaxConcurrent"].clone();
         if let Some(labels) = spec["Labels"].as_object_mut() {
@@ -54,21 +54,36 @@ pub fn end(task: &Value) -> u64 {
     }
 }
 
-/// Returns the retired specification if the service is a job whose latest run has completed. The service and its
-/// tasks are as Docker lists them.
+/// Returns the retired specification if the service is a job whose latest run has completed or failed. The service
+/// and its tasks are as Docker lists them.
 #[must_use]
-pub fn retired(service: &Value, tasks: &[Value]) -> Option<Value> {
-    let mut spec = service["Spec"].clone();
-    let count = task_count(&spec).filter(|_| !is_run(string(&spec["Name"])))?;
-    let iteration = |job: &Value| job["JobIteration"]["Index"].as_u64().unwrap_or(0);
-    let completed = tasks.iter().filter(|task| {
-        iteration(task) == iteration(&service["JobStatus"])
-            && TaskView::of(task).state() == TaskState::Complete
-    });
-    let ends: Vec<u64> = completed.map(end).collect();
-    let time = ends.iter().max().filter(|_| ends.len() as u64 >= count)?;
-    retire(&mut spec, *time);
+pub fn retired<'t>(service: &Value, tasks: impl IntoIterator<Item = &'t Value>) -> Option<Value> {
+    let spec = &service["Spec"];
+    let count = task_count(spec).filter(|_| !is_run(string(&spec["Name"])))?;
+    let run = run_of(&service["JobStatus"]);
+    let tasks = tasks.into_iter().filter(|task| run_of(task) == run);
+    let (completed, others): (Vec<_>, Vec<_>) =
+        tasks.partition(|task| TaskView::of(task).state() == TaskState::Complete);
+    let has_failed =
+        !others.is_empty() && !others.iter().any(|task| TaskView::of(task).is_wanted());
+    let label = match completed.len() as u64 >= count {
+        true => completed.into_iter().map(end).max()?.to_string(),
+        false if has_failed => format!("{FAILED}{run}"),
+        false => return None,
+    };
+    let mut spec = spec.clone();
+    retire(&mut spec, &label);
     Some(spec)
+}
+
+/// Rule D7: the names of the failed jobs that are not retired yet.
+#[must_use]
+pub fn failed(present: &Observation) -> Vec<&str> {
+    let failed = present.services.iter().filter(|service| {
+        let tasks = present.tasks_of(service).map(|task| task.json);
+        retired(service, tasks).is_some_and(|spec| failed_run(&spec).is_some())
+    });
+    failed.map(|one| string(&one["Spec"]["Name"])).collect()
 }
 
 /// Runs before the stack is compared with the Swarm, so that the retirement of a job is no change.
@@ -76,11 +91,11 @@ pub fn before_plan(stack: &mut Stack, present: &Observation) {
     for (name, spec) in &mut stack.services {
         // The definition of an earlier deploy may have been stored while the job was retired.
         reactivate(spec);
-        let time = present
+        let label = present
             .service(name)
-            .and_then(|one| retired_at(&one["Spec"]));
-        if let Some(time) = time.filter(|_| task_count(spec).is_some()) {
-            retire(spec, time);
+            .and_then(|one| retirement(&one["Spec"]));
+        if let Some(label) = label.filter(|_| task_count(spec).is_some()) {
+            retire(spec, label);
         }
     }
 }
@@ -97,6 +112,7 @@ pub fn after_plan(stack: &mut Stack, plan: &StackPlan) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::deploys::rollout::Goal;
     use crate::stacks::stack_changes::{Act, service_changes};
 
     fn job(image: &str) -> Value {
@@ -118,11 +134,40 @@ mod tests {
     }
 
     #[test]
-    fn only_a_job_whose_latest_run_has_completed_is_retired() {
+    fn only_a_job_whose_latest_run_has_completed_counts_as_completed() {
         assert_eq!(retired_at(&after(2, "complete").unwrap()), Some(50_000));
+        // Swarm still wants the failed task, so it has not decided yet whether to restart it.
         for (iteration, state) in [(1, "complete"), (2, "running"), (2, "failed")] {
             assert_eq!(after(iteration, state), None);
         }
+    }
+
+    #[test]
+    fn d7_a_failed_job_is_retired_until_the_next_deploy() {
+        let service = |spec: &Value, run: u64| json!({ "Spec": spec, "JobStatus": { "JobIteration": { "Index": run } } });
+        let task = |state: &str, desired: &str| json!({ "JobIteration": { "Index": 2 }, "Status": { "State": state }, "DesiredState": desired });
+        let (active, failure) = (service(&job("a:1"), 2), task("failed", "shutdown"));
+        assert_eq!(retired(&active, [&failure, &task("new", "ready")]), None);
+        let recovered = retired(&active, [&failure, &task("complete", "complete")]);
+        assert!(retired_at(&recovered.unwrap()).is_some());
+
+        let mut spec = retired(&active, [&failure]).unwrap();
+        assert_eq!(spec["Mode"]["ReplicatedJob"]["TotalCompletions"], 0);
+        assert_eq!(retired_at(&spec), None);
+        assert!(TaskView::of(&failure).is_current(&service(&spec, 3)));
+        // Swarm may have deleted the failed task by the time of the next deploy.
+        let present = Observation {
+            services: vec![service(&spec, 3)],
+            ..Observation::default()
+        };
+        let stack = Stack {
+            services: [("migrate".to_owned(), job("a:1"))].into(),
+            ..Stack::default()
+        };
+        let stuck = Goal::of(&stack, &[].into()).stuck(&present, &[].into(), 0);
+        assert!(stuck.contains("migrate"));
+        reactivate(&mut spec);
+        assert_eq!(spec, job("a:1"));
     }
 
     #[test]
