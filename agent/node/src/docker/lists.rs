@@ -70,6 +70,22 @@ impl LocalEngine {
         self.get_all("service ps", &filter.path("/tasks")).await
     }
 
+    /// The tasks of services from an earlier list, without those of the services that have been removed since.
+    pub(super) async fn tasks_of_listed(&self, ids: &[&str]) -> Result<Vec<Value>, EngineError> {
+        match self.list_tasks(Filter::services(ids)).await {
+            Err(error) if error.is_not_found() => {}
+            listed => return listed,
+        }
+        let mut tasks = Vec::new();
+        for id in ids {
+            match self.list_tasks(Filter::services(&[id])).await {
+                Err(error) if error.is_not_found() => {}
+                listed => tasks.extend(listed?),
+            }
+        }
+        Ok(tasks)
+    }
+
     pub async fn list_nodes(&self, filter: Filter) -> Result<Vec<Value>, EngineError> {
         self.get_all("node ls", &filter.path("/nodes")).await
     }
@@ -115,6 +131,29 @@ mod tests {
             ];
             assert_eq!(accepted, [matches!(body, "[]" | "null"); 5], "{body}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_removed_service_does_not_hide_the_tasks_of_the_others() {
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("docker.sock");
+        test_engine::serve(&socket, |request| match request.uri().to_string() {
+            uri if uri.contains("removed") => (
+                StatusCode::NOT_FOUND,
+                json!({ "message": "service removed not found" }),
+            ),
+            uri if uri.contains("garbled") => (StatusCode::OK, json!({})),
+            _ => (StatusCode::OK, json!([{ "ServiceID": "db" }])),
+        });
+        let engine = LocalEngine::new(&socket);
+        let tasks = engine.tasks_of_listed(&["removed", "db"]).await.unwrap();
+        assert_eq!(tasks, [json!({ "ServiceID": "db" })]);
+        assert!(
+            engine
+                .tasks_of_listed(&["removed", "garbled"])
+                .await
+                .is_err()
+        );
     }
 
     #[tokio::test]

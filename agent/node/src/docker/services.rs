@@ -105,9 +105,7 @@ impl LocalEngine {
             .iter()
             .chain([&service])
             .map(|found| string(&found["ID"]));
-        let tasks = self
-            .list_tasks(Filter::services(&Vec::from_iter(ids)))
-            .await?;
+        let tasks = self.tasks_of_listed(&Vec::from_iter(ids)).await?;
         let tasks = task::Task::list(&tasks.into()).into_iter();
         let (tasks, run_tasks): (Vec<_>, Vec<_>) =
             tasks.partition(|task| service["ID"] == task.service_id);
@@ -143,8 +141,7 @@ impl LocalEngine {
             return Ok(Vec::new());
         }
         let ids: Vec<&str> = others.iter().map(|other| string(&other["ID"])).collect();
-        let (tasks, nodes) =
-            tokio::try_join!(self.list_tasks(Filter::services(&ids)), self.ready_nodes())?;
+        let (tasks, nodes) = tokio::try_join!(self.tasks_of_listed(&ids), self.ready_nodes())?;
         let mut tasks = task::Task::list(&tasks.into());
         // Swarm lists the tasks of a dead node as running for a day.
         tasks.retain(|task| task.is_running() && nodes.contains(&task.node));
