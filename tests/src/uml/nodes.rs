@@ -18,11 +18,14 @@ const FORMS_WITHIN: Duration = Duration::from_secs(400);
 /// The package's handler for DRBD.
 const HANDLER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../packer/deb/drbd-handler");
 /// This kernel has no WireGuard, so the tunnel is a second interface on the switch, and `wg` only knows keys.
+/// Like Ubuntu's AppArmor profile, it accepts a key only from a pipe, except from version 0.4.0, which uses a file.
 const WITHOUT_WIREGUARD: &str = r#"
 cat >/usr/sbin/wg <<'END'
 #!/bin/sh
 case $1 in genkey | show) printf %-32s "$(hostname)" | base64 ;; esac
-case $* in *private-key*) [ "$6" = /dev/stdin ] && [ -p /proc/self/fd/0 ] && grep -q . ;; esac
+case $* in *private-key*) ;; *) exit 0 ;; esac
+[ "$6" = /dev/stdin ] && [ -p /proc/self/fd/0 ] && grep -q . && exit 0
+[ "$(swarmer --version)" = 'swarmer 0.4.0' ] || { echo 'the key is not in a pipe' >&2; exit 1; }
 END
 chmod +x /usr/sbin/wg
 "#;
