@@ -36,10 +36,9 @@ fn two_volumes_fail_over_from_a_worker_which_then_leaves() -> Result<()> {
         site.operator
             .run("volume replicate shop_db --standby w1 --yes")?;
         site.deploy(add_volume)?;
-        site.until("the service has both volumes", |volume| {
-            volume["blocked"].is_null() && volume["replication"]["risk"].is_string()
-        })?;
         site.heals()?;
+        let volumes = site.operator.run("volume ls")?;
+        ensure!(volumes.matches("in sync on w1").count() == 2, "{volumes}");
 
         phases.phase("both volumes move to the worker, and fail over from it");
         site.operator.run("volume move shop_db w1")?;
