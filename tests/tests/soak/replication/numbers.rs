@@ -18,19 +18,7 @@ fn pgbench(site: &Site, node: &str, port: u16, options: &str) -> Result<String> 
 }
 
 fn transactions(site: &Site, node: &str, port: u16) -> Result<f64> {
-    let measure = |seconds| {
-        pgbench(
-            site,
-            node,
-            port,
-            &format!("-n -N -M prepared -c 8 -T {seconds}"),
-        )
-    };
-    let mut output = measure(8)?;
-    // The time includes connecting, which can use all of it on a busy host.
-    if !output.contains("tps = ") {
-        output = measure(40)?;
-    }
+    let output = pgbench(site, node, port, "-n -N -M prepared -c 8 -T 8")?;
     let rate = output
         .split("tps = ")
         .nth(1)
