@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use crate::demo_cluster::{Demo, SWARMER, run, succeed};
+use crate::demo_cluster::{DISK_SPACE, Demo, SWARMER, run, succeed};
 use serde_json::Value;
 use swarmer_runtime::task::clock;
 
@@ -27,6 +27,7 @@ impl Demo {
         let arguments = self.object["nodes"][number]["command"].as_array().unwrap();
         let mut arguments = arguments.iter().map(|word| word.as_str().unwrap());
         Command::new(arguments.next().unwrap())
+            .envs([DISK_SPACE])
             .args(arguments)
             .stdin(Stdio::null())
             .stdout(Stdio::null())

@@ -5,6 +5,8 @@ use std::process::{Command, Output, Stdio};
 use serde_json::Value;
 
 pub(crate) const SWARMER: &str = env!("CARGO_BIN_EXE_swarmer");
+/// Keeps a demo's health independent of this machine's free disk space.
+pub(crate) const DISK_SPACE: (&str, &str) = ("SWARMER_TEST_DISK_SPACE", "100000000000:80000000000");
 
 /// Stops the demo when it is dropped.
 pub(crate) struct Demo {
@@ -58,6 +60,7 @@ pub(crate) fn run(arguments: &[&str]) -> Output {
         command.env_remove(name);
     }
     command
+        .envs([DISK_SPACE])
         .args(arguments)
         .stdin(Stdio::null())
         .output()
