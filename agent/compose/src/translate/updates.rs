@@ -10,6 +10,7 @@ use swarmer_plan::spec::stack::PORT_CHECK;
 use super::backends::Backends;
 use super::context::{Context, Service};
 use super::lifecycle::{SECOND, START_PERIOD};
+use super::ports::tcp_targets;
 use super::volumes::Volumes;
 
 /// A service with one of these words in its name may have a status page, but must not run twice.
@@ -27,23 +28,24 @@ pub(super) fn translate(context: &Context<'_>, services: &mut [Service<'_>], vol
     for service in services {
         let ports = backends.ports.get(service.name);
         let is_published = endpoint_ports(&service.spec).next().is_some();
-        let has_visitors = service.is_behind_proxy()
-            || ports.is_some()
-            || is_published && backends.web_servers.contains(service.name);
+        let is_public_web_server = is_published && backends.web_servers.contains(service.name);
+        let has_visitors = service.is_behind_proxy() || ports.is_some() || is_public_web_server;
         // The rules for a backend's volumes do not apply to a service that the proxy reaches directly.
         let web_servers = Some(&backends.web_servers);
         let web_servers = web_servers.filter(|_| ports.is_some() && !service.is_behind_proxy());
         let has_exclusive_data = volumes.has_exclusive_data(service, &jobs, web_servers);
         let obstacle = obstacle(service, has_exclusive_data);
         update_order(context, service, has_visitors, obstacle);
-        if (ports.is_some() || service.is_behind_proxy())
-            && obstacle.is_none()
-            && service.spec["UpdateConfig"]["Order"] == "start-first"
-        {
+        if obstacle.is_some() || service.spec["UpdateConfig"]["Order"] != "start-first" {
+            continue;
+        }
+        if ports.is_some() || service.is_behind_proxy() {
             volumes.share_served_files(service, &backends.web_servers);
-            if let Some(ports) = ports {
-                await_listening(context, service, ports);
-            }
+        }
+        if let Some(ports) = ports {
+            await_listening(context, service, ports);
+        } else if is_public_web_server {
+            await_listening(context, service, &tcp_targets(&service.field).collect());
         }
     }
 }
@@ -100,14 +102,15 @@ fn update_order(
     context.notes.add(service.name, text);
 }
 
-/// Gives a backend without a health check one that waits for its port. Swarm would otherwise replace the old container
-/// as soon as the new one's process exists. Unlike the cluster's proxy, nginx does not retry a refused connection.
+/// Gives a service without a health check one that waits for its port. Swarm would otherwise replace the old container
+/// as soon as the new one's process exists. Unlike the cluster's proxy, nginx and the routing mesh do not retry a
+/// refused connection.
 fn await_listening(context: &Context<'_>, service: &mut Service<'_>, ports: &BTreeSet<u16>) {
     let container = container_spec(&service.spec);
     // Only a dry run lacks the image. It assumes the usual one, which has a shell and no health check.
     let image = context.inputs.images.get(&service.full_name());
     let image_has_check = image.is_some_and(|image| image.health_check.is_some());
-    if container["Healthcheck"]["Test"][0].is_string() || image_has_check {
+    if container["Healthcheck"]["Test"][0].is_string() || image_has_check || ports.is_empty() {
         return;
     }
     let runs_shell =

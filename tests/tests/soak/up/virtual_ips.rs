@@ -27,12 +27,12 @@ grep ^nogroup /etc/group >$root/etc/group
 mkdir -p $root/var/lib/nginx $root/run
 tar -C $root -cf "$0" .
 "#;
-/// The application has no health check, and needs a moment to listen.
+/// Both services lack a health check, and need a moment to listen.
 const COMPOSE: &str = r#"
 services:
   nginx:
     image: ${IMAGE}
-    command: [nginx, -g, "daemon off;"]
+    command: [sh, -c, "sleep 3; exec nginx -g 'daemon off;'"]
     stop_signal: SIGQUIT
     restart: unless-stopped
     ports: ["80:80", "8080:8080"]

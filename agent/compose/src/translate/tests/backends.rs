@@ -107,6 +107,27 @@ volumes: {files: }",
 }
 
 #[test]
+fn a_web_server_in_the_routing_mesh_gets_requests_only_when_it_listens() {
+    for (port, is_published, expected) in [
+        ("81:80/tcp", true, true),
+        ("81:80/tcp", false, false),
+        ("81:80/udp", true, false),
+    ] {
+        let mut case = Case::new(&format!(
+            "services:
+  web: {{image: nginx, ports: ['{port}'], depends_on: [app]}}
+  app: {{image: a, expose: [8000]}}"
+        ));
+        case.choices
+            .ports
+            .insert(format!("web {port}"), is_published);
+        let script = script(&case.done());
+        assert_eq!(!script.is_empty(), expected, "{port} {is_published}");
+        assert_eq!(script.contains(" in 0A0050)"), expected, "{script}");
+    }
+}
+
+#[test]
 fn a_backend_gets_a_health_check_only_if_it_has_a_shell_and_no_check() {
     for (keys, has_shell, has_check, expected) in [
         ("", Some(true), false, (true, false)),
