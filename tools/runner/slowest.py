@@ -1,20 +1,32 @@
 #!/usr/bin/env python3
-"""slowest.py DIRECTORY [COUNT]: prints the recorded tests that took the most CPU time, and the total of all tests."""
+"""slowest.py DIRECTORY [COUNT]: prints the recorded tests that took the most CPU time, and the total of all tests.
 
+The errors of the failed tests follow, because they are hard to find among the agents' logs.
+"""
+
+import re
 import sys
 from pathlib import Path
 
 import results
 from cpu import KINDS
-from results import Result
+from results import Outcome, Result
 
 COLUMNS = [*KINDS, "other"]
+ERROR_LINES = 6
 
 
 def print_row(name: str, found: list[Result]) -> None:
     cpu = [sum(result.cpu.get(kind, 0) for result in found) for kind in COLUMNS]
     figures = [sum(result.seconds for result in found), sum(cpu), *cpu]
     print(*(f"{figure:8.0f}" for figure in figures), "", name)
+
+
+def error_in(log: str) -> list[str]:
+    """The beginning of a test's last error or panic, or else the end of its log."""
+    lines = [line for line in log.splitlines() if line.strip()]
+    starts = [number for number, line in enumerate(lines) if re.match("Error: |thread .* panicked", line)]
+    return lines[starts[-1] if starts else -ERROR_LINES :][:ERROR_LINES]
 
 
 def main(directory: str, count: str = "15") -> None:
@@ -24,6 +36,10 @@ def main(directory: str, count: str = "15") -> None:
     for test in sorted(tests, key=lambda test: -sum(found[test].cpu.values()))[: int(count)]:
         print_row(test, [found[test]])
     print_row(f"all {len(tests)} tests, whose logs are in {directory}", list(found.values()))
+    for test in sorted(tests):
+        if found[test].outcome == Outcome.FAILED:
+            log = results.path_of(Path(directory), test, ".log").read_text(errors="replace")
+            print(f"{test} failed after {found[test].seconds:.0f} s:", *error_in(log), sep="\n    ")
 
 
 if __name__ == "__main__":

@@ -130,6 +130,13 @@ class Runs(unittest.TestCase):
         record.run(self.root, "a", ["sh", "-c", busy], 1, os.environ)
         self.assertGreater(results.load(self.root, "a").cpu["other"], 0.25)
 
+    def test_the_summary_ends_with_the_error_of_each_failed_test(self):
+        for test, script in [("a", "echo 'Error: expected'"), ("b", "seq 9; echo 'Error: no leader'; seq 99; exit 1")]:
+            record.run(self.root, test, ["sh", "-c", script], 1, os.environ)
+        summary = subprocess.check_output([self.root / "tools/runner/slowest.py", self.root], text=True)
+        self.assertRegex(summary, r"\nb failed after \d+ s:\n    Error: no leader\n(    \d\n){5}$")
+        self.assertNotIn("expected", summary)
+
 
 class Parts(unittest.TestCase):
     def test_each_test_is_in_the_right_parts(self):
