@@ -100,19 +100,20 @@ pub(super) fn bar_others(agent: &Agent) -> BeforeRestore {
 
 pub(super) fn unlabel_rolled_back(
     agent: &Agent,
-) -> impl Fn(String) -> BoxFuture<'static, ()> + use<> {
+) -> impl Fn(String) -> BoxFuture<'static, bool> + use<> {
     let (engine, store) = (Arc::clone(&agent.engine), Arc::clone(&agent.store));
     move |node| {
         let (engine, store) = (Arc::clone(&engine), Arc::clone(&store));
         async move {
-            // After a failure, the coordinator finds the rollback when the first task starts.
-            if let Err(error) = volumes::unlabel_rolled_back(&store, &engine, &node).await {
+            let checked = volumes::unlabel_rolled_back(&store, &engine, &node).await;
+            if let Err(error) = &checked {
                 tracing::debug!(
                     node,
                     "cannot check the volumes of a node that has returned: {}",
-                    Chain(&error)
+                    Chain(error)
                 );
             }
+            checked.is_ok()
         }
         .boxed()
     }

@@ -16,8 +16,9 @@ pub struct ServerParts {
     pub copies: StoredCopies,
     /// Keeps the tasks of a copy from starting on volumes that this machine does not have.
     pub before_restore: BeforeRestore,
-    /// Keeps tasks from starting on the rolled-back volumes of the Swarm node with this ID.
-    pub before_activation: Box<dyn Fn(String) -> BoxFuture<'static, ()> + Send + Sync>,
+    /// Keeps tasks from starting on the rolled-back volumes of the Swarm node with this ID. Returns whether that
+    /// has succeeded.
+    pub before_activation: Box<dyn Fn(String) -> BoxFuture<'static, bool> + Send + Sync>,
     /// What the Swarm's networks are to be if this server creates it.
     pub networks: Box<dyn Fn() -> Networks + Send + Sync>,
 }

@@ -104,9 +104,13 @@ impl SwarmLoop {
         Ok(is_known)
     }
 
+    /// A node whose volumes cannot be checked stays paused, and the next round tries again. That is no error, because
+    /// the steps for other nodes must still run.
     async fn activate(&self, node: String) -> Result<(), WorkError> {
-        if let Some(server) = &self.server {
-            (server.before_activation)(node.clone()).await;
+        if let Some(server) = &self.server
+            && !(server.before_activation)(node.clone()).await
+        {
+            return Ok(());
         }
         Ok(self.engine.change(&node, NodeChange::Activate).await?)
     }

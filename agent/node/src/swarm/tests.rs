@@ -202,7 +202,7 @@ fn run(cluster: &Arc<Cluster>, world: &Arc<Mutex<World>>, number: u8, role: Role
         Arc::clone(&engine) as Arc<dyn Engine>,
         Arc::new(FromState { store, me: node.id }),
         Some(ServerParts {
-            before_activation: Box::new(|_| Box::pin(async {})),
+            before_activation: Box::new(|_| Box::pin(async { true })),
             before_restore: Box::new(|| Box::pin(async { Ok(()) })),
             voters: Box::new(|| (1..=9).map(NodeId::from_u128).collect()),
             networks: Box::new(|| Networks {

@@ -127,7 +127,11 @@ pub(crate) async fn unlabel_rolled_back(
     if volumes.is_empty() {
         return Ok(());
     }
-    let found = look(store, tls, node).await.unwrap_or_default().volumes;
+    // After a quick reboot, the Swarm still lists the node as ready while its engine is starting.
+    let found = look(store, tls, node).await;
+    let found = found
+        .ok_or_else(|| refused("the node does not list its volumes"))?
+        .volumes;
     volumes.retain(|name, one| {
         found
             .get(name)

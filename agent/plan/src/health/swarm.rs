@@ -197,8 +197,8 @@ fn paused(managers: &[&MemberSummary], member: &MemberSummary) -> Option<Finding
     };
     managers.iter().any(is_paused).then(|| {
         Finding::warns(codes::NODE_PAUSED, &member.name, "is paused in the Swarm because it was unreachable")
-            .cost("No new container starts on this node until its old containers have stopped. This prevents two containers from writing to the same volume.")
-            .next("No action is needed: the node is resumed automatically.")
+            .cost("No new container starts on this node until its old containers have stopped and its volumes have been checked. This prevents a second writer, and a start on outdated data.")
+            .next("The node is resumed automatically. If it stays paused, check that `docker ps` and `docker volume ls` answer on it.")
     })
 }
 

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::environment::EnvironmentTemplate;
 use super::json::{container_spec, items};
 
-/// The last word of the health check that `swarmer up` adds to a web server's backend.
+/// The last word of the health check that `swarmer up` adds to a web server or its backend.
 pub const PORT_CHECK: &str = "swarmer-port-check";
 
 /// What must be true of a dependency before the dependent service is created or updated.

@@ -1,9 +1,11 @@
 //! Hosts with engines and volumes are rolled back to a provider's snapshot (R13, V6). Slow databases are being
 //! replaced meanwhile, so that another server has to finish that job (V5).
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use harness::phases::Phases;
-use harness::{Cluster, process, swarm};
+use harness::{Cluster, process, swarm, wait};
 use serde_json::json;
 
 use super::{Project, is_possible, printed, sh, slow_stops, start_with, until};
@@ -47,7 +49,17 @@ fn roll_back(project: &Project<'_>, stack: &str, node: &str) -> Result<()> {
     until(cluster, "the node is paused", || {
         sh(other, &format!("docker node ls | grep ' {node} .*Pause'"))
     })?;
-    cluster.power_on(node)?;
+    // The agent returns before its engine, and usually before the Swarm has missed the node.
+    cluster.net().plug_in(node)?;
+    cluster.node(node).start()?;
+    wait::holds_for("the node takes no tasks", Duration::from_secs(5), || {
+        sh(
+            other,
+            &format!("! docker node ls | grep ' {node} .*Active'"),
+        )
+        .map(drop)
+    })?;
+    cluster.engine(node).power_on()?;
     until(cluster, "status names the volume", || {
         let status = printed(&process::output(&mut project.command(&["status"])?)?);
         ensure!(status.contains("older than its newest backup"), "{status}");
