@@ -199,7 +199,12 @@ impl Group<'_> {
             self.move_to(owner, to, true)
         };
         let is_drained = NodeView(&owner.swarm).is_drained();
+        let is_paused = NodeView(&owner.swarm).is_paused();
         match request {
+            // This request may have just accepted the data of a node that has returned, and is still paused.
+            Some(&VolumeRequest::Move(to)) if to == owner.id && is_paused && !is_apart => {
+                self.move_to(owner, Ok(to), false)
+            }
             Some(VolumeRequest::Move(to)) => {
                 self.move_to(owner, self.view.checked(self.names, *to), false)
             }

@@ -47,3 +47,18 @@ fn v6_a_rolled_back_volume_waits_for_the_operator_s_choice() {
         Next::Start(Job::Restore { to: W1, .. })
     ));
 }
+
+#[test]
+fn choosing_the_data_of_a_node_that_is_still_paused_succeeds() {
+    let mut world = World::settled();
+    for node in &mut world.nodes {
+        node.swarm["Spec"]["Availability"] = json!("pause");
+    }
+    world.volume.request = Some(VolumeRequest::Move(W1));
+    assert!(matches!(
+        world.next(),
+        Next::Start(Job::Move { to: W1, .. })
+    ));
+    world.volume.request = Some(VolumeRequest::Move(W2));
+    world.says("does not accept new tasks");
+}
