@@ -86,6 +86,15 @@ pub(crate) fn wipe(cluster: &Cluster, nodes: &[&str]) -> Result<()> {
     Ok(())
 }
 
+/// A leader that has lost its quorum goes on answering for some seconds, so its answers do not prove a recovery.
+pub(crate) fn wait_recovery_event(cluster: &Cluster) -> Result<()> {
+    cluster.wait("the Swarm is recovered", REVIVED_WITHIN, || {
+        let events = process::run(&mut cluster.swarmer("s3", &["why"])?)?;
+        ensure!(events.contains("the Swarm was recovered"), "{events}");
+        Ok(())
+    })
+}
+
 /// Waits until the Swarm has its managers and its service again, and the worker still its container.
 pub(crate) fn wait_revived(
     cluster: &Cluster,
@@ -99,12 +108,7 @@ pub(crate) fn wait_revived(
             lost.elapsed().as_secs_f64()
         ))
     };
-    // A leader that has lost its quorum goes on answering for some seconds.
-    cluster.wait("the Swarm is recovered", REVIVED_WITHIN, || {
-        let events = process::run(&mut cluster.swarmer("s3", &["why"])?)?;
-        ensure!(events.contains("the Swarm was recovered"), "{events}");
-        Ok(())
-    })?;
+    wait_recovery_event(cluster)?;
     cluster.wait("the Swarm has its service", REVIVED_WITHIN, || {
         let mut servers = cluster.servers();
         let services = servers.find_map(|server| swarm::services(server).ok());

@@ -14,7 +14,7 @@ use harness::wait;
 
 use crate::docker::swarm_recovery::{
     JOINS_WITHIN, REVIVED_WITHIN, cluster, containers, create_sleeper, has_nodes, snapshot_time,
-    unix_millis, wait_copied, wait_revived, wait_whole, wipe,
+    unix_millis, wait_copied, wait_recovery_event, wait_revived, wait_whole, wipe,
 };
 
 #[test]
@@ -181,6 +181,31 @@ fn s4_a_swarm_whose_managers_were_replaced_too_fast_is_revived() -> Result<()> {
         cluster.engine(name).power_on()?;
     }
     wait_revived(&cluster, &phases, lost, &container)
+}
+
+#[test]
+#[ignore = "takes minutes: make soak"]
+fn a_worker_that_tries_only_former_managers_finds_the_recovered_swarm() -> Result<()> {
+    let name = "a_worker_that_tries_only_former_managers_finds_the_recovered_swarm";
+    if !needs::met(name, lab::ENGINE_NEEDS) {
+        return Ok(());
+    }
+    let lab = Arc::new(Lab::new()?);
+    let cluster = cluster(&lab)?;
+    wipe(&cluster, &["s1", "s2"])?;
+    // The rule precedes NAT, so it stops only direct connections. It also keeps s1 and s2 from becoming managers.
+    let survivor = cluster.node("s3").address();
+    let block = format!(
+        "table inet test {{ chain out {{ type filter hook output priority -310; \
+         ip daddr {survivor} tcp dport 2377 reject with tcp reset; }}; }}"
+    );
+    for node in ["s1", "s2", "w1"] {
+        nft(&cluster, node, &block)?;
+    }
+    wait_recovery_event(&cluster)?;
+    cluster.wait("s3 and w1 are ready", JOINS_WITHIN, || {
+        has_nodes(&cluster, "s3", 1, 2)
+    })
 }
 
 /// Makes a Swarm on the engine of `node`, as a person would, and returns its id.

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use parking_lot::Mutex;
-use swarmer_plan::swarm::Forwarded;
+use swarmer_plan::swarm::{Forwarded, ForwardedPorts};
 
 use crate::firewall::nft::{Nft, NftError};
 
@@ -105,17 +105,19 @@ fn forwarding(forwarded: &Forwarded) -> String {
     if forwarded.is_empty() {
         return String::new();
     }
-    let mut elements = String::new();
-    for (gone, living) in forwarded {
-        let _ = write!(elements, "{gone} : {living}, ");
+    let mut rules = String::new();
+    for (gone, (living, ports)) in forwarded {
+        let ports = match ports {
+            ForwardedPorts::Both => "meta l4proto { tcp, udp } th dport { 2377, 7946 }",
+            ForwardedPorts::Management => "tcp dport 2377",
+        };
+        let _ = writeln!(rules, "    ip daddr {gone} {ports} dnat ip to {living}");
     }
     format!(
         "table inet {FORWARD} {{
-  map gone {{ type ipv4_addr : ipv4_addr; elements = {{ {elements} }} }}
   chain out {{
     type nat hook output priority -110
-    meta l4proto {{ tcp, udp }} th dport {{ 2377, 7946 }} dnat ip to ip daddr map @gone
-  }}
+{rules}  }}
 }}
 "
     )

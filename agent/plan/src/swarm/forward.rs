@@ -5,14 +5,22 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use swarmer_core::model::MemberStatus;
+use swarmer_core::model::{MemberStatus, Role};
 
 use super::types::{EngineState, JoinOffer};
 use super::view::{SwarmInput, SwarmStep};
 use crate::spec::swarm::host;
 
 /// From the address where a manager is looked for to the one where it, or another, is.
-pub type Forwarded = BTreeMap<Ipv4Addr, Ipv4Addr>;
+pub type Forwarded = BTreeMap<Ipv4Addr, (Ipv4Addr, ForwardedPorts)>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ForwardedPorts {
+    /// The management port and the gossip port.
+    Both,
+    /// Only the management port, because an engine at the address still takes part in the gossip.
+    Management,
+}
 
 /// The step that changes what is forwarded on this node, if it should change.
 pub(super) fn step(view: &SwarmInput<'_>) -> Option<SwarmStep> {
@@ -26,9 +34,8 @@ fn wanted(view: &SwarmInput<'_>, offer: &JoinOffer) -> Forwarded {
     let moved = offer.moved.iter();
     let moved = moved.filter(|(former, now)| Some(*now) != own.as_ref() && !in_use(view, former));
     let moved = moved.filter_map(|(former, now)| Some((former.parse().ok()?, now.parse().ok()?)));
-    let moved: Forwarded = moved.collect();
     let mut forwarded = from_lost(view, offer);
-    forwarded.extend(moved);
+    forwarded.extend(moved.map(|(former, now)| (former, (now, ForwardedPorts::Both))));
     forwarded
 }
 
@@ -48,9 +55,27 @@ fn from_lost(view: &SwarmInput<'_>, offer: &JoinOffer) -> Forwarded {
     };
     let known = engine.managers.iter().map(|manager| host(manager));
     known
-        .filter(|address| is_gone(address) && !in_use(view, address))
-        .filter_map(|address| Some((address.parse().ok()?, living)))
+        .filter(|address| is_gone(address))
+        .filter_map(|address| {
+            Some((
+                address.parse().ok()?,
+                (living, ports(view, offer, address)?),
+            ))
+        })
         .collect()
+}
+
+/// Which ports of a lost manager's address are forwarded.
+///
+/// An engine tries a random manager every few seconds, and the recovered Swarm replaces its tasks after 30 s. So a
+/// worker must not waste attempts on a running node that is no longer a manager. Servers do not forward such an address,
+/// because their Raft connections would reach the wrong manager once both nodes are promoted.
+fn ports(view: &SwarmInput<'_>, offer: &JoinOffer, address: &str) -> Option<ForwardedPorts> {
+    if !in_use(view, address) {
+        return Some(ForwardedPorts::Both);
+    }
+    let is_manager = offer.remotes.iter().any(|remote| host(remote) == address);
+    (view.role == Role::Worker && !is_manager).then_some(ForwardedPorts::Management)
 }
 
 /// Whether a member that may be alive has this address: a new machine may have got it.

@@ -29,7 +29,7 @@ pub use failover::{
     ReplicatedService, TASK_VOLUMES, TemporaryReplicas, UpdateState, WantedTask, crowded,
     task_volumes_fact,
 };
-pub use forward::Forwarded;
+pub use forward::{Forwarded, ForwardedPorts};
 pub use leadership::{EngineVersion, Leadership, leadership, may_return};
 pub use networks::{Networks, free_pool, hiding};
 pub use pausing::Paused;

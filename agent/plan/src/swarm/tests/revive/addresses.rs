@@ -9,12 +9,32 @@ fn engines_that_look_for_lost_managers_are_sent_to_a_living_one() {
     worker.engine.managers = vec!["10.0.0.2:2377".into(), "10.0.0.3:2377".into()];
     let offer = worker.offer.as_mut().unwrap();
     offer.gone = vec!["10.0.0.2".into(), "10.0.0.3".into()];
-    assert_eq!(worker.steps(), [], "b and c are alive");
+    let to = |last: u8| std::net::Ipv4Addr::new(10, 0, 0, last);
+    let forward = |lost: &[u8], ports| {
+        [SwarmStep::Forward(
+            lost.iter()
+                .map(|last| (to(*last), (to(1), ports)))
+                .collect(),
+        )]
+    };
+    worker.worker = false;
+    assert_eq!(worker.steps(), [], "a server may be promoted, like b and c");
+    worker.worker = true;
+    assert_eq!(worker.steps(), forward(&[2, 3], ForwardedPorts::Management));
+    let mut b_is_promoted = worker.clone();
+    b_is_promoted
+        .offer
+        .as_mut()
+        .unwrap()
+        .remotes
+        .push("10.0.0.2:2377".into());
+    assert_eq!(
+        b_is_promoted.steps(),
+        forward(&[3], ForwardedPorts::Management)
+    );
     worker.members.get_mut(&B).unwrap().status = MemberStatus::Failed;
     worker.members.remove(&C);
-    let to = |last: u8| std::net::Ipv4Addr::new(10, 0, 0, last);
-    let forwarded: Forwarded = [(to(2), to(1)), (to(3), to(1))].into();
-    assert_eq!(worker.steps(), [SwarmStep::Forward(forwarded)]);
+    assert_eq!(worker.steps(), forward(&[2, 3], ForwardedPorts::Both));
     worker.engine.managers = vec!["10.0.0.1:2377".into()];
     assert_eq!(worker.steps(), [], "it has found the living one");
 }
@@ -28,7 +48,8 @@ fn a_manager_is_found_at_its_new_address() {
     assert_eq!(offer.moved, [("10.0.0.2".into(), "10.0.0.7".into())].into());
     assert!(offer.remotes.contains(&"10.0.0.7:2377".to_owned()));
     let at = |last: u8| std::net::Ipv4Addr::new(10, 0, 0, last);
-    let forward = |from, to| SwarmStep::Forward([(at(from), at(to))].into());
+    let forward =
+        |from, to| SwarmStep::Forward([(at(from), (at(to), ForwardedPorts::Both))].into());
     moved.offer = Some(offer);
     assert!(moved.steps().contains(&forward(2, 7)));
     moved.me = B;
