@@ -37,6 +37,9 @@ pub(super) fn info(answer: SystemInfo) -> EngineInfo {
     let cluster = cluster.filter(|id| !id.is_empty());
     let error = swarm.error.unwrap_or_default();
     let manages = cluster.is_some() && error.is_empty();
+    // An engine whose Swarm node has exited reports no node ID, but may still report `ControlAvailable`.
+    let node = swarm.node_id.unwrap_or_default();
+    let manager = swarm.control_available == Some(true) && !node.is_empty();
     EngineInfo {
         certificate: None,
         has_empty_log: false,
@@ -50,9 +53,9 @@ pub(super) fn info(answer: SystemInfo) -> EngineInfo {
             Some(LocalNodeState::ERROR) => EngineState::Error,
             Some(LocalNodeState::LOCKED) => EngineState::Locked,
         },
-        node: swarm.node_id.unwrap_or_default(),
+        node,
         cluster,
-        manager: swarm.control_available.unwrap_or(false),
+        manager,
         error,
         root: answer.docker_root_dir.unwrap_or_default(),
         running: answer
@@ -373,6 +376,15 @@ mod tests {
         });
         change(&mut answer);
         container(serde_json::from_value(answer).unwrap())
+    }
+
+    #[test]
+    fn s4_an_engine_whose_swarm_node_has_exited_is_no_manager() {
+        for (node, is_manager) in [("n1", true), ("", false)] {
+            let answer = serde_json::json!({"Swarm": {"NodeID": node, "ControlAvailable": true}});
+            let engine = info(serde_json::from_value(answer).unwrap());
+            assert_eq!(engine.manager, is_manager);
+        }
     }
 
     #[test]
