@@ -186,7 +186,10 @@ impl SwarmLoop {
                 forwarded = self.perform(step, &records, root).await;
                 continue;
             }
-            let (state, silence) = (self.store.state(), self.silence.so_far());
+            let (state, silence) = (
+                self.store.state(),
+                self.silence.so_far(records.generation()),
+            );
             let event = events::event(&step, &state.name_of(self.node), silence, &records, &state);
             if !self.perform(step, &records, root).await? {
                 return Ok(Next::After(Duration::from_millis(50)));
@@ -337,7 +340,7 @@ impl SwarmLoop {
             stopping: self.stopping_since.map(|(_, then)| since(then)),
             leaving: self.leaving_since.map(since),
             outlook: observed.outlook.as_ref(),
-            silence: self.silence.so_far(),
+            silence: self.silence.so_far(records.generation()),
             fenced: observed.fenced,
             forwarded: observed.forwarded.as_ref(),
         };

@@ -17,12 +17,17 @@ use swarmer_runtime::task::clock;
 pub(super) struct Silence {
     /// With the term of our raft: after an election, the leader may have old reports.
     since: Option<(u64, Instant)>,
+    /// The generation of the Swarm that has been silent.
+    generation: u64,
 }
 
 impl Silence {
-    pub(super) fn so_far(&self) -> Duration {
+    /// How long this generation of the Swarm has been silent. A recovery starts the count again, because it is
+    /// recorded as done before its node reports a working manager (S4).
+    pub(super) fn so_far(&self, generation: u64) -> Duration {
         let since = self
             .since
+            .filter(|_| generation == self.generation)
             .map(|(_, then)| clock::now().saturating_duration_since(then));
         since.unwrap_or_default()
     }
@@ -39,7 +44,7 @@ impl Silence {
         } else {
             None
         };
-        let Some(report) = report else {
+        let (Some(report), Ok(records)) = (report, Records::read(&store.state())) else {
             self.since = None;
             return None;
         };
@@ -47,10 +52,17 @@ impl Silence {
         let mut engines = outlook.engines.values();
         if works || engines.any(|engine| engine.role == EngineRole::Manager) {
             self.since = None;
-        } else if self.since.is_none_or(|(term, _)| term != report.term) {
-            self.since = Some((report.term, clock::now()));
+        } else {
+            self.record(report.term, records.generation());
         }
         Some(outlook)
+    }
+
+    /// Records that no engine works as a manager now.
+    pub(super) fn record(&mut self, term: u64, generation: u64) {
+        if generation != self.generation || self.since.is_none_or(|(before, _)| before != term) {
+            (self.since, self.generation) = (Some((term, clock::now())), generation);
+        }
     }
 }
 

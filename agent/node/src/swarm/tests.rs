@@ -313,6 +313,18 @@ async fn a_stopped_engine_joins_later_and_a_node_that_left_is_removed_from_the_s
         .expect("the worker is removed");
 }
 
+#[tokio::test(start_paused = true)]
+async fn s4_the_silence_before_a_recovery_does_not_justify_a_second_one() {
+    let (mut silence, term, minute) = (Silence::default(), 7, Duration::from_secs(60));
+    for generation in [0, 1] {
+        silence.record(term, generation);
+        tokio::time::advance(minute).await;
+        silence.record(term, generation);
+        assert_eq!(silence.so_far(generation), minute);
+        assert_eq!(silence.so_far(generation + 1), Duration::ZERO);
+    }
+}
+
 #[test]
 fn a_node_of_0_1_0_remembers_how_it_came_into_its_swarm() {
     let (_directory, disk) = crate::test_format_1::data_directory();
