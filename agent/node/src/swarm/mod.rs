@@ -219,6 +219,8 @@ impl SwarmLoop {
         };
         let swarm = if engine.manager && engine.local == EngineState::Active {
             match self.engine.swarm().await {
+                // A manager from before a recovery may relay the answers of a Swarm that it is not in.
+                Ok(swarm) if swarm.nodes.iter().all(|node| node.id != engine.node) => None,
                 Ok(swarm) => Some(swarm),
                 Err(error) if error.is_not_running() => return Err(error.into()),
                 // Managers without a quorum can't answer this, or not in time.

@@ -26,6 +26,8 @@ struct FakeEngine {
     /// The Swarm that it is in, by its place in the world.
     swarm: Mutex<Option<usize>>,
     there: Mutex<bool>,
+    /// The answer of another Swarm's leader, which the engine returns in place of its own.
+    relayed: Mutex<Option<SwarmView>>,
 }
 
 impl FakeEngine {
@@ -93,7 +95,16 @@ impl Engine for FakeEngine {
     }
 
     fn swarm(&self) -> Asked<'_, SwarmView> {
-        Box::pin(async { Ok(self.seen().map(|(swarm, _)| swarm).unwrap_or_default()) })
+        Box::pin(async {
+            let own = self.seen().map(|(swarm, _)| swarm);
+            Ok(self
+                .relayed
+                .lock()
+                .unwrap()
+                .clone()
+                .or(own)
+                .unwrap_or_default())
+        })
     }
 
     fn init(&self, _: SocketAddr, _: u64, _: bool, _: Networks) -> Asked<'_, ()> {
@@ -182,6 +193,7 @@ impl Engine for FakeEngine {
 struct Running {
     engine: Arc<FakeEngine>,
     status: watch::Receiver<SwarmStatus>,
+    disk: DataDir,
     _task: task::AbortOnDrop,
     _directory: tempfile::TempDir,
 }
@@ -192,6 +204,7 @@ fn run(cluster: &Arc<Cluster>, world: &Arc<Mutex<World>>, number: u8, role: Role
         number,
         swarm: Mutex::default(),
         there: Mutex::new(true),
+        relayed: Mutex::default(),
     });
     let directory = tempfile::tempdir().unwrap();
     let disk = DataDir::open(directory.path()).unwrap();
@@ -211,7 +224,7 @@ fn run(cluster: &Arc<Cluster>, world: &Arc<Mutex<World>>, number: u8, role: Role
             }),
             copies: StoredCopies::new(disk.clone(), DataKey::generate()),
         }),
-        disk,
+        disk.clone(),
         Arc::default(),
     );
     // A program that changes no firewall, and says that no port is shut.
@@ -220,6 +233,7 @@ fn run(cluster: &Arc<Cluster>, world: &Arc<Mutex<World>>, number: u8, role: Role
     Running {
         engine,
         status,
+        disk,
         _task: task,
         _directory: directory,
     }
@@ -323,6 +337,22 @@ async fn s4_the_silence_before_a_recovery_does_not_justify_a_second_one() {
         assert_eq!(silence.so_far(generation), minute);
         assert_eq!(silence.so_far(generation + 1), Duration::ZERO);
     }
+}
+
+#[tokio::test]
+async fn s4_a_manager_does_not_take_the_generation_of_a_swarm_that_does_not_list_it() {
+    let cluster = Cluster::of(vec![member(1, Role::Server)]);
+    let mut server = run(&cluster, &Arc::default(), 1, Role::Server);
+    until(&mut server, "manager, ready").await;
+    let (mut recovered, _) = server.engine.seen().unwrap();
+    (recovered.generation, recovered.nodes[0].id) = (2, "s2".into());
+    *server.engine.relayed.lock().unwrap() = Some(recovered);
+    // Each round reports its status before its steps, and one round may have begun already.
+    for _ in 0..3 {
+        server.status.changed().await.unwrap();
+    }
+    let record: Option<LocalRecord> = server.disk.read_versioned(MEMORY, MEMORY_VERSION).unwrap();
+    assert_eq!(record.unwrap().generation, 0);
 }
 
 #[test]
