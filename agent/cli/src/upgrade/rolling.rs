@@ -1,5 +1,6 @@
 //! Runs a rolling upgrade: reads the cluster's status, takes one step, and saves the state before the next step.
 
+mod demotion;
 mod ending;
 mod in_place;
 mod runs;
@@ -59,6 +60,7 @@ pub(super) struct Orchestrator<'c> {
     node_progress: BTreeMap<NodeId, CurrentNode>,
     /// When the Swarm's leader was first asked to transfer its leadership after the last machine finished.
     leads_since: Option<Instant>,
+    demotion: Option<demotion::Demotion>,
     spreading: Option<Spreading>,
     /// When the cluster was last polled, in Unix milliseconds.
     looked: u64,
@@ -103,6 +105,7 @@ impl<'c> Orchestrator<'c> {
                 .collect(),
             roll,
             leads_since: None,
+            demotion: None,
             spreading: None,
             looked: clock::unix_millis(),
             ready_since: None,
@@ -207,7 +210,7 @@ impl<'c> Orchestrator<'c> {
             let outcome = self.advance(machine, status).await?;
             self.follow(machine, outcome, status).await?;
         }
-        if !hand.is_empty() {
+        if !hand.is_empty() || self.awaits_demotion(status) {
             return Ok(false);
         }
         if self.roll.state == UpgradeState::Paused {

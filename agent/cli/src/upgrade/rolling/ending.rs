@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use swarmer_core::model::ClusterStatus;
+use swarmer_plan::spec::swarm::EngineRole;
 use swarmer_plan::upgrade::rolling::{Machine, UpgradeState, UpgradeStep};
 use swarmer_runtime::task::clock;
 
 use super::Orchestrator;
+use super::demotion::Demotion;
 use crate::failure::Failure;
 use crate::terminal::output;
 use crate::upgrade::node_actions::NodeActions;
@@ -32,6 +34,8 @@ impl Orchestrator<'_> {
             Ok(Leader::IsNewest) => Ok(false),
             Ok(Leader::Later) => Ok(true),
             Ok(Leader::Was(name)) => {
+                let (server, at) = (name.clone(), clock::now());
+                self.demotion = Some(Demotion { server, at });
                 let text = "handing the Swarm's leadership over to a newer Docker Engine";
                 self.say(&name, text).map(|()| true)
             }
@@ -47,6 +51,16 @@ impl Orchestrator<'_> {
                 self.say("", &text).map(|()| true)
             }
         }
+    }
+
+    /// Whether the status has yet to show the last demotion. Once it does, the missing manager holds the upgrade.
+    pub(super) fn awaits_demotion(&mut self, status: &ClusterStatus) -> bool {
+        let managers = (status.members.iter())
+            .filter(|member| EngineRole::reported(&member.report) == Some(EngineRole::Manager))
+            .map(|member| member.name.as_str());
+        self.demotion
+            .take_if(|demotion| !demotion.is_unreported(managers, clock::now()));
+        self.demotion.is_some()
     }
 
     pub(super) async fn end(&mut self, status: &ClusterStatus) -> Result<bool, Failure> {
