@@ -215,7 +215,8 @@ impl Coordinator {
         for name in &pins.unpinning {
             pinning::continue_unpin(&context, &view, listed, name).await?;
         }
-        self.dispatch(&view, recorded).await?;
+        let lacks_node = survey::unrecorded(&context.store.state(), members, listed).is_some();
+        self.dispatch(&view, recorded, lacks_node).await?;
         if volumes.volumes.values().any(|one| one.pair.is_some()) {
             let review = |all: &mut Volumes| -> Result {
                 review_pairs(&view, all);

@@ -9,12 +9,14 @@ use rustls::ClientConfig;
 use serde_json::Value;
 use swarmer_cluster::peers::inventory;
 use swarmer_cluster::store::Store;
-use swarmer_core::model::{MemberStatus, NodeId, Role};
+use swarmer_core::model::{Member, MemberStatus, NodeId, Role};
 use swarmer_core::state::State;
 use swarmer_plan::membership::returning::is_overdue;
+use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::swarm::{NODES, Nodes};
 use swarmer_plan::volumes::{Holdings, Node, VOLUMES};
 use swarmer_runtime::http_client::escape_path;
+use swarmer_runtime::task::clock;
 
 use super::commands::VolumeCommand;
 use super::error::{Result, refused};
@@ -22,6 +24,9 @@ use super::link::Link;
 use crate::docker::{Filter, LocalEngine, in_sequence};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a command waits for an [`unrecorded`] member, and how often it checks.
+const RECORDED_WITHIN: Duration = Duration::from_secs(15);
+const POLL: Duration = Duration::from_millis(200);
 
 pub(super) fn is_reachable(state: &State, node: NodeId) -> bool {
     let status = state.member(node).map(|member| member.status);
@@ -70,6 +75,26 @@ pub(super) fn nodes(
     nodes.collect()
 }
 
+/// A member whose engine has just joined the Swarm. [`nodes`] omits it until the leader has recorded its Swarm node,
+/// so a volume on its disk would seem not to exist (V1).
+pub(super) fn unrecorded<'s>(
+    state: &'s State,
+    members: &Nodes,
+    listed: &[Value],
+) -> Option<&'s Arc<Member>> {
+    let known = nodes(state, members, listed, |_| None);
+    let is_new = |node: &&Value| {
+        NodeView(node).is_ready() && known.iter().all(|one| one.swarm["ID"] != node["ID"])
+    };
+    let new: Vec<&Value> = listed.iter().filter(is_new).collect();
+    state.members().find(|member| {
+        let address = member.address.to_string();
+        new.iter().any(|node| node["Status"]["Addr"] == address)
+            && known.iter().all(|one| one.id != member.id)
+            && is_reachable(state, member.id)
+    })
+}
+
 /// Records which of these images each node has.
 pub(super) async fn find_images(store: &Store, nodes: &mut [Node], images: &[String]) {
     if images.is_empty() {
@@ -95,8 +120,21 @@ pub(super) fn member_tls(store: &Store) -> Result<&Arc<ClientConfig>> {
 /// All nodes with their present holdings.
 pub(super) async fn all(store: &Arc<Store>, engine: &LocalEngine) -> Result<Vec<Node>> {
     let (listed, tls) = (engine.list_nodes(Filter::ALL).await?, member_tls(store)?);
-    let state = store.state();
-    let (members, _) = NODES.read_or_default(&state)?;
+    let deadline = clock::now() + RECORDED_WITHIN;
+    let (state, members) = loop {
+        let state = store.state();
+        let (members, _) = NODES.read_or_default(&state)?;
+        let Some(Member { name, .. }) = unrecorded(&state, &members, &listed).map(Arc::as_ref)
+        else {
+            break (state, members);
+        };
+        if clock::now() > deadline {
+            return Err(refused(format!(
+                "node {name} is joining the Swarm, and may have data of the volume: try again in a minute"
+            )));
+        }
+        tokio::time::sleep(POLL).await;
+    };
     let mut nodes = nodes(&state, &members, &listed, |_| None);
     let mut looks = Vec::new();
     for node in nodes
@@ -145,4 +183,46 @@ pub(crate) async fn unlabel_rolled_back(
             .await
     })
     .await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use swarmer_cluster::store::test_leader::{Cluster, member};
+    use swarmer_plan::swarm::NodeEntry;
+
+    use super::*;
+
+    fn recorded(swarm_ids: &[&str]) -> Nodes {
+        let entries = (1..).zip(swarm_ids).map(|(number, id)| {
+            let entry = NodeEntry {
+                swarm: (*id).to_owned(),
+                name: format!("n{number}"),
+                address: String::new(),
+            };
+            (NodeId::from_u128(number), entry)
+        });
+        Nodes {
+            nodes: entries.collect(),
+        }
+    }
+
+    #[tokio::test]
+    async fn v1_a_member_is_awaited_until_its_swarm_node_is_recorded() {
+        let state = Cluster::of(vec![member(1, Role::Server), member(2, Role::Worker)]).state();
+        let node =
+            |id, address, state| json!({"ID": id, "Status": {"Addr": address, "State": state}});
+        for (case, swarm_ids, (address, status), awaited) in [
+            ("new", &["a"][..], ("10.0.0.2", "ready"), Some("n2")),
+            ("rejoined", &["a", "old"], ("10.0.0.2", "ready"), Some("n2")),
+            ("recorded", &["a", "b"], ("10.0.0.2", "ready"), None),
+            ("a former engine", &["a"], ("10.0.0.2", "down"), None),
+            ("no agent", &["a"], ("10.0.0.9", "ready"), None),
+            ("a second engine", &["a"], ("10.0.0.1", "ready"), None),
+        ] {
+            let listed = [node("a", "10.0.0.1", "ready"), node("b", address, status)];
+            let found = unrecorded(&state, &recorded(swarm_ids), &listed);
+            assert_eq!(found.map(|one| one.name.as_str()), awaited, "{case}");
+        }
+    }
 }

@@ -3,6 +3,7 @@
 mod adoption;
 mod backups;
 pub(crate) mod moves;
+mod new_node;
 pub(crate) mod offsite;
 pub(crate) mod pauses;
 mod pins;

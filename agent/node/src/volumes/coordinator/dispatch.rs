@@ -49,7 +49,13 @@ pub(super) fn planned_services(
 
 impl Coordinator {
     /// `recorded` is the record at the start of the round. Each decision sees those that were made before it.
-    pub(super) async fn dispatch(&mut self, view: &VolumesInput<'_>, recorded: &Volumes) -> Result {
+    /// While the view lacks a node, no volume gets its first owner, because its data may be on that node (V1).
+    pub(super) async fn dispatch(
+        &mut self,
+        view: &VolumesInput<'_>,
+        recorded: &Volumes,
+        lacks_node: bool,
+    ) -> Result {
         let mut volumes = view.volumes.clone();
         let mut all = volumes.join_stack_requests(groups(volumes.volumes.keys(), view.services));
         let is_unpinning = |name: &String| {
@@ -57,6 +63,13 @@ impl Coordinator {
                 && volumes.volumes.get(name).is_some_and(|one| !one.stopped)
         };
         all.retain(|group| !group.iter().any(is_unpinning));
+        let is_new = |name: &String| {
+            volumes
+                .volumes
+                .get(name)
+                .is_some_and(|one| one.owner.is_none())
+        };
+        all.retain(|group| !(lacks_node && group.iter().any(is_new)));
         // The group with the oldest backup comes first.
         let newest = |name: &String| Some(volumes.volumes.get(name)?.backups.last()?.time);
         all.sort_by_key(|group| group.first().and_then(newest));
