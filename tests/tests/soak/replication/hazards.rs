@@ -195,9 +195,10 @@ fn damaged_superblock(site: &mut Site, phases: &Phases) -> Result<()> {
     ))?;
     site.power_off(&owner)?;
     site.reports("run `e2fsck /dev/drbd0` there")?;
+    // Once the superblock is back, Swarmer's own check may finish the repair, and then the mount locks e2fsck out.
     wait::until("e2fsck repairs it", WITHIN, || {
         site.guest(&standby)
-            .sh("e2fsck -y /dev/drbd0 >/dev/null || [ $? = 1 ]")
+            .sh("grep '^/dev/drbd0 ' /proc/mounts || e2fsck -y /dev/drbd0 >/dev/null || [ $? = 1 ]")
     })?;
     site.has_all_rows()
 }
