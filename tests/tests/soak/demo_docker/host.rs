@@ -34,10 +34,12 @@ echo ready
 sleep infinity &
 wait
 ";
-/// Prints the host's settings, which a running demo must not change.
+/// Prints the host's settings, which a running demo must not change. It omits the mounts in the tests' temporary
+/// folders, because the host inherits those of other tests, and loses them when such a test ends.
 const SETTINGS: &str = "
 iptables -S; iptables -t nat -S; nft list tables
-grep . /proc/sys/net/ipv4/ip_forward /proc/sys/net/ipv4/conf/all/* /etc/resolv.conf /etc/hosts /proc/self/mountinfo
+grep . /proc/sys/net/ipv4/ip_forward /proc/sys/net/ipv4/conf/all/* /etc/resolv.conf /etc/hosts
+awk '$5 !~ \"/swarmer-[0-9]+-\"' /proc/self/mountinfo
 find /etc/docker /etc/swarmer /opt /run/home
 ls /run /run/docker
 docker info --format '{{.ID}} {{.Containers}} {{.Images}} {{.Swarm.LocalNodeState}}'
