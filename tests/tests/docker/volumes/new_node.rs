@@ -19,7 +19,7 @@ fn v1_the_data_on_a_node_that_has_just_joined_is_found() -> Result<()> {
     until(&cluster, "w1 has the data", || sh(&cluster, "w1", fill))?;
     let create = "service create -d --name db --replicas 0 --no-resolve-image --mount src=data,dst=/data busybox:test";
     until(&cluster, "the service exists", || docker(&cluster, create))?;
-    // The leader records a new node within two seconds, and the volume should be pinned before that.
+    // The leader records a new node within two seconds, so the test asks for the pin as soon as the node has joined.
     cluster.wait("both engines are in the Swarm", SETTLES_WITHIN, || {
         let nodes = docker(&cluster, "node ls --format {{.Status}}")?;
         ensure!(nodes.matches("Ready").count() == 2, "{nodes}");
