@@ -35,7 +35,7 @@ sleep infinity &
 wait
 ";
 /// Prints the host's settings, which a running demo must not change. It omits the mounts in the tests' temporary
-/// folders, because the host inherits those of other tests, and loses them when such a test ends.
+/// directories, because the host inherits the mounts of other tests, and loses them when such a test ends.
 const SETTINGS: &str = "
 iptables -S; iptables -t nat -S; nft list tables
 grep . /proc/sys/net/ipv4/ip_forward /proc/sys/net/ipv4/conf/all/* /etc/resolv.conf /etc/hosts
