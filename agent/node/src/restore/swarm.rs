@@ -12,8 +12,10 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use swarmer_plan::restore::{StoppedService, is_at_rest, new_keys, prepare_service, rehearsal};
-use swarmer_plan::spec::json::string;
+use swarmer_plan::restore::{
+    StoppedService, could_start, is_at_rest, new_keys, prepare_service, rehearsal,
+};
+use swarmer_plan::spec::json::{replica_count, string};
 use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::swarm::{EngineState, LocalRecord, Origin, SwarmCopy};
 use swarmer_runtime::task::clock;
@@ -69,15 +71,7 @@ impl SwarmRecovery<'_> {
                     .await?;
             }
         }
-        let deadline = clock::now() + TASKS_END_WITHIN;
-        while !is_at_rest(&engine.list_tasks(Filter::ALL).await?, &own, &ids) {
-            if clock::now() > deadline {
-                return Err(refused(
-                    "the Swarm did not end the tasks of the former nodes in time: check Docker's log with `journalctl -u docker`",
-                ));
-            }
-            tokio::time::sleep(POLL).await;
-        }
+        end_tasks(&engine, &own, &ids).await?;
         if self.replaces_keys {
             replace_ca(&engine).await?;
             Nft::default().load(new_keys::TABLE, "").await?;
@@ -151,6 +145,31 @@ impl SwarmRecovery<'_> {
     }
 }
 
+/// Waits until no task occupies the node `own`, and none of the services with the IDs `stopped` could start.
+async fn end_tasks(engine: &LocalEngine, own: &str, stopped: &BTreeSet<String>) -> Result {
+    let deadline = clock::now() + TASKS_END_WITHIN;
+    loop {
+        let tasks = engine.list_tasks(Filter::ALL).await?;
+        if is_at_rest(&tasks, own, stopped) {
+            return Ok(());
+        }
+        if clock::now() > deadline {
+            return Err(refused(
+                "the Swarm did not end the tasks of the former nodes in time: check Docker's log with `journalctl -u docker`",
+            ));
+        }
+        // Swarm keeps a task that changes while its service is scaled down, until the service is written again.
+        for id in could_start(&tasks, stopped) {
+            let repeated = engine.edit_service(id, |_, spec| match replica_count(spec) {
+                Some(0) => Ok(Edit::Write),
+                _ => Ok(Edit::Skip),
+            });
+            repeated.await?;
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
+
 /// Rotates the Swarm's CA, which also replaces its join tokens. Docker rotates whenever the counter changes, and
 /// every recovery of the Swarm sets it to 0. The second rotation therefore keeps a later recovery from causing one.
 async fn replace_ca(engine: &LocalEngine) -> Result {
@@ -199,5 +218,39 @@ fn allow_containers(root: &Path) -> Result {
     match directory.exists() {
         true => fs::remove_dir(&renamed).map_err(cannot("delete", &renamed)),
         false => fs::rename(&renamed, &directory).map_err(cannot("rename", &renamed)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use axum::http::{Method, StatusCode};
+    use serde_json::json;
+
+    use super::*;
+    use crate::docker::test_engine;
+
+    #[tokio::test]
+    async fn a_scale_down_that_swarm_has_lost_is_repeated() {
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("docker.sock");
+        let was_written = Arc::new(AtomicBool::new(false));
+        let written = Arc::clone(&was_written);
+        test_engine::serve(&socket, move |request| {
+            let is_written = written.fetch_or(request.method() == Method::POST, Ordering::SeqCst);
+            let desired = if is_written { "remove" } else { "running" };
+            let answer = match request.uri().path() {
+                "/tasks" => {
+                    json!([{ "ServiceID": "db", "DesiredState": desired, "Status": { "State": "failed" } }])
+                }
+                _ => json!({ "ID": "db", "Spec": { "Mode": { "Replicated": { "Replicas": 0 } } } }),
+            };
+            (StatusCode::OK, answer)
+        });
+        let (engine, stopped) = (LocalEngine::new(&socket), ["db".to_owned()].into());
+        end_tasks(&engine, "own", &stopped).await.unwrap();
+        assert!(was_written.load(Ordering::SeqCst));
     }
 }

@@ -120,13 +120,25 @@ fn names_nodes(constraint: &str) -> bool {
 /// `stopped` were stopped. `tasks` is as Docker lists them.
 #[must_use]
 pub fn is_at_rest(tasks: &[Value], own: &str, stopped: &BTreeSet<String>) -> bool {
-    !tasks.iter().any(|task| {
-        let state = TaskView::of(task).state();
-        let is_waiting =
-            [TaskState::New, TaskState::Pending].contains(&state) && TaskView::of(task).is_wanted();
+    let is_here =
+        |task: &Value| task["NodeID"] == own && TaskView::of(task).state().occupies_node();
+    !tasks.iter().any(is_here) && could_start(tasks, stopped).is_empty()
+}
+
+/// Those of the `stopped` services that have a task which waits for a node, or which Swarm will replace.
+#[must_use]
+pub fn could_start<'t>(tasks: &'t [Value], stopped: &BTreeSet<String>) -> BTreeSet<&'t str> {
+    let is_left = |task: &&Value| {
+        let view = TaskView::of(task);
+        let is_waiting = [TaskState::New, TaskState::Pending].contains(&view.state());
+        // Swarm still wants the tasks of a job after they have ended.
+        let is_job = !task["JobIteration"].is_null();
         let mut constraints = items(&task["Spec"]["Placement"]["Constraints"]);
-        let could_start = is_waiting && !constraints.any(|one| one == STOPPED);
-        task["NodeID"] == own && state.occupies_node()
-            || could_start && stopped.contains(string(&task["ServiceID"]))
-    })
+        view.is_wanted() && (is_waiting || !is_job) && !constraints.any(|one| one == STOPPED)
+    };
+    let services = tasks
+        .iter()
+        .filter(is_left)
+        .map(|task| string(&task["ServiceID"]));
+    services.filter(|id| stopped.contains(*id)).collect()
 }

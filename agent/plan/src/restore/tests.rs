@@ -109,10 +109,18 @@ fn containers_stay_blocked_while_an_earlier_task_could_start() {
         ("web", "own", "shutdown", "rejected", true),
         ("web", "", "running", "pending", true),
         ("stopped", "", "running", "pending", false),
+        ("stopped", "own", "running", "failed", false),
+        ("stopped", "own", "ready", "rejected", false),
+        ("stopped", "lost", "running", "orphaned", false),
+        ("stopped", "", "complete", "pending", false),
+        ("stopped", "own", "complete", "complete", true),
         ("stopped", "", "remove", "pending", true),
         ("stopped", "lost", "shutdown", "running", true),
     ] {
-        let task = json!({ "ServiceID": service, "NodeID": node, "DesiredState": desired, "Status": { "State": state } });
+        let mut task = json!({ "ServiceID": service, "NodeID": node, "DesiredState": desired, "Status": { "State": state } });
+        if desired == "complete" {
+            task["JobIteration"] = json!({});
+        }
         let found = is_at_rest(
             std::slice::from_ref(&task),
             "own",

@@ -377,7 +377,8 @@ impl Site {
         eprint!("$ swarmer restore {flags}\n{report}");
         ensure!(
             status.is_ok_and(|status| status.success()),
-            "{report}\n{}",
+            // CI's summary has only the first lines of an error, and the cause is at the end of the report.
+            "the restore has failed: {report:?}\n{}",
             self.first().log()
         );
         Ok(report)
