@@ -158,7 +158,7 @@ async fn end_tasks(engine: &LocalEngine, own: &str, stopped: &BTreeSet<String>) 
                 "the Swarm did not end the tasks of the former nodes in time: check Docker's log with `journalctl -u docker`",
             ));
         }
-        // Swarm keeps a task that changes while its service is scaled down, until the service is written again.
+        // Swarm keeps a task whose state changes during a scale-down, until its service is written again.
         for id in could_start(&tasks, stopped) {
             let repeated = engine.edit_service(id, |_, spec| match replica_count(spec) {
                 Some(0) => Ok(Edit::Write),

@@ -33,10 +33,7 @@ pub fn waits(stack: &Stack, present: &Observation, changed: &BTreeSet<&str>) -> 
             .services
             .iter()
             .all(|one| one["ID"] != task.json["ServiceID"]);
-        is_removed
-            && !task.json["JobIteration"].is_null()
-            && task.state() == TaskState::Running
-            && task.is_on_ready_node()
+        is_removed && task.is_job() && task.state() == TaskState::Running && task.is_on_ready_node()
     });
     let stopping = (is_stopping && !changed.is_empty())
         .then(|| "the deploy waits until an aborted job has stopped".to_owned());

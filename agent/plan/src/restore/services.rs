@@ -125,16 +125,16 @@ pub fn is_at_rest(tasks: &[Value], own: &str, stopped: &BTreeSet<String>) -> boo
     !tasks.iter().any(is_here) && could_start(tasks, stopped).is_empty()
 }
 
-/// Those of the `stopped` services that have a task which waits for a node, or which Swarm will replace.
+/// The IDs of the `stopped` services that have a task which waits for a node, or which Swarm will replace.
 #[must_use]
 pub fn could_start<'t>(tasks: &'t [Value], stopped: &BTreeSet<String>) -> BTreeSet<&'t str> {
     let is_left = |task: &&Value| {
         let view = TaskView::of(task);
         let is_waiting = [TaskState::New, TaskState::Pending].contains(&view.state());
         // Swarm still wants the tasks of a job after they have ended.
-        let is_job = !task["JobIteration"].is_null();
+        let will_run = view.is_wanted() && (is_waiting || !view.is_job());
         let mut constraints = items(&task["Spec"]["Placement"]["Constraints"]);
-        view.is_wanted() && (is_waiting || !is_job) && !constraints.any(|one| one == STOPPED)
+        will_run && !constraints.any(|one| one == STOPPED)
     };
     let services = tasks
         .iter()

@@ -90,6 +90,10 @@ impl<'o> TaskView<'o> {
         string(&self.json["ID"])
     }
 
+    pub(crate) fn is_job(self) -> bool {
+        !self.json["JobIteration"].is_null()
+    }
+
     /// Swarm reports `running` only after the container has passed its health check.
     pub fn state(self) -> TaskState {
         TaskState::parse(self.state_name())
@@ -98,15 +102,11 @@ impl<'o> TaskView<'o> {
     /// The state in Docker's words, with one correction. When a volume is moved or restored, its node loses its
     /// label, and Swarm then calls even a job's task that had completed there rejected.
     pub fn state_name(self) -> &'o str {
-        let task = self.json;
-        let (status, container) = (&task["Status"], &task["Status"]["ContainerStatus"]);
+        let status = &self.json["Status"];
+        let container = &status["ContainerStatus"];
         let has_exited = !string(&container["ContainerID"]).is_empty() && container["PID"] == 0;
         let is_evicted = status["Message"] == "task rejected by constraint enforcer";
-        match is_evicted
-            && has_exited
-            && container["ExitCode"] == 0
-            && !task["JobIteration"].is_null()
-        {
+        match is_evicted && has_exited && container["ExitCode"] == 0 && self.is_job() {
             true => "complete",
             false => string(&status["State"]),
         }
