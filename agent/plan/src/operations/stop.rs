@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::task::written_data;
+use super::task::{Task, written_data};
 use crate::spec::json::string;
 use crate::spec::one_off::is_run_of;
 use crate::spec::pins::ServiceVolumes;
@@ -27,6 +27,30 @@ pub fn with_dependencies(mut names: BTreeSet<String>, all: &Dependencies) -> BTr
 #[must_use]
 pub fn start_rank(name: &str, all: &Dependencies) -> usize {
     with_dependencies([name.to_owned()].into(), all).len()
+}
+
+/// How far Swarm has come with a service that should have no task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StopProgress {
+    /// Swarm still wants a replica. It keeps a task whose state changes during a scale-down, and goes on restarting
+    /// that task until the service is written again.
+    ReplicaWanted,
+    Stopping,
+    Stopped,
+}
+
+impl StopProgress {
+    /// `is_reachable` takes a node's ID in the Swarm.
+    pub fn of(tasks: &[Task], is_reachable: impl Fn(&str) -> bool) -> Self {
+        let runs = |task: &Task| task.is_running() && is_reachable(&task.node);
+        if tasks.iter().any(|task| task.is_wanted && task.slot > 0) {
+            Self::ReplicaWanted
+        } else if tasks.iter().any(runs) {
+            Self::Stopping
+        } else {
+            Self::Stopped
+        }
+    }
 }
 
 /// The data that the `stopped` service would write to at the same time as `other`. That may be the service itself,
@@ -75,6 +99,34 @@ mod tests {
             .into();
         let ranks = ["db", "migrate", "web", "a", "b"].map(|name| start_rank(name, &all));
         assert_eq!(ranks, [1, 2, 3, 2, 2]);
+    }
+
+    #[test]
+    fn a_service_has_stopped_when_no_task_runs_or_could_be_restarted() {
+        use StopProgress::{ReplicaWanted, Stopped, Stopping};
+        for (slot, node, state, is_wanted, expected) in [
+            (1, "n", "running", true, ReplicaWanted),
+            (1, "n", "ready", true, ReplicaWanted),
+            (1, "n", "failed", true, ReplicaWanted),
+            (1, "dead", "running", true, ReplicaWanted),
+            (1, "n", "starting", false, Stopping),
+            (1, "n", "failed", false, Stopped),
+            (1, "dead", "running", false, Stopped),
+            // A constraint stops a global service, whose tasks have no slot.
+            (0, "n", "running", true, Stopping),
+            (0, "n", "pending", true, Stopped),
+        ] {
+            let tasks = [Task {
+                slot,
+                node: node.into(),
+                state: state.into(),
+                container: "c".into(),
+                is_wanted,
+                ..Task::default()
+            }];
+            let found = StopProgress::of(&tasks, |node| node != "dead");
+            assert_eq!(found, expected, "{tasks:?}");
+        }
     }
 
     #[test]

@@ -14,7 +14,11 @@ use harness::process::{self, printed};
 use super::{BASE, Check, Project, is_possible, run_in_parallel, start};
 use crate::docker::proxy::entry;
 
-const CHECKS: &[(&str, Check)] = &[("run", one_off::check), ("registry logins", logins::check)];
+const CHECKS: &[(&str, Check)] = &[
+    ("run", one_off::check),
+    ("registry logins", logins::check),
+    ("a crash during a stop", stopping::check_crash),
+];
 /// The release check runs these. In CI, the script of release 0.4.0 uses `stop`, `start`, `cp` and `job pause`.
 pub(crate) const VARIANTS: &[(&str, Check)] = &[
     ("run with a build", one_off::check_build),

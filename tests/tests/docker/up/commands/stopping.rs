@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use harness::Cluster;
 
-use super::super::{Project, until};
+use super::super::{Project, sh, until};
 
 const FILE: &str = r#"
 services:
@@ -27,6 +27,43 @@ services:
     labels: { swarmer.cron: "0 3 1 1 *" }
 volumes: { media: }
 "#;
+/// Both services ignore SIGTERM.
+const STOPS_SLOWLY: &str = r#"
+services:
+  db: &db
+    image: BASE
+    command: [sleep, "100000"]
+    stop_grace_period: 5s
+    deploy: { placement: { constraints: [node.hostname == w1] } }
+  web: { <<: *db, stop_grace_period: 5m, depends_on: [db] }
+"#;
+
+/// Swarm replaces the database's task while `swarmer stop` still waits for the web server.
+pub(super) fn check_crash(cluster: &Cluster) -> Result<()> {
+    let (project, node) = (Project::new(cluster, "crash")?, cluster.node("w1"));
+    let containers = |name: &str| sh(node, &format!("docker ps -q --filter name=crash_{name}"));
+    let kill = |name| sh(node, &format!("docker kill {}", containers(name)?));
+    project.write_compose(STOPS_SLOWLY)?;
+    project.run("up")?;
+    std::thread::scope(|scope| {
+        let stop = scope.spawn(|| project.run("stop"));
+        until(cluster, "the web server is stopping", || {
+            ensure!(project.tasks("crash_web")?.trim().is_empty());
+            Ok(())
+        })?;
+        let crashed = kill("db")?;
+        until(cluster, "the database runs again", || {
+            let running = containers("db")?;
+            ensure!(!running.is_empty() && !running.contains(&crashed));
+            project.prints("ps db", "1/1")
+        })?;
+        kill("web")?;
+        stop.join().unwrap()
+    })?;
+    let running = containers("db")?;
+    ensure!(running.is_empty(), "the database still runs: {running}");
+    Ok(())
+}
 
 pub(super) fn check(cluster: &Cluster) -> Result<()> {
     let project = Project::new(cluster, "halt")?;
@@ -40,7 +77,7 @@ pub(super) fn check(cluster: &Cluster) -> Result<()> {
         "{said}"
     );
     for node in cluster.nodes() {
-        let running = super::super::sh(node, "docker ps --format {{.Names}}")?;
+        let running = sh(node, "docker ps --format {{.Names}}")?;
         ensure!(!running.contains("halt_"), "{running}");
     }
     ensure!(

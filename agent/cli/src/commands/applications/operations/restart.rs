@@ -12,6 +12,7 @@ use swarmer_plan::operations::change_check::{
 };
 use swarmer_plan::operations::restart::{Progress, is_too_early, progress};
 use swarmer_plan::operations::selection::{self, display_name, name};
+use swarmer_plan::operations::stop::StopProgress;
 use swarmer_plan::operations::task::Task;
 use swarmer_plan::spec::job_labels::is_template;
 use swarmer_plan::spec::json::{container_spec, string};
@@ -20,6 +21,7 @@ use swarmer_plan::spec::pins::ServiceVolumes;
 use swarmer_plan::spec::replicas::is_half_way;
 use swarmer_plan::spec::slow_stop::stop_time;
 use swarmer_runtime::http_client::{Request, escape_path};
+use swarmer_runtime::task::clock;
 
 use super::services::Services;
 use super::signals::{Signals, ended_by};
@@ -31,6 +33,8 @@ use crate::terminal::{consent, output};
 
 const SERVICES: &str = "/v1/swarmer/swarm/services/";
 const CHANGE_CHECK: &str = "/v1/swarmer/swarm/change-check/";
+/// A scale-down that has not reached all tasks after this time is repeated.
+const SCALES_DOWN_WITHIN: Duration = Duration::from_secs(3);
 
 #[derive(Args)]
 pub(super) struct Options {
@@ -92,14 +96,16 @@ pub(super) struct Change<'s> {
 }
 
 /// What a change waits for, besides the end of its previous tasks.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Until {
     /// The service is healthy, or needs no task.
     Settled,
     /// The service is healthy. A global service has no task for a moment after its start.
     Running,
-    /// Nothing else.
+    /// No task is left, not even one that Swarm has created since the command began.
     Stopped,
+    /// Nothing else.
+    Written,
 }
 
 pub(crate) async fn restart(
@@ -192,7 +198,10 @@ pub(crate) async fn scale(
             previous: services.tasks(&[name]).await?,
             kept: usize::from(*count),
             changes_order: false,
-            until: Until::Settled,
+            until: match count {
+                0 => Until::Stopped,
+                _ => Until::Settled,
+            },
         });
     }
     confirm("Scale anyway", &risks, &arguments.options, connect)?;
@@ -280,8 +289,7 @@ pub(super) async fn carry_out(
                 set_order(services, change.name, "stop-first").await?;
                 reordered.push(change.name);
             }
-            let path = format!("{SERVICES}{}?{}", escape_path(change.name), change.query);
-            connect::ask(&services.engines.agent, Request::put(&path, "")).await?;
+            send(services, change).await?;
         }
         for change in changes {
             if !options.detach || change.changes_order {
@@ -313,6 +321,12 @@ pub(super) async fn carry_out(
         ));
     }
     result
+}
+
+async fn send(services: &Services, change: &Change<'_>) -> Result<(), Failure> {
+    let path = format!("{SERVICES}{}?{}", escape_path(change.name), change.query);
+    connect::ask(&services.engines.agent, Request::put(&path, "")).await?;
+    Ok(())
 }
 
 /// Prints the result for `--json`.
@@ -359,6 +373,7 @@ async fn wait(services: &Services, change: &Change<'_>, timeout: Duration) -> Re
     let next = format!(
         "Run `swarmer ps {name}` to see its tasks, and `swarmer logs {name}` to see their output."
     );
+    let mut sent = clock::now();
     let poll = async || {
         let tasks = services.tasks(&[name]).await?;
         let remaining = tasks.iter().filter(|task| {
@@ -379,8 +394,21 @@ async fn wait(services: &Services, change: &Change<'_>, timeout: Duration) -> Re
                 format!("Run `swarmer ps {name}` to see its replicas."),
             )
         })?;
+        let stop = StopProgress::of(&tasks, |node| services.is_reachable(node));
+        if change.until == Until::Stopped && stop != StopProgress::Stopped {
+            if stop == StopProgress::ReplicaWanted && clock::now() - sent > SCALES_DOWN_WITHIN {
+                if overview.status.replicas > Some(0) {
+                    let problem =
+                        format!("{}, but another command has started it again", change.done);
+                    return Err(Failure::not(problem, &next));
+                }
+                send(services, change).await?;
+                sent = clock::now();
+            }
+            return Ok(Poll::Waiting(format!("{name}: its tasks are stopping")));
+        }
         let health = match (change.until, health) {
-            (Until::Stopped, _) => Health::Stopped,
+            (Until::Stopped | Until::Written, _) => Health::Stopped,
             (Until::Running, Health::Stopped) => Health::Starting,
             (Until::Running, Health::Failing)
                 if tasks

@@ -196,7 +196,7 @@ pub(crate) async fn start(
                 kept: usize::MAX,
                 changes_order: false,
                 until: if is_template(spec) {
-                    Until::Stopped
+                    Until::Written
                 } else {
                     Until::Running
                 },
