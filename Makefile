@@ -28,6 +28,9 @@ NEXTEST := target/nextest/bin/cargo-nextest nextest run $(WORKSPACE) --test inte
 THREADS = NEXTEST_TEST_THREADS=$$((10 * $$(nproc)))
 # The speed limits and the pictures use the release binary.
 RELEASE_TESTS = $(TEST_BUILD) SWARMER_BIN=$(abspath $(SWARMER)) tests/with-disk.sh
+# These tests run one at a time, because each may use two cores. Emulation makes them the same on all hosts.
+VM_TESTS = $(TEST_BUILD) SWARMER_BIN=$(abspath $(SWARMER)) \
+	cargo test $(WORKSPACE) --test integration -- --ignored --test-threads 1 --nocapture
 # These unit tests run dig and Python, so `make test` leaves them to `make test-all`.
 NEED_PROGRAMS := dig_understands_the_answers v3_a_write_through_a_memory_map_is_a_change
 # These check more if they have root, or find Compose, curl or dig.
@@ -40,7 +43,7 @@ LINT_PATH := PATH="$(CURDIR)/target/lint-conda/bin:$(CURDIR)/target/lint-python/
 .NOTPARALLEL:
 .PHONY: help demo build ui pictures fix test test-all compile unit integration report release-check soak bench bench-limits
 .PHONY: check format licenses advisories lint check-ui check-macos terraform test-terraform
-.PHONY: setup setup-lint setup-soak setup-image deb dist box image iso packer test-image
+.PHONY: setup setup-lint setup-soak setup-image deb dist box image iso packer test-image test-box test-iso
 
 help:
 	@echo 'make demo            Start a real cluster on this machine; as root, with Docker Engines and a shop'
@@ -60,7 +63,7 @@ help:
 	@echo 'make soak            Run the long tests one at a time, with all their rounds'
 	@echo '                     (for both, PART=keys selects a row of the final table, and ONLY=kv_faults tests by name)'
 	@echo 'make check-macos     Type-check the program for macOS'
-	@echo 'make test-image      Build the disk image and the ISO, then boot and test them'
+	@echo 'make test-image      Build, boot and test the Vagrant box (make test-box), and the disk image and ISO (make test-iso)'
 	@echo 'make test-terraform  Create, inspect, replace and destroy clusters on AWS and vSphere simulators'
 	@echo 'make bench           Run benchmarks against etcd, Consul, dnsmasq, Knot, HAProxy, nginx and Traefik'
 	@echo '                     (BENCH=--help lists the options)'
@@ -217,15 +220,18 @@ image: setup-image build
 iso: setup-image build
 	@SWARMER=$(SWARMER) OUTPUT=$(IMAGES) packer/build.sh iso
 
-# The virtual machines run one at a time, because each uses two cores. Emulation makes the test the same on all hosts.
-test-image: setup-image build packer
+test-image: test-box test-iso
+
+test-box: setup-image build
 	@tests/setup.sh packages
 	@tests/setup.sh docker-plugins
-	SWARMER=$(SWARMER) OUTPUT=$(IMAGES) ACCELERATOR=tcg packer/build.sh iso
 	SWARMER=$(SWARMER) OUTPUT=$(IMAGES) ACCELERATOR=tcg packer/build.sh box
-	$(TEST_BUILD) SWARMER_BIN=$(abspath $(SWARMER)) SWARMER_BOX=$(abspath $(IMAGES))/libvirt.box \
-		SWARMER_IMAGE=$(abspath $(IMAGES))/image.qcow2 SWARMER_ISO=$(abspath $(IMAGES))/image.iso \
-		cargo test $(WORKSPACE) --test integration -- vm:: --ignored --test-threads 1 --nocapture
+	SWARMER_BOX=$(abspath $(IMAGES))/libvirt.box $(VM_TESTS) vm::vagrant::
+
+test-iso: setup-image build packer
+	@tests/setup.sh packages
+	SWARMER=$(SWARMER) OUTPUT=$(IMAGES) ACCELERATOR=tcg packer/build.sh iso
+	SWARMER_IMAGE=$(abspath $(IMAGES))/image.qcow2 SWARMER_ISO=$(abspath $(IMAGES))/image.iso $(VM_TESTS) vm::image::
 
 setup-image:
 	@tests/setup.sh image

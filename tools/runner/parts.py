@@ -82,7 +82,8 @@ PARTS = [
     ),
     Part("macos", command="make check-macos", stage=2),
     Part("terraform", command="make test-terraform", stage=2),
-    Part("machine-images", command="make test-image", stage=2),
+    Part("vagrant", command="make test-box", stage=2),
+    Part("machine-images", command="make test-iso", stage=2),
 ]
 
 # The tests that start the variant's old release, and those that always start the same one.

@@ -112,7 +112,7 @@ class Runs(unittest.TestCase):
         self.ends(self.start("--part=others upgrades"), 1, "total 3 0 0 1 INCOMPLETE")
 
     def test_commands_pass_fail_and_skip(self):
-        self.script("target/bin/make", 'case $1 in *image) exit 2;; *terraform) echo >"$SWARMER_SKIPPED";; esac')
+        self.script("target/bin/make", 'case $1 in *iso) exit 2;; *terraform) echo >"$SWARMER_SKIPPED";; esac')
         self.ends(self.start("--part=macos terraform machine-images"), 1, "total 1 1 1 0 FAILED")
 
     def test_an_empty_selection_is_an_error(self):
