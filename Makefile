@@ -43,7 +43,7 @@ LINT_PATH := PATH="$(CURDIR)/target/lint-conda/bin:$(CURDIR)/target/lint-python/
 .NOTPARALLEL:
 .PHONY: help demo build ui pictures fix test test-all compile unit integration report release-check soak bench bench-limits
 .PHONY: check format licenses advisories lint check-ui check-macos terraform test-terraform
-.PHONY: setup setup-lint setup-soak setup-image deb dist box image iso packer test-image test-box test-iso
+.PHONY: setup setup-lint setup-soak setup-image setup-vm deb dist box image iso packer test-image test-box test-iso
 
 help:
 	@echo 'make demo            Start a real cluster on this machine; as root, with Docker Engines and a shop'
@@ -222,19 +222,23 @@ iso: setup-image build
 
 test-image: test-box test-iso
 
-test-box: setup-image build
-	@tests/setup.sh packages
+test-box test-iso: export PATH := $(CURDIR)/target/qemu:$(PATH)
+
+test-box: setup-vm build
 	@tests/setup.sh docker-plugins
 	SWARMER=$(SWARMER) OUTPUT=$(IMAGES) ACCELERATOR=tcg packer/build.sh box
 	SWARMER_BOX=$(abspath $(IMAGES))/libvirt.box $(VM_TESTS) vm::vagrant::
 
-test-iso: setup-image build packer
-	@tests/setup.sh packages
+test-iso: setup-vm build packer
 	SWARMER=$(SWARMER) OUTPUT=$(IMAGES) ACCELERATOR=tcg packer/build.sh iso
 	SWARMER_IMAGE=$(abspath $(IMAGES))/image.qcow2 SWARMER_ISO=$(abspath $(IMAGES))/image.iso $(VM_TESTS) vm::image::
 
 setup-image:
 	@tests/setup.sh image
+
+setup-vm: setup-image
+	@tests/setup.sh packages
+	@tests/setup.sh emulator
 
 # The first run builds the vSphere provider and govc from source.
 test-terraform: build

@@ -1,5 +1,5 @@
 #!/bin/sh
-# setup.sh [packages|programs|go|lint|demo|demo-docker|image|docker-plugins|terraform|soak|consul|bench|dist]:
+# setup.sh [packages|programs|go|lint|demo|demo-docker|image|emulator|docker-plugins|terraform|soak|consul|bench|dist]:
 # installs what the tests need and this machine lacks, and says what it installed. Meant for Debian 12 with Rust;
 # elsewhere, or without root, it names what is missing, and the tests that need it fail.
 #
@@ -251,14 +251,16 @@ build_docker_29() {
             "$moby/cmd/dockerd@v2.0.0-beta.23" "$moby/cmd/docker-proxy@v2.0.0-beta.23"
 }
 
-# fetch_engine [COMMAND]: unpacks the engine of $suite into $engine. The command gets the directory, and may change it.
-fetch_engine() {
-    new=$engine.new
+# unpack_packages DIRECTORY SUITE PACKAGE...: unpacks packages of another Debian suite into DIRECTORY/root.
+unpack_packages() {
+    new=$1
+    from=$2
+    shift 2
     rm -rf "$new"
     mkdir -p "$new/lists/partial" "$new/archives/partial" || return
     # The mirrors are this machine's, and so is how it reaches them; packages are compared with none of its own.
     apt-get indextargets --format '$(RELEASE) $(REPO_URI)' 'Created-By: Packages' |
-        sed -n "s/^$own\(-security\|\) \(.*\)/deb \2 $suite\1 main/p" >"$new/sources.list"
+        sed -n "s/^$own\(-security\|\) \(.*\)/deb \2 $from\1 main/p" | grep -v backports-security >"$new/sources.list"
     cat >"$new/apt.conf" <<EOF
 Dir::Etc::SourceList "$new/sources.list";
 Dir::Etc::SourceParts "/dev/null";
@@ -269,15 +271,34 @@ Dir::Cache "$new";
 APT::Sandbox::User "root";
 Acquire::Languages "none";
 EOF
-    (cd "$new" && export APT_CONFIG="$new/apt.conf" && apt-get update -qq &&
-        apt-get download -qq docker.io docker-cli containerd runc libc6) || return
+    (cd "$new" && export APT_CONFIG="$new/apt.conf" && apt-get update -qq && apt-get download -qq "$@") || return
     for package in "$new"/*.deb; do dpkg -x "$package" "$new/root" || return; done
+}
+
+# fetch_engine [COMMAND]: unpacks the engine of $suite into $engine. The command gets the directory, and may change it.
+fetch_engine() {
+    unpack_packages "$engine.new" "$suite" docker.io docker-cli containerd runc libc6 || return
     rm -rf "$new/root/etc" "$new/root/usr/share" "$new"/root/usr/lib/*/gconv "$new/root/usr/bin/ctr" \
         "$new/root/usr/bin/containerd-shim" "$new/root/usr/bin/containerd-shim-runc-v1"
     [ $# = 0 ] || "$1" "$new/root" || return
     # It must also run here.
     unshare --mount sh -ec 'mount -t overlay usr -o "ro,lowerdir=$0/usr:/usr" /usr; dockerd --version; runc --version' \
         "$new/root" && mv "$new/root" "$engine"
+}
+
+# Debian 12's QEMU 7.2 translates shared libraries again for each process of an emulated machine. The tests use the
+# newer QEMU of the backports, without replacing the installed one.
+fetch_qemu() {
+    # Without its own modules, QEMU loads those of the installed version and crashes.
+    unpack_packages "$here/target/qemu" "$own-backports" qemu-system-x86 qemu-system-common qemu-system-data \
+        qemu-system-modules-opengl qemu-system-modules-spice || return
+    rm -r "$new/lists" "$new"/*.deb
+    cat >"$new/qemu-system-x86_64" <<'EOF'
+#!/bin/sh
+usr=${0%/*}/root/usr
+QEMU_MODULE_DIR=$(echo "$usr"/lib/*/qemu) exec "$usr/bin/qemu-system-x86_64" -L "$usr/share/qemu" "$@"
+EOF
+    chmod +x "$new/qemu-system-x86_64" && "$new/qemu-system-x86_64" --version
 }
 
 # The packages that only the blank test machines get (tests/src/systemd). They are never installed on this machine,
@@ -492,6 +513,9 @@ lint)
     ;;
 docker-plugins)
     docker_plugins
+    ;;
+emulator)
+    [ "$own" != bookworm ] || pinned target/qemu bookworm-backports fetch_qemu
     ;;
 terraform)
     moto

@@ -64,6 +64,9 @@ impl Libvirt {
         let mut command = holder.command("unshare");
         command.args("--pid --fork --kill-child --mount --mount-proc -- sh -c".split(' '));
         command.arg("virtlogd & libvirtd & wait");
+        // The daemon looks for QEMU on its PATH, to which `make test-box` may have added a newer version.
+        let path = std::env::var("PATH").unwrap_or_default();
+        command.env("PATH", format!("{path}:/usr/sbin:/sbin"));
         let log = folder.join("libvirtd.log");
         let daemon = Process::spawn("libvirtd", command, &log)?;
         let libvirt = Self {
