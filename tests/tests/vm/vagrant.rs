@@ -25,8 +25,6 @@ const REGISTRY: &str = "registry.service.dev.vagrant";
 const IMAGE: &str = "registry.service.dev.vagrant:5000/app:1";
 /// What running nodes may take to do what they were asked, three of them emulated on two cores.
 const ACTS_WITHIN: Duration = Duration::from_secs(600);
-/// The cluster is healthy at most this long after `vagrant up` was started, and then stays healthy.
-const HEALTHY_WITHIN: Duration = Duration::from_mins(15);
 const STAYS_HEALTHY: Duration = Duration::from_mins(10);
 
 /// Settings with a box that is never opened.
@@ -140,18 +138,20 @@ fn member<'s>(status: &'s Value, name: &str) -> Result<&'s Value> {
 
 /// Watches `swarmer status --check` until it has succeeded for [`STAYS_HEALTHY`] without interruption.
 fn becomes_and_stays_healthy(project: &Project, start: Instant) -> Result<()> {
+    // The boot does not count, because its duration shows only how fast the host emulates.
+    let deadline = start.elapsed() + ACTS_WITHIN;
     let mut healthy_since = None;
     loop {
         let checked = project.swarmer(&["status", CLUSTER, "--check"]);
         let now = start.elapsed();
         if let Err(error) = checked {
-            ensure!(now < HEALTHY_WITHIN, "not healthy after {now:.0?}: {error}");
+            ensure!(now < deadline, "not healthy after {now:.0?}: {error}");
             if healthy_since.take().is_some() {
                 eprintln!("    The cluster is unhealthy again after {now:.0?}: {error}");
             }
         } else {
             let since = *healthy_since.get_or_insert(now);
-            ensure!(since <= HEALTHY_WITHIN, "healthy only after {since:.0?}");
+            ensure!(since <= deadline, "healthy only after {since:.0?}");
             if now - since >= STAYS_HEALTHY {
                 eprintln!("    The cluster was healthy from {since:.0?} to {now:.0?}.");
                 return Ok(());
@@ -252,7 +252,7 @@ fn after_up(
 ) -> Result<()> {
     phases.phase("its user is the cluster's operator, without another word");
     operator_s_files(project)?;
-    phases.phase("the cluster is healthy within 15 minutes, and for the next 10");
+    phases.phase("the cluster is healthy within 10 minutes of its boot, and for the next 10");
     becomes_and_stays_healthy(project, start)?;
     wait_whole(project)?;
     phases.phase("one cluster, one Swarm");
