@@ -71,7 +71,7 @@ impl LocalEngine {
     }
 
     /// The tasks of services from an earlier list, without those of the services that have been removed since.
-    pub(super) async fn tasks_of_listed(&self, ids: &[&str]) -> Result<Vec<Value>, EngineError> {
+    pub(crate) async fn tasks_of_listed(&self, ids: &[&str]) -> Result<Vec<Value>, EngineError> {
         match self.list_tasks(Filter::services(ids)).await {
             Err(error) if error.is_not_found() => {}
             listed => return listed,
@@ -154,6 +154,29 @@ mod tests {
                 .await
                 .is_err()
         );
+    }
+
+    #[tokio::test]
+    async fn a_removed_service_does_not_hide_the_volumes_of_the_others() {
+        let service = |name: &str| {
+            let container =
+                json!({ "Mounts": [{ "Type": "volume", "Source": name, "Target": "/data" }] });
+            json!({ "ID": name, "Spec": { "Name": name, "TaskTemplate": { "ContainerSpec": container } } })
+        };
+        let task = json!({ "ID": "t", "ServiceID": "db", "NodeID": "n1", "DesiredState": "running", "Status": { "State": "running" } });
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("docker.sock");
+        test_engine::serve(&socket, move |request| match request.uri().to_string() {
+            uri if uri.contains("removed") => (
+                StatusCode::NOT_FOUND,
+                json!({ "message": "service removed not found" }),
+            ),
+            uri if uri.contains("/tasks") => (StatusCode::OK, json!([task])),
+            _ => (StatusCode::OK, json!([service("db"), service("removed")])),
+        });
+        let engine = LocalEngine::new(&socket);
+        let services = engine.services_with_volumes(|_| true).await.unwrap();
+        assert_eq!(Vec::from_iter(&services[0].tasks.nodes), ["n1"]);
     }
 
     #[tokio::test]

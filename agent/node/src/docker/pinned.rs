@@ -149,11 +149,14 @@ impl LocalEngine {
         });
         let ids: Vec<&str> = watched.map(|(raw, _)| string(&raw["ID"])).collect();
         let path = Filter::services(&ids).path("/tasks");
-        let tasks = match ids.is_empty() {
-            true => bytes::Bytes::from_static(b"[]"),
-            false => self.send("service ps", Request::get(&path)).await?,
+        let body = match ids.is_empty() {
+            true => Ok(bytes::Bytes::from_static(b"[]")),
+            false => self.send("service ps", Request::get(&path)).await,
         };
-        let tasks = self.polled.tasks.list("service ps", tasks)?;
+        let tasks = match body {
+            Err(error) if error.is_not_found() => self.tasks_of_listed(&ids).await?.into(),
+            body => self.polled.tasks.list("service ps", body?)?,
+        };
         let tasks = TasksByService::new(tasks.iter());
         let services = all.iter().map(|(raw, service)| ServiceVolumes {
             tasks: Tasks::of(raw, tasks.of(raw)),

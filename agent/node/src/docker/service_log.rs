@@ -71,7 +71,7 @@ impl LocalEngine {
     ) -> Result<ServiceLog, EngineError> {
         let nodes = self.list_nodes(Filter::ALL).await?;
         let ids = Vec::from_iter(services.keys().copied());
-        let tasks = self.list_tasks(Filter::services(&ids));
+        let tasks = self.tasks_of_listed(&ids);
         let names = names(&nodes);
         let mut log = ServiceLog::default();
         // What a dead node's engine wrote is not here, and it would be waited for.

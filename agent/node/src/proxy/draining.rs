@@ -119,7 +119,7 @@ impl DrainLoop {
         }
         let failed = |error| ProxyError::Wrong(Chain(&error).to_string());
         let (of_services, of_nodes) = tokio::join!(
-            self.engine.list_tasks(Filter::services(&services)),
+            self.engine.tasks_of_listed(&services),
             self.engine.list_tasks(Filter::nodes(&nodes))
         );
         // A node that was removed meanwhile makes its query fail.

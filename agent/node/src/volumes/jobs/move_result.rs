@@ -112,7 +112,7 @@ impl Work {
             let tasks = self
                 .context
                 .engine
-                .list_tasks(Filter::services(&[&service.name]))
+                .tasks_of_listed(&[&service.name])
                 .await?;
             let mut wanted = tasks
                 .iter()

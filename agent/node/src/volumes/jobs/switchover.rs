@@ -12,7 +12,7 @@ use swarmer_runtime::task::clock;
 
 use super::Work;
 use super::labels::OwnerLabel;
-use crate::docker::{Filter, in_sequence};
+use crate::docker::in_sequence;
 use crate::volumes::commands::DirectoryCommand;
 use crate::volumes::error::{Result, refused};
 
@@ -117,11 +117,8 @@ impl Work {
         let deadline = clock::now() + ENFORCED_WITHIN;
         let is_left = |task: &Value| task["NodeID"] == node && TaskView::of(task).is_active();
         for service in &self.services {
-            let tasks = || {
-                self.context
-                    .engine
-                    .list_tasks(Filter::services(&[&service.name]))
-            };
+            let names = [service.name.as_str()];
+            let tasks = || self.context.engine.tasks_of_listed(&names);
             while tasks().await?.iter().any(is_left) && clock::now() < deadline {
                 tokio::time::sleep(POLL).await;
             }
