@@ -33,7 +33,8 @@ fn t14_removed_nodes_return_with_their_engines_and_restored_data_wins() -> Resul
     project.docker("node update --availability active s1")?;
     project.docker("node update --label-add gpu=yes w1")?;
     project.inside("restored", "echo backed-up >/data/rows")?;
-    project.run("volume backup shop_restored")?;
+    // A volume without a backup is due after a minute, and the stack's other volume would be backed up with it.
+    project.run("volume backup --stack shop")?;
     for service in ["kept", "restored"] {
         project.inside(service, "echo newest >/data/rows; sync")?;
     }
