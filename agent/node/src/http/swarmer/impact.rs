@@ -20,9 +20,27 @@ use crate::http::Api;
 const AGENTS_OWN: [&str; 2] = ["consul", "registry"];
 /// Whatever the length of a lease, a working server renews it within this time.
 const RENEWS_WITHIN: Duration = Duration::from_secs(3);
+/// An election ends within this time, and a busy server that has missed a renewal has its lease again.
+const RECOVERS_WITHIN: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(200);
 
 pub(crate) async fn of_removal(api: &Api, node: &str, how: Removal) -> Impact {
+    settled(|| of_removal_now(api, node, how)).await
+}
+
+/// Reports a loss of the quorum only if it lasts, so that an election does not lead an operator to `--force quorum`.
+async fn settled<F: Future<Output = Impact>>(assess: impl Fn() -> F) -> Impact {
+    let deadline = clock::now() + RECOVERS_WITHIN;
+    loop {
+        let impact = assess().await;
+        if !removal::loses_quorum(&impact) || clock::now() >= deadline {
+            return impact;
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+async fn of_removal_now(api: &Api, node: &str, how: Removal) -> Impact {
     let mut status = current_status(api).await;
     let (asked, mut waited) = (clock::now(), Duration::ZERO);
     // A server that died a moment ago still has its lease, and a blank one may answer at its address (L6).
@@ -100,4 +118,32 @@ fn only_on<'a>(state: &'a State, node: &str) -> Vec<&'a str> {
             instances.all(|instance| instance.node.name.eq_ignore_ascii_case(node))
         })
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn r11_only_a_lasting_loss_of_the_quorum_is_reported() {
+        for (loss, seconds, reported) in [
+            ("quorum", 2, None),
+            ("quorum", 60, Some("quorum")),
+            ("cluster", 2, Some("cluster")),
+        ] {
+            let begun = clock::now();
+            let impact = settled(|| async {
+                Impact {
+                    node: "s1".into(),
+                    costs: Vec::new(),
+                    loses: ((clock::now() - begun).as_secs() < seconds).then(|| loss.to_owned()),
+                }
+            });
+            assert_eq!(
+                impact.await.loses.as_deref(),
+                reported,
+                "{loss} for {seconds} s"
+            );
+        }
+    }
 }

@@ -68,6 +68,12 @@ pub fn impact(status: &ClusterStatus, node: &str, only_there: &[&str], how: Remo
     }
 }
 
+/// Whether the gravest loss is the servers' quorum.
+#[must_use]
+pub fn loses_quorum(impact: &Impact) -> bool {
+    impact.loses.as_deref() == Some(Loss::Quorum.as_str())
+}
+
 /// Whether this node keeps images, and no other server has a copy of every image.
 #[must_use]
 pub fn may_have_last_copies(status: &ClusterStatus, server: &MemberSummary) -> bool {
