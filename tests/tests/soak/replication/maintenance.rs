@@ -97,8 +97,11 @@ fn restore(site: &mut Site, phases: &Phases) -> Result<()> {
     );
     let key = site.guests[0].sh(&script)?;
     let old_standby = site.in_sync()?.1;
-    for guest in &mut site.guests {
+    // An owner without its standby and the quorum freezes the volume, and its `sync` would never end.
+    for guest in &site.guests {
         guest.sh("sync")?;
+    }
+    for guest in &mut site.guests {
         guest.power_off()?;
         guest.power_on()?;
         // The replicas stay, and must not be mistaken for the restored volume's.
