@@ -18,7 +18,9 @@ fn pgbench(site: &Site, node: &str, port: u16, options: &str) -> Result<String> 
 }
 
 fn transactions(site: &Site, node: &str, port: u16) -> Result<f64> {
-    let output = pgbench(site, node, port, "-n -N -M prepared -c 8 -T 8")?;
+    // The duration includes opening the connections, which takes seconds in User-mode Linux.
+    let output = pgbench(site, node, port, "-n -N -M prepared -c 8 -T 30")?;
+    eprintln!("{output}");
     let rate = output
         .split("tps = ")
         .nth(1)
