@@ -140,6 +140,11 @@ impl EngineError {
         self.mentions("active endpoints")
     }
 
+    /// With cgroup v1, runc gives up a pause if a process does not freeze soon enough, and thaws the container.
+    pub(super) fn is_failed_freeze(&self) -> bool {
+        self.mentions("unable to freeze")
+    }
+
     pub(super) fn is_used_by_task(&self) -> bool {
         self.mentions("is in use by task")
     }

@@ -21,6 +21,8 @@ use super::stacks::files::text;
 use super::volumes::SERVICE;
 
 const PULL: Duration = Duration::from_mins(5);
+/// For a container at a low CPU limit, about half of the attempts fail.
+const PAUSE_ATTEMPTS: usize = 10;
 
 /// A running container that mounts a volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,11 +88,18 @@ impl LocalEngine {
         Ok(users.collect())
     }
 
+    /// Repeats a pause if runc could not freeze a busy container in time.
     pub async fn set_paused(&self, container: &str, paused: bool) -> Result<(), EngineError> {
         let act = if paused { "pause" } else { "unpause" };
         let path = format!("/containers/{}/{act}", escape_path(container));
-        let request = Request::new("POST", &path, bytes::Bytes::new());
-        self.ask(act, request).await.map(drop)
+        let send = || self.ask(act, Request::new("POST", &path, bytes::Bytes::new()));
+        for _ in 1..PAUSE_ATTEMPTS {
+            match send().await {
+                Err(error) if error.is_failed_freeze() => {}
+                result => return result.map(drop),
+            }
+        }
+        send().await.map(drop)
     }
 
     /// Sends the container its stop signal, and kills it after `grace` seconds.
@@ -239,4 +248,43 @@ fn with_volumes(listed: Vec<Value>) -> Vec<(Value, ServiceVolumes)> {
         !one.mounts.is_empty() || !one.pins.is_empty() || one.needs.reserves() || one.awaits_stop
     })
     .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use axum::http::StatusCode;
+
+    use super::*;
+    use crate::docker::test_engine;
+
+    #[tokio::test]
+    async fn only_a_failed_freeze_repeats_a_pause() {
+        let busy = "cannot pause container c: OCI runtime pause failed: unable to freeze: unknown";
+        for (message, failures, is_paused, requests) in [
+            (busy, 2, true, 3),
+            (busy, usize::MAX, false, PAUSE_ATTEMPTS),
+            ("container c is not running", 1, false, 1),
+        ] {
+            let directory = tempfile::tempdir().unwrap();
+            let socket = directory.path().join("docker.sock");
+            let count = Arc::new(AtomicUsize::new(0));
+            let seen = Arc::clone(&count);
+            let error = json!({ "message": message });
+            test_engine::serve(&socket, move |_| {
+                match seen.fetch_add(1, Ordering::Relaxed) < failures {
+                    true => (StatusCode::INTERNAL_SERVER_ERROR, error.clone()),
+                    false => (StatusCode::OK, Value::Null),
+                }
+            });
+            let result = LocalEngine::new(&socket).set_paused("c", true).await;
+            assert_eq!(
+                (result.is_ok(), count.load(Ordering::Relaxed)),
+                (is_paused, requests),
+                "{failures} times `{message}`"
+            );
+        }
+    }
 }
