@@ -117,7 +117,11 @@ fn commands_go_to_the_default_cluster_and_never_to_another() {
         "no node of demo:dev has",
     );
     user.fails("swarmer docker other:dev ps", "not logged in to other:dev");
-    user.ok("swarmer dns snippet --for dnsmasq && swarmer trust --dry-run");
+    user.ok("swarmer dns snippet --for dnsmasq");
+    // The host may have no trust store.
+    user.ok("mkdir -p system/usr/local/share/ca-certificates");
+    let plan = user.ok("swarmer trust --dry-run --root system").out;
+    assert!(plan.contains("swarmer-demo-dev.crt"), "{plan}");
     lists_accept_ls_and_list(&user);
 
     user.ok("mkdir .swarmer/other");
