@@ -23,15 +23,19 @@ fn released_labels_are_unchanged() {
     is_unchanged("labels of 0.4.0", names);
 }
 
-#[test]
-fn released_finding_codes_still_exist() {
+pub(super) fn finding_codes_exist(sample: &str) {
     let source = include_str!("../../../plan/src/codes.rs");
-    for code in samples("finding codes of 0.4.0")[0].as_array().unwrap() {
+    for code in samples(sample)[0].as_array().unwrap() {
         assert!(
             source.contains(&format!("{code};")),
             "the code {code} is gone"
         );
     }
+}
+
+#[test]
+fn released_finding_codes_still_exist() {
+    finding_codes_exist("finding codes of 0.4.0");
 }
 
 #[test]
