@@ -38,7 +38,7 @@ pub struct Node {
 
 impl Node {
     /// A node whose agent was not started yet. `folder` holds its file, its log and its data.
-    pub(crate) fn new(settings: Settings, place: Place, folder: PathBuf) -> Result<Self> {
+    pub fn new(settings: Settings, place: Place, folder: PathBuf) -> Result<Self> {
         fs::create_dir_all(&folder)?;
         Ok(Self {
             name: settings.name.clone(),

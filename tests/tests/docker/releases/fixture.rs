@@ -25,11 +25,7 @@ const SWARM_CERTIFICATE_LASTS: &str =
 const REMOVE_OLD_SWARM_BACKUPS: &str =
     "cd /var/lib/swarmer/swarm-copies; ls -t | tail -n +2 | xargs -r rm";
 /// What every archive has from the server's `/var`.
-const DIRECTORIES: [&str; 3] = [
-    "lib/swarmer",
-    "lib/docker/swarm",
-    "lib/docker/swarmer-volumes",
-];
+const DIRECTORIES: [&str; 2] = ["lib/swarmer", "lib/docker/swarm"];
 
 /// Responses by their request, such as `GET /v1/swarmer/entry`.
 pub(super) type Responses = BTreeMap<String, Value>;

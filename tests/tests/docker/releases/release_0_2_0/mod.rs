@@ -8,7 +8,7 @@ use super::fixture::Fixture;
 
 const FIXTURE: Fixture = Fixture {
     version: "0.2.0",
-    directories: &["lib/docker/volumes/shop_db"],
+    directories: &["lib/docker/swarmer-volumes", "lib/docker/volumes/shop_db"],
     shares: &[],
     files: &["acme-root.pem", "own.pem"],
 };

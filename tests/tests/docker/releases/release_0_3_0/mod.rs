@@ -14,7 +14,11 @@ use super::server::Server;
 
 const FIXTURE: Fixture = Fixture {
     version: "0.3.0",
-    directories: &["lib/docker/volumes/notes_data", "lib/docker/offsite"],
+    directories: &[
+        "lib/docker/swarmer-volumes",
+        "lib/docker/volumes/notes_data",
+        "lib/docker/offsite",
+    ],
     shares: &[REPOSITORY],
     files: &["secrets"],
 };

@@ -12,7 +12,7 @@ use super::server::Server;
 
 const FIXTURE: Fixture = Fixture {
     version: "0.4.0",
-    directories: &["lib/docker/volumes/wiki_data"],
+    directories: &["lib/docker/swarmer-volumes", "lib/docker/volumes/wiki_data"],
     shares: &[],
     files: &[],
 };
