@@ -62,11 +62,11 @@ impl RaftCalls {
         let raft = self.raft.protocol();
         Ok(match call {
             RaftCall::Vote(request) => {
-                let reply = raft.vote(request.into()).await;
+                let reply = raft.vote(request.received(self.raft.vote())).await;
                 RaftReply::Vote(reply.map_err(|error| failed(error.to_string()))?.into())
             }
             RaftCall::PreVote(request) => {
-                let reply = raft.pre_vote(request.into()).await;
+                let reply = raft.pre_vote(request.received(self.raft.vote())).await;
                 RaftReply::Vote(reply.map_err(|error| failed(error.to_string()))?.into())
             }
             RaftCall::Transfer(request) => {

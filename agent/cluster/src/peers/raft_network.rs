@@ -14,8 +14,8 @@ use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable}
 use openraft::network::v2::RaftNetworkV2;
 use openraft::network::{RPCOption, RaftNetworkFactory};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use swarmer_core::model::cluster_status::ServerRollback;
@@ -114,8 +114,8 @@ fn unreachable(error: &PeersError) -> Failure {
 /// openraft neither repairs nor reports a follower that has lost entries which it had acknowledged (R13).
 fn unless_rolled_back(store: &Store, follower: NodeId, answer: Answer) -> Answer {
     match &answer {
-        Ok(Err(StreamAppendError::Conflict(id)))
-            if (1..=store.rollbacks.acknowledged(follower)).contains(&id.index) =>
+        Ok(Err(AppendError::Conflict { log_id, .. }))
+            if (1..=store.rollbacks.acknowledged(follower)).contains(&log_id.index) =>
         {
             store
                 .rollbacks
@@ -195,7 +195,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         &mut self,
         _rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, Failure> {
+    ) -> Answer {
         // Only the default `stream_append` would call this.
         Err(broken(
             "internal error: AppendEntries requests must use the replication stream",

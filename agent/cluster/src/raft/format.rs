@@ -6,9 +6,7 @@
 
 use std::borrow::Cow;
 
-use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest,
-};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest};
 use openraft::vote::RaftLeaderId as _;
 use openraft::{EntryPayload, RaftTypeConfig};
 use serde::{Deserialize, Serialize};
@@ -260,22 +258,25 @@ impl From<Append<'_>> for AppendEntriesRequest<TypeConfig> {
     }
 }
 
-impl From<StreamAppendResult<TypeConfig>> for AppendReply {
-    fn from(result: StreamAppendResult<TypeConfig>) -> Self {
+impl From<AppendResult<TypeConfig>> for AppendReply {
+    fn from(result: AppendResult<TypeConfig>) -> Self {
         match result {
             Ok(id) => Self::Matching(id.map(Into::into)),
-            Err(StreamAppendError::Conflict(id)) => Self::Conflict(id.into()),
-            Err(StreamAppendError::HigherVote(vote)) => Self::HigherVote(vote.into()),
+            Err(AppendError::Conflict { log_id, .. }) => Self::Conflict(log_id.into()),
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote.into()),
         }
     }
 }
 
-impl From<AppendReply> for StreamAppendResult<TypeConfig> {
+impl From<AppendReply> for AppendResult<TypeConfig> {
     fn from(reply: AppendReply) -> Self {
         match reply {
             AppendReply::Matching(id) => Ok(id.map(Into::into)),
-            AppendReply::Conflict(id) => Err(StreamAppendError::Conflict(id.into())),
-            AppendReply::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote.into())),
+            AppendReply::Conflict(id) => Err(AppendError::Conflict {
+                log_id: id.into(),
+                hint: None,
+            }),
+            AppendReply::HigherVote(vote) => Err(AppendError::HigherVote(vote.into())),
         }
     }
 }
@@ -285,17 +286,20 @@ impl From<openraft::raft::VoteRequest<TypeConfig>> for VoteRequest {
         Self {
             vote: request.vote.into(),
             last: request.last_log_id.map(Into::into),
-            transfer: request.leadership_transfer,
+            transfer: request.leadership_transfer_from.is_some(),
         }
     }
 }
 
-impl From<VoteRequest> for openraft::raft::VoteRequest<TypeConfig> {
-    fn from(request: VoteRequest) -> Self {
-        Self {
-            vote: request.vote.into(),
-            last_log_id: request.last.map(Into::into),
-            leadership_transfer: request.transfer,
+impl VoteRequest {
+    /// The message does not name the leader that transfers its role, so the leader in the receiver's `own_vote` is
+    /// assumed. A wrong guess only ends that leader's lease early, and no read relies on a lease (R6).
+    #[must_use]
+    pub fn received(self, own_vote: types::Vote) -> openraft::raft::VoteRequest<TypeConfig> {
+        openraft::raft::VoteRequest {
+            vote: self.vote.into(),
+            last_log_id: self.last.map(Into::into),
+            leadership_transfer_from: self.transfer.then_some(own_vote),
         }
     }
 }

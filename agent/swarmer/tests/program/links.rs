@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 /// Released versions print these paths, so each must remain, if only as a pointer to the new page.
 const RELEASED_PATHS: [&str; 1] = ["docs/configuration.md"];
 /// Directories with build output or with other projects' files.
-const FOREIGN_DIRECTORIES: [&str; 3] = ["target", "node_modules", "third_party"];
+const FOREIGN_DIRECTORIES: [&str; 2] = ["target", "node_modules"];
 /// The extensions of the source files that may name a page.
 const SOURCE_EXTENSIONS: [&str; 7] = ["rs", "js", "sh", "py", "tf", "hcl", "service"];
 

@@ -6,7 +6,7 @@ use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _};
 use openraft::OptionalSend;
 use openraft::errors::{NetworkError, RPCError};
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 
 use super::messages::AppendAnswer;
 use crate::raft::format::Append;
@@ -23,7 +23,7 @@ const DEADLINE: Duration = Duration::from_secs(2);
 const STALE: Duration = Duration::from_millis(500);
 
 pub(super) type Failure = RPCError<TypeConfig>;
-pub(super) type Answer = Result<StreamAppendResult<TypeConfig>, Failure>;
+pub(super) type Answer = Result<AppendResult<TypeConfig>, Failure>;
 
 pub(super) fn broken(why: impl ToString) -> Failure {
     RPCError::Network(NetworkError::from_string(why))

@@ -1,5 +1,5 @@
-//! The leader's heartbeats. openraft's own timer wakes a server five times for each, to see whether an election
-//! is due. A leader starts none, so that timer is off while it leads.
+//! The leader's heartbeats. Unlike those of openraft's own timer, they fall on the beat on which the agents wake up
+//! anyway.
 
 use openraft::async_runtime::WatchReceiver as _;
 
@@ -11,7 +11,6 @@ pub(super) async fn send(raft: Inner) {
     let mut server = raft.server_metrics();
     loop {
         let leads = server.borrow_watched().state.is_leader();
-        raft.runtime_config().tick(!leads);
         let beating = async {
             while raft.trigger().heartbeat().await.is_ok() {
                 tokio::time::sleep(clock::until_beat(clock::BEAT)).await;

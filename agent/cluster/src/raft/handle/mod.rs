@@ -26,7 +26,7 @@ use super::leader_clock::LeaderClock;
 use super::log::{LogError, LogStore};
 use super::snapshot::{SnapshotError, Snapshots};
 use super::state_machine::{Machine, SnapshotBytes};
-use super::types::{Peer, TypeConfig};
+use super::types::{Peer, TypeConfig, Vote};
 use crate::store::Store;
 use swarmer_core::model::{ClusterTime, Command, NodeId, Op, Reply, RequestId, Requester};
 use swarmer_runtime::task::{self, AbortOnDrop, SharedCall, clock};
@@ -266,7 +266,7 @@ impl Raft {
             leader: metrics.current_leader,
             term: metrics.current_term,
             voters: membership.voter_ids().collect(),
-            learners: membership.learner_ids().collect(),
+            learners: membership.non_write_voter_ids().collect(),
             last_log: metrics.last_log_index.unwrap_or(0),
             matched: matched
                 .map(|(node, id)| (*node, id.as_ref().map_or(0, |id| id.index)))
@@ -410,6 +410,10 @@ impl Raft {
         time
     }
 
+    pub(crate) fn vote(&self) -> Vote {
+        self.inner.server_metrics().borrow_watched().vote
+    }
+
     #[must_use]
     pub fn view_term(&self) -> u64 {
         self.inner.metrics().borrow_watched().current_term
@@ -434,7 +438,8 @@ fn config() -> Config {
         snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_EVERY),
         max_in_snapshot_log_to_keep: KEEP_BEHIND_SNAPSHOT,
         replication_lag_threshold: LAG,
-        backoff: "20ms 40ms 80ms ..500ms".into(),
+        backoff: Some("20ms 40ms 80ms ..500ms".into()),
+        enable_tick: false,
         enable_pre_vote: Some(true),
         // A restarted leader that continues in its old term could acknowledge two different entries
         // at one index.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::{FutureExt as _, StreamExt as _};
 use openraft::errors::RaftError;
+use openraft::raft::WriteOption;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{Inner, ProposeError, write_error};
@@ -23,7 +24,10 @@ pub(super) async fn commit(raft: Inner, waiting: mpsc::Receiver<Proposal>) {
     let mut batches = Batches::new(waiting, BATCH);
     while let Some(batch) = batches.next().await {
         let (commands, callers): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
-        let Ok(mut results) = raft.client_write_many(commands).await else {
+        let Ok(mut results) = raft
+            .client_write_many(commands, WriteOption::default())
+            .await
+        else {
             continue;
         };
         let mut answering = async move {

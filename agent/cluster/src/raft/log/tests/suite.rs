@@ -18,9 +18,10 @@ use crate::raft::types::{LogId, TypeConfig};
 use swarmer_core::model::{NodeId, Reply};
 
 type Committed = <LeaderId as RaftLeaderId>::Committed;
-type Meta = SnapshotMeta<Committed, NodeId, Peer>;
-type Taken = Snapshot<Committed, NodeId, Peer, ()>;
-type Membership = StoredMembership<Committed, NodeId, Peer>;
+type Members = openraft::Membership<NodeId, Peer>;
+type Meta = SnapshotMeta<Committed, Members>;
+type Taken = Snapshot<Committed, Members, ()>;
+type Membership = StoredMembership<Committed, Members>;
 
 #[derive(Clone, Default)]
 struct Machine {
