@@ -2,6 +2,7 @@
 
 use swarmer_core::model::{CheckStatus, NodeRow, SERF_HEALTH};
 use swarmer_core::state::{Instance, State};
+use swarmer_plan::leases::flapping;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Health {
@@ -21,9 +22,10 @@ pub(super) fn health(instance: &Instance) -> Health {
     }
 }
 
-/// Whether the node itself is left in answers: its lease has not expired. Its other checks don't
+/// Whether the node itself is left in answers: its lease has not expired, or it renews it again. Its other checks don't
 /// count; a full disk does not make it unreachable.
 pub(super) fn alive(state: &State, node: &NodeRow) -> bool {
     let lease = state.catalog().check(&node.name, SERF_HEALTH);
     lease.is_none_or(|check| check.status != CheckStatus::Critical)
+        || flapping::is_marked(state.catalog(), &node.name)
 }

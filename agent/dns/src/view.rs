@@ -3,8 +3,11 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use swarmer_core::model::{MemberStatus, NodeRow, Role, ServiceRow, duration};
+use swarmer_core::model::{
+    MemberStatus, NodeRow, Role, SERF_HEALTH, ServiceQuery, ServiceRow, duration,
+};
 use swarmer_core::state::{Instance, State};
+use swarmer_plan::leases::flapping;
 use swarmer_plan::services::prepared_queries;
 
 use super::health::{Health, alive, health};
@@ -114,18 +117,22 @@ impl DnsCatalog<'_> {
     fn instances(&self, subject: &Subject<'_>) -> Vec<(Instance, Health)> {
         match subject {
             Subject::Service { name, tag } => self.healthy(name, tag.as_deref()),
-            Subject::Query(name) => {
-                let query = prepared_queries::resolve(self.state, name);
-                let found = query.map(|query| prepared_queries::find(self.state, &query.service));
-                let found = found.into_iter().flatten();
-                let with_health = found.map(|instance| {
-                    let health = health(&instance);
-                    (instance, health)
-                });
-                with_health.collect()
-            }
+            Subject::Query(name) => prepared_queries::resolve(self.state, name)
+                .map(|query| self.of_query(&query.service))
+                .unwrap_or_default(),
             _ => Vec::new(),
         }
+    }
+
+    fn of_query(&self, query: &ServiceQuery) -> Vec<(Instance, Health)> {
+        let mut found = prepared_queries::find(self.state, query);
+        if found.is_empty() {
+            let mut query = query.clone();
+            query.ignored_checks.push(SERF_HEALTH.to_owned());
+            found = prepared_queries::find(self.state, &query);
+            found.retain(|instance| flapping::is_marked(self.state.catalog(), &instance.node.name));
+        }
+        found.into_iter().map(with_health).collect()
     }
 
     /// How long an answer is valid, in seconds, if a prepared query or the service's metadata says
@@ -146,7 +153,7 @@ impl DnsCatalog<'_> {
         }
     }
 
-    /// The instances of `service` without a critical check.
+    /// The instances of `service` without a critical check or, if there are none, those on flapping nodes (L2).
     fn healthy(&self, service: &str, tag: Option<&str>) -> Vec<(Instance, Health)> {
         let instances = self.state.catalog().instances(service);
         let tagged = |instance: &Instance| {
@@ -155,15 +162,17 @@ impl DnsCatalog<'_> {
                 tags.any(|one| one.eq_ignore_ascii_case(tag))
             })
         };
-        instances
+        let mut found: Vec<_> = instances
             .into_iter()
             .filter(tagged)
-            .map(|instance| {
-                let health = health(&instance);
-                (instance, health)
-            })
-            .filter(|(_, health)| *health != Health::Critical)
-            .collect()
+            .map(with_health)
+            .collect();
+        if found.iter().all(|(_, health)| *health == Health::Critical) {
+            found.retain(|(instance, _)| flapping::is_last_resort(self.state.catalog(), instance));
+        } else {
+            found.retain(|(_, health)| *health != Health::Critical);
+        }
+        found
     }
 
     fn is_healthy(&self, row: &ServiceRow) -> bool {
@@ -271,6 +280,11 @@ impl DnsCatalog<'_> {
         names.dedup();
         names
     }
+}
+
+fn with_health(instance: Instance) -> (Instance, Health) {
+    let health = health(&instance);
+    (instance, health)
 }
 
 fn is_below(name: &str, end: &str) -> bool {

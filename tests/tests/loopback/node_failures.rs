@@ -290,3 +290,32 @@ fn l2_a_restarted_agent_stays_in_dns() -> Result<()> {
         },
     )
 }
+
+#[test]
+fn l2_a_flapping_node_keeps_the_names_that_have_no_other_address() -> Result<()> {
+    let phases = Phases::of("a worker fails three times, and then runs again");
+    let timing = "timing: {grace: 5m}\n";
+    let cluster = Cluster::of(1).workers(2).with(timing).start()?;
+    let (w1, w2) = (cluster.node("w1"), cluster.node("w2"));
+    register_web(&[w1, w2])?;
+    let body = r#"{"Name": "search", "Port": 90}"#;
+    w1.http_put("/v1/agent/service/register", body)?.ok()?;
+    let wait_search = |wanted: &[IpAddr]| {
+        cluster.wait(&format!("search has {wanted:?}"), TIMEOUT, || {
+            let found = w2.resolve("search.service.dev.test")?;
+            ensure!(found == wanted, "it has {found:?}");
+            Ok(())
+        })
+    };
+    for _ in 0..3 {
+        wait_search(&[w1.address()])?;
+        w1.kill()?;
+        wait_search(&[])?;
+        w1.start()?;
+    }
+    wait_search(&[w1.address()])?;
+    ensure!(w2.resolve(NAME)? == [w2.address()]);
+    phases.phase("the worker freezes");
+    w1.pause()?;
+    wait_search(&[])
+}

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use swarmer_core::model::{LeaseEvent, NewEvent, Op, Subject};
 use swarmer_core::state::State;
+use swarmer_plan::leases::flapping;
 use swarmer_plan::leases::table::Timing;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
@@ -79,6 +80,28 @@ impl Leases {
         }
     }
 
+    async fn mark_flapping_nodes(&self) -> Result<(), LeaderError> {
+        let state = self.context.store.state();
+        let commands: Vec<Op> = self.context.memory.with_table(|table, _| {
+            let members = state.members();
+            members
+                .filter_map(|member| {
+                    flapping::plan(state.catalog(), member, table.is_flapping(member.id))
+                })
+                .collect()
+        });
+        for command in commands {
+            match self.context.propose(command).await {
+                // A full catalog must not delay the next round, which ends the leases of dead nodes.
+                Err(LeaderError::Refused(refusal)) => {
+                    tracing::debug!(%refusal, "cannot mark a flapping node")
+                }
+                result => result?,
+            }
+        }
+        Ok(())
+    }
+
     async fn look(&mut self) -> Result<Next, LeaderError> {
         if !self.context.lead() {
             return Ok(Next::OnTick);
@@ -113,6 +136,7 @@ impl Leases {
             absent::remove(context, &reap).await?;
         }
         done.into_iter().collect::<Result<(), _>>()?;
+        self.mark_flapping_nodes().await?;
         let (memory, lease) = (&context.memory, self.timing.lease);
         let next = memory.with_table(|table, now| table.until_next_expiry(now, lease));
         Ok(next.map_or(Next::OnTick, Next::After))

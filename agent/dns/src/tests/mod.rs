@@ -1,5 +1,6 @@
 mod answers;
 mod cache;
+mod flapping;
 mod messages;
 mod nodes;
 mod public;

@@ -185,6 +185,13 @@ impl LeaseTable {
         entry.is_some_and(|entry| entry.hold_until.is_some())
     }
 
+    /// Whether the node renews its lease, but does not count as alive yet, because it has lost it too often (L2).
+    #[must_use]
+    pub fn is_flapping(&self, node: NodeId) -> bool {
+        let entry = self.entries.get(&node);
+        entry.is_some_and(|entry| entry.stable_at.is_some())
+    }
+
     /// How long ago each node was heard, and how long an unstable one must wait to count as alive
     /// (L2).
     pub fn ages(

@@ -1,0 +1,69 @@
+//! Marks the flapping nodes that renew their leases again (L2), so that DNS can use them for names without another
+//! address. The mark is a check, because workers have only the catalog, and because older versions store a check
+//! without interpreting it.
+
+use swarmer_core::model::{
+    CheckDefinition, CheckRow, CheckStatus, Member, Op, Registration, SERF_HEALTH,
+};
+use swarmer_core::state::{Catalog, Instance};
+
+/// The prefix reserves this ID, so clients cannot register it, and agents do not remove it.
+const CHECK: &str = "swarmer:flapping";
+
+/// Whether `node` is reachable, although its check `serfHealth` is still critical.
+#[must_use]
+pub fn is_marked(catalog: &Catalog, node: &str) -> bool {
+    // A leader of an older version does not remove the mark, which then predates the lease's next change.
+    let mark = catalog.check(node, CHECK);
+    let lease = catalog.check(node, SERF_HEALTH);
+    mark.zip(lease)
+        .is_some_and(|(mark, lease)| mark.create_index > lease.modify_index)
+}
+
+/// Whether only the flapping of its node keeps this instance out of DNS.
+#[must_use]
+pub fn is_last_resort(catalog: &Catalog, instance: &Instance) -> bool {
+    let mut checks = instance.checks.iter();
+    is_marked(catalog, &instance.node.name)
+        && checks
+            .all(|check| check.check_id == SERF_HEALTH || check.status != CheckStatus::Critical)
+}
+
+/// The next command that makes the member's mark match `is_flapping`, if one is needed.
+#[must_use]
+pub fn plan(catalog: &Catalog, member: &Member, is_flapping: bool) -> Option<Op> {
+    let node = member.name.as_str();
+    if catalog.check(node, CHECK).is_some() {
+        let is_outdated = !is_flapping || !is_marked(catalog, node);
+        return is_outdated.then(|| Op::Deregister {
+            node: node.to_owned(),
+            service: None,
+            check: Some(CHECK.to_owned()),
+        });
+    }
+    if !is_flapping {
+        return None;
+    }
+    let check = CheckRow {
+        node: node.to_owned(),
+        check_id: CHECK.to_owned(),
+        name: "Flapping node".to_owned(),
+        status: CheckStatus::Passing,
+        notes: String::new(),
+        output: "The node is reachable again. DNS uses it for names without another address."
+            .to_owned(),
+        service_id: String::new(),
+        service_name: String::new(),
+        service_tags: Vec::new(),
+        kind: String::new(),
+        definition: CheckDefinition::default(),
+        create_index: 0,
+        modify_index: 0,
+    };
+    Some(Op::Register(Box::new(Registration {
+        node: catalog.node(node)?.as_ref().clone(),
+        skip_node_update: true,
+        services: Vec::new(),
+        checks: vec![check],
+    })))
+}
