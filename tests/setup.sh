@@ -365,6 +365,7 @@ all | packages)
     have socat socat
     have xz xz-utils
     have faketime faketime
+    have strace strace
     # Swarmer takes over what it has stored.
     have docker-registry docker-registry
     engine_packages
@@ -473,6 +474,9 @@ bench)
     have knotd knot
     have dnsperf dnsperf
     have fio fio
+    have nft nftables
+    have python3 python3
+    have strace strace
     have git git
     have haproxy haproxy
     have h2load nghttp2-client

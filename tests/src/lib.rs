@@ -4,7 +4,7 @@
 //!   machines of a [`lab::Lab`], each a network namespace with a real Docker Engine.
 //! * [`wait`] is the only place that sleeps. A wait names the fact that must become true, and its
 //!   error says what was seen instead.
-//! * [`disk::LossyDisk`] loses unsynced writes in a crash.
+//! * [`disk::LossyDisk`] loses unsynced writes in a crash, and [`slow_disk::SlowDisk`] delays fsyncs.
 //! * [`uml::Guest`] is a machine of a lab with its own kernel, which has IPVS and ESP.
 //! * [`vm::Vm`] boots the image in an emulated machine; [`vagrant::Project`] has a cluster of them.
 //! * [`amazon::Amazon`] is a fake cloud: metadata, instances, lifecycle hooks, secrets.
@@ -51,6 +51,7 @@ pub mod plan;
 pub mod power;
 pub mod process;
 pub mod scratch;
+pub mod slow_disk;
 pub mod smtp;
 pub mod speed;
 pub mod swarm;

@@ -79,6 +79,7 @@ pub const REPOSITORY_DAMAGED: &str = "repository_damaged";
 pub const REPOSITORY_REPAIRED: &str = "repository_repaired";
 pub const SERVER_DIVERGED: &str = "server_diverged";
 pub const SERVER_ROLLED_BACK: &str = "server_rolled_back";
+pub const SERVERS_SLOW: &str = "servers_slow";
 pub const SERVICE_CHECKS_FAILING: &str = "service_checks_failing";
 pub const SERVICE_ON_ONE_NODE: &str = "service_on_one_node";
 pub const SERVICE_OUT_OF_MEMORY: &str = "service_out_of_memory";

@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use std::process::Command;
 use std::sync::atomic::{AtomicU8, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use swarmer_launcher::{services, switch};
@@ -12,8 +13,9 @@ use swarmer_launcher::{services, switch};
 use super::Machine;
 use super::docker::Docker;
 use super::machine::{Holder, SUBNET};
-use crate::process;
+use crate::process::{self, Process};
 use crate::scratch::{self, Scratch};
+use crate::wait;
 
 /// Adds the chain that is rewritten whenever a link is cut or restored.
 const LINKS: &str = "
@@ -28,6 +30,8 @@ pub struct Lab {
     /// The number of machines that were ever added. Addresses and port names are not reused.
     count: AtomicU8,
     cuts: Mutex<BTreeSet<(String, String)>>,
+    /// Delivers the packets of the delayed links.
+    delay_line: Mutex<Option<Process>>,
     engines: Mutex<BTreeMap<String, Docker>>,
     /// The file system of Docker's disk, by the machine's name.
     disks: Option<fn(&str) -> &'static str>,
@@ -46,6 +50,7 @@ impl Lab {
             machines: Mutex::default(),
             count: AtomicU8::new(0),
             cuts: Mutex::default(),
+            delay_line: Mutex::default(),
             engines: Mutex::default(),
             disks: None,
             switch: Holder::start("switch", &(switch::setup(SUBNET) + LINKS))
@@ -178,9 +183,48 @@ impl Lab {
         })
     }
 
+    /// Gives all links of the machines in `far` this round trip, in place of an earlier delay, until
+    /// [`Self::heal_all`]. Needs Python.
+    pub fn delay(&self, far: &[&str], round_trip: Duration) -> Result<()> {
+        let names = self.names();
+        let mut command = self.command("python3");
+        command.args(["-c", include_str!("delay.py")]);
+        command.arg((round_trip / 2).as_secs_f64().to_string());
+        for is_far in [true, false] {
+            let side = names
+                .iter()
+                .filter(|name| far.contains(&name.as_str()) == is_far);
+            let ports: Vec<String> = side.map(|name| self.port_of(name)).collect::<Result<_>>()?;
+            command.arg(ports.join(","));
+        }
+        let log = tempfile::NamedTempFile::new_in(self.folder.path())?;
+        let line = Process::spawn("delay line", command, log.path())?;
+        wait::until("the delay line runs", Duration::from_secs(30), || {
+            let printed = line.log_end(20);
+            ensure!(printed.contains("ready"), "{printed}");
+            Ok(())
+        })?;
+        *self
+            .delay_line
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = Some(line);
+        self.change(|cuts| {
+            cuts.clear();
+            for name in far {
+                let others = names.iter().filter(|other| other != name);
+                cuts.extend(others.map(|other| link(name, other)));
+            }
+        })
+    }
+
     /// Restores all links.
     pub fn heal_all(&self) -> Result<()> {
-        self.change(BTreeSet::clear)
+        self.change(BTreeSet::clear)?;
+        *self
+            .delay_line
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = None;
+        Ok(())
     }
 
     fn change(&self, change: impl FnOnce(&mut BTreeSet<(String, String)>)) -> Result<()> {

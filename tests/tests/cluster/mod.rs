@@ -28,6 +28,7 @@ mod replaced_servers;
 mod rolled_back;
 mod secrets;
 mod silent_servers;
+mod slow_hosts;
 mod status;
 mod system_trust;
 mod terminated_machines;

@@ -32,7 +32,7 @@ fn roll_back(node: &Node) -> Result<()> {
     copy(node.folder().join("snapshot"), node.settings().data_dir)
 }
 
-fn directories_set_aside(node: &Node) -> Result<usize> {
+pub(super) fn directories_set_aside(node: &Node) -> Result<usize> {
     let entries = std::fs::read_dir(node.settings().data_dir)?.flatten();
     Ok(entries
         .filter(|one| one.file_name().to_string_lossy().starts_with("raft-before"))
@@ -40,7 +40,7 @@ fn directories_set_aside(node: &Node) -> Result<usize> {
 }
 
 /// Waits until every server's own copy of the state has the key, and all of them vote.
-fn all_have(cluster: &Cluster, key: &str) -> Result<()> {
+pub(super) fn all_have(cluster: &Cluster, key: &str) -> Result<()> {
     for node in cluster.servers() {
         cluster.wait(&format!("{} has {key}", node.name()), WITHIN, || {
             ensure!(node.http_get(&format!("/v1/kv/{key}?stale"))?.status == 200);
@@ -60,13 +60,13 @@ fn write(cluster: &Cluster, key: &str) -> Result<()> {
     })?;
     all_have(cluster, key)?;
     wait::sleep(
-        "the followers conclude that the leader has synced the write",
+        "the leader reports that it has synced the write",
         Duration::from_secs(2),
     );
     Ok(())
 }
 
-fn reports(cluster: &Cluster, node: &Node, wanted: &str) -> Result<()> {
+pub(super) fn reports(cluster: &Cluster, node: &Node, wanted: &str) -> Result<()> {
     cluster.wait(&format!("status reports {wanted:?}"), WITHIN, || {
         let text = printed(&output(&mut node.swarmer_as_root(&["status"])?)?);
         ensure!(
@@ -79,7 +79,7 @@ fn reports(cluster: &Cluster, node: &Node, wanted: &str) -> Result<()> {
     })
 }
 
-fn leader_first(cluster: &Cluster) -> Result<[&Node; 3]> {
+pub(super) fn leader_first(cluster: &Cluster) -> Result<[&Node; 3]> {
     let leader = cluster.wait_leader(WITHIN)?.name();
     let mut nodes = ["s1", "s2", "s3"].map(|name| cluster.node(name));
     nodes.sort_by_key(|node| node.name() != leader);

@@ -22,7 +22,8 @@ use swarmer_runtime::task::{Backoff, Shutdown, clock};
 /// servers gather them.
 const RENEWALS: u32 = 3;
 const LONGEST_PAUSE: Duration = Duration::from_millis(650);
-/// A renewal that is not answered within this part of the lease is sent through another server.
+/// A renewal is sent through another server if it takes twice as long as the previous one, and longer than this part
+/// of the lease.
 const PATIENCE: u32 = 6;
 /// Without a leader each server that was tried leaves a stream, which it ends after a lease.
 const MOST_REPLACED: usize = 6;
@@ -52,7 +53,7 @@ struct Attempts {
     number: u64,
     backoff: Backoff,
     /// How long to wait for an answer, or for a connection, before trying the next server.
-    patience: Backoff,
+    patience: Duration,
     /// Streams whose server did not answer in time. If they were closed before a newer one has
     /// renewed the lease, that would look like a failure of this node (L3).
     replaced: Vec<FrameStream>,
@@ -84,7 +85,7 @@ impl LeaseClient {
         let mut attempts = Attempts {
             number: 0,
             backoff,
-            patience: Backoff::new(self.lease / PATIENCE, self.lease),
+            patience: self.lease / PATIENCE,
             replaced: Vec::new(),
         };
         while !shutdown.is_begun() {
@@ -177,6 +178,7 @@ impl LeaseClient {
         let (mut sent, number) = (0, attempts.number);
         while keeper.raft.is_leader() && !self.is_suspended() {
             let begun = clock::now();
+            let pause = self.pause();
             let (report, version) = self.report.since(sent);
             let (node, boot) = (self.node, self.boot);
             let update = LeaseUpdate::Renew {
@@ -207,7 +209,7 @@ impl LeaseClient {
                     self.announce_restart(keeper, number + 1).await;
                     return Ended::Stop;
                 }
-                () = tokio::time::sleep(self.pause()) => {}
+                () = pause => {}
             }
         }
         Ended::TryNext
@@ -228,6 +230,7 @@ impl LeaseClient {
             if self.is_suspended() {
                 return Ended::TryNext;
             }
+            let pause = self.pause();
             let renewed = self.renew(&mut path, attempts);
             match tokio::time::timeout(self.lease, renewed).await {
                 Ok(Some(LeaseReply::Renewed | LeaseReply::Ending)) => {}
@@ -249,7 +252,7 @@ impl LeaseClient {
                     let _ = tokio::time::timeout(self.lease, send_restarting(stream)).await;
                     return Ended::Stop;
                 }
-                () = tokio::time::sleep(self.pause()) => {}
+                () = pause => {}
             }
         }
     }
@@ -302,8 +305,9 @@ impl LeaseClient {
         loop {
             tokio::select! {
                 path = first_connected(&mut connecting) => return Some(path),
-                () = tokio::time::sleep(attempts.patience.next_delay()) => {}
+                () = tokio::time::sleep(attempts.patience) => {}
             }
+            attempts.patience = self.lease.min(attempts.patience * 2);
             self.leader.avoid(silent);
             attempts.number += 1;
             match self.next_server(attempts.number, &tried) {
@@ -320,14 +324,16 @@ impl LeaseClient {
     /// The leader has renewed the lease. `begun`: when it was asked to.
     fn renewed(&self, begun: Instant, attempts: &mut Attempts) {
         attempts.backoff.reset();
-        attempts.patience.reset();
+        attempts.patience = (begun.elapsed() * 2).clamp(self.lease / PATIENCE, self.lease * 2 / 3);
         attempts.replaced.clear();
         self.leader.confirmed(begun);
     }
 
-    /// Between two renewals.
-    fn pause(&self) -> Duration {
-        clock::until_beat((self.lease / RENEWALS).min(LONGEST_PAUSE))
+    /// Ends when the next renewal is due. It starts before this one is sent, so a slow answer delays nothing.
+    fn pause(&self) -> tokio::time::Sleep {
+        tokio::time::sleep(clock::until_beat(
+            (self.lease / RENEWALS).min(LONGEST_PAUSE),
+        ))
     }
 
     /// A leader that stops has transferred its leadership and does not know the next leader yet.

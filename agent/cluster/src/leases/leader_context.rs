@@ -7,7 +7,7 @@ use crate::raft::leader_memory::LeaderMemory;
 use crate::store::Store;
 use swarmer_core::model::{Op, Refusal, Reply};
 use swarmer_core::state::RecordError;
-use swarmer_runtime::task::Next;
+use swarmer_runtime::task::{Next, clock};
 
 #[derive(Debug, thiserror::Error)]
 pub enum LeaderError {
@@ -74,7 +74,8 @@ impl LeaderContext {
     }
 
     pub(super) async fn commit(&self, op: Op) -> Result<Reply, LeaderError> {
-        let proposed = tokio::time::timeout(DEADLINE, self.raft.propose(None, op)).await;
+        let proposed =
+            tokio::time::timeout(clock::scaled(DEADLINE), self.raft.propose(None, op)).await;
         match proposed.map_err(|_| LeaderError::NoQuorum)?? {
             (Reply::Refused(refusal), _) => Err(LeaderError::Refused(refusal)),
             (reply, _) => Ok(reply),

@@ -10,7 +10,7 @@ use swarmer_core::model::{KeyFingerprint, Member, NodeId, Op, Reply, Topic};
 use swarmer_plan::membership::new_address::{AddressInput, Verdict, judge, updated};
 use swarmer_runtime::pki::{PkiError, addresses_of_pem, join_client_config, key_of};
 use swarmer_runtime::rpc;
-use swarmer_runtime::task::{Backoff, RepeatedLog, Shutdown};
+use swarmer_runtime::task::{Backoff, RepeatedLog, Shutdown, clock};
 
 use super::wait_reasons::WaitReasons;
 use crate::local_node::LocalNode;
@@ -37,7 +37,7 @@ pub enum MoveError {
 /// to join, also while they wait to join themselves.
 pub(super) async fn key_at(address: SocketAddr) -> Option<KeyFingerprint> {
     let config = join_client_config().ok()?;
-    let dialed = rpc::dial(address, config, DIAL).await.ok()?;
+    let dialed = rpc::dial(address, config, clock::scaled(DIAL)).await.ok()?;
     key_of(dialed.certificates.first()?).ok()
 }
 

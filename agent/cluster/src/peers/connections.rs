@@ -16,14 +16,10 @@ use crate::store::Store;
 use swarmer_core::model::{ClusterId, NodeId, Role};
 use swarmer_runtime::pki::PeerIdentity;
 use swarmer_runtime::rpc::{self, Calls, Dialed, FrameStream, RpcError};
-use swarmer_runtime::task;
+use swarmer_runtime::task::{self, clock};
 
 /// A node that is not connected within this counts as unreachable.
 const DIAL: Duration = Duration::from_millis(1500);
-
-/// How long a call waits for a handshake that another call has begun, before it begins its own: the
-/// other may hang because the link was cut at its start.
-const TURN: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum PeersError {
@@ -93,12 +89,9 @@ impl Peers {
         deadline: Duration,
     ) -> Result<CallReply, PeersError> {
         let request = crate::encoding::encode(&[], call)?;
-        let calls = match self.present(node, address) {
-            Some(calls) => calls,
-            None => self.connect(node, address, deadline).await?,
-        };
+        let calls = self.connect(node, address, deadline).await?;
         let answer = calls.call(request, deadline).await;
-        if calls.is_closed() || matches!(answer, Err(RpcError::Timeout { .. })) {
+        if calls.is_closed() {
             self.forget(address, &calls);
         }
         let reply: Result<CallReply, CallError> = postcard::from_bytes(&answer?)?;
@@ -112,9 +105,10 @@ impl Peers {
         address: SocketAddr,
         open: &Open,
     ) -> Result<FrameStream, PeersError> {
-        let open = postcard::to_stdvec(open)?;
-        let dialed = self.dial(node, address, DIAL).await?;
-        Ok(FrameStream::open(dialed, open).await?)
+        // Raft has no other server to turn to, whereas the callers of other streams try the next one.
+        let is_lasting = matches!(open, Open::Append(_));
+        let dialed = self.dial(node, address, is_lasting).await?;
+        Ok(FrameStream::open(dialed, postcard::to_stdvec(open)?).await?)
     }
 
     /// Drops this connection, unless another has replaced it already.
@@ -139,17 +133,26 @@ impl Peers {
         (*who == node && !calls.is_closed()).then(|| calls.clone())
     }
 
-    /// The handshake continues if the caller gives up. On a busy machine it may take longer than a
-    /// vote may wait, and then the next vote finds the connection open.
-    async fn connect(
+    /// Returns the connection for calls, and opens it if necessary. The handshake continues if the caller gives up,
+    /// so that the next call finds the connection open.
+    pub(super) async fn connect(
         self: &Arc<Self>,
         node: NodeId,
         address: SocketAddr,
         deadline: Duration,
     ) -> Result<Calls, PeersError> {
-        let (done, made) = oneshot::channel();
+        if let Some(calls) = self.present(node, address) {
+            return Ok(calls);
+        }
+        let (mut done, made) = oneshot::channel();
         let peers = Arc::clone(self);
+        let turn = Arc::clone(self.dialing.lock().entry(address).or_default());
         let _ = task::spawn("rpc dial", async move {
+            let _turn = tokio::select! {
+                biased;
+                turn = turn.lock() => turn,
+                () = done.closed() => return,
+            };
             let _ = done.send(peers.connect_once(node, address).await);
         });
         let timeout = || RpcError::Timeout {
@@ -161,12 +164,10 @@ impl Peers {
     }
 
     async fn connect_once(&self, node: NodeId, address: SocketAddr) -> Result<Calls, PeersError> {
-        let turn = Arc::clone(self.dialing.lock().entry(address).or_default());
-        let _turn = tokio::time::timeout(TURN, turn.lock()).await;
         if let Some(calls) = self.present(node, address) {
             return Ok(calls);
         }
-        let calls = Calls::over(self.dial(node, address, DIAL).await?);
+        let calls = Calls::over(self.dial(node, address, true).await?);
         self.calls.lock().insert(address, (node, calls.clone()));
         Ok(calls)
     }
@@ -175,7 +176,7 @@ impl Peers {
         &self,
         node: NodeId,
         address: SocketAddr,
-        deadline: Duration,
+        is_lasting: bool,
     ) -> Result<Dialed, PeersError> {
         let mut tls = (self.tls)();
         if let Some(store) = self.store.get() {
@@ -184,7 +185,12 @@ impl Peers {
             }
             tls = epoch::stating(&tls, store);
         }
-        let dialed = rpc::dial(address, tls, deadline).await?;
+        let deadline = clock::scaled(DIAL);
+        let dialed = if is_lasting {
+            rpc::dial_lasting(address, tls, deadline).await?
+        } else {
+            rpc::dial(address, tls, deadline).await?
+        };
         let identity = dialed.certificates.first().map(PeerIdentity::from_der);
         let wrong = |found: String| PeersError::WrongNode {
             address,

@@ -121,7 +121,7 @@ impl LeaderClient {
     #[must_use]
     pub fn is_led(&self) -> bool {
         let confirmed = *self.confirmed.lock();
-        confirmed.is_some_and(|at| at.elapsed() < LOST / 2)
+        confirmed.is_some_and(|at| at.elapsed() < clock::scaled(LOST) / 2)
     }
 
     /// See [`Store::epoch_ended`].
@@ -146,7 +146,8 @@ impl LeaderClient {
         let mut unknown = None;
         loop {
             let left = deadline.saturating_duration_since(clock::now());
-            let attempt = self.try_write(request, requester, op.clone(), left.min(TRY));
+            let attempt =
+                self.try_write(request, requester, op.clone(), left.min(clock::scaled(TRY)));
             match attempt.await {
                 Ok(done) => return Ok(done),
                 Err(Miss::Final(error)) => return Err(error),
@@ -340,7 +341,9 @@ impl LeaderClient {
         let deadline = clock::now() + HOLD;
         loop {
             let left = deadline.saturating_duration_since(clock::now());
-            match tokio::time::timeout(left.max(PAUSE), once(left.clamp(PAUSE, TRY))).await {
+            match tokio::time::timeout(left.max(PAUSE), once(left.clamp(PAUSE, clock::scaled(TRY))))
+                .await
+            {
                 Ok(Ok(answer)) => return Ok(answer),
                 Ok(Err(Miss::Final(error))) => return Err(error),
                 Ok(Err(Miss::Nothing(_) | Miss::Unknown(_))) | Err(_) => {}
@@ -432,7 +435,7 @@ impl Leader for LeaderClient {
         // goes on naming the dead leader.
         let confirmed = since(confirmed.unwrap_or(self.started));
         match leader {
-            Some(_) if confirmed < LOST => Contact { leader, age: heard },
+            Some(_) if confirmed < clock::scaled(LOST) => Contact { leader, age: heard },
             _ => Contact {
                 leader: None,
                 age: heard.max(confirmed),

@@ -12,6 +12,7 @@ use swarmer_core::model::{
     BootId, ClusterId, Member, MemberStatus, NodeId, Op, Reply, RequestId, Requester, Role,
 };
 use swarmer_core::state::{Row, State};
+use swarmer_plan::health::slow_servers::Latency;
 
 /// Every raft message names its cluster, sender and recipient. One for another cluster, or for a
 /// node that had this address before, is refused before raft sees it (R2).
@@ -61,6 +62,8 @@ pub enum Call {
     UnreachableNodes(u64),
     /// The caller's address, a port or its version is not what its row says.
     Moved(Box<Member>),
+    /// How long the fsyncs of a server's Raft log take. Versions before 0.6.0 answer with an error.
+    Fsync,
 }
 
 /// The answer to a [`Call`].
@@ -87,6 +90,8 @@ pub enum CallReply {
     UnreachableNodes(Vec<(NodeId, u64)>),
     /// To `Moved`.
     Moved(Moved),
+    /// To `Fsync`.
+    Fsync(Latency),
 }
 
 /// The answer to a member that has another address.
@@ -169,7 +174,8 @@ pub enum LeaseReply {
 #[derive(Clone, Serialize, Deserialize)]
 pub enum Open {
     /// AppendEntries, pipelined. Items: [`Append`](crate::raft::format::Append) there,
-    /// [`AppendAnswer`] back.
+    /// [`AppendAnswer`] back. Since 0.6.0, a `u64` follows each `Append`: a committed index that the leader has synced.
+    /// Older versions ignore those bytes.
     Append(Envelope),
     /// A snapshot of so many bytes. Items: its bytes there, [`SnapshotAnswer`] back at the end.
     Snapshot(Envelope, Vote, Box<SnapshotHeader>, u64),

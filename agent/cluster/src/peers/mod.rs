@@ -2,6 +2,7 @@ pub mod connections;
 pub mod epoch;
 pub mod follow;
 pub mod inventory;
+pub mod latency;
 pub mod leader_client;
 pub mod messages;
 pub mod pipeline;

@@ -87,8 +87,8 @@ impl RaftCalls {
         let FrameStream { source, mut sink } = stream;
         let calls = self.clone();
         let requests = futures_util::stream::unfold((source, calls), |(mut source, calls)| async {
-            let request = receive(&mut source).await?;
-            calls.note_leader(&request);
+            let (request, synced) = receive(&mut source).await?;
+            calls.note_leader(&request, synced);
             (!calls.raft.is_suspended()).then_some((request, (source, calls)))
         });
         let mut answers = std::pin::pin!(self.raft.protocol().stream_append(requests));
@@ -161,22 +161,23 @@ impl RaftCalls {
 
     /// Remembers when the leader was last heard from. A deposed leader with an older term does not
     /// count.
-    fn note_leader(&self, request: &AppendEntriesRequest<TypeConfig>) {
+    fn note_leader(&self, request: &AppendEntriesRequest<TypeConfig>, synced: Option<u64>) {
         let term = request.vote.leader_id().term();
         if request.vote.is_committed() && term >= self.raft.view_term() {
             let leader = *request.vote.leader_id().node_id();
             self.memory.heard_from(leader, term);
-            self.raft.check_history(request);
+            self.raft.check_history(request, synced);
         }
     }
 }
 
+/// Returns the next request, and the index that the leader has synced, if its version reports that.
 async fn receive(
     source: &mut swarmer_runtime::rpc::FrameSource,
-) -> Option<AppendEntriesRequest<TypeConfig>> {
+) -> Option<(AppendEntriesRequest<TypeConfig>, Option<u64>)> {
     let bytes = tokio::time::timeout(IDLE, source.next()).await.ok()?.ok()?;
-    let append: Append<'_> = postcard::from_bytes(&bytes).ok()?;
-    Some(append.into())
+    let (append, rest) = postcard::take_from_bytes::<Append<'_>>(&bytes).ok()?;
+    Some((append.into(), postcard::from_bytes(rest).ok()))
 }
 
 #[cfg(test)]

@@ -21,8 +21,7 @@ use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use swarmer_core::model::cluster_status::ServerRollback;
 use swarmer_core::model::{ClusterId, NodeId};
 use swarmer_runtime::rpc::FrameStream;
-use swarmer_runtime::task;
-use tokio::sync::oneshot;
+use swarmer_runtime::task::clock;
 
 use super::connections::{Peers, PeersError};
 use super::messages::{Call, CallReply, Envelope, Open, RaftCall, RaftReply, SnapshotAnswer};
@@ -38,6 +37,9 @@ const SNAPSHOT_PART: usize = 1024 * 1024;
 /// answer comes when the snapshot is installed and durable.
 const PART_DEADLINE: Duration = Duration::from_secs(10);
 const INSTALL_DEADLINE: Duration = Duration::from_secs(120);
+
+/// openraft counts a vote for as long as its election runs, and a voter first has to sync the vote.
+const VOTE_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Between two attempts to connect.
 const PAUSE_FIRST: Duration = Duration::from_millis(20);
@@ -87,7 +89,6 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             peers: Arc::clone(&self.peers),
             line: None,
             pause: Duration::ZERO,
-            dialing: None,
         }
     }
 }
@@ -102,9 +103,6 @@ pub struct Link {
     /// The pause before the next attempt to connect. openraft's own back-off starts only after the
     /// connection, so without this every write would try a dead server again.
     pause: Duration,
-    /// A connection that is being opened. On a busy machine the handshake may take longer than a
-    /// heartbeat may wait, so it goes on when the caller gives up.
-    dialing: Option<oneshot::Receiver<Result<FrameStream, PeersError>>>,
 }
 
 fn unreachable(error: &PeersError) -> Failure {
@@ -136,8 +134,8 @@ impl Link {
         member.map_or(self.rpc, |member| member.rpc())
     }
 
-    async fn call(&self, call: RaftCall, option: &RPCOption) -> Result<RaftReply, Failure> {
-        let deadline = option.hard_ttl().max(Duration::from_millis(50));
+    async fn call(&self, call: RaftCall) -> Result<RaftReply, Failure> {
+        let deadline = clock::scaled(VOTE_DEADLINE);
         let call = Call::Raft(self.envelope, call);
         let answer = self
             .peers
@@ -157,33 +155,19 @@ impl Link {
             .map_err(|error| unreachable(&error))
     }
 
-    /// Connects if there is no usable stream. Cancel safe: the attempt goes on.
+    /// Connects if there is no usable stream.
     async fn ensure_line(&mut self) -> Result<(), Failure> {
         if self.line.as_ref().is_some_and(Line::is_usable) {
             return Ok(());
         }
         self.line = None;
-        let rpc = self.address();
-        let dialing = self.dialing.get_or_insert_with(|| {
-            let (done, made) = oneshot::channel();
-            let (peers, envelope) = (Arc::clone(&self.peers), self.envelope);
-            let pause = self.pause;
-            let _ = task::spawn("raft line", async move {
-                tokio::time::sleep(pause).await;
-                let open = Open::Append(envelope);
-                let _ = done.send(peers.stream_at(envelope.to, rpc, &open).await);
-            });
-            made
-        });
-        let made = dialing.await;
-        self.dialing = None;
-        let made = made.map_err(broken)?;
+        tokio::time::sleep(self.pause).await;
+        let made = self.open(&Open::Append(self.envelope)).await;
         self.pause = match &made {
             Ok(_) => Duration::ZERO,
             Err(_) => (self.pause * 2).clamp(PAUSE_FIRST, PAUSE_LAST),
         };
-        let stream = made.map_err(|error| unreachable(&error))?;
-        self.line = Some(Line::new(stream));
+        self.line = Some(Line::new(made?));
         Ok(())
     }
 }
@@ -212,6 +196,9 @@ impl RaftNetworkV2<TypeConfig> for Link {
     {
         async move {
             self.ensure_line().await?;
+            if let Some(line) = &mut self.line {
+                line.synced = self.store.rollbacks.acknowledged(self.envelope.from);
+            }
             let (store, follower) = (&self.store, self.envelope.to);
             let answers = pipeline(&mut self.line, input);
             Ok(answers
@@ -224,9 +211,9 @@ impl RaftNetworkV2<TypeConfig> for Link {
     async fn vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, Failure> {
-        match self.call(RaftCall::Vote(rpc.into()), &option).await? {
+        match self.call(RaftCall::Vote(rpc.into())).await? {
             RaftReply::Vote(reply) => Ok(reply.into()),
             RaftReply::Transfer(_) => Err(broken("unexpected response type")),
         }
@@ -235,9 +222,9 @@ impl RaftNetworkV2<TypeConfig> for Link {
     async fn pre_vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, Failure> {
-        match self.call(RaftCall::PreVote(rpc.into()), &option).await? {
+        match self.call(RaftCall::PreVote(rpc.into())).await? {
             RaftReply::Vote(reply) => Ok(reply.into()),
             RaftReply::Transfer(_) => Err(broken("unexpected response type")),
         }
@@ -276,9 +263,9 @@ impl RaftNetworkV2<TypeConfig> for Link {
     async fn transfer_leader(
         &mut self,
         req: TransferLeaderRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, Failure> {
-        match self.call(RaftCall::Transfer(req.into()), &option).await? {
+        match self.call(RaftCall::Transfer(req.into())).await? {
             RaftReply::Transfer(reply) => reply.map(Ok).map_err(broken),
             RaftReply::Vote(_) => Err(broken("unexpected response type")),
         }

@@ -168,7 +168,8 @@ impl Recoveries {
     fn hear(&self, announcement: Announcement) {
         let (Parts { node, store, .. }, recovery) = (&self.parts, &announcement.recovery);
         let last_leader = *self.last_leader.lock();
-        let is_working = last_leader.is_some_and(|at| clock::now() - at < NO_ELECTION);
+        let is_working =
+            last_leader.is_some_and(|at| clock::now() - at < clock::scaled(NO_ELECTION));
         let state = store.state();
         let events = || state.events().iter().map(|event| &**event).collect();
         let author = AuthorStatus {

@@ -108,7 +108,7 @@ impl Recoveries {
                         role,
                         address,
                     },
-                    SURVEY,
+                    clock::scaled(SURVEY),
                 )
                 .await
             }

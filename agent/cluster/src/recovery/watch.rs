@@ -21,8 +21,9 @@ const TICK: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_millis(1500);
 /// A starting server asks all servers, and this many workers.
 const WORKERS: usize = 16;
-/// A server of an old version logs every question, so it is asked less often.
-const OLD_VERSION_PAUSE: Duration = Duration::from_secs(30);
+/// Servers are asked less often if one has an old version, which logs every question, or if they are slow. Each
+/// question costs a TLS handshake, which would keep overloaded servers overloaded.
+const LONG_PAUSE: Duration = Duration::from_secs(30);
 /// How often the leader looks for nodes that have not followed the recovery.
 const SEARCH_EVERY: Duration = Duration::from_secs(10);
 /// After this many milliseconds, the former servers' addresses probably belong to other machines.
@@ -49,7 +50,7 @@ impl Recoveries {
         let watcher = Watcher {
             recoveries: self,
             searched: None,
-            met_old_version: None,
+            paused_since: None,
         };
         Looper::new("epoch", TICK, &shutdown).run(watcher).await;
     }
@@ -76,7 +77,9 @@ impl Recoveries {
     }
 
     async fn compare_all(&self, targets: &BTreeSet<Target>) -> Vec<Contact> {
-        let comparisons = targets.iter().map(|target| self.compare(*target, TIMEOUT));
+        let comparisons = targets
+            .iter()
+            .map(|target| self.compare(*target, clock::scaled(TIMEOUT)));
         join_all(comparisons.collect::<Vec<_>>()).await
     }
 
@@ -122,7 +125,7 @@ struct Watcher {
     recoveries: Arc<Recoveries>,
     /// When this server last searched, if it has led since.
     searched: Option<Instant>,
-    met_old_version: Option<Instant>,
+    paused_since: Option<Instant>,
 }
 
 impl Round for Watcher {
@@ -143,8 +146,8 @@ impl Round for Watcher {
         let has_started =
             state.cluster().is_some() || this.raft().is_none_or(|raft| !raft.is_new());
         let is_due = self
-            .met_old_version
-            .is_none_or(|at| clock::now() - at >= OLD_VERSION_PAUSE);
+            .paused_since
+            .is_none_or(|at| clock::now() - at >= LONG_PAUSE);
         if leader == Some(this.parts.node.id) {
             this.record_log_evidence().await;
         }
@@ -156,7 +159,10 @@ impl Round for Watcher {
             .any(|one| !one.is_suspended);
         if is_due && (leader.is_none() && has_started || is_behind || must_tell) {
             let contacts = this.compare_all(&this.servers()).await;
-            self.met_old_version = contacts.contains(&Contact::OldVersion).then(clock::now);
+            let slow = store.latencies.lock().slow_servers.clone();
+            let is_slow = slow.is_some_and(|servers| servers.has_quorum);
+            self.paused_since =
+                (is_slow || contacts.contains(&Contact::OldVersion)).then(clock::now);
         }
         match recovery.filter(|_| leader == Some(this.parts.node.id)) {
             Some(recovery)

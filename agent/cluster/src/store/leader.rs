@@ -137,7 +137,8 @@ pub struct HttpReply {
 }
 
 /// Why a node has no leader.
-pub const NO_LEADER: &str = "A majority of the servers is down, or this node cannot reach them.";
+pub const NO_LEADER: &str =
+    "A majority of the servers is down or too slow, or this node cannot reach them.";
 
 /// Who leads, as far as this node knows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

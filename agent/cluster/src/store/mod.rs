@@ -14,10 +14,11 @@ mod rollbacks;
 mod watch;
 mod watched_prefixes;
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch as signal;
@@ -30,7 +31,7 @@ pub use leader::{
 pub use rollbacks::Rollbacks;
 pub use watch::{Watch, Watches};
 
-use swarmer_core::model::{NewEvent, NodeId, Op, Reply, Requester, Topic, TxnOp};
+use swarmer_core::model::{NewEvent, NodeId, Op, Reply, Requester, SlowServers, Topic, TxnOp};
 use swarmer_core::state::epoch::{Epoch, Recovery};
 use swarmer_core::state::{Record, RecordError, State};
 
@@ -48,6 +49,17 @@ pub struct Store {
     recovery: signal::Sender<Option<Arc<Recovery>>>,
     removal: RwLock<Option<String>>,
     pub rollbacks: Rollbacks,
+    pub latencies: Mutex<Latencies>,
+}
+
+/// What this node has last measured.
+#[derive(Clone, Debug, Default)]
+pub struct Latencies {
+    /// To each other server that answers, by name.
+    pub round_trips: BTreeMap<String, Duration>,
+    /// On a server: the number of the Raft log's fsyncs, and their total duration.
+    pub fsyncs: Option<(u64, Duration)>,
+    pub slow_servers: Option<SlowServers>,
 }
 
 impl Store {
@@ -64,6 +76,7 @@ impl Store {
             recovery: signal::Sender::new(None),
             removal: RwLock::default(),
             rollbacks: Rollbacks::default(),
+            latencies: Mutex::default(),
         })
     }
 

@@ -11,7 +11,7 @@ use swarmer_runtime::task::clock;
 
 /// A rolled-back server shows itself every few seconds, and is forgotten after this long.
 const REMEMBERED: Duration = Duration::from_secs(10);
-/// Followers can commit an entry before the leader has synced it. A leader that keeps running has done so by then.
+/// Followers can commit an entry before the leader has synced it. Unless its disk stalls, it has done so by then.
 const LEADER_SYNCS_WITHIN: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
@@ -35,7 +35,7 @@ impl Rollbacks {
         self.acknowledged.lock().get(&node).copied().unwrap_or(0)
     }
 
-    /// A leader acknowledges nothing to its followers, so its commit index is their only evidence about its log.
+    /// A leader before 0.6.0 does not report what it has synced, so its commit index is the only evidence about its log.
     pub(crate) fn note_commit(&self, leader: NodeId, index: u64) {
         let mut recent = self.recent_commit.lock();
         recent.take_if(|(node, ..)| *node != leader);

@@ -54,6 +54,9 @@ pub struct ClusterStatus {
     /// By name: the servers that the answering server knows to run on an earlier state of their disks.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub rolled_back: BTreeMap<String, ServerRollback>,
+    /// What the leader has measured or, without a leader, the answering node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub slow_servers: Option<SlowServers>,
     /// The nodes that a failed in-place upgrade has left drained. Only servers know them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub left_drained: Vec<String>,
@@ -69,6 +72,17 @@ pub struct ClusterStatus {
     /// Why the leader's part is missing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
+}
+
+/// The round trips and fsyncs that are near or above what `timing.multiplier` allows for, in milliseconds by server.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SlowServers {
+    pub measured_by: String,
+    pub round_trips: BTreeMap<String, u64>,
+    pub fsyncs: BTreeMap<String, u64>,
+    /// Whether a majority of the servers has answered.
+    pub has_quorum: bool,
 }
 
 /// A server whose Raft log is not the one that the cluster relies on.

@@ -36,7 +36,8 @@ pub use catalog::{
     Weights, is_maintenance, is_reserved, meta_problem, tagged_addresses_of,
 };
 pub use cluster_status::{
-    ClusterStatus, FailingInstance, FailingService, MemberSummary, SwarmSummary, is_alive,
+    ClusterStatus, FailingInstance, FailingService, MemberSummary, SlowServers, SwarmSummary,
+    is_alive,
 };
 pub use command::{
     Command, Genesis, KvOp, LeaseEvent, Op, Operator, Refusal, Reply, RequestId, Requester, Saved,

@@ -110,6 +110,7 @@ fn start_parts(
         None => raft_setup::follow(joined),
     }
     raft_setup::keep_lease(joined);
+    raft_setup::measure_latency(joined);
     raft_setup::renew_certificate(joined);
     raft_setup::announce_address(joined);
     if let Some(listener) = listeners.registry {

@@ -16,6 +16,7 @@ use swarmer_cluster::membership::new_address::Announcer;
 use swarmer_cluster::membership::renewal::Renewal;
 use swarmer_cluster::peers::connections::Peers;
 use swarmer_cluster::peers::follow::Follower;
+use swarmer_cluster::peers::latency::LatencyProbe;
 use swarmer_cluster::peers::leader_client::LeaderClient;
 use swarmer_cluster::peers::messages::ServerList;
 use swarmer_cluster::peers::raft_calls::RaftCalls;
@@ -41,11 +42,6 @@ use crate::services::failures;
 use crate::swarm;
 use crate::swarm::copies::StoredCopies;
 
-/// How often the proposer of a new cluster starts an election before it leaves that to raft's
-/// timers, and the pause after the first; each pause is twice as long as the one before, since a
-/// TLS handshake may take longer.
-const FIRST_ELECTIONS: u32 = 5;
-const FIRST_PAUSE: Duration = Duration::from_millis(30);
 /// How long the other founders leave the first election to the proposer.
 const PROPOSER_HEAD_START: Duration = Duration::from_secs(1);
 
@@ -144,13 +140,11 @@ async fn start_raft(
     let proposer = founders.keys().next() == Some(&me);
     let directory = credentials::start_raft(&agent.disk)?;
     let raft = network.start_raft(&directory, founders).await?;
+    // Any other server waits until `recovery_setup` has asked the members for their epoch.
     if raft.is_new() && proposer {
-        let _ = task::spawn("first election", elect_proposer(raft.clone()));
+        raft.allow_elections(true);
     } else if raft.is_new() {
         let _ = task::spawn("first election", wait_for_proposer(raft.clone()));
-    } else {
-        // Until `recovery_setup` has asked the other members for their epoch.
-        raft.allow_elections(false);
     }
     Ok(raft)
 }
@@ -159,25 +153,10 @@ fn voter(member: &Member) -> (NodeId, Peer) {
     (member.id, Peer::from(member))
 }
 
-/// The proposer has just handed out the credentials, so it need not wait for an election timeout.
-async fn elect_proposer(raft: Raft) {
-    // The other founders start within milliseconds of each other; before that no vote can succeed.
-    let mut pause = FIRST_PAUSE;
-    for _ in 0..FIRST_ELECTIONS {
-        if raft.view().leader.is_some() {
-            return;
-        }
-        raft.start_election().await;
-        tokio::time::sleep(pause).await;
-        pause *= 2;
-    }
-}
-
 /// If all founders were candidates at once, each would open a connection to each other one before
 /// anybody gets a vote.
 async fn wait_for_proposer(raft: Raft) {
-    raft.allow_elections(false);
-    tokio::time::sleep(PROPOSER_HEAD_START).await;
+    tokio::time::sleep(clock::scaled(PROPOSER_HEAD_START)).await;
     raft.allow_elections(true);
 }
 
@@ -316,6 +295,21 @@ pub(super) fn keep_lease(joined: &Joined<'_>) {
     tasks.critical("lease", lease.run(tasks.shutdown().clone()));
     let log = leader_log::run(Arc::clone(&joined.agent.store), tasks.shutdown().clone());
     tasks.spawn("leader log", log);
+}
+
+/// Measures how slow the servers are.
+pub(super) fn measure_latency(joined: &Joined<'_>) {
+    let agent = joined.agent;
+    let probe = LatencyProbe {
+        node: agent.node.id,
+        store: Arc::clone(&agent.store),
+        peers: Arc::clone(&joined.peers),
+        raft: joined.server.as_ref().map(|server| server.raft.clone()),
+        report: Arc::clone(&joined.report),
+        round_trips: BTreeMap::new(),
+    };
+    let shutdown = agent.tasks.shutdown().clone();
+    agent.tasks.spawn("latency", probe.run(shutdown));
 }
 
 /// Tells the cluster if this node has another address than before.

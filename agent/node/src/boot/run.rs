@@ -10,7 +10,7 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 use swarmer_api::credentials;
 use swarmer_cluster::membership::readmission::ReadmissionRequest;
 use swarmer_core::config::Config;
-use swarmer_runtime::task::Tasks;
+use swarmer_runtime::task::{Tasks, clock};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::agent::Agent;
@@ -42,6 +42,7 @@ pub fn run(config: Config) -> LocalBoxFuture<'static, Result<End, AgentError>> {
 }
 
 async fn run_agent(config: Config) -> Result<End, AgentError> {
+    clock::set_multiplier(config.timing.multiplier);
     for warning in config.warnings() {
         tracing::warn!("{warning}");
     }

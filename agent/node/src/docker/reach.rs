@@ -7,12 +7,14 @@ use futures_util::StreamExt as _;
 use futures_util::future::select_ok;
 use futures_util::stream::FuturesUnordered;
 use swarmer_core::proxy::protocol::PORT;
+use swarmer_runtime::task::clock;
 use tokio::net::{TcpSocket, TcpStream};
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The kernel completes a TCP handshake even on a busy node. A dead node delays its failover by this long.
-const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
+/// The kernel completes a TCP handshake even on a busy node, so this only has to exceed a round trip. A dead node
+/// delays its failover by this long.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
 /// Every engine in a Swarm listens on this port, also a worker's.
 pub(crate) const GOSSIP_PORT: u16 = 7946;
 /// The packets of a probe have this mark, so that they pass the rule for dead nodes.
@@ -33,7 +35,10 @@ pub(crate) async fn is_running(address: IpAddr) -> bool {
         })
     };
     let first = select_ok([connect(GOSSIP_PORT), connect(PORT)]);
-    matches!(tokio::time::timeout(PROBE_TIMEOUT, first).await, Ok(Ok(_)))
+    matches!(
+        tokio::time::timeout(clock::scaled(PROBE_TIMEOUT), first).await,
+        Ok(Ok(_))
+    )
 }
 
 /// The first of `managers`, each `address:port`, that takes a connection.

@@ -25,6 +25,7 @@ pub fn call(role: Role, node: NodeId, call: &Call) -> Result<(), CallError> {
             | Call::Http(_)
             | Call::Renew(_)
             | Call::Servers
+            | Call::Fsync
             | Call::Moved(_),
         ) => Ok(()),
         (Role::Worker, Call::Raft(..)) => Err(denied(role, "send Raft messages")),

@@ -335,6 +335,7 @@ impl Services {
                 )
             }
             Call::Servers => CallReply::Servers(self.servers()),
+            Call::Fsync => CallReply::Fsync(self.raft.raft.log().fsync_latency()),
             Call::UnreachableNodes(term) => CallReply::UnreachableNodes(self.leases.unheard(term)),
             Call::Moved(now) => {
                 let moved = new_address::accept(&self.store, &now).await;

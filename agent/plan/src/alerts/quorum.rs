@@ -12,6 +12,7 @@ use swarmer_core::state::epoch::epoch_of;
 use super::message::{Kind, Message, incident_id};
 use super::records::Alerts;
 use crate::codes;
+use crate::health::slow_servers::explain_no_leader;
 
 /// A server reports the loss when it has had no leader for this long.
 pub const QUORUM_WAIT: Duration = Duration::from_secs(30);
@@ -39,10 +40,10 @@ impl QuorumLoss {
         let id = incident_id(cluster_id, &key, alerts.quorum_restored);
         let mut about = Finding::fails(codes::QUORUM_LOST, "the cluster", "has lost its quorum")
             .since(duration::millis(lasted))
-            .evidence(format!(
+            .evidence(explain_no_leader(status).unwrap_or_else(|| format!(
                 "Server {0} has no leader. Either most servers are down, or {0} is cut off from them.",
                 status.node
-            ));
+            )));
         if let Some(finding) = status.findings.first() {
             about = about.cost(&finding.cost).next(&finding.next);
         }

@@ -24,6 +24,7 @@ mod routes;
 mod servers;
 pub mod service_health;
 mod services;
+pub mod slow_servers;
 mod swarm;
 mod volume_versions;
 mod volumes;
@@ -56,6 +57,7 @@ pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
     }
     findings.extend(epochs::findings(status));
     findings.extend(servers::findings(status));
+    findings.extend(slow_servers::finding(status));
     findings.extend(machines::findings(status));
     findings.extend(disks::findings(status));
     findings.extend(swarm::findings(status));

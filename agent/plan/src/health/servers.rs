@@ -3,7 +3,7 @@
 use swarmer_core::model::duration::{NEVER, age};
 use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, facts, is_alive, list};
 
-use super::{is_heard, is_unreachable, spare_servers};
+use super::{is_heard, is_unreachable, slow_servers, spare_servers};
 use crate::codes;
 
 /// If more workers than this are unreachable, they probably share a cause and get one finding.
@@ -43,10 +43,13 @@ pub(super) fn no_leader(status: &ClusterStatus) -> Option<Finding> {
         NEVER => finding,
         contact => finding.since(contact),
     };
+    let finding = finding.cost("Nothing can be written. Each node still answers DNS queries and `?stale` reads from its last known state.");
+    if let Some(evidence) = slow_servers::explain_no_leader(status) {
+        return Some(finding.evidence(evidence).next(slow_servers::ADVICE));
+    }
     Some(
         finding
             .evidence(status.problem.clone().unwrap_or_default())
-            .cost("Nothing can be written. Each node still answers DNS queries and `?stale` reads from its last known state.")
             .next(format!(
                 "Start the servers that are down, or restore the network between them. Electing a leader needs a quorum of {needed}. \
                  As a last resort, if most servers are lost for good, run `swarmer recover` as root on a surviving server. Do not empty its data directory."
@@ -77,6 +80,9 @@ pub(super) fn unreachable(status: &ClusterStatus, member: &MemberSummary) -> Fin
 }
 
 fn silent(member: &MemberSummary) -> Finding {
+    if let Some(finding) = flapping(member) {
+        return finding;
+    }
     let mut evidence =
         "The node has stopped renewing its lease, so its services were removed from DNS."
             .to_owned();
@@ -201,20 +207,24 @@ fn not_serving(member: &MemberSummary) -> Option<Finding> {
     if !is_alive(member) {
         return None;
     }
-    if let Some(left) = member.proving {
-        let finding = Finding::fails(
-            codes::NODE_FLAPPING,
-            &member.name,
-            "has been unreachable repeatedly",
-        );
-        return Some(finding.evidence(format!(
-            "The node is reachable again. It returns to DNS if it stays reachable for another {}.",
-            age(left)
-        )));
+    if let Some(finding) = flapping(member) {
+        return Some(finding);
     }
     (member.health.as_deref() != Some("passing")).then(|| {
         Finding::fails(codes::NODE_STARTING, &member.name, "is starting").since(member.since)
     })
+}
+
+fn flapping(member: &MemberSummary) -> Option<Finding> {
+    let left = age(member.proving?);
+    let finding = Finding::fails(
+        codes::NODE_FLAPPING,
+        &member.name,
+        "has been unreachable repeatedly",
+    );
+    Some(finding.evidence(format!(
+        "The node is reachable again. It returns to DNS if it stays reachable for another {left}. Until then, DNS uses it only for names without another address."
+    )))
 }
 
 fn runs_twice(member: &MemberSummary) -> Option<Finding> {

@@ -20,7 +20,7 @@ use super::frame::{Frame, FrameReader, Kind, MAX_PAYLOAD};
 use super::peer_limits::{MAX_CALLS, PeerLimits};
 use super::serve::Socket;
 use super::stream::write_all;
-use crate::task;
+use crate::task::{self, clock};
 
 /// Requests that wait for the writer. Beyond that, callers wait.
 const QUEUE: usize = 1024;
@@ -47,6 +47,8 @@ struct Inner {
 #[derive(Default)]
 struct Waiting {
     closed: AtomicBool,
+    /// A call was abandoned, and nothing has arrived since. The pings then continue without a waiting call.
+    is_overdue: AtomicBool,
     calls: Mutex<HashMap<u64, oneshot::Sender<Bytes>>>,
 }
 
@@ -150,6 +152,7 @@ impl Drop for CallGuard<'_> {
     fn drop(&mut self) {
         self.inner.waiting.calls.lock().remove(&self.number);
         if !self.done {
+            self.inner.waiting.is_overdue.store(true, Ordering::Relaxed);
             // If the queue is full, the answer will arrive and be ignored.
             let cancel = Frame::new(Kind::Cancel, self.number, Bytes::new());
             let _ = self.inner.out.try_send(cancel);
@@ -165,10 +168,11 @@ async fn read_replies(
     let mut unanswered = 0;
     let mut pending = 0;
     loop {
-        match tokio::time::timeout(PING, reader.next()).await {
+        match tokio::time::timeout(clock::scaled(PING), reader.next()).await {
             Ok(frame) => {
                 let Some(frame) = frame? else { return Ok(()) };
                 unanswered = 0;
+                waiting.is_overdue.store(false, Ordering::Relaxed);
                 if frame.kind == Kind::Reply
                     && let Some(call) = waiting.calls.lock().remove(&frame.number)
                 {
@@ -179,7 +183,8 @@ async fn read_replies(
             Err(_) if reader.pending() != pending => unanswered = 0,
             Err(_) => {
                 let out = out.upgrade();
-                if out.is_some() && waiting.calls.lock().is_empty() {
+                let is_overdue = waiting.is_overdue.load(Ordering::Relaxed);
+                if out.is_some() && !is_overdue && waiting.calls.lock().is_empty() {
                     unanswered = 0;
                     continue;
                 }

@@ -20,7 +20,7 @@ mod stream;
 mod tests;
 
 pub use calls::Calls;
-pub use dial::{Dialed, dial};
+pub use dial::{Dialed, dial, dial_lasting};
 pub use frame::{MAX_FRAME, MAX_PAYLOAD};
 pub use peer_limits::PeerLimits;
 pub use serve::{Handler, Incoming, Peer, PickConfig, serve};

@@ -10,6 +10,9 @@ use socket2::{SockRef, Socket};
 use tokio::net::TcpStream;
 
 pub(super) const USUAL: Duration = Duration::from_secs(10);
+/// After a network partition, TCP waits long before it retransmits, so a new connection is faster. A busy peer does
+/// not reach this timeout, because its kernel acknowledges the data.
+pub(super) const SHORT: Duration = Duration::from_secs(2);
 pub(super) const FOR_SLOW_RECEIVER: Duration = Duration::from_mins(2);
 
 /// A second descriptor of a connection's socket, because TLS owns the first one.

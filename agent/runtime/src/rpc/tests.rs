@@ -314,6 +314,22 @@ async fn a_stopped_process_fails_calls_long_before_their_deadline() {
     drop(theirs);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_timed_out_call_ends_the_connection_only_if_the_pings_fail_too() {
+    let (ours, _theirs) = tokio::io::duplex(64 * 1024);
+    let calls = Calls::over(Dialed {
+        address: SocketAddr::from(([127, 0, 0, 1], 1)),
+        certificates: Vec::new(),
+        exporter: [0; 32],
+        socket: Box::new(ours),
+        send_timeout: send_timeout::SendTimeout::default(),
+    });
+    let late = calls.call(b"hello".to_vec(), SOON / 10).await;
+    assert!(matches!(late, Err(RpcError::Timeout { .. })), "{late:?}");
+    assert!(!calls.is_closed());
+    until("the connection ends", || calls.is_closed()).await;
+}
+
 #[tokio::test]
 async fn a_stream_carries_items_both_ways() {
     let port = Port::open().await;

@@ -1,6 +1,7 @@
 //! The one clock. Everything reads the time here, so that a test that controls tokio's clock
 //! controls all of it.
 
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use time::OffsetDateTime;
@@ -8,6 +9,24 @@ use time::OffsetDateTime;
 /// Raft's heartbeats and the ticks of background loops fall on multiples of this: most of an idle agent's
 /// processor time goes into waking up.
 pub const BEAT: Duration = Duration::from_millis(100);
+
+static MULTIPLIER: AtomicU32 = AtomicU32::new(1);
+
+/// Sets `timing.multiplier` for this process. The agent calls this before it starts any task.
+pub fn set_multiplier(multiplier: u32) {
+    MULTIPLIER.store(multiplier, Ordering::Relaxed);
+}
+
+#[must_use]
+pub fn multiplier() -> u32 {
+    MULTIPLIER.load(Ordering::Relaxed)
+}
+
+/// Multiplies a timeout that depends on the speed of the hosts or their network by `timing.multiplier`.
+#[must_use]
+pub fn scaled(timeout: Duration) -> Duration {
+    timeout.saturating_mul(multiplier())
+}
 
 /// Monotonic time: for leases, deadlines and ages.
 #[must_use]

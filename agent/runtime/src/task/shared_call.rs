@@ -1,14 +1,17 @@
 //! One call for many callers, as for the confirmation of a leader.
 
+use std::time::Duration;
+
 use tokio::sync::{mpsc, oneshot};
 
 use super::{Batches, spawn};
 
 /// Beyond so many, callers wait for room.
 const WAITING: usize = 1024;
+/// Over a slow link, calls overlap, so that a caller does not wait for two round trips.
+const LONGEST_WAIT: Duration = Duration::from_millis(50);
 
-/// Each caller gets the answer of a call that began after it has asked. One call runs at a time, so it must
-/// have a time-out.
+/// Each caller gets the answer of a call that began after it has asked. A call must have a timeout.
 #[derive(Clone)]
 pub struct SharedCall<T>(mpsc::Sender<oneshot::Sender<T>>);
 
@@ -16,15 +19,22 @@ impl<T: Clone + Send + 'static> SharedCall<T> {
     /// Its task ends with the last clone.
     pub fn new<F>(name: &'static str, call: impl Fn() -> F + Send + 'static) -> Self
     where
-        F: Future<Output = T> + Send,
+        F: Future<Output = T> + Send + 'static,
     {
         let (queue, waiting) = mpsc::channel::<oneshot::Sender<T>>(WAITING);
         let _ = spawn(name, async move {
             let mut batches = Batches::new(waiting, WAITING);
             while let Some(callers) = batches.next().await {
-                let answer = call().await;
-                for caller in callers {
-                    let _ = caller.send(answer.clone());
+                let answer = call();
+                let mut answering = Box::pin(async move {
+                    let answer = answer.await;
+                    for caller in callers {
+                        let _ = caller.send(answer.clone());
+                    }
+                });
+                let answered = tokio::time::timeout(LONGEST_WAIT, &mut answering).await;
+                if answered.is_err() {
+                    let _ = spawn(name, answering);
                 }
             }
         });
@@ -46,6 +56,19 @@ mod tests {
     use std::pin::pin;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_slow_call_does_not_hold_up_the_next_one() {
+        let (begun, mut calls) = mpsc::channel(2);
+        let shared = SharedCall::new("test", move || {
+            begun.try_send(()).unwrap();
+            std::future::pending::<()>()
+        });
+        for _ in 0..2 {
+            assert!(shared.ask().now_or_never().is_none());
+            crate::task::soon(calls.recv()).await.unwrap();
+        }
+    }
 
     #[tokio::test]
     async fn r6_who_asks_during_a_call_gets_the_next_one_s_answer() {

@@ -19,7 +19,23 @@ const CLIENTS: usize = 8;
 /// The search needs memory by the square of a key's history.
 const OF_ONE_KEY: u64 = 5000;
 /// Longer than a pause, so that what a deposed leader answers is seen.
-const PATIENCE: Duration = Duration::from_secs(3);
+const PATIENCE: Duration = Duration::from_secs(4);
+/// In milliseconds. Most pauses outlast an election.
+const LONGEST_PAUSE: u64 = 2500;
+
+pub(crate) struct Hosts<'a> {
+    /// How many times longer the faults last, and the clients wait.
+    pub(crate) slowdown: u32,
+    /// How many operations must complete.
+    pub(crate) operations: u64,
+    pub(crate) restart: &'a dyn Fn(&Node) -> Result<()>,
+}
+
+pub(crate) const FAST: Hosts<'static> = Hosts {
+    slowdown: 1,
+    operations: 1000,
+    restart: &Node::start,
+};
 
 /// As `check.go` reads it. Times are nanoseconds.
 #[derive(Serialize)]
@@ -34,6 +50,7 @@ struct Operation {
 struct Run {
     /// Of reads.
     query: &'static str,
+    patience: Duration,
     begun: Instant,
     count: AtomicU64,
     over: AtomicBool,
@@ -56,7 +73,7 @@ impl Run {
         random: &mut Faults,
         seen: &mut Vec<Operation>,
     ) -> Result<()> {
-        let mut connection = node.connect(PATIENCE)?;
+        let mut connection = node.connect(self.patience)?;
         while !self.over.load(Ordering::Relaxed) {
             let number = self.count.fetch_add(1, Ordering::Relaxed);
             let key = format!("/v1/kv/{}{}", self.query, number / OF_ONE_KEY);
@@ -90,7 +107,7 @@ impl Run {
     }
 }
 
-fn disturb(cluster: &Cluster, faults: &mut Faults) -> Result<()> {
+fn disturb(cluster: &Cluster, hosts: &Hosts<'_>, faults: &mut Faults) -> Result<()> {
     let any = *faults.one_of(&cluster.servers().collect::<Vec<_>>());
     let victim = if faults.chance(50) {
         cluster.leader().unwrap_or(any)
@@ -103,20 +120,26 @@ fn disturb(cluster: &Cluster, faults: &mut Faults) -> Result<()> {
     } else {
         victim.pause()
     }?;
-    wait::briefly(Duration::from_millis(faults.below(1500)));
+    wait::briefly(Duration::from_millis(faults.below(LONGEST_PAUSE)) * hosts.slowdown);
     if is_killed {
-        victim.start()
+        (hosts.restart)(victim)
     } else {
         victim.resume()
     }?;
-    wait::briefly(Duration::from_millis(300 + faults.below(700)));
+    wait::briefly(Duration::from_millis(300 + faults.below(700)) * hosts.slowdown);
     Ok(())
 }
 
-pub(crate) fn checked(cluster: &Cluster, query: &'static str, rounds: u64) -> Result<Output> {
+pub(crate) fn checked(
+    cluster: &Cluster,
+    hosts: &Hosts<'_>,
+    query: &'static str,
+    rounds: u64,
+) -> Result<Output> {
     let mut faults = Faults::from_environment();
     let run = &Run {
         query,
+        patience: PATIENCE * hosts.slowdown,
         begun: Instant::now(),
         count: AtomicU64::new(0),
         over: AtomicBool::new(false),
@@ -129,9 +152,9 @@ pub(crate) fn checked(cluster: &Cluster, query: &'static str, rounds: u64) -> Re
         });
         let clients: Vec<_> = clients.collect();
         // A busy machine needs more rounds for enough operations.
-        let is_short = || run.count.load(Ordering::Relaxed) < 2000;
+        let is_short = || run.count.load(Ordering::Relaxed) < 2 * hosts.operations;
         let mut needed = (0..rounds * 10).take_while(|round| *round < rounds || is_short());
-        let disturbed = needed.try_for_each(|_| disturb(cluster, &mut faults));
+        let disturbed = needed.try_for_each(|_| disturb(cluster, hosts, &mut faults));
         run.over.store(true, Ordering::Relaxed);
         let seen = clients
             .into_iter()
@@ -139,7 +162,7 @@ pub(crate) fn checked(cluster: &Cluster, query: &'static str, rounds: u64) -> Re
         disturbed.map(|()| seen.collect())
     })?;
     eprintln!("    {} operations", history.len());
-    ensure!(history.iter().filter(|one| one.end > 0).count() > 1000);
+    ensure!(history.iter().filter(|one| one.end > 0).count() as u64 > hosts.operations);
     let mut checker = Command::new(binary::target_directory()?.join(CHECKER));
     with_input(&mut checker, &serde_json::to_vec(&history)?)
 }
@@ -154,7 +177,7 @@ fn r6_a_short_history_is_linearizable() -> Result<()> {
     }
     let _phases = Phases::of("eight clients read and write during six faults of servers");
     let cluster = Cluster::of(3).workers(1).start()?;
-    let found = checked(&cluster, "", 6)?;
+    let found = checked(&cluster, &FAST, "", 6)?;
     ensure!(found.status.success(), "{}", printed(&found));
     Ok(())
 }

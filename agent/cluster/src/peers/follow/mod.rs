@@ -115,7 +115,7 @@ impl Follower {
     ) -> Result<(), String> {
         let mut feed = Feed::new(&self.store);
         loop {
-            let item = tokio::time::timeout(SILENCE, stream.source.next()).await;
+            let item = tokio::time::timeout(clock::scaled(SILENCE), stream.source.next()).await;
             let item = item
                 .map_err(|_| "timed out waiting for a state update")?
                 .map_err(|e| e.to_string())?;

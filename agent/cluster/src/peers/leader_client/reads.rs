@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{LeaderClient, Miss, TRY};
 use crate::peers::messages::{Call, CallReply};
-use swarmer_runtime::task::SharedCall;
+use swarmer_runtime::task::{SharedCall, clock};
 
 pub(super) type Reads = SharedCall<Result<u64, Miss>>;
 
@@ -18,7 +18,7 @@ pub(super) fn through(client: &Weak<LeaderClient>) -> Reads {
     SharedCall::new("read index of the leader", move || {
         let client = client.upgrade().ok_or_else(stopping);
         async move {
-            match client?.send(&Call::ReadIndex, TRY).await? {
+            match client?.send(&Call::ReadIndex, clock::scaled(TRY)).await? {
                 CallReply::ReadIndex(index) => Ok(index),
                 _ => Err(Miss::Nothing("unexpected response type".into())),
             }

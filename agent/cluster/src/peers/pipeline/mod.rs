@@ -16,11 +16,8 @@ use swarmer_runtime::task::clock;
 
 /// Appends on their way to one follower: enough to keep a link busy, few enough to stop soon.
 const PIPELINE: usize = 64;
-/// An append or its answer that takes longer than this means that the link is dead.
-const DEADLINE: Duration = Duration::from_secs(2);
-/// A stream that has waited for an answer for longer than this is not used again. After a network
-/// cut TCP waits long before it retransmits, and a new connection is faster.
-const STALE: Duration = Duration::from_millis(500);
+/// The limit for a follower that is reachable but does not answer. TCP notices a lost host much sooner.
+const DEADLINE: Duration = Duration::from_secs(30);
 
 pub(super) type Failure = RPCError<TypeConfig>;
 pub(super) type Answer = Result<AppendResult<TypeConfig>, Failure>;
@@ -34,7 +31,9 @@ pub(super) fn broken(why: impl ToString) -> Failure {
 /// too much.
 pub(super) struct Line {
     stream: FrameStream,
-    /// Requests without an answer. The first ones may belong to an earlier call that gave up.
+    /// A committed index that the leader has synced. It follows each request (R13).
+    pub(super) synced: u64,
+    /// Requests without an answer.
     unanswered: usize,
     /// Since when the next answer is due.
     since: Instant,
@@ -46,18 +45,21 @@ impl Line {
     pub(super) fn new(stream: FrameStream) -> Self {
         Self {
             stream,
+            synced: 0,
             unanswered: 0,
             since: clock::now(),
             partly_sent: false,
         }
     }
 
+    /// After a call that was abandoned, the next call would get its answers.
     pub(super) fn is_usable(&self) -> bool {
-        !self.partly_sent && (self.unanswered == 0 || self.since.elapsed() < STALE)
+        !self.partly_sent && self.unanswered == 0
     }
 
     async fn send(&mut self, request: &AppendEntriesRequest<TypeConfig>) -> Result<(), Failure> {
-        let bytes = crate::encoding::encode(&[], &Append::from(request)).map_err(broken)?;
+        let item = (Append::from(request), self.synced);
+        let bytes = crate::encoding::encode(&[], &item).map_err(broken)?;
         self.partly_sent = true;
         let sent = tokio::time::timeout(DEADLINE, self.stream.sink.send(bytes)).await;
         sent.map_err(broken)?.map_err(broken)?;
@@ -91,7 +93,6 @@ impl Line {
 struct Pipe<'s, S> {
     line: &'s mut Option<Line>,
     input: Option<S>,
-    waiting: usize,
 }
 
 /// Sends `input` without waiting for each answer, and yields the answers in order. Leaves the
@@ -103,7 +104,6 @@ where
     let pipe = Pipe {
         line,
         input: Some(input),
-        waiting: 0,
     };
     futures_util::stream::unfold(pipe, |mut pipe| async move {
         let answer = pipe.next().await?;
@@ -119,17 +119,16 @@ where
     async fn next(&mut self) -> Option<Answer> {
         loop {
             let line = self.line.as_mut()?;
-            if self.input.is_none() && self.waiting == 0 {
+            if self.input.is_none() && line.unanswered == 0 {
                 return None;
             }
-            let room = self.waiting < PIPELINE;
+            let room = line.unanswered < PIPELINE;
             let request = async {
                 match &mut self.input {
                     Some(input) if room => input.next().await,
                     _ => std::future::pending().await,
                 }
             };
-            let earlier = line.unanswered.saturating_sub(self.waiting);
             let step = tokio::select! {
                 biased;
                 answer = line.receive() => Err(answer),
@@ -137,23 +136,17 @@ where
             };
             match step {
                 Ok(None) => self.input = None,
-                Ok(Some(request)) => match line.send(&request).await {
-                    Ok(()) => self.waiting += 1,
-                    Err(error) => {
+                Ok(Some(request)) => {
+                    if let Err(error) = line.send(&request).await {
                         *self.line = None;
                         return Some(Err(error));
                     }
-                },
-                Err(Ok(Ok(_))) if earlier > 0 => {}
+                }
                 Err(answer) => {
                     // After any other answer the follower closes the stream.
                     if !matches!(answer, Ok(Ok(_))) {
                         *self.line = None;
                     }
-                    if earlier > 0 {
-                        return Some(Err(broken("the follower refused an earlier append")));
-                    }
-                    self.waiting = self.waiting.saturating_sub(1);
                     return Some(answer);
                 }
             }

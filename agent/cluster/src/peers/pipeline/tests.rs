@@ -100,24 +100,31 @@ async fn r4_heartbeats_share_a_connection() {
     assert_eq!(follower.connections.load(Ordering::SeqCst), 1);
 }
 
-/// openraft gives up a heartbeat after its interval. The next one must not get its answer.
+/// The next call must not get the answer.
 #[tokio::test]
-async fn r4_the_answer_to_a_cancelled_append_is_dropped() {
+async fn r4_a_stream_with_an_abandoned_append_is_not_used_again() {
     let (_, line) = follower(2).await;
     let mut line = Some(line);
-    let given_up = tokio::time::timeout(Duration::from_millis(50), async {
+    let abandoned = tokio::time::timeout(Duration::from_millis(50), async {
         pipeline(&mut line, appends(1)).next().await
     });
-    assert!(given_up.await.is_err());
-    assert_eq!(line.as_ref().unwrap().unanswered, 1);
-    assert_eq!(answers(&mut line, 1).await, 1);
-    assert_eq!(line.as_ref().unwrap().unanswered, 0);
+    assert!(abandoned.await.is_err());
+    assert!(!line.unwrap().is_usable());
 }
 
 #[tokio::test]
-async fn a_stream_whose_follower_does_not_answer_is_dropped() {
+async fn a_stream_waits_for_a_slow_follower_but_not_for_ever() {
     let (_, line) = follower(2).await;
     let mut line = Some(line);
-    assert_eq!(answers(&mut line, 1).await, 0);
+    tokio::time::pause();
+    let begun = clock::now();
+    assert!(
+        pipeline(&mut line, appends(1))
+            .next()
+            .await
+            .unwrap()
+            .is_err()
+    );
+    assert!(clock::now() - begun >= Duration::from_secs(30));
     assert!(line.is_none());
 }

@@ -1,5 +1,6 @@
 //! Raft for the rest of the agent: commit commands, confirm reads, change the membership.
 
+mod elections;
 mod heartbeats;
 mod recovery;
 mod rollback;
@@ -16,10 +17,11 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, ForwardToLeader, LinearizableReadError, RaftError};
 use openraft::metrics::RaftServerMetrics;
 use openraft::network::RaftNetworkFactory;
+use openraft::raft::linearizable_read::LinearizerOption;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{ChangeMembers, Config, ReadPolicy, SnapshotPolicy};
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use super::first_entry;
 use super::leader_clock::LeaderClock;
@@ -28,14 +30,10 @@ use super::snapshot::{SnapshotError, Snapshots};
 use super::state_machine::{Machine, SnapshotBytes};
 use super::types::{Peer, TypeConfig, Vote};
 use crate::store::Store;
+use swarmer_core::model::duration::millis;
 use swarmer_core::model::{ClusterTime, Command, NodeId, Op, Reply, RequestId, Requester};
 use swarmer_runtime::task::{self, AbortOnDrop, SharedCall, clock};
 
-/// Milliseconds. A follower starts an election when it has heard nothing for `ELECTION_MAX` and then for a
-/// time between the two.
-const HEARTBEAT: u64 = clock::BEAT.as_millis() as u64;
-const ELECTION_MIN: u64 = 250;
-const ELECTION_MAX: u64 = 400;
 /// For a whole snapshot, not a chunk of it.
 const SNAPSHOT_DEADLINE: u64 = 120_000;
 /// Entries between two snapshots, and entries kept before a snapshot for followers that are
@@ -50,9 +48,6 @@ const CONFIRM: Duration = Duration::from_secs(2);
 /// The largest encoded command. An entry that does not fit into one RPC frame could never be
 /// replicated, and would block all later ones.
 const LARGEST: usize = 48 * 1024 * 1024;
-
-/// How long a leader that stops waits for the next one.
-const TRANSFER: Duration = Duration::from_millis(150);
 
 type Inner = openraft::Raft<TypeConfig, Machine>;
 
@@ -89,7 +84,8 @@ pub struct Raft {
     reads: SharedCall<Result<u64, ProposeError>>,
     writes: mpsc::Sender<writes::Proposal>,
     leading: Arc<Mutex<Option<LeaderClock>>>,
-    _heartbeats: Arc<AbortOnDrop>,
+    elections: watch::Sender<bool>,
+    _timers: Arc<[AbortOnDrop; 2]>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -106,7 +102,7 @@ pub struct RaftView {
 
 impl Raft {
     /// Opens the log and the snapshot in `directory` and starts raft as `id`. If the log is empty, all
-    /// `founders` become voters.
+    /// `founders` become voters. The server starts no election before [`Self::allow_elections`].
     pub async fn start<N>(
         id: NodeId,
         directory: &Path,
@@ -149,7 +145,12 @@ impl Raft {
         let reads = SharedCall::new("read index", move || confirm(raft.clone()));
         let (writes, waiting) = mpsc::channel(4 * writes::BATCH);
         let _ = task::spawn("commit", writes::commit(inner.clone(), waiting));
-        let heartbeats = task::spawn("heartbeats", heartbeats::send(inner.clone()));
+        let heartbeats = heartbeats::send(inner.clone(), Arc::clone(&store));
+        let (elections, allowed) = watch::channel(false);
+        let timers = [
+            task::spawn("heartbeats", heartbeats).abort_on_drop(),
+            task::spawn("elections", elections::run(inner.clone(), allowed)).abort_on_drop(),
+        ];
         Ok(Self {
             inner,
             id,
@@ -159,7 +160,8 @@ impl Raft {
             reads,
             writes,
             leading: Arc::default(),
-            _heartbeats: Arc::new(heartbeats.abort_on_drop()),
+            elections,
+            _timers: Arc::new(timers),
         })
     }
 
@@ -346,15 +348,14 @@ impl Raft {
         handed.map_err(|error| ProposeError::Unknown(error.to_string()))
     }
 
+    /// Starts an election at once, even if the lease of a leader has not ended.
     pub async fn start_election(&self) {
-        let _ = self.inner.trigger().elect(true).await;
+        let _ = self.inner.trigger().elect(false).await;
     }
 
-    /// Whether a missing leader makes this server start an election; so it does by default.
+    /// Whether a missing leader makes this server start an election.
     pub fn allow_elections(&self, may: bool) {
-        self.inner
-            .runtime_config()
-            .elect(may && !self.is_suspended());
+        self.elections.send_replace(may && !self.is_suspended());
     }
 
     /// Returns when raft has ended, and why. After an error of its log or state machine it neither
@@ -384,7 +385,9 @@ impl Raft {
                     self.changed(&mut watch).await;
                 }
             };
-            if tokio::time::timeout(TRANSFER, transferred).await.is_ok() {
+            // After the lease, the followers elect a leader by themselves.
+            let lease = clock::scaled(elections::LEADER_LEASE);
+            if tokio::time::timeout(lease, transferred).await.is_ok() {
                 let name = self.store.state().name_of(*next);
                 tracing::info!(to = name, "transferred the leadership");
             }
@@ -429,17 +432,21 @@ impl Raft {
 pub struct ViewWatch(WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>);
 
 fn config() -> Config {
+    let lease = millis(clock::scaled(elections::LEADER_LEASE));
     Config {
         cluster_name: "swarmer".into(),
-        heartbeat_interval: HEARTBEAT,
-        election_timeout_min: ELECTION_MIN,
-        election_timeout_max: ELECTION_MAX,
+        // Our own timers send the heartbeats and start the elections. openraft takes the leader's lease from the
+        // maximum, and the time for a leadership transfer from both limits.
+        enable_tick: false,
+        enable_elect: false,
+        heartbeat_interval: millis(clock::BEAT),
+        election_timeout_min: lease - 1,
+        election_timeout_max: lease,
         install_snapshot_timeout: SNAPSHOT_DEADLINE,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_EVERY),
         max_in_snapshot_log_to_keep: KEEP_BEHIND_SNAPSHOT,
         replication_lag_threshold: LAG,
         backoff: Some("20ms 40ms 80ms ..500ms".into()),
-        enable_tick: false,
         enable_pre_vote: Some(true),
         // A restarted leader that continues in its old term could acknowledge two different entries
         // at one index.
@@ -465,7 +472,9 @@ fn stopped() -> ProposeError {
 }
 
 async fn confirm(raft: Inner) -> Result<u64, ProposeError> {
-    match tokio::time::timeout(CONFIRM, raft.get_read_log_id(ReadPolicy::ReadIndex)).await {
+    let deadline = clock::scaled(CONFIRM);
+    let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(deadline);
+    match tokio::time::timeout(deadline, raft.get_read_log_id(option)).await {
         Ok(Ok((read, _))) => Ok(read.index()),
         Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to)))) => {
             Err(not_leader(&to))

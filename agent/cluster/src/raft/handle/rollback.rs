@@ -28,12 +28,17 @@ impl Raft {
     }
 
     /// Checks a request of the current leader. openraft assumes that committed entries match, and would apply the
-    /// entries of another history on top of them.
-    pub(crate) fn check_history(&self, request: &AppendEntriesRequest<TypeConfig>) {
-        if let Some(commit) = &request.leader_commit {
-            self.store
-                .rollbacks
-                .note_commit(*request.vote.leader_id().node_id(), commit.index);
+    /// entries of another history on top of them. `synced` is the committed index that the leader has on its disk.
+    pub(crate) fn check_history(
+        &self,
+        request: &AppendEntriesRequest<TypeConfig>,
+        synced: Option<u64>,
+    ) {
+        let leader = *request.vote.leader_id().node_id();
+        if let Some(synced) = synced {
+            self.store.rollbacks.acknowledge(leader, synced);
+        } else if let Some(commit) = &request.leader_commit {
+            self.store.rollbacks.note_commit(leader, commit.index);
         }
         let Some(applied) = self.inner.metrics().borrow_watched().last_applied else {
             return;

@@ -51,6 +51,7 @@ impl Trio {
 
     async fn with(config: fn() -> Config) -> Self {
         let trio = Self::founders(config).await;
+        trio.allow_elections();
         let leader = trio.leader().await;
         propose(&leader, genesis()).await;
         trio
@@ -86,6 +87,12 @@ impl Trio {
             self.rafts.push(raft.await.unwrap());
         }
         self.rafts.iter().for_each(|raft| self.hub.add(raft));
+    }
+
+    fn allow_elections(&self) {
+        self.rafts
+            .iter()
+            .for_each(|raft| raft.allow_elections(true));
     }
 
     async fn stop(&mut self) {
@@ -171,21 +178,14 @@ fn r1_r4_r5_openraft_is_configured_as_the_safety_rules_require() {
     assert_eq!(config.allow_log_reversion, Some(false));
     assert_eq!(config.enable_pre_vote, Some(true));
     assert!(config.install_snapshot_timeout >= 60_000);
-    let silence = config.election_timeout_max + config.election_timeout_min;
-    assert!(config.heartbeat_interval * 6 <= silence);
+    assert!(millis(clock::BEAT) * 6 <= config.election_timeout_max);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn b4_any_founder_can_win_the_first_election() {
-    fn no_automatic_elections() -> Config {
-        Config {
-            enable_elect: false,
-            ..config()
-        }
-    }
     for number in 0..3 {
-        let trio = Trio::founders(no_automatic_elections).await;
-        trio.rafts[number].start_election().await;
+        let trio = Trio::founders(config).await;
+        trio.rafts[number].allow_elections(true);
         let leader = trio.leader().await;
         assert_eq!(leader.id(), id(number + 1));
         propose(&leader, genesis()).await;
@@ -204,7 +204,25 @@ async fn r4_a_leadership_transfer_is_faster_than_an_election_timeout() {
         until("the next leads", || next.is_leader().then_some(())).await;
         best = best.min(begun.elapsed());
     }
-    assert!(best < Duration::from_millis(ELECTION_MIN), "{best:?}");
+    assert!(best < elections::LEADER_LEASE / 3, "{best:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn e3_a_server_starts_no_election_before_it_is_allowed_to() {
+    let trio = Trio::founders(config).await;
+    tokio::time::sleep(elections::LEADER_LEASE * 2).await;
+    assert!(trio.rafts.iter().all(|raft| raft.view_term() == 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn r4_a_leader_whose_transfer_fails_starts_an_election() {
+    let trio = Trio::formed().await;
+    let leader = trio.proven_leader().await;
+    let others = trio.others(&leader);
+    others.iter().for_each(|raft| raft.allow_elections(false));
+    trio.hub.isolate(others[0].id());
+    leader.transfer_leader(others[0].id()).await.unwrap();
+    write(&leader, "afterwards").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -233,7 +251,7 @@ async fn r4_a_follower_that_reconnects_does_not_depose_the_leader() {
     let lonely = trio.others(&leader).pop().unwrap();
     trio.hub.isolate(lonely.id());
     // Several elections' time.
-    tokio::time::sleep(Duration::from_millis(ELECTION_MAX * 5)).await;
+    tokio::time::sleep(elections::LEADER_LEASE * 3).await;
     assert_eq!(lonely.view_term(), term, "alone it can't raise the term");
     let index = write(&leader, "meanwhile").await;
     trio.hub.heal();
@@ -325,6 +343,7 @@ async fn r3_acknowledged_writes_survive_a_restart_of_all_servers() {
     drop(leader);
     trio.stop().await;
     trio.start().await;
+    trio.allow_elections();
     let leader = trio.leader().await;
     assert!(
         leader.view_term() > term,

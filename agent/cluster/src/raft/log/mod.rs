@@ -15,6 +15,7 @@ mod record;
 mod recover;
 mod segment;
 mod shared;
+mod sync_times;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -22,11 +23,14 @@ mod writer;
 use std::path::Path;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
 pub use error::LogError;
 
 use parking_lot::Mutex;
 use shared::Shared;
+use swarmer_plan::health::slow_servers::Latency;
+use swarmer_runtime::task::clock;
 use writer::Writer;
 
 /// A handle to the log. When the last clone is dropped, the queue is written and the thread ends.
@@ -43,6 +47,8 @@ struct Open {
 pub struct LogStats {
     /// How often the disk was asked to make data durable.
     pub syncs: u64,
+    /// How long that has taken in total.
+    pub sync_time: Duration,
     /// How many entries were made durable.
     pub entries: u64,
     pub bytes: u64,
@@ -68,6 +74,11 @@ impl LogStore {
     #[must_use]
     pub fn stats(&self) -> LogStats {
         self.shared().stats()
+    }
+
+    #[must_use]
+    pub fn fsync_latency(&self) -> Latency {
+        self.shared().sync_times.lock().latency(clock::now())
     }
 
     fn shared(&self) -> &Shared {

@@ -15,12 +15,14 @@ use super::queue::Queue;
 use super::record;
 use super::recover::Recovered;
 use super::segment::{Place, Segment};
+use super::sync_times::SyncTimes;
 use super::writer::Op;
 use crate::raft::types::{Entry, LogId, TypeConfig, Vote};
 
 /// Shared by all handles of one log and its writer.
 pub(super) struct Shared {
     pub(super) queue: Queue,
+    pub(super) sync_times: Mutex<SyncTimes>,
     state: Mutex<State>,
     syncs: AtomicU64,
     entries: AtomicU64,
@@ -67,6 +69,7 @@ impl Shared {
             .collect();
         Self {
             queue: Queue::default(),
+            sync_times: Mutex::default(),
             state: Mutex::new(State {
                 index: std::mem::take(&mut found.index),
                 segments,
@@ -195,6 +198,7 @@ impl Shared {
     pub(super) fn stats(&self) -> LogStats {
         LogStats {
             syncs: self.syncs.load(Ordering::Relaxed),
+            sync_time: self.sync_times.lock().total,
             entries: self.entries.load(Ordering::Relaxed),
             bytes: self.bytes.load(Ordering::Relaxed),
         }

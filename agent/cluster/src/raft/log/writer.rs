@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use openraft::storage::IOFlushed;
+use swarmer_runtime::task::clock;
 use tokio::sync::oneshot;
 
 use super::error::LogError;
@@ -111,7 +112,9 @@ impl Writer {
             self.add_record(&segment, &Record::Committed(Some(id)));
         }
         frame::seal(&mut self.buffer, segment.salt, self.next_frame);
+        self.shared.sync_times.lock().begin(clock::now());
         let synced = self.store(&segment).unwrap_or_else(|error| die(&error));
+        self.shared.sync_times.lock().end(clock::now());
         self.notify(waiting, &synced);
         self.buffer.clear();
         self.buffer.shrink_to(BUFFER_BYTES);

@@ -59,6 +59,21 @@ impl Config {
 }
 
 impl Timing {
+    /// Applies the multiplier to the stages that the file does not set.
+    pub(super) fn with_scaled_defaults(mut self, section: &Field<'_>) -> Option<Self> {
+        let stages = [
+            ("lease", &mut self.lease),
+            ("session_grace", &mut self.session_grace),
+            ("grace", &mut self.grace),
+        ];
+        for (key, stage) in stages {
+            if section.get(key).is_none() {
+                *stage *= self.multiplier;
+            }
+        }
+        Some(self)
+    }
+
     /// Each stage of silence is longer than the one before.
     pub(super) fn check(&self, section: &Field<'_>, errors: &mut Diagnostics) {
         let stages = [

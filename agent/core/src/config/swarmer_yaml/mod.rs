@@ -69,7 +69,10 @@ section! {
         pub listen: Listen = section(),
         /// Timeouts for unreachable nodes, and the certificate lifetime. The order must be
         /// lease < session_grace < grace < reap.
-        pub timing: Timing = section().check(Timing::check),
+        pub timing: Timing = section()
+            .and_then(section_defaults(), Timing::with_scaled_defaults)
+            .or(section_defaults())
+            .check(Timing::check),
     }
 }
 
@@ -193,6 +196,9 @@ section! {
     /// See safety.md, L1. The limits leave room for tests and for slow networks.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub struct Timing {
+        /// Multiplies the timeouts between the agents, and the defaults of lease, session_grace and grace. Raise it on
+        /// all nodes if their disks, CPUs or network are slow.
+        pub multiplier: u32 = number(1, 5).default(1_u32),
         /// How long a node may be unreachable before it is left out of DNS and health query results.
         pub lease: Duration =
             duration(Duration::from_secs(2), Duration::from_millis(100), Duration::from_mins(1)),

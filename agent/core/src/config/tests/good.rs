@@ -179,3 +179,27 @@ fn no_debug_output_shows_a_secret() {
         "{shown}"
     );
 }
+
+#[test]
+fn the_multiplier_scales_the_default_stages_but_not_given_ones() {
+    for (line, wanted) in [
+        ("timing: { multiplier: 5 }", [10, 40, 150, 600]),
+        ("timing: { multiplier: 3, lease: 9s }", [9, 24, 90, 600]),
+    ] {
+        let timing = parse(&base_with(&[line])).unwrap().timing;
+        let stages = [
+            timing.lease,
+            timing.session_grace,
+            timing.grace,
+            timing.reap,
+        ];
+        assert_eq!(stages.map(|stage| stage.as_secs()), wanted, "{line}");
+    }
+    for line in [
+        "timing: { multiplier: 0 }",
+        "timing: { multiplier: 1.5 }",
+        "timing: { multiplier: 3, grace: 20s }",
+    ] {
+        assert!(parse(&base_with(&[line])).is_err(), "{line}");
+    }
+}

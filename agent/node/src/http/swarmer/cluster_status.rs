@@ -6,8 +6,8 @@ use serde::Serialize;
 use swarmer_api::responses::Ca;
 use swarmer_cluster::store::{Answer, NO_LEADER, Question, StatusReport};
 use swarmer_core::model::{
-    CheckStatus, ClusterStatus, Finding, Member, MemberStatus, MemberSummary, NodeId, Topic,
-    duration, facts, is_reserved,
+    CheckStatus, ClusterStatus, Finding, Member, MemberStatus, MemberSummary, NodeId, SlowServers,
+    Topic, duration, facts, is_reserved,
 };
 use swarmer_core::state::State;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint, read};
@@ -90,11 +90,12 @@ async fn status_without_findings(api: &Api) -> ClusterStatus {
             Some(NO_LEADER.to_owned()),
         );
     }
-    let (report, problem) = match tokio::time::timeout(PATIENCE, ask(api)).await {
+    let patience = clock::scaled(PATIENCE);
+    let (report, problem) = match tokio::time::timeout(patience, ask(api)).await {
         Ok(Ok(report)) => (report, None),
         Ok(Err(problem)) => (StatusReport::default(), Some(problem)),
         Err(_) => {
-            let problem = format!("the leader did not answer within {PATIENCE:?}");
+            let problem = format!("the leader did not answer within {patience:?}");
             (StatusReport::default(), Some(problem))
         }
     };
@@ -260,9 +261,18 @@ fn view(api: &Api, state: &State, report: &StatusReport, problem: Option<String>
             .into_iter()
             .map(|(id, rollback)| (name(&id), rollback))
             .collect(),
+        slow_servers: slow_servers(api, report),
         removed: api.store().removal().filter(|_| leader.is_none()),
         problem,
     }
+}
+
+fn slow_servers(api: &Api, report: &StatusReport) -> Option<SlowServers> {
+    let Some(leader) = report.leader else {
+        return api.store().latencies.lock().slow_servers.clone();
+    };
+    let lease = report.leases.iter().find(|lease| lease.node == leader)?;
+    serde_json::from_str(lease.report.get(facts::SLOW_SERVERS)?).ok()
 }
 
 fn member_view(

@@ -27,6 +27,7 @@ pub(super) fn text(metrics: &[Metric]) -> Reply {
 pub(super) async fn all(api: &Api) -> Vec<Metric> {
     let mut all = Vec::from(of_this_agent(api));
     all.extend(of_the_cluster(api));
+    all.extend(latencies(api));
     all.extend(certificates(api));
     let status = cluster_status(api).await;
     all.push(findings(&status));
@@ -95,6 +96,27 @@ fn of_the_cluster(api: &Api) -> [Metric; 4] {
         Metric::gauge("swarmer_leader_contact_seconds", age)
             .with(&[], contact.millis() as f64 / 1000.0),
         Metric::gauge("swarmer_members", "Members by status").by("status", members),
+    ]
+}
+
+/// Only servers measure these all the time.
+fn latencies(api: &Api) -> Vec<Metric> {
+    let latencies = api.store().latencies.lock().clone();
+    let Some((fsyncs, fsync_time)) = latencies.fsyncs else {
+        return Vec::new();
+    };
+    let help = "Latest round trip from this server to another server";
+    let mut round_trips = Metric::gauge("swarmer_raft_round_trip_seconds", help);
+    for (server, round_trip) in &latencies.round_trips {
+        round_trips = round_trips.with(&[("node", server)], round_trip.as_secs_f64());
+    }
+    let help = "Time spent writing and syncing the Raft log";
+    vec![
+        round_trips,
+        Metric::counter("swarmer_raft_fsyncs_total", "Fsyncs of the Raft log")
+            .with(&[], fsyncs as f64),
+        Metric::counter("swarmer_raft_fsync_seconds_total", help)
+            .with(&[], fsync_time.as_secs_f64()),
     ]
 }
 
