@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
+use harness::place::Place;
 use harness::process::Process;
 use harness::wait::until;
 use serde_json::Value;
@@ -74,6 +75,7 @@ pub(crate) type Programs = BTreeMap<Product, PathBuf>;
 pub(crate) struct Node {
     pub(crate) name: String,
     pub(crate) address: Ipv4Addr,
+    pub(crate) place: Place,
     pub(crate) process: Process,
 }
 

@@ -70,12 +70,16 @@ pub(crate) fn measure(bench: &mut Bench) -> Result<()> {
                     .line(SECTION, fault.name(), "ms", Better::Less, target);
                 line.add(product, time.as_secs_f64() * 1000.0);
             }
-            let time = writes_again(bench, product)?;
-            let name = "kill -9 of the leader, a write succeeds";
-            let line = bench
-                .figures
-                .line(SECTION, name, "ms", Better::Less, Some(1500.0));
-            line.add(product, time.as_secs_f64() * 1000.0);
+            for (signal, name) in [
+                (Signal::KILL, "kill -9 of the leader, a write succeeds"),
+                (Signal::STOP, "SIGSTOP of the leader, a write succeeds"),
+            ] {
+                let time = writes_again(bench, product, signal)?;
+                let line = bench
+                    .figures
+                    .line(SECTION, name, "ms", Better::Less, Some(1200.0));
+                line.add(product, time.as_secs_f64() * 1000.0);
+            }
         }
     }
     Ok(())
@@ -151,12 +155,12 @@ fn wait_gone(server: std::net::SocketAddr, name: &str, address: Ipv4Addr) -> Res
     anyhow::bail!("{server} still answers {address} after {TIMEOUT:?}")
 }
 
-fn writes_again(bench: &Bench, product: Product) -> Result<Duration> {
-    let mut cluster = settled(bench, product, Shape::servers_only())?;
+fn writes_again(bench: &Bench, product: Product, signal: Signal) -> Result<Duration> {
+    let cluster = settled(bench, product, Shape::servers_only())?;
     std::thread::sleep(SETTLE);
     let leader = cluster.leader()?;
     let other = (leader + 1) % cluster.servers;
-    cluster.nodes[leader].process.kill()?;
+    cluster.nodes[leader].process.signal(signal)?;
     let start = Instant::now();
     let address = cluster.nodes[other].at(HTTP);
     until("a write succeeds after the leader's death", TIMEOUT, || {

@@ -8,7 +8,9 @@ use std::process::Command;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result};
-use harness::process::{Process, child_command};
+use harness::lab::Lab;
+use harness::place::Place;
+use harness::process::Process;
 use serde_json::json;
 use swarmer_launcher::{Ports, Role, Settings};
 use tempfile::TempDir;
@@ -48,13 +50,37 @@ struct Plan {
 
 /// Starts a cluster; does not wait for it.
 pub(crate) fn start(product: Product, programs: &Programs, shape: Shape) -> Result<Cluster> {
+    let [a, b, c] = network();
+    let (addresses, places) = (1..=shape.servers + shape.workers)
+        .map(|host| (Ipv4Addr::new(a, b, c, host as u8), Place::Loopback))
+        .unzip();
+    start_at(product, programs, shape, addresses, places)
+}
+
+/// Starts a server on a new machine of `lab` for each of the names.
+pub(crate) fn start_in(
+    lab: &Lab,
+    machines: [&str; 3],
+    product: Product,
+    programs: &Programs,
+) -> Result<Cluster> {
+    let machines = machines.iter().map(|name| lab.machine(name));
+    let (addresses, places) = machines
+        .map(|machine| machine.map(|machine| (machine.address(), Place::Machine(machine))))
+        .collect::<Result<_>>()?;
+    start_at(product, programs, Shape::servers_only(), addresses, places)
+}
+
+fn start_at(
+    product: Product,
+    programs: &Programs,
+    shape: Shape,
+    addresses: Vec<Ipv4Addr>,
+    places: Vec<Place>,
+) -> Result<Cluster> {
     let dir = tempfile::Builder::new()
         .prefix("swarmer-bench-")
         .tempdir()?;
-    let [a, b, c] = network();
-    let addresses: Vec<Ipv4Addr> = (1..=shape.servers + shape.workers)
-        .map(|host| Ipv4Addr::new(a, b, c, host as u8))
-        .collect();
     let program = programs.get(&product);
     let program = program.with_context(|| format!("{} is not installed", product.name()))?;
     let plain = |address: &Ipv4Addr| {
@@ -100,10 +126,11 @@ pub(crate) fn start(product: Product, programs: &Programs, shape: Shape) -> Resu
         "dev.bench"
     };
     let started = Instant::now();
-    let nodes = plans.into_iter().map(|plan| {
+    let nodes = plans.into_iter().zip(places).map(|(plan, place)| {
         let log = dir.path().join(format!("{}.log", plan.name));
         Ok(Node {
-            process: spawn(program, &plan, &log)?,
+            process: spawn(&place, program, &plan, &log)?,
+            place,
             name: plan.name,
             address: plan.address,
         })
@@ -119,8 +146,8 @@ pub(crate) fn start(product: Product, programs: &Programs, shape: Shape) -> Resu
     })
 }
 
-fn spawn(program: &Path, plan: &Plan, log: &Path) -> Result<Process> {
-    let mut command = child_command(program);
+fn spawn(place: &Place, program: &Path, plan: &Plan, log: &Path) -> Result<Process> {
+    let mut command = place.command(program);
     command.args(&plan.arguments);
     Process::spawn(&plan.name, command, log)
 }

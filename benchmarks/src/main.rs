@@ -18,6 +18,7 @@ mod load;
 mod memory;
 mod proxy;
 mod sizes;
+mod slow_hosts;
 mod watchers;
 
 use std::path::{Path, PathBuf};
@@ -36,7 +37,8 @@ bench: measures Swarmer beside its peers, where those are installed
   --quick           medians of 3, short loads
   --rounds N        medians of N (default 5)
   --only LIST       of: formation,failure,disk,puts,gets,dns,idle,sizes,memory,watchers,
-                    proxy,proxy-posts,proxy-websockets,applications,failover,release (these six need root)
+                    slow-hosts,proxy,proxy-posts,proxy-websockets,applications,failover,release
+                    (these seven need root)
   --counts LIST     only these numbers of clients, workers or services
   --clients LIST    for puts and gets, of: go,own (default: both)
   --peers LIST      of: etcd,consul,dnsmasq,knotd,limit,haproxy,nginx,traefik,two-nodes,two-nginx,
@@ -125,9 +127,10 @@ fn main() -> ExitCode {
 fn run(options: Options) -> Result<()> {
     let mut bench = options.bench;
     type Section = fn(&mut Bench) -> Result<()>;
-    let sections: [(&str, Section); 16] = [
+    let sections: [(&str, Section); 17] = [
         ("formation", formation::measure),
         ("failure", failure::measure),
+        ("slow-hosts", slow_hosts::measure),
         ("disk", constant::measure_disk),
         ("puts", kv::measure_puts),
         ("gets", kv::measure_gets),
