@@ -9,6 +9,7 @@ pub mod access;
 pub mod alerts;
 pub mod audit;
 pub mod codes;
+pub mod daemon_json;
 pub mod deploys;
 pub mod disk_limits;
 pub mod disks;

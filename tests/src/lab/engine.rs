@@ -112,6 +112,12 @@ impl Engine {
         }
     }
 
+    /// Sends a signal to `dockerd`, but not to its containers.
+    pub fn signal(&self, signal: Signal) -> Result<()> {
+        let process = self.process.as_ref().context("the engine is not running")?;
+        process.signal_group(signal)
+    }
+
     /// Stops the engine as `systemctl stop docker` and a shutdown do.
     pub fn stop(&mut self) -> Result<()> {
         for arguments in unit::commands("ExecStop")? {

@@ -1,5 +1,6 @@
 //! A node that was cut off and comes back runs containers that the Swarm has replaced meanwhile.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use harness::phases::Phases;
 use harness::place::Place;
 use harness::process::{output, printed};
 use harness::{Cluster, needs, swarm, wait};
+use rustix::process::Signal;
 
 /// For engines to start, join and run tasks, and for the Swarm to give up a silent node.
 const SETTLES_WITHIN: Duration = Duration::from_secs(120);
@@ -20,9 +22,9 @@ const SERVICE: &str = "service create -d --no-resolve-image --name db --stop-gra
 
 /// The containers that have written, in the order of their lines; one that writes between two lines of
 /// another is there twice.
-fn writers(cluster: &Cluster) -> Result<Vec<String>> {
-    let Place::Machine(machine) = cluster.node("w1").place() else {
-        anyhow::bail!("w1 is on no machine");
+fn writers(cluster: &Cluster, node: &str) -> Result<Vec<String>> {
+    let Place::Machine(machine) = cluster.node(node).place() else {
+        anyhow::bail!("{node} is on no machine");
     };
     let file = machine.path("/var/lib/docker/volumes/data/_data/writers");
     let text = std::fs::read_to_string(file)?;
@@ -63,7 +65,7 @@ fn s5_two_containers_never_write_to_one_volume() -> Result<()> {
     let create: Vec<&str> = SERVICE.split_whitespace().chain([WRITER]).collect();
     cluster.engine("s1").docker(&create)?;
     cluster.wait("it writes", SETTLES_WITHIN, || {
-        ensure!(writers(&cluster)?.len() == 1);
+        ensure!(writers(&cluster, "w1")?.len() == 1);
         Ok(())
     })?;
 
@@ -74,7 +76,7 @@ fn s5_two_containers_never_write_to_one_volume() -> Result<()> {
     phases.phase("it comes back: a new container starts when the old one is gone");
     lab.heal_all()?;
     cluster.wait("the new container writes", SETTLES_WITHIN, || {
-        let writers = writers(&cluster)?;
+        let writers = writers(&cluster, "w1")?;
         ensure!(writers.len() > 1, "{writers:?}");
         Ok(())
     })?;
@@ -84,7 +86,7 @@ fn s5_two_containers_never_write_to_one_volume() -> Result<()> {
         Ok(())
     })?;
     worker_is("ready active")?;
-    let seen = writers(&cluster)?;
+    let seen = writers(&cluster, "w1")?;
     ensure!(
         seen.len() == 2,
         "they wrote together, and took turns {} times",
@@ -93,6 +95,77 @@ fn s5_two_containers_never_write_to_one_volume() -> Result<()> {
     cluster.wait("all is well", SETTLES_WITHIN, || {
         let text = printed(&output(&mut cluster.swarmer("s1", &["status"])?)?);
         ensure!(!text.contains("is paused in the Swarm"), "{text}");
+        Ok(())
+    })
+}
+
+#[test]
+fn v7_a_task_that_is_replaced_after_a_pause_waits_for_its_predecessor() -> Result<()> {
+    let name = "v7_a_task_that_is_replaced_after_a_pause_waits_for_its_predecessor";
+    if !needs::met(name, lab::ENGINE_NEEDS) {
+        return Ok(());
+    }
+    let lab = Arc::new(Lab::new()?);
+    let cluster = Cluster::of(1).in_lab(&lab).docker().prepare()?;
+    let docker = |line: &str| docker(&cluster, "s1", line);
+    // The agent keeps an operator's period. With this one, Swarm declares the node down within 5 s.
+    let address = cluster.node("s1").address();
+    docker(&format!(
+        "swarm init --advertise-addr {address} --dispatcher-heartbeat 1s"
+    ))?;
+    cluster.start_all()?;
+    cluster.wait(
+        "Docker starts tasks through the guard",
+        SETTLES_WITHIN,
+        || {
+            ensure!(docker("info --format {{.DefaultRuntime}}")?.trim() != "runc");
+            cluster.wait_serving()
+        },
+    )?;
+    cluster.engine("s1").import_busybox("busybox:test")?;
+    let service = SERVICE.replace("worker", "manager").replace("12s", "4s");
+    let create: Vec<&str> = service.split_whitespace().chain([WRITER]).collect();
+    cluster.engine("s1").docker(&create)?;
+    cluster.wait("it writes", SETTLES_WITHIN, || writers(&cluster, "s1"))?;
+
+    // After a pause, a heartbeat sometimes overtakes Swarm's expired timer.
+    cluster.wait("Swarm replaces the task", SETTLES_WITHIN, || {
+        if docker("service ps -q db")?.lines().count() == 1 {
+            cluster.node("s1").pause()?;
+            cluster.engine("s1").signal(Signal::STOP)?;
+            wait::sleep("the server stands still", Duration::from_secs(5));
+            cluster.engine("s1").signal(Signal::CONT)?;
+            cluster.node("s1").resume()?;
+            wait::sleep("Swarm's timers fire", Duration::from_secs(2));
+        }
+        ensure!(docker("service ps -q db")?.lines().count() > 1);
+        Ok(())
+    })?;
+    let turns = cluster.wait("only a new container writes", SETTLES_WITHIN, || {
+        ensure!(writers(&cluster, "s1")?.len() > 1 && docker("ps -q")?.lines().count() == 1);
+        writers(&cluster, "s1")
+    })?;
+    let containers: BTreeSet<&String> = turns.iter().collect();
+    ensure!(
+        containers.len() == turns.len(),
+        "they wrote together: {turns:?}"
+    );
+    cluster.wait("events explain the restart", SETTLES_WITHIN, || {
+        let events = cluster.node("s1").http_get("/v1/swarmer/events")?.text();
+        ensure!(events.contains("Swarm declared s1 down"), "{events}");
+        ensure!(
+            events.contains("waits for the previous container"),
+            "{events}"
+        );
+        Ok(())
+    })?;
+
+    // The change of the node wakes the agent.
+    docker("swarm update --dispatcher-heartbeat 5s")?;
+    docker("node update --label-add any=label s1")?;
+    cluster.wait("the only node gets a long period", SETTLES_WITHIN, || {
+        let period = docker("info --format {{.Swarm.Cluster.Spec.Dispatcher.HeartbeatPeriod}}")?;
+        ensure!(period.starts_with("1m"), "{period}");
         Ok(())
     })
 }

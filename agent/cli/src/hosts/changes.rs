@@ -6,9 +6,9 @@ use std::net::{IpAddr, Ipv4Addr};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use swarmer_core::config::Config;
+use swarmer_plan::daemon_json::{self, Additions, DaemonJson};
 use swarmer_plan::node_checks::config_file;
 
-use super::daemon_json::{self, Additions, DaemonJson};
 use super::etc_hosts;
 use super::facts::{Container, Docker, Engine, Facts, HostFirewall};
 use super::host_dns::{self, HostDns};

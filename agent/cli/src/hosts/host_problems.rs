@@ -4,8 +4,9 @@ use std::net::Ipv4Addr;
 
 use serde_json::Value;
 
+use swarmer_plan::daemon_json::{self, DaemonJson};
+
 use super::changes::{bridge, lacks_registry, overriding_flag, restarted_engine};
-use super::daemon_json::{self, DaemonJson};
 use super::etc_hosts;
 use super::facts::{Docker, Engine, Facts, HostFirewall, Port};
 use super::host_dns::{self, HostDns};

@@ -4,7 +4,6 @@
 pub(crate) mod addresses;
 pub(crate) mod candidate;
 pub mod changes;
-pub mod daemon_json;
 pub(crate) mod departure;
 pub mod etc_hosts;
 pub mod facts;

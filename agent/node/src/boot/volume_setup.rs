@@ -6,15 +6,17 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use swarmer_cluster::membership::leave::LeaveReason;
+use swarmer_core::config::SwarmMode;
 use swarmer_runtime::pki::tls;
 use swarmer_runtime::task::{Chain, clock};
 
-use super::agent::Agent;
+use super::agent::{Agent, SOCKET};
 use super::error::AgentError;
 use super::member::Joined;
+use crate::docker::RuntimeLoop;
 use crate::losses::LossesLoop;
 use crate::services;
-use crate::swarm::BeforeRestore;
+use crate::swarm::{BeforeRestore, HeartbeatLoop};
 use crate::volumes::backup_state::BackupReporter;
 use crate::volumes::{self, Context, Coordinator, Host, LocalRestic};
 
@@ -48,6 +50,16 @@ pub(super) fn start(joined: &Joined<'_>) -> Result<Option<Arc<Host>>, AgentError
     tasks.critical("folders of volumes", Arc::clone(&host).keep_up(shutdown()));
     let guard = Arc::clone(&host).guard(shutdown());
     tasks.critical("volume guard", guard.boxed());
+    if agent.config.docker.swarm != SwarmMode::Off {
+        let socket = agent.config.data_dir.join(SOCKET);
+        let runtime = RuntimeLoop::run(engine(), socket, shutdown());
+        tasks.critical("container runtime", runtime.boxed());
+    }
+    if agent.config.manages_swarm() {
+        let store = Arc::clone(&agent.store);
+        let heartbeat = HeartbeatLoop::run(agent.node.id, store, engine(), shutdown());
+        tasks.critical("Swarm heartbeat", heartbeat.boxed());
+    }
     if let (Some(authority), true) = (parts.authority.get(), agent.config.manages_swarm()) {
         let context = Context {
             node: agent.node.id,

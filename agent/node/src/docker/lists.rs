@@ -32,6 +32,10 @@ impl Filter {
         Self::ALL.and("service", names)
     }
 
+    pub fn ids(ids: &[&str]) -> Self {
+        Self::ALL.and("id", ids)
+    }
+
     /// The tasks on these nodes.
     pub fn nodes(ids: &[&str]) -> Self {
         Self::ALL.and("node", ids)

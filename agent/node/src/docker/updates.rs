@@ -7,7 +7,7 @@ use bollard::models::{EventMessage, EventMessageTypeEnum};
 use bollard::query_parameters::EventsOptionsBuilder;
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
-use serde_json::Value;
+use serde_json::{Value, json};
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::node::NodeView;
 use swarmer_runtime::task::clock;
@@ -36,17 +36,57 @@ fn updated(event: EventMessage) -> Option<Updated> {
     }
 }
 
+fn declared_down(event: EventMessage) -> Option<String> {
+    let actor = event.actor?;
+    let is_down = actor.attributes?.get("state.new")? == "down";
+    actor.id.filter(|_| is_down)
+}
+
 impl LocalEngine {
     /// Only managers get these events. The stream ends when the connection to the engine fails.
     pub async fn update_events(&self) -> Result<BoxStream<'static, Updated>, EngineError> {
+        let filters = HashMap::from([("type", vec!["service", "node"]), ("event", vec!["update"])]);
+        self.events_of(&filters, updated).await
+    }
+
+    /// Has one item for each change of a Swarm node, with the node's ID if Swarm has declared it down.
+    pub(crate) async fn node_events(
+        &self,
+    ) -> Result<BoxStream<'static, Option<String>>, EngineError> {
+        let filters = HashMap::from([("type", vec!["node"])]);
+        self.events_of(&filters, |event| Some(declared_down(event)))
+            .await
+    }
+
+    async fn events_of<T: Send + 'static>(
+        &self,
+        filters: &HashMap<&str, Vec<&str>>,
+        read: fn(EventMessage) -> Option<T>,
+    ) -> Result<BoxStream<'static, T>, EngineError> {
         let now = clock::wall().duration_since(UNIX_EPOCH).unwrap_or_default();
         let since = now.saturating_sub(OVERLAP).as_secs().to_string();
-        let filters = HashMap::from([("type", vec!["service", "node"]), ("event", vec!["update"])]);
-        let options = EventsOptionsBuilder::new().since(&since).filters(&filters);
+        let options = EventsOptionsBuilder::new().since(&since).filters(filters);
         let events = self.client().await?.events(Some(options.build()));
         let events = events.take_while(|event| std::future::ready(event.is_ok()));
-        let events = events.filter_map(|event| std::future::ready(event.ok().and_then(updated)));
+        let events = events.filter_map(move |event| std::future::ready(event.ok().and_then(read)));
         Ok(events.boxed())
+    }
+
+    /// Sets the Swarm's heartbeat period, if `change` returns a new one for the present one.
+    pub(crate) async fn change_heartbeat(
+        &self,
+        change: impl FnOnce(Duration) -> Option<Duration>,
+    ) -> Result<(), EngineError> {
+        let mut swarm = self.get("swarm inspect", "/swarm").await?;
+        let present = swarm["Spec"]["Dispatcher"]["HeartbeatPeriod"].as_u64();
+        let Some(period) = present.map(Duration::from_nanos).and_then(change) else {
+            return Ok(());
+        };
+        swarm["Spec"]["Dispatcher"]["HeartbeatPeriod"] = json!(period.as_nanos());
+        let path = format!("/swarm/update?version={}", swarm["Version"]["Index"]);
+        self.post("swarm update", &path, &swarm["Spec"]).await?;
+        tracing::info!("set the Swarm's heartbeat period to {} s", period.as_secs());
+        Ok(())
     }
 
     /// The IDs of the services whose update or rollback is in progress.

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use swarmer_plan::node_checks::{EngineDns, config_file};
 
-const PID_FILE: &str = "/run/docker.pid";
+use crate::docker::PID_FILE;
 
 #[derive(Default)]
 pub(super) struct EngineDnsReader {

@@ -10,6 +10,7 @@ mod events;
 mod failover;
 mod fence;
 mod hand_over;
+mod heartbeat;
 mod join_info;
 mod networks;
 mod node_settings;
@@ -32,6 +33,7 @@ use fence::Firewall;
 pub use fence::shut_ports;
 use futures_util::future::{BoxFuture, FutureExt as _, join};
 pub use hand_over::{HandOverError, Seat};
+pub(crate) use heartbeat::HeartbeatLoop;
 pub use join_info::{
     FromServer, FromState, JoinInfo, JoinInfoError, forget_pause, newest_copy, offer_to,
     swarm_node_named,

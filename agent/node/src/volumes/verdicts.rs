@@ -1,15 +1,18 @@
 //! Asks the cluster whether this node's directories are the right ones, and answers that question on servers.
 
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 use swarmer_cluster::store::{Answer, Question, Store};
 use swarmer_core::model::{NewEvent, NodeId, Requester, Role, Subject};
 use swarmer_plan::swarm::NODES;
+use swarmer_plan::volumes::start_guard::StartRequest;
 use swarmer_plan::volumes::{
     DirectoryCheck, DirectoryRequest, PINS, StoppedTask, VOLUMES, Verdict,
 };
 use swarmer_runtime::task::clock;
 
 use super::error::{Result, refused};
-use super::pinning;
+use super::{pinning, start_guard};
 use crate::docker::LocalEngine;
 
 /// Whether any server knows the question. A worker would otherwise try one server after another in vain.
@@ -28,8 +31,28 @@ pub(super) async fn ask(
     request: &DirectoryRequest,
 ) -> Result<Vec<Verdict>> {
     if store.is_replica() {
-        return decide(store, engine, node, request).await;
+        return Ok(serde_json::from_value(
+            decide(store, engine, node, request).await?,
+        )?);
     }
+    ask_server(store, request).await
+}
+
+/// Forwards the request of this node's start guard. `manager` is this node's engine if it manages the Swarm.
+pub(crate) async fn ask_about_start(
+    store: &Store,
+    manager: Option<&LocalEngine>,
+    node: NodeId,
+    request: StartRequest,
+) -> Result<Value> {
+    let request = DirectoryRequest::Start(request);
+    match manager {
+        Some(engine) => decide(store, engine, node, &request).await,
+        None => ask_server(store, &request).await,
+    }
+}
+
+async fn ask_server<T: DeserializeOwned>(store: &Store, request: &DirectoryRequest) -> Result<T> {
     let question = Question::Directories(serde_json::to_string(request)?);
     match store.leader()?.ask(question).await? {
         Answer::Volumes(text) => Ok(serde_json::from_str(&text)?),
@@ -44,8 +67,8 @@ pub(crate) async fn answer_directories(
     node: NodeId,
     request: &str,
 ) -> Result<Answer> {
-    let verdicts = decide(store, engine, node, &serde_json::from_str(request)?).await?;
-    Ok(Answer::Volumes(serde_json::to_string(&verdicts)?))
+    let answer = decide(store, engine, node, &serde_json::from_str(request)?).await?;
+    Ok(Answer::Volumes(answer.to_string()))
 }
 
 async fn decide(
@@ -53,8 +76,11 @@ async fn decide(
     engine: &LocalEngine,
     node: NodeId,
     request: &DirectoryRequest,
-) -> Result<Vec<Verdict>> {
-    store.linearize().await?;
+) -> Result<Value> {
+    // Swarm starts tasks while Raft has no leader, so their guards need an answer then too.
+    if !matches!(request, DirectoryRequest::Start(_)) {
+        store.linearize().await?;
+    }
     let state = store.state();
     let (volumes, _) = VOLUMES.read_or_default(&state)?;
     let (pins, _) = PINS.read_or_default(&state)?;
@@ -73,13 +99,18 @@ async fn decide(
                 false => Vec::new(),
             };
             let all = directories.iter();
-            Ok(all.map(|one| check.verdict(one, &services)).collect())
+            Ok(all
+                .map(|one| json!(check.verdict(one, &services)))
+                .collect())
         }
         DirectoryRequest::Stopped(task) => {
             pinning::change(store, |pins| check.record(pins, task, check.now)).await?;
             let event = stop_event(task, &state.name_of(node));
             store.add_event(Requester::Agent, event).await;
-            Ok(Vec::new())
+            Ok(json!([]))
+        }
+        DirectoryRequest::Start(start) => {
+            Ok(start_guard::answer(store, engine, node, start).await?)
         }
     }
 }

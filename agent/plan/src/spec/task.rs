@@ -19,6 +19,10 @@ const REPLACING: [&str; 5] = [
     "LogDriver",
 ];
 
+/// The error of a task that the start guard has not let start.
+pub const START_CANCELLED: &str =
+    "the start was cancelled while the task waited for its predecessor";
+
 /// A task's state or desired state, in the order of its life cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -99,10 +103,14 @@ impl<'o> TaskView<'o> {
         TaskState::parse(self.state_name())
     }
 
-    /// The state in Docker's words, with one correction. When a volume is moved or restored, its node loses its
-    /// label, and Swarm then calls even a job's task that had completed there rejected.
+    /// The state in Docker's words, with two corrections. When a volume is moved or restored, its node loses its
+    /// label, and Swarm then calls even a job's task that had completed there rejected. Swarm also calls a task failed
+    /// whose start the guard has cancelled.
     pub fn state_name(self) -> &'o str {
         let status = &self.json["Status"];
+        if string(&status["Err"]).contains(START_CANCELLED) {
+            return "shutdown";
+        }
         let container = &status["ContainerStatus"];
         let has_exited = !string(&container["ContainerID"]).is_empty() && container["PID"] == 0;
         let is_evicted = status["Message"] == "task rejected by constraint enforcer";
@@ -112,7 +120,7 @@ impl<'o> TaskView<'o> {
         }
     }
 
-    /// The state without the correction of [`Self::state_name`].
+    /// The state without the corrections of [`Self::state_name`].
     pub fn raw_state(self) -> TaskState {
         TaskState::parse(string(&self.json["Status"]["State"]))
     }

@@ -8,6 +8,7 @@ mod dropped;
 mod failover;
 mod forward;
 mod generation;
+pub mod heartbeat;
 mod leader_plan;
 pub mod leadership;
 mod networks;

@@ -6,6 +6,7 @@ use swarmer_core::model::NodeId;
 
 use super::pin_records::{Pins, StrayTask};
 use super::records::{Volume, VolumeRequest, Volumes};
+use super::start_guard::StartRequest;
 use crate::spec::one_off::is_run;
 use crate::spec::pins::ServiceVolumes;
 
@@ -42,12 +43,14 @@ pub struct StoppedTask {
     pub set_aside: Option<String>,
 }
 
-/// What a node sends to a server. The answer is one [`Verdict`] for each directory.
+/// What a node sends to a server. The answer is one [`Verdict`] for each directory, except to a `Start`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DirectoryRequest {
     Check(Vec<Directory>),
     Stopped(StoppedTask),
+    /// Any server newer than 0.5.0 answers.
+    Start(StartRequest),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

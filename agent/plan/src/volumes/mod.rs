@@ -33,6 +33,7 @@ mod scheduler;
 mod separate_restore;
 mod stack_pins;
 mod stacks;
+pub mod start_guard;
 mod summary;
 mod undone_jobs;
 mod view;

@@ -2,8 +2,10 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
-use std::path::Path;
+use std::os::unix::fs::{
+    DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, chown,
+};
+use std::path::{Path, PathBuf};
 
 use super::error::DiskError;
 
@@ -19,6 +21,29 @@ pub fn replace(path: &Path, bytes: &[u8], mode: u32) -> Result<(), DiskError> {
 pub fn replace_user_file(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     let suffix = std::process::id().to_string();
     Ok(replace_through(&suffix, path, bytes, mode)?)
+}
+
+/// Follows symbolic links, also to a file that does not exist yet.
+#[must_use]
+pub fn link_target(path: &Path) -> PathBuf {
+    fs::canonicalize(path).unwrap_or_else(|_| match (fs::read_link(path), path.parent()) {
+        (Ok(link), Some(directory)) => directory.join(link),
+        _ => path.to_owned(),
+    })
+}
+
+/// Replaces or creates a configuration file of the user. Symbolic links to it, its owner and its mode are kept.
+pub fn edit(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let path = link_target(path);
+    let Ok(before) = fs::metadata(&path) else {
+        return Ok(replace(&path, bytes, 0o644)?);
+    };
+    match replace(&path, bytes, before.mode() & 0o7777).map_err(io::Error::from) {
+        Ok(()) => chown(&path, Some(before.uid()), Some(before.gid())),
+        // A file that is a mount point cannot be replaced.
+        Err(error) if error.kind() == ErrorKind::ResourceBusy => fs::write(&path, bytes),
+        Err(error) => Err(error),
+    }
 }
 
 fn replace_through(suffix: &str, path: &Path, bytes: &[u8], mode: u32) -> Result<(), DiskError> {

@@ -8,7 +8,7 @@ use swarmer_cli::client::connect::{Common, NODE_CONFIG};
 
 use super::effect::Effect;
 use super::{agent, complete, exit, restore};
-use crate::systemd::{engine_unit, package_unit};
+use crate::systemd::{engine_unit, package_unit, task_starting};
 use crate::{console, demo, host, replication, service};
 
 #[derive(Subcommand)]
@@ -32,6 +32,9 @@ pub(super) enum LinuxCommand {
     /// Remove this node's containers from DNS before the Docker Engine stops
     #[command(hide = true)]
     EngineStopping(engine_unit::Arguments),
+    /// Delay the start of a task's container until its predecessor has stopped
+    #[command(hide = true)]
+    TaskStarting(task_starting::Arguments),
     /// Wait until this node's agent is healthy
     #[command(hide = true)]
     AgentWhole(package_unit::Arguments),
@@ -59,6 +62,7 @@ pub(super) fn run(command: LinuxCommand, effect: Effect, common: &Common) -> Exi
         LinuxCommand::EngineStopping(arguments) => complete(effect, common, |connect| {
             Box::pin(async move { engine_unit::stopping(&arguments, connect).await })
         }),
+        LinuxCommand::TaskStarting(arguments) => return task_starting::main(&arguments),
         LinuxCommand::AgentWhole(arguments) => complete(effect, common, |connect| {
             Box::pin(async move { package_unit::run(&arguments, connect).await })
         }),

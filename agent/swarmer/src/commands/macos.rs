@@ -28,6 +28,8 @@ pub(super) enum LinuxCommand {
     #[command(hide = true)]
     EngineStopping(Ignored),
     #[command(hide = true)]
+    TaskStarting(Ignored),
+    #[command(hide = true)]
     AgentWhole(Ignored),
     #[command(hide = true)]
     Replication(Ignored),
@@ -56,6 +58,7 @@ impl LinuxCommand {
             ),
             Self::EngineStarting(_) => ("engine-starting", ON_A_NODE),
             Self::EngineStopping(_) => ("engine-stopping", ON_A_NODE),
+            Self::TaskStarting(_) => ("task-starting", ON_A_NODE),
             Self::AgentWhole(_) => ("agent-whole", ON_A_NODE),
             Self::Replication(_) => ("replication", ON_A_NODE),
             Self::Host(_) => ("host", ON_A_NODE),

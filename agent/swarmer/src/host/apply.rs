@@ -3,9 +3,9 @@
 use swarmer_cli::client::connect::NODE_CONFIG;
 use swarmer_cli::failure::Failure;
 use swarmer_cli::hosts::changes::{self, Change, DATA_ROOT_DROP_IN};
-use swarmer_cli::hosts::daemon_json;
 use swarmer_cli::hosts::protocol::{Apply, Setup};
 use swarmer_core::config::Config;
+use swarmer_plan::daemon_json;
 use tokio::runtime::Runtime;
 
 use super::inspect::{AGENT_UNIT, OTHER_UNITS};

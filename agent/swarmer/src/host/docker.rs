@@ -5,9 +5,10 @@ use std::path::Path;
 use serde_json::Value;
 use swarmer_cli::failure::Failure;
 use swarmer_cli::hosts::changes::needs_start;
-use swarmer_cli::hosts::daemon_json::{self, Additions, DaemonJson};
 use swarmer_cli::hosts::facts::{Container, Docker, Engine, Swarm};
 use swarmer_core::config::encode_like;
+use swarmer_plan::daemon_json::{self, Additions, DaemonJson};
+use swarmer_runtime::disk;
 use swarmer_runtime::http_client::{AgentClient, Answer, Request, Target};
 use swarmer_runtime::task;
 use tokio::runtime::Runtime;
@@ -163,7 +164,7 @@ fn parse(text: Option<&str>) -> Result<DaemonJson, Failure> {
 /// Writes daemon.json in the encoding that it has, or deletes it.
 fn write_settings(text: Option<&str>) -> Result<(), Failure> {
     let Some(text) = text else {
-        return files::remove(files::target(Path::new(daemon_json::PATH)));
+        return files::remove(disk::link_target(Path::new(daemon_json::PATH)));
     };
     let before = files::read(daemon_json::PATH)?.unwrap_or_default();
     files::edit(daemon_json::PATH, &encode_like(&before, text))
@@ -192,6 +193,13 @@ pub(super) fn add_settings(wanted: Additions, record: &mut Record) -> Result<(),
     record.outdated_engine = invocation();
     record.save()?;
     write_settings(Some(&edited))
+}
+
+/// Removes the agent's runtime wrapper from daemon.json. The engine keeps using the wrapper until its next start.
+pub(super) fn remove_runtime() -> Result<(), Failure> {
+    let file = parse(files::text(daemon_json::PATH)?.as_deref())?;
+    file.without_runtime()
+        .map_or(Ok(()), |text| write_settings(Some(&text)))
 }
 
 /// What [`remove_settings`] would write, or `None` if it would change nothing.

@@ -2,8 +2,8 @@
 
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
 
 use swarmer_cli::failure::Failure;
 use swarmer_core::config::decode;
@@ -29,14 +29,6 @@ pub(super) fn lossy(path: impl AsRef<Path>) -> String {
     String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
 }
 
-/// Follows symbolic links, also to a file that does not exist yet.
-pub(super) fn target(path: &Path) -> PathBuf {
-    fs::canonicalize(path).unwrap_or_else(|_| match (fs::read_link(path), path.parent()) {
-        (Ok(link), Some(directory)) => directory.join(link),
-        _ => path.to_owned(),
-    })
-}
-
 /// Writes one of Swarmer's own files.
 pub(super) fn write(path: impl AsRef<Path>, bytes: &[u8], mode: u32) -> Result<(), Failure> {
     let path = path.as_ref();
@@ -46,17 +38,8 @@ pub(super) fn write(path: impl AsRef<Path>, bytes: &[u8], mode: u32) -> Result<(
 
 /// Changes a file of the user. Symbolic links to it, its owner and its mode are kept.
 pub(super) fn edit(path: impl AsRef<Path>, bytes: &[u8]) -> Result<(), Failure> {
-    let path = target(path.as_ref());
-    let Ok(before) = fs::metadata(&path) else {
-        return write(&path, bytes, 0o644);
-    };
-    let replaced = disk::replace(&path, bytes, before.mode() & 0o7777).map_err(io::Error::from);
-    let written = match replaced {
-        Ok(()) => chown(&path, Some(before.uid()), Some(before.gid())),
-        // A file that is a mount point cannot be replaced.
-        Err(error) if error.kind() == ErrorKind::ResourceBusy => fs::write(&path, bytes),
-        Err(error) => Err(error),
-    };
+    let path = disk::link_target(path.as_ref());
+    let written = make_parent(&path).and_then(|()| disk::edit(&path, bytes));
     written.map_err(|error| Failure::file("write", path.display(), error))
 }
 
@@ -77,7 +60,7 @@ fn make_parent(path: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::symlink;
+    use std::os::unix::fs::{MetadataExt as _, symlink};
 
     use super::*;
 

@@ -6,9 +6,9 @@ use std::fs::File;
 
 use serde::{Deserialize, Serialize};
 use swarmer_cli::failure::Failure;
-use swarmer_cli::hosts::daemon_json::Additions;
 use swarmer_cli::hosts::facts::Container;
 use swarmer_cli::hosts::protocol::LOCK;
+use swarmer_plan::daemon_json::Additions;
 
 use super::{files, report};
 

@@ -13,6 +13,7 @@ use swarmer_cli::hosts::host_dns::{self, HostDns, PATH_UNIT, RESOLV_CONF, SERVIC
 use swarmer_cli::hosts::protocol::Setup;
 use swarmer_cli::hosts::resolved::RESOLVED_DROP_IN;
 use swarmer_core::config::Config;
+use swarmer_runtime::disk;
 use swarmer_runtime::task::clock;
 
 use super::files;
@@ -32,7 +33,9 @@ pub(super) fn inspect() -> Resolver {
     Resolver {
         resolv_conf: files::lossy(RESOLV_CONF),
         hosts: files::lossy(etc_hosts::PATH),
-        target: files::target(Path::new(RESOLV_CONF)).display().to_string(),
+        target: disk::link_target(Path::new(RESOLV_CONF))
+            .display()
+            .to_string(),
         resolved_conf: program::is_active(RESOLVED).then(resolved_conf),
         uses_nss_resolve: sources.any(|source| source == "resolve"),
         is_read_only: is_read_only(RESOLV_CONF),
@@ -94,7 +97,7 @@ pub(super) fn repair() -> Result<(), Failure> {
 }
 
 fn is_resolveds_file() -> bool {
-    files::target(Path::new(RESOLV_CONF)).starts_with(host_dns::RESOLVED_FILES)
+    disk::link_target(Path::new(RESOLV_CONF)).starts_with(host_dns::RESOLVED_FILES)
 }
 
 fn add_agent() -> Result<(), Failure> {

@@ -4,11 +4,12 @@ use std::path::Path;
 
 use swarmer_cli::client::connect::{Common, Connect, NODE_CONFIG};
 use swarmer_cli::failure::Failure;
+use swarmer_cli::hosts::changes;
 use swarmer_cli::hosts::protocol::{Backup, BackupSource, Progress, Restore};
-use swarmer_cli::hosts::{changes, daemon_json};
 use swarmer_core::model::Role;
 use swarmer_node::docker::LocalEngine;
 use swarmer_node::restore::{Installed, Machine, OnStep, WorkDirectory};
+use swarmer_plan::daemon_json;
 use swarmer_plan::network::encryption::ENCRYPTION;
 use swarmer_runtime::http_client::{AgentClient, Target};
 

@@ -11,6 +11,7 @@ use swarmer_cli::hosts::protocol::Undo;
 use swarmer_core::config::Config;
 use swarmer_node::firewall::isolation;
 use swarmer_node::restore::Installed;
+use swarmer_plan::daemon_json::RUNTIME_WRAPPER;
 use swarmer_plan::network::probes;
 use swarmer_plan::restore::rehearsal;
 use swarmer_runtime::task::{self, Chain};
@@ -104,7 +105,11 @@ impl Step {
             Self::RemoveAgent => remove_agent(runtime, record),
             Self::RestoreDaemonJson => docker::remove_settings(record),
             Self::RestartDocker(_) => {
+                let restarts = docker::is_outdated(record);
                 docker::restart(runtime, record)?;
+                if restarts {
+                    files::remove(RUNTIME_WRAPPER)?;
+                }
                 docker::start_containers(runtime, record)
             }
             Self::RemovePackage => apt::purge("swarmer"),
@@ -133,6 +138,7 @@ fn remove_agent(runtime: &Runtime, record: &Record) -> Result<(), Failure> {
             program::systemctl(&["stop", unit])?;
         }
     }
+    docker::remove_runtime()?;
     let text = files::text(NODE_CONFIG)?;
     let config = text
         .as_ref()

@@ -1,4 +1,5 @@
-//! Hidden commands that the package's systemd units run.
+//! Hidden commands that the package's systemd units and Docker's runtime wrapper run.
 
 pub(crate) mod engine_unit;
 pub(crate) mod package_unit;
+pub(crate) mod task_starting;

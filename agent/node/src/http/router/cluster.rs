@@ -95,6 +95,8 @@ pub(super) fn members_and_machines() -> Vec<Endpoint> {
             .on("PUT", this_agent::engine_starting).says("Checks that this node's Docker Engine can start safely, and moves its Swarm state aside if the Swarm was recovered while Docker was stopped; called by Docker's systemd unit"),
         operator("/v1/swarmer/engine/stopping")
             .on("PUT", this_agent::engine_stopping).says("Removes this node's containers from DNS and transfers the Swarm leadership before the Docker Engine stops; called by Docker's systemd unit"),
+        operator("/v1/swarmer/engine/task-starting")
+            .on("PUT", this_agent::task_starting).says("Returns whether a task on this node must wait for its predecessor, or records that it waits; called by Docker's runtime wrapper").body(r#"{"check": {"task": "ID", "others": ["ID"]}}"#),
         operator("/v1/swarmer/agent-log/{node}")
             .on("GET", this_agent::last_lines).says("Returns this agent's most recent log lines; the node in the path must be the node that receives the request"),
         operator("/v1/swarmer/log-level")

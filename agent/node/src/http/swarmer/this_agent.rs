@@ -10,6 +10,7 @@ use swarmer_http::base::{Object, Outcome, Problem, Reply, Request};
 use super::log_lines::{self, Wanted};
 use crate::http::Api;
 use crate::machine::log;
+use crate::volumes::ask_about_start;
 
 /// The Docker Engine is about to start: answers when it may.
 pub(crate) async fn engine_starting(api: Api) -> Outcome {
@@ -30,6 +31,15 @@ pub(crate) async fn engine_stopping(api: Api) -> Outcome {
     };
     tokio::join!(take_containers_out_of_dns(&api), hand_over).0?;
     Ok(Reply::empty())
+}
+
+/// A task's container is about to start beside another container of its service.
+pub(crate) async fn task_starting(api: Api, request: Request) -> Outcome {
+    let start = serde_json::from_slice(&request.body).map_err(Problem::bad)?;
+    let manager = api.parts().manager().ok();
+    let answer = ask_about_start(api.store(), manager, api.node().id, start);
+    let answer = Box::pin(answer).await.map_err(Problem::failed)?;
+    Ok(Reply::json(request.pretty(), &answer))
 }
 
 async fn take_containers_out_of_dns(api: &Api) -> Result<(), Problem> {
