@@ -53,6 +53,7 @@ struct Run {
     patience: Duration,
     begun: Instant,
     count: AtomicU64,
+    completed: AtomicU64,
     over: AtomicBool,
 }
 
@@ -102,6 +103,7 @@ impl Run {
                 end,
             });
             ensure!(is_known);
+            self.completed.fetch_add(1, Ordering::Relaxed);
         }
         Ok(())
     }
@@ -142,6 +144,7 @@ pub(crate) fn checked(
         patience: PATIENCE * hosts.slowdown,
         begun: Instant::now(),
         count: AtomicU64::new(0),
+        completed: AtomicU64::new(0),
         over: AtomicBool::new(false),
     };
     let history: Vec<Operation> = thread::scope(|scope| {
@@ -152,7 +155,7 @@ pub(crate) fn checked(
         });
         let clients: Vec<_> = clients.collect();
         // A busy machine needs more rounds for enough operations.
-        let is_short = || run.count.load(Ordering::Relaxed) < 2 * hosts.operations;
+        let is_short = || run.completed.load(Ordering::Relaxed) < hosts.operations;
         let mut needed = (0..rounds * 10).take_while(|round| *round < rounds || is_short());
         let disturbed = needed.try_for_each(|_| disturb(cluster, hosts, &mut faults));
         run.over.store(true, Ordering::Relaxed);
@@ -162,7 +165,7 @@ pub(crate) fn checked(
         disturbed.map(|()| seen.collect())
     })?;
     eprintln!("    {} operations", history.len());
-    ensure!(history.iter().filter(|one| one.end > 0).count() as u64 > hosts.operations);
+    ensure!(run.completed.load(Ordering::Relaxed) >= hosts.operations);
     let mut checker = Command::new(binary::target_directory()?.join(CHECKER));
     with_input(&mut checker, &serde_json::to_vec(&history)?)
 }
