@@ -80,6 +80,7 @@ fn distant_servers_commit_and_elect() -> Result<()> {
             "{status}"
         );
         ensure!(!status.contains("swarmer recover"), "{status}");
+        ensure!(status.contains("3 of 3 servers are reachable"), "{status}");
         Ok(())
     })
 }

@@ -89,7 +89,7 @@ async fn render(status: &ClusterStatus, connect: &Connect<'_>) -> Result<String,
     // Without a leader, the members are probed from here.
     let answering = match has_leader(status) {
         true => None,
-        false => Some(reach::answering(&status.members).await),
+        false => Some(reach::answering(status).await),
     };
     Ok(status_text::render(status, answering.as_deref()))
 }

@@ -66,7 +66,7 @@ async fn of_removal_now(api: &Api, node: &str, how: Removal) -> Impact {
     }
     let (unconfirmed, answering) = (
         unconfirmed(&status, waited),
-        reach::answering(&status.members).await,
+        reach::answering(&status).await,
     );
     for (member, answers) in status.members.iter_mut().zip(answering) {
         let is_lost = !answers
