@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use swarmer_core::model::{LeaseEvent, NewEvent, Op, Subject};
 use swarmer_core::state::State;
 use swarmer_plan::leases::flapping;
-use swarmer_plan::leases::table::Timing;
+use swarmer_plan::leases::table::{LeaseTable, Timing};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
 use super::absent;
@@ -19,6 +19,9 @@ const TICK: Duration = Duration::from_millis(200);
 /// A quarter of a lease without a round counts as a pause of this server (L3), so short leases need more rounds.
 const ROUNDS_IN_A_LEASE: u32 = 10;
 const REAP_EVERY: Duration = Duration::from_secs(2);
+/// How often a new leader checks whether its followers have answered.
+const AWAIT_QUORUM: Duration = Duration::from_millis(25);
+
 struct Leases {
     context: LeaderContext,
     timing: Timing,
@@ -105,6 +108,10 @@ impl Leases {
     async fn look(&mut self) -> Result<Next, LeaderError> {
         if !self.context.lead() {
             return Ok(Next::OnTick);
+        }
+        if self.context.raft.quorum_age().is_none() {
+            self.context.memory.with_table(LeaseTable::await_quorum);
+            return Ok(Next::After(AWAIT_QUORUM));
         }
         let state = self.context.store.state();
         let (events, reap) = self.context.memory.with_table(|table, now| {

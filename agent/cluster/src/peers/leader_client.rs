@@ -418,7 +418,9 @@ impl Leader for LeaderClient {
         let since = |at: Instant| clock::now().saturating_duration_since(at);
         let confirmed = *self.confirmed.lock();
         let (leader, heard) = match &self.raft {
-            Some(raft) if raft.is_leader() => (Some(raft.id()), raft.quorum_age()),
+            Some(raft) if raft.is_leader() => {
+                (Some(raft.id()), raft.quorum_age().unwrap_or_default())
+            }
             Some(raft) => {
                 // During an election raft knows no leader.
                 let heard = self.memory.heard().map(|heard| heard.leader);

@@ -230,6 +230,12 @@ impl LeaseTable {
         events
     }
 
+    /// Replaces [`Self::plan`] until a quorum has answered a new leader. Renewals cannot find the leader before that,
+    /// so a long wait counts like a pause of the leader (L4).
+    pub fn await_quorum(&mut self, now: Duration) {
+        self.last_tick.get_or_insert(now);
+    }
+
     /// How long until the next lease expires, unless it is renewed. Counts from the last
     /// [`Self::plan`], so it is zero for one that has expired since.
     #[must_use]

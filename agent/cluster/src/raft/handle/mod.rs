@@ -278,9 +278,9 @@ impl Raft {
         }
     }
 
-    /// On the leader: how long ago a quorum last answered it; zero while that is not known.
+    /// On the leader: how long ago a quorum last answered it; `None` before the first answer.
     #[must_use]
-    pub fn quorum_age(&self) -> Duration {
+    pub fn quorum_age(&self) -> Option<Duration> {
         use openraft::Instant as _;
         let metrics = self.inner.metrics();
         let metrics = metrics.borrow_watched();
@@ -288,10 +288,9 @@ impl Raft {
         // acknowledged.
         let mut voters = metrics.membership_config.membership().voter_ids();
         if voters.all(|voter| voter == self.id()) {
-            return Duration::ZERO;
+            return Some(Duration::ZERO);
         }
-        let acked = metrics.last_quorum_acked;
-        acked.map_or(Duration::ZERO, |at| at.elapsed())
+        metrics.last_quorum_acked.map(|at| at.elapsed())
     }
 
     /// A node's RPC address in the raft membership.

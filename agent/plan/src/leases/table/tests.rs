@@ -285,6 +285,18 @@ fn l4_an_election_restarts_all_leases_except_the_previous_leaders() {
 }
 
 #[test]
+fn l4_leases_start_when_the_followers_know_their_slow_new_leader() {
+    let mut leader = Leader::elected(MemberStatus::Alive);
+    for _ in 0..30 {
+        leader.table.await_quorum(leader.now);
+        leader.now += TICK;
+    }
+    let known = leader.now;
+    leader.passes(2.5, None);
+    assert_eq!(leader.since(known), [(2, LeaseEvent::Lapsed)]);
+}
+
+#[test]
 fn l4_a_silent_node_gets_one_lease_and_not_one_per_election() {
     let mut again = Leader::elected(MemberStatus::Alive);
     let first = again.now;
