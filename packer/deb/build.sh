@@ -31,6 +31,9 @@ for unit in "$here"/*.service "$here"/*.path; do
     put 644 "$unit" "lib/systemd/system/$(basename "$unit")"
 done
 put 644 "$here/docker.conf" lib/systemd/system/docker.service.d/swarmer-agent.conf
+put 644 "$here/containerd.conf" lib/systemd/system/containerd.service.d/swarmer-agent.conf
+# The number lets an operator's drop-in, or `systemctl set-property`, override this one.
+put 644 "$here/system-slice.conf" lib/systemd/system/system.slice.d/10-swarmer.conf
 put 644 "$here/journald.conf" usr/lib/systemd/journald@swarmer-entry.conf.d/swarmer.conf
 put 755 "$here/failure-log" usr/lib/swarmer/failure-log
 put 755 "$here/drbd-handler" usr/lib/swarmer/drbd-handler

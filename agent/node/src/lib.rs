@@ -3,6 +3,7 @@
 
 mod alerts;
 pub mod boot;
+mod build_memory;
 pub mod deploys;
 mod disks;
 pub mod docker;

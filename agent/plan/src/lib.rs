@@ -8,6 +8,7 @@ mod state_tests;
 pub mod access;
 pub mod alerts;
 pub mod audit;
+pub mod build_memory;
 pub mod codes;
 pub mod daemon_json;
 pub mod deploys;

@@ -19,6 +19,7 @@ macro_rules! package_files {
 /// This machine runs the same `build.sh` as a release does, so the package has only one definition.
 const PACKAGE_FILES: &[(&str, &str)] = package_files![
     "build.sh",
+    "containerd.conf",
     "copyright",
     "docker.conf",
     "drbd-handler",
@@ -39,6 +40,7 @@ const PACKAGE_FILES: &[(&str, &str)] = package_files![
     "swarmer-replication.service",
     "swarmer.path",
     "swarmer.service",
+    "system-slice.conf",
 ];
 
 /// The same program always gives the same package, so that an interrupted upgrade can be resumed.
@@ -87,5 +89,22 @@ mod tests {
         found.sort();
         let embedded: Vec<&str> = PACKAGE_FILES.iter().map(|(name, _)| *name).collect();
         assert_eq!(found, embedded);
+    }
+
+    #[test]
+    fn the_slice_protects_as_much_memory_as_its_units() {
+        let megabytes = |text: &str| -> Option<u32> {
+            let (_, rest) = text.split_once("\nMemoryLow=")?;
+            Some(rest.split_once("M\n").unwrap().0.parse().unwrap())
+        };
+        let (mut slice, mut units) = (None, 0);
+        for (name, text) in PACKAGE_FILES {
+            if *name == "system-slice.conf" {
+                slice = megabytes(text);
+            } else {
+                units += megabytes(text).unwrap_or_default();
+            }
+        }
+        assert_eq!(slice, Some(units));
     }
 }

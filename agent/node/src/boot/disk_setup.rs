@@ -1,9 +1,10 @@
-//! Starts the loops that keep this node's disks from filling up.
+//! Starts the loops that keep this node's disks from filling up, and builds from filling its memory.
 
 use std::sync::Arc;
 
 use super::docker_setup;
 use super::member::Joined;
+use crate::build_memory::BuildMemoryGuard;
 use crate::disks::{Collector, EngineDisk, Monitor};
 use crate::registry::ExpiryLoop;
 
@@ -20,6 +21,8 @@ pub(super) fn start(joined: &Joined<'_>) {
     let engine = (has_own_host && config.docker.enabled)
         .then(|| (Arc::clone(&agent.engine), Arc::<EngineDisk>::default()));
     if let Some((engine, disk)) = engine.clone() {
+        let guard = BuildMemoryGuard::run(Arc::clone(&engine), shutdown.clone());
+        tasks.spawn("build memory", guard);
         let (store, report) = (Arc::clone(&agent.store), Arc::clone(&joined.report));
         let (node, data) = (agent.node.id, agent.disk.clone());
         let collector = Collector::new(node, engine, store, report, data, disk, grace);

@@ -24,6 +24,7 @@ const SLOW_TIMEOUT: Duration = Duration::from_mins(10);
 #[derive(Default)]
 pub struct Additions {
     pending: Mutex<Pending>,
+    build_began: Notify,
     build_ended: Notify,
 }
 
@@ -52,12 +53,21 @@ impl Additions {
     pub(super) fn begin_build(self: &Arc<Self>, image: &str) -> RunningBuild {
         let key = (clock::unix_millis(), image.to_owned());
         self.pending.lock().builds.insert(key.clone(), None);
+        self.build_began.notify_one();
         let additions = Arc::clone(self);
         RunningBuild { additions, key }
     }
 
     pub(super) fn record_pull(&self, image: &str) {
         self.pending.lock().pulls.insert(image.to_owned());
+    }
+
+    pub(crate) fn is_building(&self) -> bool {
+        self.pending.lock().builds.values().any(Option::is_none)
+    }
+
+    pub(crate) async fn build_began(&self) {
+        self.build_began.notified().await;
     }
 
     pub(crate) async fn build_ended(&self) {

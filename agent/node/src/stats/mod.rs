@@ -1,6 +1,6 @@
 //! Samples this node's usage into rings on its disk, and collects the samples of all nodes for a request.
 
-mod cgroups;
+pub(crate) mod cgroups;
 mod collector;
 mod ring;
 mod sampler;

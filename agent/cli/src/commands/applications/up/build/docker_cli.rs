@@ -7,13 +7,15 @@ use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::process::{ExitStatus, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use swarmer_compose::Build;
 use swarmer_compose::builds::identity::is_remote;
+use swarmer_core::model::size;
+use swarmer_plan::build_memory::reports_killed_step;
 use swarmer_runtime::http_client::Request;
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
@@ -39,6 +41,15 @@ pub(super) struct DockerCli {
     has_buildx: bool,
     /// Without a node's engine, docker uses the engine that the user has configured.
     node: Option<Engine>,
+}
+
+/// How a `docker` command has ended.
+#[derive(PartialEq)]
+enum Outcome {
+    Succeeded,
+    Failed,
+    /// A build has failed because one of its steps was killed.
+    StepKilled,
 }
 
 impl DockerCli {
@@ -101,21 +112,22 @@ impl DockerCli {
             .args(flags)
             .args(self.has_buildx.then_some("--load"));
         command.args(["--", &build.context]);
-        let status = self.wait(command).await?;
-        status.success().then_some(()).ok_or_else(|| {
-            Failure::not(
+        match (self.wait(command).await?, &self.node) {
+            (Outcome::Succeeded, _) => Ok(()),
+            (Outcome::StepKilled, Some(node)) => Err(out_of_memory(build, node).await),
+            _ => Err(Failure::not(
                 format!(
                     "the build of {} failed, so nothing was deployed",
                     build.name
                 ),
                 "Fix the error in the build's output above, and run the command again.",
-            )
-        })
+            )),
+        }
     }
 
     async fn execute(&self, command: Command, name: &str) -> Result<(), Failure> {
-        let status = self.wait(command).await?;
-        status.success().then_some(()).ok_or_else(|| {
+        let has_succeeded = self.wait(command).await? == Outcome::Succeeded;
+        has_succeeded.then_some(()).ok_or_else(|| {
             Failure::not(
                 format!("`docker {name}` failed, so nothing was deployed"),
                 "Docker's error is shown above.",
@@ -125,7 +137,7 @@ impl DockerCli {
 
     /// Runs a command and shows its messages. For a node, docker connects to a private Unix socket that is forwarded
     /// to the node, so the operator's key does not have to be in a file.
-    async fn wait(&self, mut command: Command) -> Result<ExitStatus, Failure> {
+    async fn wait(&self, mut command: Command) -> Result<Outcome, Failure> {
         let failed = |error| Failure::file("run", "docker", error);
         let Some(node) = &self.node else {
             return show(command).await.map_err(failed);
@@ -145,7 +157,7 @@ impl DockerCli {
         // After `docker buildx install`, a build would otherwise use the builder that the user has selected.
         command.env("BUILDX_BUILDER", "default");
         tokio::select! {
-            status = show(command) => status.map_err(failed),
+            outcome = show(command) => outcome.map_err(failed),
             Err(error) = forward(&listener, node) => Err(failed(error)),
             failure = Box::pin(lose_contact(node)) => Err(failure),
         }
@@ -242,15 +254,40 @@ fn configures_docker(name: &str, value: &str) -> bool {
 }
 
 /// Copies a command's standard error to ours, line by line, so that the progress line does not overwrite it.
-async fn show(mut command: Command) -> io::Result<ExitStatus> {
+async fn show(mut command: Command) -> io::Result<Outcome> {
+    let mut failure = Outcome::Failed;
     let mut child = command.stderr(Stdio::piped()).spawn()?;
     if let Some(messages) = child.stderr.take() {
         let mut lines = BufReader::new(messages).split(b'\n');
         while let Some(line) = lines.next_segment().await? {
-            output::note(&String::from_utf8_lossy(&line));
+            let line = String::from_utf8_lossy(&line);
+            if reports_killed_step(&line) {
+                failure = Outcome::StepKilled;
+            }
+            output::note(&line);
         }
     }
-    child.wait().await
+    if child.wait().await?.success() {
+        Ok(Outcome::Succeeded)
+    } else {
+        Ok(failure)
+    }
+}
+
+/// The exit code does not show who has killed a step: the node's agent, its kernel, or the build itself.
+async fn out_of_memory(build: &Build, node: &Engine) -> Failure {
+    let info = node.call(Request::get("/info")).await.unwrap_or_default();
+    let total = info["MemTotal"].as_u64().map(size);
+    let total = total.map(|total| format!(" ({total} in total)"));
+    Failure::not(
+        format!(
+            "the build of {} was killed, probably because node {} ran out of memory{}, so nothing was deployed",
+            build.name,
+            node.name,
+            total.unwrap_or_default()
+        ),
+        "Build on this machine with --build-local, or give the node more memory or swap.",
+    )
 }
 
 async fn forward(listener: &UnixListener, node: &Engine) -> io::Result<Infallible> {
