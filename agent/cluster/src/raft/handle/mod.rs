@@ -4,6 +4,7 @@ mod elections;
 mod heartbeats;
 mod recovery;
 mod rollback;
+mod step_down;
 #[cfg(test)]
 pub(crate) mod test_network;
 mod writes;
@@ -366,30 +367,6 @@ impl Raft {
         match &self.inner.metrics().borrow_watched().running_state {
             Err(error) => error.to_string(),
             Ok(()) => "it was stopped".into(),
-        }
-    }
-
-    /// If this server leads, it transfers the leadership to the voter with the most complete log.
-    /// That saves the cluster an election timeout.
-    pub async fn step_down(&self) {
-        let view = self.view();
-        let others = view.voters.iter().filter(|id| **id != self.id);
-        let next = others.max_by_key(|id| view.matched.get(*id).copied());
-        if let Some(next) = next.filter(|_| self.is_leader())
-            && self.transfer_leader(*next).await.is_ok()
-        {
-            let mut watch = self.watch();
-            let transferred = async {
-                while self.is_leader() {
-                    self.changed(&mut watch).await;
-                }
-            };
-            // After the lease, the followers elect a leader by themselves.
-            let lease = clock::scaled(elections::LEADER_LEASE);
-            if tokio::time::timeout(lease, transferred).await.is_ok() {
-                let name = self.store.state().name_of(*next);
-                tracing::info!(to = name, "transferred the leadership");
-            }
         }
     }
 

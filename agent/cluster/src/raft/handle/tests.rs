@@ -208,6 +208,27 @@ async fn r4_a_leadership_transfer_is_faster_than_an_election_timeout() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn r4_an_idle_leader_does_not_choose_a_successor_that_is_down() {
+    let trio = Trio::formed().await;
+    let leader = trio.proven_leader().await;
+    until("all logs are complete", || {
+        let view = leader.view();
+        let mut matched = view.matched.values();
+        matched.all(|index| *index == view.last_log).then_some(())
+    })
+    .await;
+    let others = trio.others(&leader);
+    for (down, up) in [(0, 1), (1, 0)] {
+        trio.hub.heal();
+        trio.hub.isolate(others[down].id());
+        until("the reachable server is chosen", || {
+            (leader.successor() == Some(others[up].id())).then_some(())
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn e3_a_server_starts_no_election_before_it_is_allowed_to() {
     let trio = Trio::founders(config).await;
     tokio::time::sleep(elections::LEADER_LEASE * 2).await;
