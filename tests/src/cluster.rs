@@ -27,6 +27,7 @@ use crate::wait;
 /// by the benchmarks, not here. A node that was lost three times within a minute is not in DNS for
 /// the first 30 s (`grace`, rule L2), so it must be more than those.
 pub const SERVES_WITHIN: Duration = Duration::from_secs(90);
+const ELECTS_WITHIN: Duration = Duration::from_secs(15);
 
 /// Nodes `s1`, `s2`, … and `w1`, `w2`, …, each a real agent.
 #[derive(Debug)]
@@ -263,16 +264,23 @@ impl Cluster {
             if leader.name() == name {
                 return Ok(());
             }
-            // A leader that stops hands over to a server that runs, so it is the last to stop.
-            let mut others: Vec<&Node> = self
-                .servers()
-                .filter(|other| other.name() != name)
-                .collect();
-            others.sort_by_key(|other| other.name() == leader.name());
+            // The servers that miss this write cannot win, so the former leader returns only after the election.
+            let others = self.servers();
+            let others = others.filter(|other| ![name, leader.name()].contains(&other.name()));
+            let others: Vec<&Node> = others.collect();
             others
                 .iter()
                 .try_for_each(|other| other.terminate().map(drop))?;
+            let _ = leader.kv_put(&format!("harness/serving/{}", leader.name()), "yes");
+            leader.terminate()?;
             others.iter().try_for_each(|other| other.start())?;
+            if !others.is_empty() {
+                let _ = wait::until("a new leader is elected", ELECTS_WITHIN, || {
+                    ensure!(self.leader()?.name() != leader.name());
+                    Ok(())
+                });
+            }
+            leader.start()?;
             bail!("{} led", leader.name())
         })
     }
