@@ -22,12 +22,12 @@ pub struct Seed {
 }
 
 impl Seed {
-    /// For `machine`, one of `servers`. `token` is that of its role.
+    /// For `machine`, one of `servers`. `token` is that of its role, and `multiplier` is `timing.multiplier`.
     #[must_use]
-    pub fn new(servers: &Servers, machine: &Machine, token: &Secret) -> Self {
+    pub fn new(servers: &Servers, machine: &Machine, token: &Secret, multiplier: u32) -> Self {
         let (stack, dc, name) = (&servers.stack, &servers.dc, &machine.name);
         Self {
-            user_data: user_data::render(servers, machine, token),
+            user_data: user_data::render(servers, machine, token, multiplier),
             meta_data: format!("instance-id: {stack}-{dc}-{name}\nlocal-hostname: {name}\n"),
             network_config: network_config::render(servers, machine),
         }

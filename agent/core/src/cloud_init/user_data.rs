@@ -7,7 +7,12 @@ use crate::model::Role;
 
 const PATH: &str = "/etc/swarmer/swarmer.yaml";
 
-pub(super) fn render(servers: &Servers, machine: &Machine, token: &Secret) -> String {
+pub(super) fn render(
+    servers: &Servers,
+    machine: &Machine,
+    token: &Secret,
+    multiplier: u32,
+) -> String {
     let name = &machine.name;
     let mut text = format!("#cloud-config\nhostname: {name}\nmanage_etc_hosts: true\n");
     if !servers.ssh_authorized_keys.is_empty() {
@@ -22,6 +27,10 @@ pub(super) fn render(servers: &Servers, machine: &Machine, token: &Secret) -> St
     );
     for line in swarmer_yaml(servers, machine, token).lines() {
         let _ = writeln!(text, "      {line}");
+    }
+    // Agents before 0.6.0 refuse the key.
+    if multiplier > 1 {
+        let _ = writeln!(text, "      timing: {{ multiplier: {multiplier} }}");
     }
     text
 }

@@ -38,7 +38,7 @@ pub use service_file::{fold_key, unknown_check_keys, unknown_service_keys};
 pub use storage::{S3, Storage};
 pub use swarmer_yaml::{
     Config, ContainerAccess, Dns, Docker, Firewall, Http, Listen, Log, LogFormat, LogLevel,
-    MAX_EXPECT, Recursors, Registrator, Registry, SwarmMode, Timing, schema,
+    MAX_EXPECT, MAX_MULTIPLIER, Recursors, Registrator, Registry, SwarmMode, Timing, schema,
 };
 pub use template::{Part, Template};
 pub use unknown_key::distance;

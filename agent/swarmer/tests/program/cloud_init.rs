@@ -96,6 +96,18 @@ fn concurrent_commands_make_one_token_readable_only_by_its_owner() {
 }
 
 #[test]
+fn slow_machines_get_a_timing_multiplier() {
+    let home = home();
+    let with = |multiplier| ["cloud-init", "n1", "--timing-multiplier", multiplier];
+    assert!(!printed(home.path(), &with("1")).contains("timing"));
+    let config = swarmer_yaml(&printed(home.path(), &with("5")));
+    assert!(config.ends_with("\ntiming: { multiplier: 5 }"), "{config}");
+    fs::write(home.path().join("swarmer.yaml"), config).unwrap();
+    printed(home.path(), &["config", "check", "swarmer.yaml"]);
+    assert!(refused(home.path(), &with("6"), 2).contains("1..=5"));
+}
+
+#[test]
 fn a_node_gets_the_token_of_its_role_and_a_valid_configuration() {
     let home = home();
     let server = printed(home.path(), &["cloud-init", "n1"]);

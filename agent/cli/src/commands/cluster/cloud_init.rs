@@ -11,7 +11,7 @@ use crate::failure::Failure;
 use crate::terminal::output;
 use crate::text_file;
 use swarmer_core::cloud_init::Seed;
-use swarmer_core::config::{Machine, Secret, Servers};
+use swarmer_core::config::{MAX_MULTIPLIER, Machine, Secret, Servers};
 use swarmer_core::model::Name;
 use swarmer_runtime::disk;
 
@@ -28,6 +28,9 @@ pub struct Arguments {
     /// File with the cluster's server token, or a token for the machine's role (default: ~/.swarmer/STACK/DC/token, which is created if missing)
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
+    /// The node's timing.multiplier, which lengthens the cluster's timeouts for slow machines. Use the same value for all machines
+    #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_MULTIPLIER)))]
+    timing_multiplier: u32,
 }
 
 pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
@@ -35,7 +38,8 @@ pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fa
     let machine = find(&servers, arguments)?;
     let token_file = arguments.token_file.as_deref();
     let token = cluster_token::of(&servers.stack, &servers.dc, machine.role, token_file)?;
-    let seed = Seed::new(&servers, machine, &Secret::new(token.expose()));
+    let token = Secret::new(token.expose());
+    let seed = Seed::new(&servers, machine, &token, arguments.timing_multiplier);
     if let Some(path) = &arguments.iso {
         // For its owner only: there is a token in it.
         disk::replace_user_file(path, &seed.iso(), 0o600)

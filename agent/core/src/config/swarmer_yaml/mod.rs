@@ -27,6 +27,9 @@ use values::{
     address_pool, admin_network, allowed_network, expect, metadata, recursors, template, token,
 };
 
+/// The largest `timing.multiplier`.
+pub const MAX_MULTIPLIER: u32 = 5;
+
 section! {
     /// The one file that configures a node.
     #[derive(Clone, Debug, PartialEq, Eq)]
@@ -198,7 +201,7 @@ section! {
     pub struct Timing {
         /// Multiplies the timeouts between the agents, and the defaults of lease, session_grace and grace. Raise it on
         /// all nodes if their disks, CPUs or network are slow.
-        pub multiplier: u32 = number(1, 5).default(1_u32),
+        pub multiplier: u32 = number(1, MAX_MULTIPLIER).default(1_u32),
         /// How long a node may be unreachable before it is left out of DNS and health query results.
         pub lease: Duration =
             duration(Duration::from_secs(2), Duration::from_millis(100), Duration::from_mins(1)),

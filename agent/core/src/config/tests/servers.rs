@@ -249,7 +249,7 @@ fn seeds(text: &str) -> Vec<(Machine, Secret, Seed)> {
     let servers = read(text).unwrap();
     let seed = |machine: &Machine| {
         let token = Secret::new(format!("the-{}-token", machine.role));
-        let seed = Seed::new(&servers, machine, &token);
+        let seed = Seed::new(&servers, machine, &token, 1);
         (machine.clone(), token, seed)
     };
     servers.servers.iter().map(seed).collect()
