@@ -43,7 +43,8 @@ LINT_PATH := PATH="$(CURDIR)/target/lint-conda/bin:$(CURDIR)/target/lint-python/
 .NOTPARALLEL:
 .PHONY: help demo build ui pictures fix test test-all compile unit integration report release-check soak bench bench-limits
 .PHONY: check format licenses advisories lint check-ui check-macos terraform test-terraform
-.PHONY: setup setup-lint setup-soak setup-image setup-vm deb dist box image iso packer test-image test-box test-iso
+.PHONY: setup setup-lint setup-soak setup-image setup-vm deb dist box box-virtualbox ova ami image iso packer
+.PHONY: test-image test-box test-iso test-platforms
 
 help:
 	@echo 'make demo            Start a real cluster on this machine; as root, with Docker Engines and a shop'
@@ -64,6 +65,7 @@ help:
 	@echo '                     (for both, PART=keys selects a row of the final table, and ONLY=kv_faults tests by name)'
 	@echo 'make check-macos     Type-check the program for macOS'
 	@echo 'make test-image      Build, boot and test the Vagrant box (make test-box), and the disk image and ISO (make test-iso)'
+	@echo 'make test-platforms  Boot the AMI, the OVA and the VirtualBox box in QEMU, which imitates each platform'
 	@echo 'make test-terraform  Create, inspect, replace and destroy clusters on AWS and vSphere simulators'
 	@echo 'make bench           Run benchmarks against etcd, Consul, dnsmasq, Knot, HAProxy, nginx and Traefik'
 	@echo '                     (BENCH=--help lists the options)'
@@ -72,7 +74,10 @@ help:
 	@echo 'make deb             Build the Debian package, for existing hosts'
 	@echo 'make dist            Build a release in $(TARGET)/dist: programs and packages for x86-64 and ARM64, with checksums'
 	@echo 'make box             Build the Vagrant box for libvirt'
+	@echo 'make box-virtualbox  Build the Vagrant box for VirtualBox'
 	@echo 'make image           Build the disk image'
+	@echo 'make ova             Build the OVA for vSphere'
+	@echo 'make ami             Build the disk image, and upload it to AWS as an AMI'
 	@echo 'make iso             Build the bootable ISO'
 
 # Root in an unprivileged container cannot create namespaces, and gets the demo without Docker like any other user.
@@ -217,6 +222,16 @@ box: setup-image build
 image: setup-image build
 	@SWARMER=$(SWARMER) OUTPUT=$(IMAGES) packer/build.sh image
 
+box-virtualbox ova test-platforms: export PATH := $(CURDIR)/target/vmdk:$(PATH)
+
+box-virtualbox ova: setup-image build
+	@tests/setup.sh vmdk
+	@SWARMER=$(SWARMER) OUTPUT=$(IMAGES) packer/build.sh $(@:box-%=%)
+
+ami: image
+	@tests/setup.sh ami
+	@packer/ami.py $(IMAGES)/image.qcow2
+
 iso: setup-image build
 	@SWARMER=$(SWARMER) OUTPUT=$(IMAGES) packer/build.sh iso
 
@@ -227,11 +242,21 @@ test-box test-iso: export PATH := $(CURDIR)/target/qemu:$(PATH)
 test-box: setup-vm build
 	@tests/setup.sh docker-plugins
 	SWARMER=$(SWARMER) OUTPUT=$(IMAGES) ACCELERATOR=tcg packer/build.sh box
-	SWARMER_BOX=$(abspath $(IMAGES))/libvirt.box $(VM_TESTS) vm::vagrant::
+	SWARMER_BOX=$(abspath $(IMAGES))/libvirt.box SWARMER_IMAGE=$(abspath $(IMAGES))/image.qcow2 \
+		$(VM_TESTS) $(or $(ONLY),vm::vagrant:: vm::root_swap::)
 
 test-iso: setup-vm build packer
 	SWARMER=$(SWARMER) OUTPUT=$(IMAGES) ACCELERATOR=tcg packer/build.sh iso
 	SWARMER_IMAGE=$(abspath $(IMAGES))/image.qcow2 SWARMER_ISO=$(abspath $(IMAGES))/image.iso $(VM_TESTS) vm::image::
+
+# ONLY=ec2, vsphere or virtualbox selects one platform.
+test-platforms: setup-vm build
+	@tests/setup.sh vmdk
+	@tests/setup.sh terraform
+	@tests/terraform/providers.sh vsphere aws
+	for format in ova virtualbox; do SWARMER=$(SWARMER) OUTPUT=$(IMAGES) ACCELERATOR=tcg packer/build.sh $$format || exit; done
+	PATH="$(CURDIR)/target/qemu:$$PATH" SWARMER=$(abspath $(SWARMER)) \
+		target/moto/bin/python tests/terraform/platforms.py $(abspath $(IMAGES)) $(ONLY)
 
 setup-image:
 	@tests/setup.sh image

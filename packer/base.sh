@@ -1,6 +1,7 @@
 #!/bin/sh
 # base.sh OUT.qcow2: makes a disk image of Debian's $SUITE for the tests, instead of Debian's own cloud image, which
-# is the default. Run as root. The result is cached beside OUT under the hash of its inputs.
+# is the default. It boots with UEFI, including Secure Boot, and on x86-64 with a BIOS too. Run as root. The result is
+# cached beside OUT under the hash of its inputs.
 set -eu
 here=$(CDPATH="" cd "$(dirname "$0")" && pwd)
 out=$1
@@ -8,9 +9,14 @@ suite=${SUITE:?trixie or bookworm}
 mirror=${DEBIAN_MIRROR:-http://deb.debian.org/debian}
 security=${DEBIAN_SECURITY:-http://deb.debian.org/debian-security}
 PATH=$PATH:/usr/local/sbin:/usr/sbin:/sbin
+arch=${ARCH:-amd64}
+case $arch in
+amd64) efi=x64 bios=grub-pc-bin ;;
+arm64) efi=aa64 bios= ;;
+esac
 
 hash=$(cat "$0" "$here/packages.txt" | sha256sum | cut -c1-12)
-kept=$(dirname "$out")/base-$suite-$hash.qcow2
+kept=$(dirname "$out")/base-$suite-$arch-$hash.qcow2
 if [ -f "$kept" ]; then
     ln -sf "$(basename "$kept")" "$out"
     exit 0
@@ -33,7 +39,7 @@ trap cleanup EXIT
 trap 'exit 130' INT TERM
 
 echo "base: debootstrap of $suite"
-debootstrap --variant=minbase "$suite" "$root" "$mirror" >"$work/log" 2>&1 ||
+debootstrap --variant=minbase --arch="$arch" "$suite" "$root" "$mirror" >"$work/log" 2>&1 ||
     { tail -5 "$work/log" >&2; exit 1; }
 # Its own /dev: maintainer scripts change the owners of devices, and those of the host must not change.
 mount -t tmpfs -o mode=755 dev "$root/dev"
@@ -64,7 +70,7 @@ inside apt-get upgrade -y
 packages=$(sed -e '/^#/d' -e "/ -$suite\$/d" -e 's/ .*//' -e '/^systemd-resolved$/d' "$here/packages.txt")
 # Words: each is a package.
 # shellcheck disable=SC2086
-inside apt-get install -y --no-install-recommends grub-pc linux-image-amd64 $packages
+inside apt-get install -y --no-install-recommends grub2-common "grub-efi-$arch-signed" shim-signed $bios "linux-image-$arch" $packages
 # Last, since it makes resolv.conf a link to a file that exists only while it runs.
 inside apt-get install -y --no-install-recommends systemd-resolved
 inside apt-get clean
@@ -81,28 +87,42 @@ GRUB_DEFAULT=0
 GRUB_TIMEOUT=0
 GRUB_DISTRIBUTOR=Debian
 GRUB_CMDLINE_LINUX_DEFAULT=""
-GRUB_CMDLINE_LINUX="console=tty0 console=ttyS0,115200 net.ifnames=0"
-GRUB_TERMINAL="console serial"
+GRUB_CMDLINE_LINUX="console=tty0 console=ttyS0,115200 console=ttyAMA0 net.ifnames=0"
+GRUB_TERMINAL=console
 GRUB_DEVICE=LABEL=root
 GRUB_DISABLE_LINUX_UUID=true
 EOF
 umount "$root/dev" "$root/proc" "$root/sys"
 
 echo "base: disk"
-truncate -s 4G "$work/disk.raw"
-parted -s "$work/disk.raw" mklabel msdos mkpart primary ext4 1MiB 100% set 1 boot on
+truncate -s 2G "$work/disk.raw"
+parted -s "$work/disk.raw" mklabel gpt mkpart bios 1MiB 2MiB set 1 bios_grub on \
+    mkpart efi 2MiB 18MiB set 2 esp on mkpart root ext4 18MiB 100%
+# Firmware starts the loader at this default path without a boot entry. Debian's signed GRUB reads EFI/debian.
+esp=$work/disk.raw@@2M
+mformat -i "$esp" -T 32768 -h 64 -s 32 ::
+mmd -i "$esp" ::EFI ::EFI/BOOT ::EFI/debian
+mcopy -i "$esp" "$root/usr/lib/shim/shim$efi.efi.signed" "::EFI/BOOT/boot$efi.efi"
+mcopy -i "$esp" "$root"/usr/lib/grub/*-efi-signed/"grub$efi.efi.signed" "::EFI/BOOT/grub$efi.efi"
+cat >"$work/grub.cfg" <<'EOF'
+search --label root --set root
+set prefix=($root)/boot/grub
+configfile $prefix/grub.cfg
+EOF
+mcopy -i "$esp" "$work/grub.cfg" ::EFI/debian/
 loop=$(losetup --show -f "$work/disk.raw")
 # Not losetup -P: some kernels are built without partition tables.
 partx -u "$loop"
-mkfs.ext4 -q -L root "${loop}p1"
+mkfs.ext4 -q -L root "${loop}p3"
 mkdir "$work/disk"
-mount "${loop}p1" "$work/disk"
+mount "${loop}p3" "$work/disk"
 cp -a "$root/." "$work/disk/"
 mount --bind /dev "$work/disk/dev"
 mount -t proc proc "$work/disk/proc"
 mount -t sysfs sys "$work/disk/sys"
 root=$work/disk
-inside grub-install --target=i386-pc "$loop"
+mkdir -p "$root/boot/grub"
+[ -z "$bios" ] || inside grub-install --target=i386-pc "$loop"
 inside update-grub
 umount "$work/disk/dev" "$work/disk/proc" "$work/disk/sys" "$work/disk"
 partx -d "$loop"

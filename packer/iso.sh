@@ -31,7 +31,7 @@ terminal_input console serial
 terminal_output console serial
 set timeout=0
 menuentry "Swarmer" {
-    linux /live/vmlinuz boot=swarmer-iso swarmer.root=volatile console=tty0 console=ttyS0,115200 net.ifnames=0 fsck.mode=skip systemd.ssh_auto=no quiet
+    linux /live/vmlinuz boot=swarmer-iso swarmer.root=volatile console=ttyS0,115200 console=tty0 net.ifnames=0 fsck.mode=skip systemd.ssh_auto=no quiet
     initrd /live/initrd
 }
 EOF

@@ -15,7 +15,7 @@ packer {
       version = ">= 1.0.0"
     }
     vsphere = {
-      source  = "github.com/hashicorp/vsphere"
+      source  = "github.com/vmware/vsphere"
       version = ">= 1.0.0"
     }
     vagrant = {

@@ -39,9 +39,11 @@ chown -R root:root /etc/systemd /etc/udev/rules.d /etc/docker /etc/initramfs-too
 mkdir -p /data /var/log/journal
 dpkg -i "$files/swarmer.deb" >/dev/null
 systemctl -q mask apt-daily.timer apt-daily-upgrade.timer dpkg-db-backup.timer e2scrub_all.timer man-db.timer \
-    e2scrub_reap.service systemd-growfs-root.service getty@tty1.service serial-getty@ttyS0.service
+    e2scrub_reap.service systemd-growfs-root.service getty@tty1.service serial-getty@ttyS0.service \
+    serial-getty@ttyAMA0.service
 systemctl -q enable systemd-networkd systemd-resolved systemd-timesyncd ssh docker swarmer.service swarmer.path \
-    swarmer-data.service swarmer-console@tty1.service swarmer-console@ttyS0.service
+    swarmer-data.service swarmer-saved-configuration.service \
+    swarmer-console@tty1.service swarmer-console@ttyS0.service swarmer-console@ttyAMA0.service
 # The root is a read-only image with an overlay in memory: nothing to mount or remount.
 : >/etc/fstab
 ln -sf /run/systemd/resolve/resolv.conf /etc/resolv.conf
@@ -52,16 +54,7 @@ rm -f /etc/initramfs-tools/modules /etc/systemd/network/*cloud-init* /etc/netpla
 
 if [ "$variant" = box ]; then
     echo "provision: Vagrant's user"
-    id vagrant >/dev/null 2>&1 || useradd -m -s /bin/bash -c Vagrant vagrant
-    echo 'vagrant ALL=(ALL) NOPASSWD:ALL' >/etc/sudoers.d/vagrant
-    chmod 440 /etc/sudoers.d/vagrant
-    install -d -m 700 -o vagrant -g vagrant /home/vagrant/.ssh
-    install -m 600 -o vagrant -g vagrant "$files/vagrant.pub" /home/vagrant/.ssh/authorized_keys
-    # Vagrant abandons logins while a machine boots slowly, and OpenSSH 9.8 and later then block its address. That
-    # protects nothing in a box whose key is public. Older versions do not know the option.
-    if /usr/sbin/sshd -G -o PerSourcePenalties=no >/dev/null 2>&1; then
-        echo 'PerSourcePenalties no' >/etc/ssh/sshd_config.d/vagrant.conf
-    fi
+    sh "$files/vagrant-user" "$files/vagrant.pub"
 fi
 
 echo "provision: initramfs and boot loader"

@@ -1,5 +1,5 @@
-# One image for four platforms: qemu/libvirt, VirtualBox, Amazon EC2 and vSphere. packer/build.sh makes what
-# it needs (the agent's package, a key and a seed for the build) and starts it; see docs/platforms/image.md.
+# packer/build.sh starts the source qemu.image, with the agent's package, a key and a seed, and wraps its disk for each
+# platform; see docs/platforms/image.md. The other sources install the same files into another base image.
 # Everything is in this one file because Packer before 1.7 loads no more than one.
 
 variable "version" {
@@ -24,6 +24,17 @@ variable "suite" {
   type        = string
   default     = "trixie"
   description = "The Debian that all images start from: trixie (13) or bookworm (12)."
+}
+
+variable "arch" {
+  type        = string
+  default     = "amd64"
+  description = "qemu.image: the CPU, amd64 or arm64."
+}
+
+variable "arm64_firmware" {
+  type    = string
+  default = "/usr/share/qemu-efi-aarch64/QEMU_EFI.fd"
 }
 
 variable "base_image" {
@@ -155,14 +166,15 @@ variable "vsphere_ssh_password" {
 }
 
 locals {
-  name = "swarmer-${var.version}"
+  is_arm = var.arch == "arm64"
+  name   = var.arch == "arm64" ? "swarmer-${var.version}-arm64" : "swarmer-${var.version}"
   # What the platforms start from, by Debian's suite.
   release   = { bookworm = "12", trixie = "13" }[var.suite]
   installer = { bookworm = "12.11.0", trixie = "13.7.0" }[var.suite]
   cloud     = "https://cloud.debian.org/images/cloud/${var.suite}/latest"
   cdimage   = "https://cdimage.debian.org/cdimage/archive/${local.installer}/amd64/iso-cd"
 
-  base_image          = var.base_image != "" ? var.base_image : "${local.cloud}/debian-${local.release}-generic-amd64.qcow2"
+  base_image          = var.base_image != "" ? var.base_image : "${local.cloud}/debian-${local.release}-generic-${var.arch}.qcow2"
   base_checksum       = var.base_checksum != "" ? var.base_checksum : "file:${local.cloud}/SHA512SUMS"
   debian_iso          = var.debian_iso != "" ? var.debian_iso : "${local.cdimage}/debian-${local.installer}-amd64-netinst.iso"
   debian_iso_checksum = var.debian_iso_checksum != "" ? var.debian_iso_checksum : "file:${local.cdimage}/SHA512SUMS"
@@ -183,7 +195,8 @@ source "qemu" "image" {
   disk_compression     = true
   net_device           = "virtio-net"
   accelerator          = var.accelerator
-  machine_type         = var.machine
+  qemu_binary          = local.is_arm ? "qemu-system-aarch64" : "qemu-system-x86_64"
+  machine_type         = local.is_arm ? "virt" : var.machine
   headless             = true
   memory               = 1024
   cpus                 = 2
@@ -191,16 +204,18 @@ source "qemu" "image" {
   output_directory     = "${var.output}/${local.name}"
   ssh_username         = "packer"
   ssh_private_key_file = var.ssh_key
-  ssh_timeout          = "15m"
+  ssh_timeout          = "30m"
   shutdown_command     = local.shutdown
   # One -drive here replaces all of Packer's.
-  qemuargs = [
+  qemuargs = concat([
     ["-cpu", var.cpu_model],
     ["-drive", "file=${var.output}/${local.name}/${local.name}.qcow2,if=virtio,cache=unsafe,discard=unmap,format=qcow2"],
     ["-drive", "file=${var.seed},if=virtio,format=raw,readonly=on"],
     ["-device", "virtio-rng-pci"],
     ["-serial", "file:${var.output}/${local.name}.console"],
-  ]
+    # ARM machines refuse Packer's boot order.
+    ["-boot", "strict=off"],
+  ], local.is_arm ? [["-bios", var.arm64_firmware]] : [])
 }
 
 # The same, with Vagrant's user.

@@ -1,5 +1,5 @@
 #!/bin/sh
-# setup.sh [packages|programs|go|lint|demo|demo-docker|image|emulator|docker-plugins|terraform|soak|consul|bench|dist]:
+# setup.sh [packages|programs|go|lint|demo|demo-docker|image|vmdk|ami|emulator|docker-plugins|terraform|soak|consul|bench|dist]:
 # installs what the tests need and this machine lacks, and says what it installed. Meant for Debian 12 with Rust;
 # elsewhere, or without root, it names what is missing, and the tests that need it fail.
 #
@@ -260,7 +260,7 @@ unpack_packages() {
     mkdir -p "$new/lists/partial" "$new/archives/partial" || return
     # The mirrors are this machine's, and so is how it reaches them; packages are compared with none of its own.
     apt-get indextargets --format '$(RELEASE) $(REPO_URI)' 'Created-By: Packages' |
-        sed -n "s/^$own\(-security\|\) \(.*\)/deb \2 $from\1 main/p" | grep -v backports-security >"$new/sources.list"
+        sed -n "s/^$own\(-security\|\) \(.*\)/deb \2 $from\1 main/p" | grep -Ev "(backports|sid)-security" >"$new/sources.list"
     cat >"$new/apt.conf" <<EOF
 Dir::Etc::SourceList "$new/sources.list";
 Dir::Etc::SourceParts "/dev/null";
@@ -299,6 +299,19 @@ usr=${0%/*}/root/usr
 QEMU_MODULE_DIR=$(echo "$usr"/lib/*/qemu) exec "$usr/bin/qemu-system-x86_64" -L "$usr/share/qemu" "$@"
 EOF
     chmod +x "$new/qemu-system-x86_64" && "$new/qemu-system-x86_64" --version
+}
+
+# Only Debian unstable has VMware's converter, which runs with that suite's C library.
+fetch_vmdk_convert() {
+    unpack_packages "$here/target/vmdk" sid open-vmdk libc6 zlib1g || return
+    rm -r "$new/lists" "$new"/*.deb
+    cat >"$new/vmdk-convert" <<'EOF'
+#!/bin/sh
+usr=${0%/*}/root/usr
+libraries=$(echo "$usr"/lib/*-linux-gnu)
+exec "$libraries"/ld-linux-*.so.? --library-path "$libraries" "$usr/bin/vmdk-convert" "$@"
+EOF
+    chmod +x "$new/vmdk-convert"
 }
 
 # The packages that only the blank test machines get (tests/src/systemd). They are never installed on this machine,
@@ -419,13 +432,22 @@ image)
     have vagrant vagrant
     # The plugin is Debian's, as Vagrant is.
     [ -d /usr/share/doc/vagrant-libvirt ] || want vagrant-libvirt
-    have qemu-system-x86_64 qemu-system-x86
+    case ${ARCH:-$(dpkg --print-architecture)} in
+    arm64)
+        have qemu-system-aarch64 qemu-system-arm
+        [ -d /usr/share/qemu-efi-aarch64 ] || want qemu-efi-aarch64
+        [ -d /usr/lib/ipxe/qemu ] || want ipxe-qemu
+        ;;
+    *)
+        have qemu-system-x86_64 qemu-system-x86
+        [ -d /usr/lib/grub/i386-pc ] || want grub-pc-bin
+        ;;
+    esac
     have qemu-img qemu-utils
     have xorrisofs xorriso
     have debootstrap debootstrap
     have mksquashfs squashfs-tools
     have grub-mkrescue grub-common
-    [ -d /usr/lib/grub/i386-pc ] || want grub-pc-bin
     have mformat mtools
     have mkfs.ext4 e2fsprogs
     have parted parted
@@ -435,6 +457,13 @@ image)
     # libvirt needs dnsmasq for its networks, but its package only recommends it.
     have dnsmasq dnsmasq-base
     have git git
+    ;;
+ami)
+    have qemu-img qemu-utils
+    [ -d /usr/lib/python3/dist-packages/boto3 ] || want python3-boto3
+    ;;
+emulator)
+    [ -d /usr/share/OVMF ] || want ovmf
     ;;
 terraform)
     have go golang-go
@@ -517,6 +546,9 @@ lint)
     ;;
 docker-plugins)
     docker_plugins
+    ;;
+vmdk)
+    command -v vmdk-convert >/dev/null 2>&1 || pinned target/vmdk sid fetch_vmdk_convert
     ;;
 emulator)
     [ "$own" != bookworm ] || pinned target/qemu bookworm-backports fetch_qemu

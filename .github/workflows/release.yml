@@ -73,10 +73,18 @@ jobs:
           path: target/dist/
           if-no-files-found: error
 
-  box:
+  images:
     needs: linux
-    runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { arch: amd64, runner: ubuntu-24.04, targets: box box-virtualbox ova }
+          - { arch: arm64, runner: ubuntu-24.04-arm, targets: box box-virtualbox }
+    runs-on: ${{ matrix.runner }}
+    # The release is published without the ARM64 images if they fail.
+    continue-on-error: ${{ matrix.arch == 'arm64' }}
+    timeout-minutes: 150
     steps:
       - uses: actions/checkout@v5
         with:
@@ -85,21 +93,24 @@ jobs:
         with:
           name: dist-linux
           path: target/dist/
-      - run: install target/dist/swarmer_*_linux_amd64 target/swarmer
-      - name: Build the Vagrant box with the released program
+      - run: install target/dist/swarmer_*_linux_${{ matrix.arch }} target/swarmer
+      - name: Build the disk with the released program, and wrap it
+        # A job that exceeds its own limit is cancelled, which would block the release.
+        timeout-minutes: 120
         uses: ./.github/actions/debian
         with:
-          command: make box --assume-old=build SWARMER=target/swarmer
+          command: make ${{ matrix.targets }} --assume-old=build SWARMER=target/swarmer
+      - run: mkdir images && find target/image -type f -regex '.*/swarmer-[^/]*\.\(qcow2\|box\|ova\)' -exec sudo install -m 644 -t images {} +
       - uses: actions/upload-artifact@v4
         with:
-          name: dist-box
-          path: target/image/swarmer-*-libvirt.box
+          name: dist-images-${{ matrix.arch }}
+          path: images/
           compression-level: 0
           if-no-files-found: error
 
   # This job is separate so that the build scripts of dependencies never run with write permission.
   publish:
-    needs: [test, release-check, linux, macos, box]
+    needs: [test, release-check, linux, macos, images]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
@@ -114,7 +125,7 @@ jobs:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
         run: |
-          sha256sum swarmer_*_darwin_* swarmer-*.box >>SHA256SUMS
+          sha256sum swarmer_*_darwin_* swarmer-*.qcow2 swarmer-*.box swarmer-*.ova >>SHA256SUMS
           sha256sum --check SHA256SUMS
           gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "Swarmer ${GITHUB_REF_NAME#v}" \
             --notes "CHANGELOG.md lists the changes." ./*
