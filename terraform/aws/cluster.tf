@@ -53,6 +53,33 @@ locals {
   own_join     = "provider=aws tag_key=swarmer tag_value=${local.tag_of_list} region=${local.region}"
 }
 
+data "aws_ec2_instance_type" "node" {
+  for_each      = toset(local.some_work ? ["server", "worker"] : ["server"])
+  instance_type = var.instance_type[each.key]
+}
+
+# Unlike aws_ami, this does not fail if ami.id has another owner or was deregistered.
+data "aws_ami_ids" "by_cpu" {
+  for_each = toset(["x86_64", "arm64"])
+  owners   = var.ami.owners
+
+  filter {
+    name   = var.ami.id == null ? "name" : "image-id"
+    values = [coalesce(var.ami.id, var.ami.name)]
+  }
+  filter {
+    name   = "architecture"
+    values = [each.key]
+  }
+}
+
+locals {
+  instance_cpu = { for role, type in data.aws_ec2_instance_type.node : role => contains(type.supported_architectures, "arm64") ? "arm64" : "x86_64" }
+  ami_cpus     = [for cpu, found in data.aws_ami_ids.by_cpu : cpu if length(found.ids) > 0]
+  # If there are AMIs for both CPUs, the servers' instance type decides.
+  ami_cpu = length(local.ami_cpus) == 1 ? local.ami_cpus[0] : local.instance_cpu.server
+}
+
 data "aws_ami" "node" {
   count       = var.ami.id == null ? 1 : 0
   most_recent = true
@@ -65,6 +92,10 @@ data "aws_ami" "node" {
   filter {
     name   = "state"
     values = ["available"]
+  }
+  filter {
+    name   = "architecture"
+    values = [local.ami_cpu]
   }
 }
 

@@ -100,6 +100,13 @@ resource "aws_launch_template" "node" {
       tags          = merge(var.tags, local.tags[local.launch[each.key].role], { Name = each.key == "" ? "${local.name}-worker" : "${local.name}-${each.key}" })
     }
   }
+
+  lifecycle {
+    precondition {
+      condition     = local.instance_cpu[each.key == "" ? "worker" : "server"] == local.ami_cpu
+      error_message = "The instance type ${var.instance_type[each.key == "" ? "worker" : "server"]} cannot boot the AMI ${local.ami_id}, which is for ${local.ami_cpu}. Change instance_type, or upload the disk for the other CPU. Servers and workers use the same AMI."
+    }
+  }
 }
 
 resource "aws_autoscaling_group" "server" {

@@ -126,7 +126,7 @@ variable "ami" {
     owners = optional(list(string), ["self"])
   })
   default     = {}
-  description = "The AMI that nodes boot. Set `id` to choose one. Otherwise, the module uses the newest AMI of `owners` that matches `name`. Packer names Swarmer's AMIs `swarmer-VERSION-TIME`. A new AMI does not replace running machines."
+  description = "The AMI that nodes boot. Set `id` to choose one. Otherwise, the module uses the newest AMI of `owners` that matches `name` and the servers' CPU. Swarmer's AMIs are named `swarmer-VERSION-TIME` and `swarmer-VERSION-arm64-TIME`. A new AMI does not replace running machines."
 
   validation {
     condition     = var.ami.id == null || can(regex("^ami-[0-9a-f]+$", var.ami.id))
@@ -140,7 +140,7 @@ variable "instance_type" {
     worker = optional(string, "t3.medium")
   })
   default     = {}
-  description = "The EC2 instance types of servers and workers. They must be x86-64 types, because the AMI is built for x86-64."
+  description = "The EC2 instance types of servers and workers. Both must have the AMI's CPU, which is x86-64 or, for Graviton types such as `t4g.small`, ARM64."
 
   validation {
     condition     = alltrue([for one in [var.instance_type.server, var.instance_type.worker] : can(regex("^[a-z0-9-]+\\.[a-z0-9-]+$", one))])

@@ -215,7 +215,8 @@ resource "vsphere_virtual_machine" "node" {
     }
   }
 
-  extra_config = merge(var.extra_config, {
+  # A BIOS stops at the data disk once that has a partition table.
+  extra_config = merge(var.iso == null ? {} : { "bios.bootOrder" = "cdrom" }, var.extra_config, {
     "guestinfo.userdata"          = module.cluster.user_data_base64gzip[each.key]
     "guestinfo.userdata.encoding" = "gzip+base64"
     "guestinfo.metadata"          = local.metadata[each.key]
@@ -235,6 +236,14 @@ resource "vsphere_virtual_machine" "node" {
       condition     = local.card_number < length(var.networks)
       error_message = "interface: ${module.cluster.interface} is in admin_network, but the machines have ${length(var.networks)} network(s), eth0 and on: set interface: eth0, or name more networks."
     }
+  }
+}
+
+# This only warns, because a running cluster may have set `interface` to suit its order.
+check "network_order" {
+  assert {
+    condition     = length(var.networks) <= 3
+    error_message = "With more than three networks, Linux numbers the adapters in another order than vSphere: the fourth network becomes eth0. Use at most three networks, or check that `interface` in servers.yml is connected to admin_network."
   }
 }
 

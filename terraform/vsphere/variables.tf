@@ -91,7 +91,7 @@ variable "datastore" {
 
 variable "networks" {
   type        = list(string)
-  description = "The names of the vSphere networks to which each machine is connected. The first network is `eth0`, the second `eth1`, and so on. The key `interface` in `servers.yml` selects the interface on which nodes talk to each other."
+  description = "The names of the vSphere networks to which each machine is connected. The first network is `eth0`, the second `eth1`, and the third `eth2`. With more networks the order changes, and the module warns. The key `interface` in `servers.yml` selects the interface on which nodes talk to each other."
 
   validation {
     condition     = length(var.networks) >= 1 && length(var.networks) <= 10

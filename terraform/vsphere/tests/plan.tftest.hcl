@@ -110,6 +110,18 @@ run "machines_of_the_iso" {
     condition     = alltrue([for node in vsphere_virtual_machine.node : length(node.disk) == 1 && node.disk[0].size == 40 && length(node.clone) == 0 && node.cdrom[0].path == "swarmer/swarmer-0.2.0.iso"])
     error_message = "Each has the ISO and a data disk, and nothing else."
   }
+  assert {
+    condition     = alltrue([for node in vsphere_virtual_machine.node : node.extra_config["bios.bootOrder"] == "cdrom"])
+    error_message = "Each boots only from the ISO."
+  }
+}
+
+run "four_networks_cause_a_warning" {
+  command = plan
+  variables {
+    networks = ["a", "b", "c", "d"]
+  }
+  expect_failures = [check.network_order]
 }
 
 run "neither_template_nor_iso" {
