@@ -13,9 +13,9 @@ class Look:
         self.iam, self.s3 = moto.client("iam"), moto.client("s3")
         self.balancers, self.resolver = moto.client("elbv2"), moto.client("route53resolver")
 
-    def register_image(self, name):
+    def register_image(self, name, cpu="x86_64"):
         """Registers an image like `packer build -only=amazon-ebs.image`."""
-        return self.ec2.register_image(Name=name, RootDeviceName="/dev/xvda", Architecture="x86_64", VirtualizationType="hvm")["ImageId"]
+        return self.ec2.register_image(Name=name, RootDeviceName="/dev/xvda", Architecture=cpu, VirtualizationType="hvm")["ImageId"]
 
     def instances(self, tag, role=None):
         """The cluster's instances that are not terminated."""

@@ -1,14 +1,17 @@
 """Clusters on a simulated AWS: applied, checked through AWS' API, machines replaced, destroyed."""
 
 import json
+import os
 import re
+import subprocess
+import time
 
 import aws_checks as checks
 from aws_look import Look
 from hosts import Hosts, missing, until
 from modules_story import examples
 from node_file import check
-from project import Project, Tokens, Tree, actions, differences, swarmer
+from project import SWARMER, Project, Tokens, Tree, actions, differences, swarmer
 from simulators import Moto
 from timeline import equal, expect, say, step
 from upgrade import expect_kept, first_modules, take_over
@@ -135,6 +138,40 @@ def replaced(project, look, tag, hosts):
             recovered(hosts)
 
 
+def rolled(project, look, tag, hosts, tokens):
+    """`swarmer upgrade` replaces each server with Terraform."""
+    with step("swarmer upgrade --replace runs terraform apply -replace for each server"):
+        before = ids(look, tag)
+        environment = {**project.environment, "HOME": str(project.tree.folder)}
+        swarmer("login", hosts.any().address, environment={**environment, "SWARMER_TOKEN": tokens.server})
+        command = f"terraform apply -auto-approve -no-color -replace='{GROUP.format('{name}')}' >>applies"
+        arguments = [SWARMER, "upgrade", "--replace", command, "--same-versions", "--bake", "1s", "--timeout", "3m", "--yes"]
+        upgrade = subprocess.Popen(arguments, cwd=project.folder, env={**os.environ, **environment})
+        while upgrade.poll() is None:
+            hosts.stop()
+            hosts.start()
+            time.sleep(1)
+        with hosts.with_logs():
+            equal(upgrade.returncode, 0, "the upgrade's exit code")
+        equal(set(ids(look, tag).values()) & set(before.values()), set(), "servers that were not replaced")
+        hosts.wait_healthy()
+        equal(hosts.any().swarmer("kv", "get", "greeting").strip(), "hello", "what was written before")
+
+
+def cpus(project, look):
+    """An instance type gets an AMI for its CPU, or is refused."""
+    graviton = 'bastion = { kind = "ssm" }\n  instance_type = { server = "t4g.small" }'
+    with step("a Graviton type is refused until there is an AMI for ARM64, which other types do not get"):
+        x86 = project.outputs()["ami_id"]
+        project.edit("main.tf", 'bastion = { kind = "ssm" }', graviton)
+        said = project.refused()
+        expect(f"t4g.small cannot boot the AMI {x86}, which is for x86_64" in said, said[-900:])
+        arm = look.register_image("swarmer-0.2.0-arm64-1900000000", "arm64")
+        equal(project.plan()[1]["output_changes"]["ami_id"]["after"], arm, "the AMI for Graviton")
+        project.edit("main.tf", graviton, 'bastion = { kind = "ssm" }')
+        equal(project.plan()[1]["output_changes"]["ami_id"]["after"], x86, "the AMI for x86-64")
+
+
 def destroyed(project, look, before):
     with step(f"{project.name}: destroyed without leftovers"):
         project.destroy()
@@ -146,6 +183,7 @@ def destroyed(project, look, before):
 def small(tree, moto, look):
     tokens, before, tag = Tokens(), look.everything(), "shop-prod"
     project = project_of(tree, moto, "examples/aws-small", {"server_token": tokens.server})
+    project.write("ami.tf", 'output "ami_id" {\n  value = module.cluster.ami_id\n}\n')
     apply(project, tokens)
     with step("read back: three servers in three zones, their user-data, disks, IMDSv2"):
         machines(look, tokens, tag, ["node-1", "node-2", "node-3"], 0)
@@ -164,9 +202,12 @@ def small(tree, moto, look):
         if hosts:
             formed(hosts)
         replaced(project, look, tag, hosts)
+        if hosts:
+            rolled(project, look, tag, hosts, tokens)
     finally:
         if hosts:
             hosts.close()
+    cpus(project, look)
     destroyed(project, look, before)
 
 

@@ -84,6 +84,7 @@ PARTS = [
     Part("terraform", command="make test-terraform", stage=2),
     Part("vagrant", command="make test-box", stage=2),
     Part("machine-images", command="make test-iso", stage=2),
+    Part("platforms", command="make test-platforms", stage=2),
 ]
 
 # The tests that start the variant's old release, and those that always start the same one.

@@ -34,7 +34,7 @@ pub struct Vm {
     process: Option<Process>,
     key: PathBuf,
     ports: Ports,
-    devices: Vec<String>,
+    options: Vec<String>,
     boots: u32,
 }
 
@@ -63,7 +63,7 @@ impl Vm {
                 dns: free_port()?,
                 engine: free_port()?,
             },
-            devices: Vec::new(),
+            options: Vec::new(),
             boots: 0,
         })
     }
@@ -73,9 +73,9 @@ impl Vm {
         self.folder.path()
     }
 
-    /// Adds a device, by QEMU's name for it, from the next boot on.
-    pub fn attach(&mut self, device: &str) {
-        self.devices.push(device.to_owned());
+    /// Adds options for QEMU, from the next boot on.
+    pub fn add_options(&mut self, options: &[&str]) {
+        self.options.extend(options.iter().map(ToString::to_string));
     }
 
     pub fn boot(
@@ -125,9 +125,7 @@ impl Vm {
         );
         command.args(["-netdev", &network]);
         command.args(["-device", "virtio-net-pci,netdev=n0"]);
-        for device in &self.devices {
-            command.args(["-device", device]);
-        }
+        command.args(&self.options);
         let console = format!("file:{}", self.console_file().display());
         command.args(["-serial", &console]);
         let log = self.folder().join("qemu.log");

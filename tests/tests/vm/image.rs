@@ -307,7 +307,7 @@ fn without_its_configuration_a_node_waits_and_shows_it() -> Result<()> {
     }
     let phases = Phases::of("without its configuration a node waits, and shows it on its console");
     let mut vm = Vm::new("waiting")?;
-    vm.attach("vmxnet3");
+    vm.add_options(&["-device", "vmxnet3"]);
     let disk = DataDisk::blank(vm.folder().join("data.raw"), 1024)?;
     vm.boot(
         &Boot::Image(vm::image()?),
@@ -350,6 +350,21 @@ fn a_disk_with_other_data_is_not_touched() -> Result<()> {
     let mut vm = Vm::new("foreign")?;
     let disk = DataDisk::foreign(vm.folder().join("data.raw"), 512, "photos")?;
     let before = disk.content()?;
+    // A blank instance store is no data disk either.
+    let store = DataDisk::blank(vm.folder().join("store.raw"), 512)?;
+    let drive = format!(
+        "file={},if=none,id=store,format=raw",
+        store.path().display()
+    );
+    let device = "scsi-hd,drive=store,product=Instance Storage";
+    vm.add_options(&[
+        "-drive",
+        &drive,
+        "-device",
+        "virtio-scsi",
+        "-device",
+        device,
+    ]);
     let seed = Seed::of("foreign").config(&single_server(&token()?));
     vm.boot(&Boot::Image(vm::image()?), Some(&seed), Some(&disk))?;
     vm.wait(

@@ -99,6 +99,12 @@ fn what_is_missing_is_one_line_that_says_how_to_get_it() -> Result<()> {
             "the provider libvirt is a plugin: vagrant plugin install vagrant-libvirt",
         ),
         (
+            ["up", "--provider=virtualbox"],
+            &[("VBOX_MSI_INSTALL_PATH", "/nonexistent")],
+            "VirtualBox does not allow the network 192.168.101.0/24. As root, run: \
+             mkdir -p /etc/vbox && echo '* 192.168.101.0/24 192.168.56.0/21' >>/etc/vbox/networks.conf",
+        ),
+        (
             ["up", "--provider=docker"],
             SOME_BOX,
             "there are boxes for libvirt and virtualbox, not for docker",
