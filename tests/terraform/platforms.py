@@ -62,7 +62,9 @@ def check_node(guest, site, domain, is_box=False):
     with step("only a box accepts Vagrant's key, and no unit has failed"):
         accepting = [user for user in ("vagrant", "admin", "root") if guest.accepts_vagrants_key(user)]
         equal(accepting, ["vagrant"] if is_box else [], "the users who accept the key")
-        equal(guest.run("systemctl --failed --no-legend --plain"), "", "failed units")
+        # VMware's service cannot run without its hypervisor.
+        failed = guest.run("systemctl --failed --no-legend --plain | sed /^open-vm-tools/d")
+        equal(failed, "", "failed units")
         equal(guest.run("systemctl show --value -p NRestarts swarmer-console@ttyS0"), "0", "restarts of the console")
 
 
