@@ -62,6 +62,9 @@ struct Wanted {
     /// Shell command that updates a host in place after its node was drained, and may reboot it; {address} and {name} are the node's address and name. Example: 'ssh root@{address} "apt-get -y upgrade && reboot"'
     #[arg(long, value_name = "COMMAND", conflicts_with_all = ["replace", "same_versions"])]
     in_place: Option<String>,
+    /// With --in-place, leave pinned volumes on their nodes instead of moving them. Their services are down until the node is back
+    #[arg(long, requires = "in_place")]
+    keep_volumes: bool,
     /// Additional health check: a URL that must not return an error, or a shell command that must succeed, while each upgraded node is monitored
     #[arg(long, value_name = "URL|COMMAND")]
     check: Option<String>,
@@ -172,7 +175,7 @@ async fn drive(begins: Begins, wanted: &Wanted, connect: &Connect<'_>) -> Result
     };
     let accepted = wanted.accept_loss.iter().cloned().collect();
     if let Some(command) = &wanted.in_place {
-        preconditions::check_in_place(command, &status)?;
+        preconditions::check_in_place(command, wanted.keep_volumes, &status)?;
     }
     let last = undriven(&mut kept, &status, &id).await?;
     if begins == Begins::Undoing {
@@ -182,8 +185,9 @@ async fn drive(begins: Begins, wanted: &Wanted, connect: &Connect<'_>) -> Result
     let goes_on =
         |roll: &RollingUpgrade| roll.state != UpgradeState::Ended && begins != Begins::Undoing;
     let mut roll = match last.clone().filter(goes_on) {
-        Some(roll) => {
+        Some(mut roll) => {
             preconditions::check_resume(&roll, begins, wanted, packages.as_ref())?;
+            roll.keep_volumes |= wanted.keep_volumes;
             output::line("resuming the unfinished upgrade")?;
             adapt_in_place(roll.goes_on(driver, &accepted), &status)
         }
@@ -277,6 +281,7 @@ fn wishes(
         },
         package: packages.and_then(package::Choice::first),
         in_place: wanted.in_place.is_some(),
+        keep_volumes: wanted.keep_volumes,
     })
 }
 

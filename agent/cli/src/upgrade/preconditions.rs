@@ -54,7 +54,11 @@ pub(super) fn check_undo(last: Option<&RollingUpgrade>, wanted: &Wanted) -> Resu
     ))
 }
 
-pub(super) fn check_in_place(command: &str, status: &ClusterStatus) -> Result<(), Failure> {
+pub(super) fn check_in_place(
+    command: &str,
+    keep_volumes: bool,
+    status: &ClusterStatus,
+) -> Result<(), Failure> {
     let is_only_this_machine = status.members.len() == 1 && local_node(status).is_some();
     if !in_place::names_the_host(command) && !is_only_this_machine {
         return Err(Failure::usage(
@@ -62,16 +66,23 @@ pub(super) fn check_in_place(command: &str, status: &ClusterStatus) -> Result<()
             "use a command such as 'ssh root@{address} reboot'",
         ));
     }
-    let is_old =
-        |one: &&MemberSummary| one.role == "server" && !in_place::is_supported_by(&one.version);
+    let required = in_place::required_of_servers(keep_volumes);
+    let is_old = |member: &&MemberSummary| {
+        member.role == "server" && !member.version.parse().is_ok_and(|runs| required <= runs)
+    };
     let old = status.members.iter().filter(is_old);
     let old: Vec<&str> = old.map(|server| server.name.as_str()).collect();
     if old.is_empty() {
         return Ok(());
     }
+    let option = if keep_volumes {
+        "--keep-volumes"
+    } else {
+        "--in-place"
+    };
     Err(Failure::not(
         format!(
-            "--in-place requires Swarmer 0.3.0 or later on all servers, but an older version runs on {}",
+            "{option} requires Swarmer {required} or later on all servers, but an older version runs on {}",
             text::list(&old)
         ),
         "upgrade the agents first, with `swarmer upgrade --agents`",

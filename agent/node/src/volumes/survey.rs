@@ -14,6 +14,7 @@ use swarmer_core::state::State;
 use swarmer_plan::membership::returning::is_overdue;
 use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::swarm::{NODES, Nodes};
+use swarmer_plan::upgrade::rolling::in_place::IN_PLACE;
 use swarmer_plan::volumes::{Holdings, Node, VOLUMES};
 use swarmer_runtime::http_client::escape_path;
 use swarmer_runtime::task::clock;
@@ -55,6 +56,7 @@ pub(super) fn nodes(
     listed: &[Value],
     holdings: impl Fn(NodeId) -> Option<Holdings>,
 ) -> Vec<Node> {
+    let upgrade = IN_PLACE.read(state).ok().and_then(|(upgrade, _)| upgrade);
     let nodes = members.nodes.iter().filter_map(|(id, entry)| {
         Some(Node {
             id: *id,
@@ -70,6 +72,9 @@ pub(super) fn nodes(
                 .clone(),
             holdings: holdings(*id),
             images: BTreeSet::new(),
+            keeps_volumes: upgrade
+                .as_ref()
+                .is_some_and(|upgrade| upgrade.keeps_volumes_on(*id)),
         })
     });
     nodes.collect()

@@ -182,6 +182,7 @@ mod tests {
                 server: number == 0,
                 swarm: json!({ "Spec": { "Availability": "active" }, "Status": { "State": "ready" } }),
                 images: [].into(),
+                keeps_volumes: false,
                 holdings: Some(Holdings {
                     free: free * GB,
                     ..Holdings::default()

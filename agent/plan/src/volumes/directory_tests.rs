@@ -38,6 +38,7 @@ impl World {
             name: name.into(),
             swarm: json!({ "ID": name }),
             images: [].into(),
+            keeps_volumes: false,
             holdings: Some(Holdings::default()),
             ..Node::default()
         };

@@ -80,6 +80,7 @@ mod tests {
                 "Status": { "State": "ready" }, "Spec": { "Availability": "active" },
             }),
             images: [].into(),
+            keeps_volumes: false,
             holdings: volumes.map(|all| Holdings {
                 free: 10 - u64::try_from(number).unwrap(),
                 volumes: all

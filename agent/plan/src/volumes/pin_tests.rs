@@ -37,6 +37,7 @@ impl World {
             server: false,
             swarm: json!({ "ID": name, "Spec": { "Availability": "active" }, "Status": { "State": "ready" } }),
             images: [].into(),
+            keeps_volumes: false,
             holdings: Some(Holdings::default()),
         };
         let mut world = Self {

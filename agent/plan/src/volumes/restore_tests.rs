@@ -17,6 +17,7 @@ fn nodes() -> Vec<Node> {
         server: id == S1,
         swarm: json!({ "Spec": { "Availability": "active" }, "Status": { "State": "ready" } }),
         images: [].into(),
+        keeps_volumes: false,
         holdings: Some(Holdings::default()),
     };
     [(S1, "s1"), (W1, "w1"), (W2, "w2")].map(node).into()

@@ -198,7 +198,7 @@ impl Group<'_> {
                 .best_owner(self.names, Some(owner.id), is_preferred);
             self.move_to(owner, to, true)
         };
-        let is_drained = NodeView(&owner.swarm).is_drained();
+        let must_leave = NodeView(&owner.swarm).is_drained() && !owner.keeps_volumes;
         let is_paused = NodeView(&owner.swarm).is_paused();
         match request {
             // This request may have just accepted the data of a node that has returned, and is still paused.
@@ -221,7 +221,7 @@ impl Group<'_> {
             None if is_apart => Next::Blocked(format!(
                 "a service needs this volume together with volumes that are on other nodes: move them to one node with `swarmer volume move {name} NODE`"
             )),
-            None if is_drained && self.may_try(VolumeJobKind::Move) => away(&[]),
+            None if must_leave && self.may_try(VolumeJobKind::Move) => away(&[]),
             None => match self.outdated() {
                 Some(job) if self.may_try(VolumeJobKind::Cleanup) => Next::Start(job),
                 _ if self.is_backup_due() && self.may_try(VolumeJobKind::Backup) => copy(),

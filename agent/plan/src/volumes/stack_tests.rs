@@ -67,6 +67,7 @@ impl World {
                 "Description": { "Resources": { "MemoryBytes": 4 * GB } },
             }),
             images: [].into(),
+            keeps_volumes: false,
             holdings: Some(Holdings {
                 free: (50 + number as u64) * GB,
                 ..Holdings::default()

@@ -43,6 +43,7 @@ impl World {
             server: role == "manager",
             swarm: json!({ "Spec": { "Role": role, "Availability": "active" }, "Status": { "State": "ready" } }),
             images: [].into(),
+            keeps_volumes: false,
             holdings: Some(Holdings::default()),
         };
         let spec = json!({
@@ -387,6 +388,15 @@ fn a_run_holds_off_a_move_but_not_a_drain() {
     world.starts(to(true));
     let writers = [World::new().service, world.service];
     assert!(misuse("db", &writers).is_empty());
+}
+
+#[test]
+fn a_volume_stays_on_a_node_that_is_drained_only_for_a_reboot() {
+    let mut world = World::settled();
+    world.nodes[1].swarm["Spec"]["Availability"] = json!("drain");
+    assert!(matches!(world.next(), Next::Start(Job::Move { .. })));
+    world.nodes[1].keeps_volumes = true;
+    assert_eq!(world.next(), Next::Nothing);
 }
 
 #[test]

@@ -28,6 +28,8 @@ pub struct Node {
     pub holdings: Option<Holdings>,
     /// Those of the [`unresolved_images`] that the node has.
     pub images: BTreeSet<String>,
+    /// Whether an upgrade has drained the node only for a reboot, so that its volumes stay.
+    pub keeps_volumes: bool,
 }
 
 pub struct VolumesInput<'a> {

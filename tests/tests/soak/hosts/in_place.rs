@@ -86,10 +86,12 @@ fn run(phases: &Phases, site: &Site, hosts: &mut [BootedMachine]) -> Result<()> 
     ensure!(rebooted(&boots, hosts)?.len() == 2);
     is_as_before(site, hosts, &before)?;
 
-    phases.phase("the next upgrade runs on all hosts again");
+    phases.phase("the next upgrade runs on all hosts again, and leaves the volume on its node");
+    let owner = owner_since(site)?;
     site.run(ODD_REBOOTS)?;
     let boots = boot_ids(hosts)?;
-    let printed = show(site, &format!("{UPGRADE} --in-place 'sh update {{name}}'"))?;
+    let upgrade = format!("{UPGRADE} --keep-volumes --in-place 'sh update {{name}}'");
+    let printed = show(site, &upgrade)?;
     let expected = [
         "host1: the host has rebooted",
         "host2: the host has rebooted",
@@ -97,7 +99,16 @@ fn run(phases: &Phases, site: &Site, hosts: &mut [BootedMachine]) -> Result<()> 
     ];
     ensure_contains(&printed, &expected)?;
     ensure!(rebooted(&boots, hosts)? == ["host1", "host2"]);
+    ensure!(owner_since(site)? == owner);
     is_as_before(site, hosts, &before)
+}
+
+/// The node of the pinned volume, and since when the volume is there.
+fn owner_since(site: &Site) -> Result<(String, u64)> {
+    let volumes: serde_json::Value = serde_json::from_str(&site.run("swarmer volume ls --json")?)?;
+    let owner = volumes[0]["home"].as_str().context("no owner")?;
+    let since = volumes[0]["since"].as_u64().context("no time")?;
+    Ok((owner.to_owned(), since))
 }
 
 /// Three servers, of which the operator has drained one, and a service with data in a pinned volume.

@@ -24,7 +24,10 @@ impl Orchestrator<'_> {
         let acts = NodeActions::of(self.connect, status, &self.roll);
         let server = acts.client(acts.newest(None)?)?;
         let all: Vec<Summary> = connect::read(&server, VOLUMES).await?;
-        let Some(volume) = all.iter().find(|volume| volume.node == Some(node)) else {
+        let must_move = |volume: &&Summary| {
+            volume.node == Some(node) && (self.roll.moves(volume) || volume.is_moving())
+        };
+        let Some(volume) = all.iter().find(must_move) else {
             return Ok(None);
         };
         let (name, hand) = (&volume.name, self.node_progress.entry(node).or_default());

@@ -14,12 +14,14 @@ use swarmer_core::state::Record;
 
 use super::{RollingUpgrade, UpgradeState, UpgradeStep};
 use crate::spec::swarm::EngineRole;
-use crate::volumes::local;
+use crate::volumes::{Summary, local};
 
 /// The state has a key of its own, because version 0.2.0 would take it for an upgrade that replaces machines.
 pub const IN_PLACE: Record<RollingUpgrade> = Record::new("upgrade/in-place");
 /// The first version that reports boot IDs, stores [`IN_PLACE`], and does not remove a rebooting node.
 const SINCE: Version = Version::new(0, 3, 0);
+/// The first version that leaves the volumes of a drained node in place.
+const KEEPS_VOLUMES_SINCE: Version = Version::new(0, 6, 0);
 /// How long a host may take to begin its shutdown. On Ubuntu, unattended-upgrades delays it by up to 30 s.
 const SHUTDOWN_BEGINS_WITHIN: Duration = Duration::from_secs(60);
 /// The same after a lost connection. If a reboot was its cause, the shutdown has already begun.
@@ -188,6 +190,16 @@ pub fn is_supported_by(version: &str) -> bool {
     Version::parse(version).is_ok_and(|version| version >= SINCE)
 }
 
+/// The oldest version that the servers may run during an in-place upgrade.
+#[must_use]
+pub fn required_of_servers(keep_volumes: bool) -> Version {
+    if keep_volumes {
+        KEEPS_VOLUMES_SINCE
+    } else {
+        SINCE
+    }
+}
+
 /// Why the upgrade must skip this node, with the next step.
 pub(super) fn reason_to_skip(
     status: &ClusterStatus,
@@ -288,6 +300,20 @@ impl RollingUpgrade {
         let is_unfinished = self.in_place && self.state != UpgradeState::Ended;
         let machines = self.in_hand().filter(|_| is_unfinished);
         machines.map(|machine| machine.id).collect()
+    }
+
+    /// Whether the volume moves before its node is drained. A replicated one always does, because its standby would
+    /// take over during the reboot anyway.
+    #[must_use]
+    pub fn moves(&self, volume: &Summary) -> bool {
+        let replication = volume.replication.as_ref();
+        !self.keep_volumes || replication.is_some_and(|state| !state.standby.is_empty())
+    }
+
+    /// Whether the agents must leave the node's volumes on it, although the node is drained.
+    #[must_use]
+    pub fn keeps_volumes_on(&self, node: NodeId) -> bool {
+        self.keep_volumes && self.rebooting().contains(&node)
     }
 
     /// Puts the node on which `swarmer upgrade` runs last, because its reboot interrupts the upgrade.

@@ -24,6 +24,8 @@ pub struct UpgradeRequest {
     pub package: Option<Digest>,
     /// Whether a command updates the machines in place.
     pub in_place: bool,
+    /// Whether pinned volumes stay on their nodes meanwhile.
+    pub keep_volumes: bool,
 }
 
 impl RollingUpgrade {
@@ -65,6 +67,7 @@ impl RollingUpgrade {
             package: wishes.package.clone(),
             other_packages: BTreeMap::new(),
             in_place: wishes.in_place,
+            keep_volumes: wishes.keep_volumes,
             local_node: None,
             now: String::new(),
             lost: BTreeMap::new(),
@@ -131,7 +134,8 @@ impl RollingUpgrade {
         };
         let places = local::places(status);
         let pinned = crate::volumes::pinned(status);
-        let stays = |name: &str| pinned.iter().all(|volume| volume.name != name);
+        let moving = || pinned.iter().filter(|volume| self.moves(volume));
+        let stays = |name: &str| moving().all(|volume| volume.name != name);
         let data = places
             .iter()
             .filter(|place| is_replaced(place.node) && stays(&place.volume.name));

@@ -214,6 +214,22 @@ fn what_an_operator_drained_or_paused_stays_so() {
 }
 
 #[test]
+fn volumes_are_kept_only_on_request_and_only_during_their_nodes_turn() {
+    let mut upgrade = plan(&cluster(), &[]);
+    upgrade.machines[0].step = UpgradeStep::Empties;
+    let mut volume = Summary::default();
+    assert!(upgrade.moves(&volume) && !upgrade.keeps_volumes_on(id(4)));
+
+    upgrade.keep_volumes = true;
+    assert!(!upgrade.moves(&volume) && upgrade.keeps_volumes_on(id(4)));
+    assert!(!upgrade.keeps_volumes_on(id(1)));
+    volume.replication.get_or_insert_default().standby = "s1".to_owned();
+    assert!(upgrade.moves(&volume));
+    upgrade.state = UpgradeState::Ended;
+    assert!(!upgrade.keeps_volumes_on(id(4)));
+}
+
+#[test]
 fn a_rebooting_node_is_protected_until_the_upgrade_ends() {
     let mut status = cluster();
     let mut upgrade = plan(&status, &[]);
