@@ -12,7 +12,7 @@ fail() {
     exit 1
 }
 
-qemu-img check --quiet -f qcow2 "$disk" || fail "$disk is not a complete qcow2 image."
+qemu-img check -q -f qcow2 "$disk" || fail "$disk is not a complete qcow2 image."
 devices=$(virsh domblklist --details --inactive "$domain")
 disks=$(echo "$devices" | sed -n 's/^ *file  *disk  *[^ ]*  *//p')
 # A machine that boots the ISO has only its data disk.
