@@ -1,4 +1,4 @@
-//! Samples the request counters, checks the routes whose requests mostly fail, and reports both to the agent.
+//! Samples the request counters, checks the routes whose requests fail, and reports both to the agent.
 //!
 //! The counters alone cannot tell an outage that one visitor sees from a client that repeats a bad request. The check
 //! can. It goes to the service's tasks as a visitor's request does, but skips the proxy's access checks.

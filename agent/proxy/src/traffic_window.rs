@@ -69,14 +69,24 @@ impl TrafficWindow {
         if self.has_recovered() {
             self.samples.truncate(RECOVERY);
             self.earlier = Sample::default();
+            self.checks.clear();
         }
         // The newest sample starts the check before the successes of a busy site have left the window.
         if mostly_fail(self.all()) || mostly_fail(self.samples.front()) {
             self.failing_since.get_or_insert(now);
         } else {
             self.failing_since = None;
+        }
+        if !self.is_suspect() {
             self.checks.clear();
         }
+    }
+
+    /// A single error starts the checks, because it may come from the start page of a site that is mostly an API.
+    fn is_suspect(&self) -> bool {
+        self.failing_since.is_some()
+            || self.samples.iter().any(|sample| sample.errors > 0)
+            || matches!(self.check(), Check::Failed(Some(_)))
     }
 
     fn has_recovered(&self) -> bool {
@@ -88,7 +98,7 @@ impl TrafficWindow {
 
     /// The route that should be checked now.
     pub(crate) fn suspect(&self) -> Option<&Place> {
-        self.failing_since.and(self.place.as_ref())
+        self.place.as_ref().filter(|_| self.is_suspect())
     }
 
     pub(crate) fn add_check(&mut self, result: Check) {
@@ -109,7 +119,8 @@ impl TrafficWindow {
     pub(crate) fn traffic(&self, service: &str) -> Option<Traffic> {
         let (failures, successes) = outcomes(self.all());
         let errors = self.all().map(|sample| sample.errors).sum();
-        let place = self.place.as_ref().filter(|_| failures > 0);
+        let has_failures = failures > 0 || self.check().has_failed();
+        let place = self.place.as_ref().filter(|_| has_failures);
         let mut traffic = Traffic {
             service: service.to_owned(),
             successes,
@@ -130,7 +141,7 @@ impl TrafficWindow {
         let mut clients = Vec::from_iter(std::mem::take(&mut traffic.clients));
         clients.sort_by_key(|(_, errors)| Reverse(errors.count));
         traffic.clients = clients.into_iter().take(REPORTED_CLIENTS).collect();
-        (failures + successes + traffic.redirects > 0).then_some(traffic)
+        (has_failures || successes + traffic.redirects > 0).then_some(traffic)
     }
 }
 
@@ -160,12 +171,22 @@ mod tests {
     }
 
     #[test]
-    fn a_site_is_checked_only_while_most_requests_fail() {
+    fn a_site_without_errors_is_checked_only_while_most_requests_fail() {
         let window = &mut TrafficWindow::default();
-        assert_eq!(run(window, 9, [9, 1, 1], FAILED).check, Check::Pending);
+        assert_eq!(run(window, 9, [9, 0, 1], FAILED).check, Check::Pending);
         assert_eq!(run(window, 1, [0, 0, 5], FAILED).check, Check::Pending);
         assert_eq!(run(window, 1, [0, 0, 5], FAILED).check, FAILED);
-        assert_eq!(run(window, 1, [9, 0, 0], FAILED).check, Check::Pending);
+        assert_eq!(run(window, 1, [9, 0, 0], FAILED).failing_since, None);
+    }
+
+    #[test]
+    fn one_error_starts_the_checks_and_they_go_on_until_they_pass() {
+        let window = &mut TrafficWindow::default();
+        run(window, 1, [9, 1, 0], FAILED);
+        let busy = run(window, 100, [9, 0, 0], FAILED);
+        assert_eq!((busy.check, busy.failing_since), (FAILED, None));
+        run(window, 4, [9, 0, 0], Check::Passed);
+        assert!(window.suspect().is_none());
     }
 
     #[test]
@@ -187,7 +208,7 @@ mod tests {
         assert_eq!(run(window, 6, [0; 3], Check::Passed), Traffic::default());
         run(window, 100, [0, 5, 0], FAILED);
         let working = run(window, 4, [5, 0, 0], FAILED);
-        assert_eq!((working.errors, working.check), (10, Check::Pending));
+        assert_eq!((working.errors, working.failing_since), (10, None));
     }
 
     #[test]

@@ -40,7 +40,7 @@ pub struct ClientErrors {
     pub repeated: Option<u16>,
 }
 
-/// The result of the requests that the proxy itself sends to a route while most requests fail.
+/// The result of the requests that the proxy itself sends to a route after requests have failed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Check {
