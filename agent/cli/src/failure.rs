@@ -19,7 +19,7 @@ const TIMED_OUT: u8 = 3;
 pub enum Failure {
     #[error("{0}")]
     Client(#[source] ClientError),
-    #[error("{from} refused the request ({status}): {text}")]
+    #[error("{}", describe_refusal(from, *status, text))]
     Refused {
         from: String,
         status: u16,
@@ -161,8 +161,17 @@ impl Failure {
     }
 }
 
+/// Any server would give the same reason for a bad request, so its address and the status add nothing.
+fn describe_refusal(from: &str, status: u16, text: &str) -> String {
+    if status == 400 {
+        text.to_owned()
+    } else {
+        format!("{from} refused the request ({status}): {text}")
+    }
+}
+
 const OPERATORS_ONLY: &str = "This command requires operator access. Run it as root on a node, or log in with `swarmer login ADDRESS` (if you log in on a node, also add --cluster STACK:DC to this command).";
-const CHECK_LEADER: &str = "Run `swarmer status` to see whether the cluster has a leader.";
+const CHECK_LEADER: &str = "Run `swarmer status` to see whether the cluster has a leader, and whether its servers are healthy.";
 
 fn next_of(error: &ClientError) -> Option<&'static str> {
     match error {

@@ -30,7 +30,7 @@ use std::collections::BTreeMap;
 
 use self::keys::Keys;
 pub use self::project::{
-    LoadedProject, Project, ReadFile, environment, read_env_file, write_env_file,
+    LoadedProject, Project, ReadFile, environment, read_env_file, variable_changes, write_env_file,
 };
 use self::sections::Sections;
 pub use self::translate::{

@@ -138,6 +138,23 @@ impl Endpoint {
         self
     }
 
+    /// Lets the last method run only if [`Features::check_docker`](super::base::api::Features::check_docker) passes.
+    pub fn needs_docker(mut self) -> Self {
+        if let Some(answer) = self.answers.pop().map(Arc::new) {
+            self.answers.push(Box::new(move |request, api| {
+                let answer = Arc::clone(&answer);
+                Box::pin(async move {
+                    let checked = api.features().check_docker().await;
+                    match checked {
+                        Ok(()) => answer(request, api).await,
+                        Err(problem) => problem.into_response(),
+                    }
+                })
+            }));
+        }
+        self
+    }
+
     /// What the last method does.
     pub fn says(self, what: &'static str) -> Self {
         self.last(|act| act.what = what)

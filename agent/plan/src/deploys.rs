@@ -12,12 +12,14 @@ pub mod finished;
 pub mod inputs;
 pub mod logins;
 pub mod migrations;
+mod policy_fields;
 pub mod project;
 mod readiness;
 pub mod restarts;
 pub mod rollout;
 pub mod sites;
 pub mod undo;
+pub mod variable_history;
 pub mod variables;
 pub mod verdict;
 

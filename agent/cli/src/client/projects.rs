@@ -29,6 +29,10 @@ pub(crate) fn variables_path(stack: &str) -> String {
     format!("/v1/swarmer/variables/{}", escape_path(stack))
 }
 
+pub(crate) fn history_path(stack: &str) -> String {
+    format!("/v1/swarmer/variable-history/{}", escape_path(stack))
+}
+
 /// Explains the answer of a server that lacks a route.
 pub(crate) fn needs_0_5_0(failure: Failure) -> Failure {
     match failure {

@@ -88,9 +88,9 @@ impl StackClient {
         self
     }
 
-    /// Deploys the running stack with changed variables.
-    pub(crate) fn of_variables(mut self) -> Self {
-        self.deploy_path = projects::variables_path(&self.stack.name);
+    /// Deploys the running stack with the variables that this route changes.
+    pub(crate) fn of_variables(mut self, path: String) -> Self {
+        self.deploy_path = path;
         self
     }
 

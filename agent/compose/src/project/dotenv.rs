@@ -66,7 +66,7 @@ impl EnvFile<'_> {
                     // The unset name is not shown, because it may be the rest of a password.
                     if !filled.unset.is_empty() {
                         warnings.push(format!(
-                            "{}:{}: the value of {name} uses a variable that is not set, and becomes empty. For a literal dollar sign, put the value in single quotes",
+                            "{}:{}: the value of {name} uses a variable that is not set, so that part of the value is left out. For a literal dollar sign, put the value in single quotes",
                             self.name,
                             line()
                         ));

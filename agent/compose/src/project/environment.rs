@@ -125,7 +125,7 @@ pub(crate) fn escape_go_templates(assignment: &str) -> String {
     assignment.replace("{{", r#"{{"{{"}}"#)
 }
 
-fn entries(spec: &Value) -> impl Iterator<Item = (&str, Option<&str>)> {
+pub(super) fn entries(spec: &Value) -> impl Iterator<Item = (&str, Option<&str>)> {
     let all = items(&container_spec(spec)["Env"]).map(string);
     all.map(|entry| {
         entry
@@ -170,6 +170,9 @@ pub fn render(stack: &mut Stack, stored: &Variables) -> Result<BTreeSet<String>,
         let Some(spec) = stack.services.get_mut(service) else {
             continue;
         };
+        if template.is_frozen {
+            continue;
+        }
         template
             .overrides
             .retain(|name, one| name == NAME || one.replaces.as_ref() == stored.get(name));

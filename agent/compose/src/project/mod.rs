@@ -11,6 +11,7 @@ mod selection;
 mod services;
 mod sources;
 mod tree;
+pub mod variable_changes;
 
 #[cfg(test)]
 mod tests;

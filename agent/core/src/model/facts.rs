@@ -111,3 +111,5 @@ pub const BACKUP_HEALTH: &str = "backup_health";
 pub const OFFSITE_BACKUP: &str = "offsite_backup";
 /// Of servers: the findings about scheduled jobs, as `plan::jobs::report` writes them.
 pub const JOB_FINDINGS: &str = "job_findings";
+/// Of the cluster's leader: the names of the stored variables that each running stack lacks, as JSON.
+pub const VARIABLES_UNDEPLOYED: &str = "variables_undeployed";

@@ -28,6 +28,10 @@ use super::turns::Turns;
 pub trait Features: Any + Send + Sync {
     /// Docker's list of the Swarm's services. If the engine does not answer, returns the last known list, or null.
     fn swarm_services(&self) -> BoxFuture<'_, Arc<Value>>;
+
+    /// Fails if this server's engine is down, or is no Swarm manager. Clients then send their request to another
+    /// server, so a handler may call this only before it has changed anything.
+    fn check_docker(&self) -> BoxFuture<'_, Result<(), Problem>>;
 }
 
 /// Handlers take it by value: clones are the same.

@@ -11,6 +11,7 @@ use swarmer_api::responses::NO_LEADER_CODE;
 use swarmer_cluster::store::{HttpReply, StoreError};
 use swarmer_core::model::Refusal;
 use swarmer_runtime::disk::DiskError;
+use swarmer_runtime::http_client::NO_DOCKER_CODE;
 use swarmer_runtime::task::Chain;
 
 /// Without a charset: npm's client decodes nothing else.
@@ -166,6 +167,9 @@ pub enum Problem {
     /// 503.
     #[error("this server is starting or waiting for its cluster: try again, or use another server")]
     Starting,
+    /// 503: this server's Docker Engine is not available, and the request has changed nothing.
+    #[error("{0}")]
+    NoDocker(String),
     /// 500 with an empty body: the query can't be decoded.
     #[error("")]
     Query,
@@ -198,6 +202,7 @@ impl Problem {
             Self::Unsupported(_) => "unsupported",
             Self::Busy => "busy",
             Self::Starting => "starting",
+            Self::NoDocker(_) => NO_DOCKER_CODE,
             Self::Refused(Refusal::Full { .. }) => "storage_limit",
             Self::Refused(Refusal::AnswerLost) => "answer_lost",
             Self::Store(StoreError::Unknown(_)) => "outcome_unknown",
@@ -215,7 +220,7 @@ impl Problem {
             Self::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,
             Self::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::Unsupported(_) => StatusCode::NOT_IMPLEMENTED,
-            Self::Busy | Self::Starting => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Busy | Self::Starting | Self::NoDocker(_) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Refused(Refusal::Full { .. }) => StatusCode::INSUFFICIENT_STORAGE,
             Self::Failed(_) | Self::Query | Self::Refused(_) | Self::Store(_) | Self::Disk(_) => {
                 StatusCode::INTERNAL_SERVER_ERROR

@@ -290,6 +290,14 @@ pub(super) fn deploys(joined: &Joined<'_>, server: &RaftServer) {
     let (is_manager, report) = (agent.config.manages_swarm(), Arc::clone(&joined.report));
     let jobs = Scheduler::run(agent.node.id, runner, is_manager, report, shutdown.clone());
     agent.tasks.critical("scheduled jobs", Box::pin(jobs));
+    let undeployed = deploys::UndeployedReporter::run(
+        Arc::clone(&deploys),
+        Arc::clone(&joined.report),
+        shutdown.clone(),
+    );
+    agent
+        .tasks
+        .critical("undeployed variables", Box::pin(undeployed));
     let carrying = deploys::run(Arc::clone(&deploys), agent.config.timing.cleanup, shutdown);
     agent.tasks.critical("deploys", carrying);
     if let Ok(engine) = manager(&agent.config, &agent.engine) {

@@ -27,7 +27,7 @@ pub struct Server<'s> {
     pub node: &'s LocalNode,
     pub authority: &'s Authority,
     /// Returns the configuration of an image in the cluster's registry.
-    pub image_config: &'s (dyn Fn(String) -> BoxFuture<'s, Option<Value>> + Sync),
+    pub image_config: Box<dyn Fn(String) -> BoxFuture<'s, Option<Value>> + Send + Sync + 's>,
 }
 
 pub struct DeployRequest {
@@ -57,6 +57,8 @@ pub enum Source {
 pub struct Project {
     pub previous: Choices,
     pub started: Option<u64>,
+    /// The commit replaces the recorded one even if nothing changes.
+    pub adopts_commit: bool,
     pub orphans: BTreeSet<String>,
     /// The proxy gets this setting if it is disabled.
     pub proxy: Option<Setting>,
@@ -77,13 +79,22 @@ impl Server<'_> {
         let deploys = self.deploys;
         deploys.store.linearize().await?;
         deploys.check_variables(&request.content, request.pattern.as_deref())?;
-        let (mut plan, runs) = match Box::pin(deploys.checked_plan(&mut request.content)).await {
-            Err(error) if request.is_dry_run => return ask_for_logins(error, &request.content),
-            planned => planned?,
-        };
+        let project = request.source.project();
+        let adopts_commit = project.is_some_and(|project| project.adopts_commit);
+        if let Some(started) = project.and_then(|project| project.started) {
+            deploys.check_not_removed(&request.content.stack.name, started)?;
+        }
+        let (mut plan, is_settled) =
+            match Box::pin(deploys.checked_plan(&mut request.content)).await {
+                Err(error) if request.is_dry_run => return ask_for_logins(error, &request.content),
+                planned => planned?,
+            };
         let (content, name) = (&request.content, &request.content.stack.name);
         let present = deploys.present(name).await?;
         Box::pin(self.check(&request, &present, &mut plan)).await?;
+        if plan.back_to.is_some() {
+            Box::pin(deploys.check_rollback(content, &mut plan, is_settled)).await?;
+        }
         let unmasked = (request.shows_values && !content.options.by_deployer).then(|| plan.clone());
         safeguards::mask(self, content, &mut plan).await;
         let mut shown = unmasked.unwrap_or_else(|| plan.clone());
@@ -107,12 +118,14 @@ impl Server<'_> {
         Box::pin(deploys.apply_logins(content)).await?;
         let verdict = &mut request.verdict;
         // A CI job that deploys every hour must not push all other deploys out of the history.
-        if runs
+        let (history, _) = deploys.history(name)?;
+        if is_settled
+            && history.deploys.last().is_some_and(|newest| newest.ran)
             && present.command == Some(content.options.command)
             && !Box::pin(deploys.has_new_templates(content)).await
             && let Some(failing_urls) = Box::pin(deploys.check_unchanged(content)).await?
         {
-            deploys.adopt_inputs(name, verdict.inputs.as_ref()).await?;
+            deploys.adopt_inputs(name, verdict, adopts_commit).await?;
             shown.failing_urls = failing_urls;
             shown
                 .problems

@@ -17,10 +17,15 @@ mod planning;
 mod policy;
 pub mod previews;
 mod projects;
+mod redeploy;
 mod rollback;
 mod rollout;
+mod running;
 mod safeguards;
 mod sites;
+mod templates;
+mod undeployed;
+mod variable_change;
 mod variables;
 mod verdicts;
 
@@ -34,7 +39,8 @@ pub use executor::run;
 pub use image_copies::{CopyResult, StartCopy};
 pub use policy::protected_images;
 pub use projects::PresentStack;
-pub use variables::Redeploy;
+pub use undeployed::UndeployedReporter;
+pub use variable_change::ChangeRequest;
 
 use swarmer_cluster::store::{Store, StoreError};
 use swarmer_core::model::{NodeId, Operator, Topic};
@@ -42,7 +48,7 @@ use swarmer_core::state::RecordError;
 use swarmer_plan::audit::deploy_author;
 use swarmer_plan::deploys::verdict::{VERDICTS, Verdict, Verdicts, verdict_of};
 use swarmer_plan::deploys::{DEPLOYS, Deploy, History, Progress, changed, histories};
-
+use swarmer_plan::spec::environment::TemplateAuthor;
 use swarmer_plan::stacks::rollback::jobs;
 use swarmer_plan::stacks::stack_changes::StackPlan;
 use swarmer_runtime::task::clock;
@@ -75,6 +81,12 @@ pub enum DeployError {
          stack history {0}` and run `swarmer stack rollback {0} NUMBER`"
     )]
     NoneRan(String),
+    #[error(
+        "deploy {1} of {0} changed only variables, and a rollback keeps the present values: run `swarmer env undo --name {0}`"
+    )]
+    OnlyVariables(String, u64),
+    #[error("{}", describe_other_variables(stack, *has_used_none))]
+    OtherVariables { stack: String, has_used_none: bool },
     #[error("a newer deploy of the same stack replaced this one")]
     Superseded,
     #[error(
@@ -83,6 +95,29 @@ pub enum DeployError {
     Overtaken,
     #[error("a deployer token may not do this:\n  {}", .0.join("\n  "))]
     Refused(Vec<String>),
+}
+
+fn describe_other_variables(stack: &str, has_used_none: bool) -> String {
+    if has_used_none {
+        format!(
+            "{stack} has stored variables, which this deploy has not used: deploy it with `swarmer up` of version 0.5.0 or later"
+        )
+    } else {
+        format!(
+            "the stored variables of {stack} have changed since this command read them: run it again"
+        )
+    }
+}
+
+impl DeployError {
+    /// Whether the deploy has certainly not started, and clients do not repeat their request.
+    fn is_refusal(&self) -> bool {
+        match self {
+            Self::Store(_) | Self::Record(_) | Self::Content(_) | Self::Proxy(_) => false,
+            Self::Engine(error) => !error.may_pass(),
+            _ => true,
+        }
+    }
 }
 
 /// One server's part in all deploys.
@@ -239,7 +274,14 @@ impl Deploys {
         if !self.stored.has(&deploy.content) {
             self.keep(deploy).await?;
         }
-        Content::open(&self.stored, &deploy.content)
+        let mut content = Content::open(&self.stored, &deploy.content)?;
+        let Content { stack, options } = &mut content;
+        // Version 0.5.0 does not record the author. Its rollbacks and changes of variables repeat earlier templates.
+        let is_original = deploy.back_to.is_none() && !options.changes_only_variables(stack);
+        if stack.template_author.is_unknown() && is_original && !options.by_deployer {
+            stack.template_author = TemplateAuthor::Operator;
+        }
+        Ok(content)
     }
 
     async fn keep(&self, deploy: &Deploy) -> Result<(), ContentError> {

@@ -24,8 +24,8 @@ use crate::docker::{EngineError, StackOptions};
 use crate::swarm::swarm_node_named;
 
 impl Deploys {
-    /// Plans a deploy, and adds to `content` what its executor needs to know. Also returns whether the stack
-    /// is verified to run already, so that no deploy is necessary.
+    /// Plans a deploy, and adds to `content` what its executor needs to know. Also returns whether the plan
+    /// changes nothing, and all services run as they should.
     pub(super) async fn plan(
         &self,
         content: &mut Content,
@@ -86,9 +86,8 @@ impl Deploys {
         let mixed = mixed_versions_warning(self.store.state().members());
         plan.problems
             .extend(mixed.map(|what| StackProblem::warning("mixed_versions", what)));
-        let has_succeeded = history.deploys.last().is_some_and(|newest| newest.ran);
-        let runs = has_succeeded && !plan.changes() && goal.is_met(&observation, now);
-        Ok((plan, runs))
+        let is_settled = !plan.changes() && goal.is_met(&observation, now);
+        Ok((plan, is_settled))
     }
 
     /// Adds to the plan the unchanged services that start again, and what each service waits for.

@@ -27,10 +27,10 @@ impl Deploys {
         content: &mut Content,
     ) -> Result<(StackPlan, bool), DeployError> {
         if !content.options.by_deployer {
-            let (mut plan, runs) = Box::pin(self.plan(content)).await?;
+            let (mut plan, is_settled) = Box::pin(self.plan(content)).await?;
             let (owners, _) = OWNERS.read_or_default(&self.store.state())?;
             plan.problems.extend(owners.conflicts(&content.stack));
-            return Ok((plan, runs));
+            return Ok((plan, is_settled));
         }
         let name = content.stack.name.clone();
         let mut cluster = Box::pin(survey(&self.store, &self.engine)).await?;
@@ -44,11 +44,24 @@ impl Deploys {
         let policy = Policy::new(&name, &cluster);
         let checked = policy.check(&mut content.stack, &content.options.skipped);
         content.options.context.admission = checked.map_err(DeployError::Refused)?;
-        let (plan, runs) = Box::pin(self.plan(content)).await?;
+        let (plan, is_settled) = Box::pin(self.plan(content)).await?;
         policy
             .check_plan(&mut content.stack, &plan)
             .map_err(DeployError::Refused)?;
-        Ok((plan, runs))
+        let Content { stack, options } = content;
+        // A rollback stores no choices, and its templates were secured before they were rendered.
+        if let Some(settings) = options
+            .settings
+            .as_mut()
+            .filter(|_| options.context.back.is_none())
+        {
+            let (record, _) = PROJECTS.named(&name).read_or_default(&self.store.state())?;
+            let checked =
+                policy.check_choices(stack, &mut settings.choices, &record.settings.choices);
+            checked.map_err(DeployError::Refused)?;
+            Box::pin(self.secure_templates(stack, &policy, u64::MAX)).await?;
+        }
+        Ok((plan, is_settled))
     }
 
     /// Why the stack's deployer may not start a run of this scheduled job.

@@ -1,13 +1,17 @@
 //! Lets a token with a pattern claim the names that nobody has used, and forgets a purged preview (safety.md, T15).
 
 use swarmer_cluster::store::Store;
-use swarmer_plan::access::previews::{MAX_PREVIEWS, PREVIEWS, Preview, claimed_by};
+use swarmer_plan::access::previews::{
+    MAX_PREVIEWS, PREVIEWS, Preview, REMOVED_PREVIEWS, RemovedPreviews, claimed_by,
+};
 use swarmer_plan::access::restricted_tokens;
 use swarmer_plan::deploys::DEPLOYS;
+use swarmer_plan::deploys::variable_history::VARIABLE_HISTORY;
 use swarmer_plan::deploys::variables::{VARIABLES, is_new_stack};
 use swarmer_plan::policy::{OWNERS, Policy};
 use swarmer_plan::registry::{PREFIX, UPLOADED_BLOBS};
 use swarmer_plan::spec::json::string;
+use swarmer_runtime::task::clock;
 
 use super::policy::{survey, survey_swarm};
 use super::{DeployError, Deploys};
@@ -97,6 +101,26 @@ impl Deploys {
         }
     }
 
+    /// Lets a removal overtake the `swarmer up` that has begun before it.
+    pub async fn record_removal(&self, stack: &str) -> Result<(), DeployError> {
+        let add = |removed: &mut RemovedPreviews| {
+            removed.add(stack, clock::unix_millis());
+            Ok(())
+        };
+        self.store.update(REMOVED_PREVIEWS, add).await.map(drop)
+    }
+
+    /// Refuses the deploy of a command that `started` before the preview's removal.
+    pub(super) fn check_not_removed(&self, stack: &str, started: u64) -> Result<(), DeployError> {
+        let (removed, _) = REMOVED_PREVIEWS.read_or_default(&self.store.state())?;
+        if removed.was_removed_since(stack, started, clock::unix_millis()) {
+            return Err(DeployError::Invalid(format!(
+                "the preview {stack} was removed after this command began, so it is not deployed. Run this command again to deploy it, or `swarmer down --purge --name {stack}` to delete the images of this build"
+            )));
+        }
+        Ok(())
+    }
+
     /// Deletes the records of a removed preview. The name stays claimed while the stack owns a volume or `has_images`.
     pub async fn forget_preview(&self, stack: &str, has_images: bool) -> Result<(), DeployError> {
         let (history, index) = self.history(stack)?;
@@ -114,6 +138,9 @@ impl Deploys {
         self.forget_project(stack).await?;
         self.store
             .write(VARIABLES.named(stack).put(None, None)?)
+            .await?;
+        self.store
+            .write(VARIABLE_HISTORY.named(stack).put(None, None)?)
             .await?;
         self.store
             .write(UPLOADED_BLOBS.named(stack).put(None, None)?)

@@ -6,7 +6,7 @@ use serde_json::Value;
 use swarmer_core::model::Role;
 use swarmer_plan::deploys::inputs::ProjectInputs;
 use swarmer_plan::deploys::project::{Command, PROJECTS, ProjectRecord, own_volumes};
-use swarmer_plan::deploys::verdict::verdict_of;
+use swarmer_plan::deploys::verdict::{Verdict, verdict_of};
 use swarmer_plan::deploys::{Deploy, Progress};
 use swarmer_plan::spec::image_copy::name_original;
 use swarmer_plan::spec::json::string;
@@ -125,29 +125,49 @@ impl Deploys {
     }
 
     /// What the last successful deploy has read, if `swarmer up` has made it.
-    pub fn inputs(&self, stack: &str) -> Result<Option<ProjectInputs>, DeployError> {
+    pub async fn inputs(&self, stack: &str) -> Result<Option<ProjectInputs>, DeployError> {
         let (history, _) = self.history(stack)?;
         let succeeded = history.ran_before(u64::MAX);
-        Ok(succeeded.and_then(|deploy| verdict_of(&self.store.state(), deploy)?.inputs))
+        let mut inputs =
+            succeeded.and_then(|deploy| verdict_of(&self.store.state(), deploy)?.inputs);
+        // Before 0.6.0, only the overrides in environments were recorded, so any other variable may have had one.
+        if let Some(inputs) = inputs.as_mut().filter(|inputs| inputs.overridden.is_none())
+            && let Ok(Some(deployed)) = self.deployed_stack(stack).await
+            && !deployed.environments.is_empty()
+        {
+            let templates = deployed.environments.into_values();
+            let names = templates.flat_map(|template| template.overrides.into_keys());
+            inputs.overridden = Some(names.chain(deployed.other_variables.into_keys()).collect());
+        }
+        Ok(inputs)
     }
 
-    /// Gives the newest deploy the inputs of a `swarmer up` that has changed nothing, if an older version made it.
-    pub async fn adopt_inputs(
+    /// Records a `swarmer up` that has changed nothing in the newest deploy: its inputs if an older version has
+    /// recorded none, and with `adopts_commit` its commit, which may be a squashed copy of the deployed one.
+    pub(super) async fn adopt_inputs(
         &self,
         stack: &str,
-        inputs: Option<&ProjectInputs>,
+        unchanged: &Verdict,
+        adopts_commit: bool,
     ) -> Result<(), DeployError> {
         let (history, _) = self.history(stack)?;
-        let lacks_them = |deploy: &&Deploy| {
-            verdict_of(&self.store.state(), deploy).is_some_and(|one| one.inputs.is_none())
+        let has_verdict = |deploy: &&Deploy| verdict_of(&self.store.state(), deploy).is_some();
+        let Some((deploy, inputs)) = history
+            .deploys
+            .last()
+            .filter(has_verdict)
+            .zip(unchanged.inputs.as_ref())
+        else {
+            return Ok(());
         };
-        match history.deploys.last().filter(lacks_them).zip(inputs) {
-            Some((deploy, inputs)) => {
-                self.change_verdict(deploy, |verdict| verdict.inputs = Some(inputs.clone()))
-                    .await
+        self.change_verdict(deploy, |verdict| {
+            let recorded = verdict.inputs.get_or_insert_with(|| inputs.clone());
+            if adopts_commit && unchanged.commit.is_some() {
+                recorded.git.clone_from(&inputs.git);
+                verdict.commit.clone_from(&unchanged.commit);
             }
-            None => Ok(()),
-        }
+        })
+        .await
     }
 
     /// The definition of the last successful deploy, or else of the newest one. `None`: the stack has no history.
@@ -158,26 +178,6 @@ impl Deploys {
             Some(deploy) => Ok(Some(self.content(deploy).await?.into_whole().stack)),
             None => Ok(None),
         }
-    }
-
-    /// [`Self::deployed_stack`] with the services that later deploys have written before they failed.
-    pub async fn running_stack(&self, name: &str) -> Result<Option<Stack>, DeployError> {
-        let (mut running, (history, _)) = (self.deployed_stack(name).await?, self.history(name)?);
-        let succeeded = history
-            .ran_before(u64::MAX)
-            .map_or(0, |deploy| deploy.number);
-        for deploy in history.deploys.iter().filter(|one| one.number > succeeded) {
-            let applied = verdict_of(&self.store.state(), deploy)
-                .unwrap_or_default()
-                .applied;
-            if let Some(earlier) = running.take_if(|_| !applied.is_empty()) {
-                let mut written = self.content(deploy).await?.stack;
-                written.retain(|service| applied.contains(service));
-                written.complete_with(earlier);
-                running = Some(written);
-            }
-        }
-        Ok(running)
     }
 
     pub(super) fn undone_jobs(

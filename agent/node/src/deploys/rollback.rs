@@ -3,14 +3,15 @@
 use swarmer_core::model::duration;
 use swarmer_plan::deploys::project::{Command, PROJECTS};
 use swarmer_plan::deploys::undo::{self, Undo};
-use swarmer_plan::deploys::verdict::{Verdict, Verdicts, rollback_timeout};
-use swarmer_plan::deploys::{Deploy, History};
+use swarmer_plan::deploys::verdict::{Verdict, Verdicts, rollback_timeout, verdict_of};
+use swarmer_plan::deploys::{Deploy, History, Progress};
 use swarmer_plan::spec::environment::Variables;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::rollback::{is_same_version, jobs};
+use swarmer_plan::stacks::stack_changes::{Act, ServiceChanges, StackPlan, StackProblem};
 use swarmer_runtime::task::clock;
 
-use super::variables::render_earlier;
+use super::templates::render_earlier;
 use super::{Content, DeployError, Deploys};
 use crate::docker::{DeployContext, RollbackOptions, StackOptions};
 
@@ -25,7 +26,10 @@ impl Deploys {
         let patience = duration::millis(rollback_timeout(verdict.timeout()));
         let is_late = clock::unix_millis() > verdict.deadline.saturating_add(patience);
         let declined = match Box::pin(self.start_rollback(stack, failed, verdict)).await {
-            Ok(None) | Err(DeployError::Superseded) => return Ok(()),
+            // The executor's next turn uses the new variables.
+            Ok(None) | Err(DeployError::Superseded | DeployError::OtherVariables { .. }) => {
+                return Ok(());
+            }
             Ok(Some(why)) => why,
             Err(DeployError::Refused(reasons)) => reasons.join("; "),
             Err(DeployError::Invalid(why)) => why,
@@ -45,6 +49,15 @@ impl Deploys {
         verdict: &Verdict,
     ) -> Result<Option<String>, DeployError> {
         self.store.linearize().await?;
+        let own = Verdict {
+            undoes: Some(failed.number),
+            has_default_timeout: verdict.has_default_timeout,
+            ..Verdict::new(clock::unix_millis(), rollback_timeout(verdict.timeout()))
+        };
+        if let Some(variables) = &verdict.variables {
+            let revisions = variables.undone_on_failure.clone();
+            return Box::pin(self.undo_variables(stack, failed, revisions, own)).await;
+        }
         let (history, _) = self.history(stack)?;
         let verdicts = Verdicts::read(&self.store.state(), &history);
         let deployed = self.content(failed).await?;
@@ -64,7 +77,7 @@ impl Deploys {
         if verdict.compatible_migrations
             && let Some(running) = Box::pin(self.running_stack(stack)).await?
         {
-            kept = Some(undo::keep_databases(&mut content.stack, running));
+            kept = Some(undo::keep_databases(&mut content.stack, running.stack));
         }
         content.options.unwanted = &created - &kept.clone().unwrap_or_default();
         content.options.context.back = Some(RollbackOptions { rescaled });
@@ -76,11 +89,6 @@ impl Deploys {
         plan.back_to = Some(target);
         let present = self.present(stack).await?;
         self.record_owners(&content, &present.services).await?;
-        let own = Verdict {
-            undoes: Some(failed.number),
-            has_default_timeout: verdict.has_default_timeout,
-            ..Verdict::new(clock::unix_millis(), rollback_timeout(verdict.timeout()))
-        };
         self.enqueue(&content, &plan, failed.operator, &own).await?;
         if let Some(settings) = &content.options.settings {
             self.change_project(stack, |record| record.settings.roll_back(settings))
@@ -102,17 +110,83 @@ impl Deploys {
         };
         let mut now = self.content(running).await?.into_whole().stack;
         // A definition that cannot be rendered is reported if it is the target.
-        let _ = render_earlier(&mut now, None, stored);
+        let _ = render_earlier(&mut now, &Stack::default(), stored);
         while let Some(deploy) = target {
             let mut then = self.content(deploy).await?.into_whole().stack;
-            if render_earlier(&mut then, Some(&now), stored).is_err()
-                || !is_same_version(&then, &now)
-            {
+            if render_earlier(&mut then, &now, stored).is_err() || !is_same_version(&then, &now) {
                 break;
             }
             target = history.ran_before(deploy.number);
         }
         Ok(target)
+    }
+
+    /// The number of the newest deploy, if that has changed only variables, and has completed no other deploy.
+    pub(super) async fn last_change_of_variables(&self, stack: &str) -> Option<u64> {
+        let (history, _) = self.history(stack).ok()?;
+        let newest = history
+            .deploys
+            .last()
+            .filter(|_| history.removed.is_none())?;
+        let succeeded = history.ran_before(newest.number)?.number;
+        for deploy in history
+            .deploys
+            .iter()
+            .filter(|deploy| deploy.number > succeeded)
+        {
+            let Content { stack, options } = self.content(deploy).await.ok()?;
+            if !options.changes_only_variables(&stack) {
+                return None;
+            }
+        }
+        Some(newest.number)
+    }
+
+    /// Warns that a rollback undoes no variables, and refuses one that would only wait for its timeout.
+    /// `is_settled`: the plan changes nothing, and all services run.
+    pub(super) async fn check_rollback(
+        &self,
+        content: &Content,
+        plan: &mut StackPlan,
+        is_settled: bool,
+    ) -> Result<(), DeployError> {
+        let name = &content.stack.name;
+        let undone = self.last_change_of_variables(name).await;
+        let advice =
+            undone.map(|number| DeployError::OnlyVariables(name.clone(), number).to_string());
+        // Restarting a service does not cure a wrong variable.
+        let only_restarts = |service: &ServiceChanges| {
+            service.changes.is_empty() && !matches!(service.act, Act::Create | Act::Remove)
+        };
+        let changes_nothing = !plan.changes()
+            || undone.is_some() && plan.made.is_empty() && plan.services.iter().all(only_restarts);
+        let (history, _) = self.history(name)?;
+        let newest = history.deploys.last();
+        let cancels_deploy = newest.is_some_and(|newest| newest.progress == Progress::Wanted);
+        let unfinished = newest.filter(|newest| {
+            verdict_of(&self.store.state(), newest).is_some_and(|verdict| verdict.outcome.is_none())
+        });
+        if changes_nothing
+            && !cancels_deploy
+            && (!is_settled || self.check_unchanged(content).await?.is_none())
+        {
+            let advice = advice.unwrap_or_else(|| match unfinished {
+                Some(deploy) => format!(
+                    "deploy {} has written the same version, and is still in progress",
+                    deploy.number
+                ),
+                None => format!("run `swarmer ps {name}` to see what fails"),
+            });
+            let what = format!(
+                "this rollback would change no service, and {name} is not healthy; {advice}"
+            );
+            plan.problems
+                .push(StackProblem::failure("rollback_changes_nothing", what));
+        } else {
+            plan.problems
+                .extend(advice.map(|what| StackProblem::warning("variables_kept", what)));
+        }
+        Ok(())
     }
 
     /// The content of a rollback, and the number of its target. The default is the last deploy that succeeded.
@@ -131,9 +205,13 @@ impl Deploys {
             Some(number) => history
                 .find(number)
                 .ok_or_else(|| DeployError::Missing(stack.to_owned(), number)),
-            None => Box::pin(self.previous_version(&history, &stored.values))
-                .await?
-                .ok_or_else(|| DeployError::NoneRan(stack.to_owned())),
+            None => match Box::pin(self.previous_version(&history, &stored.values)).await? {
+                Some(previous) => Ok(previous),
+                None => Err(match self.last_change_of_variables(stack).await {
+                    Some(number) => DeployError::OnlyVariables(stack.to_owned(), number),
+                    None => DeployError::NoneRan(stack.to_owned()),
+                }),
+            },
         }?;
         let mut content = self.content(found).await?.into_whole();
         content.options = StackOptions {
@@ -167,7 +245,14 @@ impl Deploys {
             let (project, _) = PROJECTS.named(stack).read_or_default(&self.store.state())?;
             let choices = project.settings.choices;
             swarmer_compose::withhold_declined_ports(&choices, &mut content.stack, newest.as_ref());
-            render_earlier(&mut content.stack, newest.as_ref(), &stored.values)?;
+            let target = &mut content.stack;
+            Box::pin(self.render_for_rollback(
+                target,
+                found.number,
+                newest.as_ref(),
+                &stored.values,
+            ))
+            .await?;
         }
         if let (false, Some(newest)) = (secrets, newest) {
             keep_secrets(&mut content.stack, &newest);

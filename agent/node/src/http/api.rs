@@ -63,10 +63,19 @@ impl Api {
     /// Refuses a deployer of another stack. A pattern also admits the names that it could claim.
     pub(crate) async fn check_stack(&self, request: &Request, stack: &str) -> Result<(), Problem> {
         match request.caller.deployer_stack() {
-            Some(own) if previews::matches(own, stack) => Ok(Box::pin(
-                crate::deploys::previews::check(self.store(), self.parts.manager()?, own, stack),
-            )
-            .await?),
+            Some(own) if previews::matches(own, stack) => {
+                if previews::claimed_by(&self.store().state(), stack).is_none() {
+                    self.features().check_docker().await?;
+                }
+                let engine = self.parts.manager()?;
+                Ok(Box::pin(crate::deploys::previews::check(
+                    self.store(),
+                    engine,
+                    own,
+                    stack,
+                ))
+                .await?)
+            }
             Some(own) if own != stack => Err(Problem::Denied(format!(
                 "Permission denied: this deployer token is for the stack {own}, not for {stack}"
             ))),

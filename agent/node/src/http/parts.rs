@@ -143,6 +143,22 @@ impl Parts {
 }
 
 impl Features for Parts {
+    fn check_docker(&self) -> BoxFuture<'_, Result<(), Problem>> {
+        Box::pin(async {
+            // The handler explains a node that never has a manager, and waits for an engine that is only slow.
+            let Ok(engine) = self.manager() else {
+                return Ok(());
+            };
+            match tokio::time::timeout(ENGINE_TIMEOUT, engine.get("swarm inspect", "/swarm")).await
+            {
+                Ok(Err(error)) if error.is_unreachable() || error.is_not_manager() => {
+                    Err(Problem::NoDocker(error.to_string()))
+                }
+                _ => Ok(()),
+            }
+        })
+    }
+
     fn swarm_services(&self) -> BoxFuture<'_, Arc<Value>> {
         Box::pin(async {
             let Ok(engine) = self.manager() else {

@@ -50,6 +50,34 @@ pub fn sees_stack(state: &State, grant: &Grant, stack: Option<&str>) -> bool {
     }
 }
 
+pub const REMOVED_PREVIEWS: Record<RemovedPreviews> = Record::new("removed-previews");
+
+/// When the last previews were removed, in Unix milliseconds. A purge leaves no other record, and a `swarmer up` that
+/// was still building would create the preview again.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RemovedPreviews {
+    /// The newest is last.
+    removals: Vec<(String, u64)>,
+}
+
+impl RemovedPreviews {
+    pub fn add(&mut self, stack: &str, now: u64) {
+        self.removals.retain(|(name, _)| name != stack);
+        self.removals.push((stack.to_owned(), now));
+        if self.removals.len() > MAX_PREVIEWS {
+            self.removals.remove(0);
+        }
+    }
+
+    /// A time in the future comes from a wrong clock, and must not block deploys.
+    #[must_use]
+    pub fn was_removed_since(&self, stack: &str, started: u64, now: u64) -> bool {
+        let mut removals = self.removals.iter();
+        removals.any(|(name, time)| name == stack && started < *time && *time <= now)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

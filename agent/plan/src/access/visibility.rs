@@ -192,6 +192,7 @@ pub fn limit_status(status: &mut ClusterStatus, stack: &str, services: &Value) {
     status.findings.retain(|finding| {
         let subject = finding.subject.as_str();
         own.contains(subject.strip_prefix("job ").unwrap_or(subject))
+            || subject.strip_prefix("stack ") == Some(stack)
             || matches!(subject, "the cluster" | "the leader" | "the Swarm")
             || status.members.iter().any(|member| member.name == subject)
     });

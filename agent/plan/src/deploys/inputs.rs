@@ -25,6 +25,10 @@ pub struct ProjectInputs {
     /// The variables that the services' env files set, and that are not empty.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub service_variables: BTreeSet<String>,
+    /// The variables of `file_variables` that had another value from the shell or `--env-file`. `None`: a version
+    /// before 0.6.0 has made the deploy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub overridden: Option<BTreeSet<String>>,
     /// A checksum of the project's absolute path.
     pub directory: u64,
     pub git: Option<Checkout>,

@@ -146,6 +146,9 @@ pub struct UpRequest {
     pub is_partial: bool,
     pub inputs: Option<ProjectInputs>,
     pub commit: Option<Commit>,
+    /// The commit is an ancestor of the deployed one, which therefore stays on record if nothing changes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_older_commit: bool,
     /// The revision of the stored variables that the command has used, or 0.
     pub variables: u64,
     /// [`ProjectState::now`] when the command began.

@@ -14,8 +14,9 @@ use super::super::stacks::observation::Observation;
 use super::finished;
 use super::readiness::{Check, Readiness, STABLE, Stage};
 use crate::spec::image_copy::name_original;
-use crate::spec::json::string;
+use crate::spec::json::{replica_count, string};
 use crate::spec::stack::{Condition, Stack};
+use crate::spec::stopped::is_stopped;
 use crate::spec::task::{TaskState, TaskView};
 
 /// A failure must last this long, in milliseconds. Services and tasks are listed by separate requests, so
@@ -23,6 +24,7 @@ use crate::spec::task::{TaskState, TaskView};
 const CONFIRMED: u64 = 1000;
 const CHANGED_OUTSIDE: &str = "was changed by somebody else during the deploy";
 const REMOVED_OUTSIDE: &str = "was removed by somebody else during the deploy";
+const STOPPED_OUTSIDE: &str = "was stopped or scaled to 0 by somebody else during the deploy";
 
 /// What a deploy must achieve.
 #[derive(Clone, Debug, Default)]
@@ -31,6 +33,8 @@ pub struct Goal {
     services: BTreeMap<String, BTreeMap<String, Condition>>,
     /// The services that the deploy changes.
     pub updated: BTreeSet<String>,
+    /// The services that have no replicas in the deploy's own definition.
+    off: BTreeSet<String>,
     /// The services whose dependents are written even if they fail.
     optional: BTreeSet<String>,
     /// The services whose failed updates Docker rolls back.
@@ -118,8 +122,10 @@ impl Goal {
             .services
             .iter()
             .filter(|(_, spec)| spec["UpdateConfig"]["FailureAction"] == "rollback");
+        let off = stack.services.iter().filter(|(_, spec)| is_off(spec));
         Self {
             services: services.collect(),
+            off: off.map(|(name, _)| name.clone()).collect(),
             rolled_back_by_docker: rolled_back.map(|(name, _)| name.clone()).collect(),
             optional: stack.optional.clone(),
             ..Self::default()
@@ -429,6 +435,10 @@ impl Rollout {
             });
             return (failed("failed to update and was rolled back", cause), false);
         }
+        let spec = &service["Spec"];
+        if is_off(spec) && !finished::is_finished(spec) && !self.goal.off.contains(name) {
+            return (failed(STOPPED_OUTSIDE, None), false);
+        }
         match self.applied.get(name) {
             Some(Some(first)) if *first != template(service) => {
                 (failed(CHANGED_OUTSIDE, None), false)
@@ -449,6 +459,10 @@ impl Rollout {
         let has_grace = is_all_written && services.values().all(is_settling);
         !has_grace || overdue.min(time.elapsed) > STABLE + CONFIRMED
     }
+}
+
+fn is_off(spec: &Value) -> bool {
+    replica_count(spec) == Some(0) || is_stopped(spec)
 }
 
 /// The task template without what an operator may change harmlessly: a restart, or the placement. An image

@@ -77,6 +77,7 @@ pub fn keep_databases(target: &mut Stack, mut running: Stack) -> BTreeSet<String
     let jobs = jobs(&running);
     running.retain(|name| kept.contains(name) && !jobs.contains(name));
     running.other_variables.clone_from(&target.other_variables);
+    running.template_author = running.template_author.min(target.template_author);
     running.complete_with(std::mem::take(target));
     *target = running;
     kept

@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use swarmer_core::config::distance;
 use swarmer_core::state::{Record, RecordError, State};
 
 use super::DEPLOYS;
 use super::project::PROJECTS;
+use super::variable_history::ChangeOrigin;
 use crate::access::previews::{PREVIEWS, matches};
 use crate::spec::environment::Variables;
 use semver::Version;
@@ -16,6 +18,12 @@ pub const VARIABLES: Record<SealedVariables> = Record::new("variables/");
 pub const INTRODUCED: Version = Version::new(0, 5, 0);
 /// The code of the warning that a change was only stored.
 pub const NOT_DEPLOYED: &str = "variables_not_deployed";
+/// The code of the warning that a deploy leaves a part of the change out.
+pub const PARTLY_DEPLOYED: &str = "variables_partly_deployed";
+/// The code of the warning that a deploy undoes what `docker service update` has changed in an environment.
+pub const UNDOES_DOCKER_CHANGE: &str = "docker_change_undone";
+/// The code of the warning that the stack does not exist, but one with a similar name does.
+pub const SIMILAR_STACK: &str = "stack_name_similar";
 /// For all names and values of a stack. Linux starts no program with a longer variable.
 const MAX_BYTES: usize = 128_000;
 
@@ -23,6 +31,9 @@ const MAX_BYTES: usize = 128_000;
 pub struct SealedVariables {
     /// The names and values, encrypted like a stack's definition, in base64.
     pub sealed: String,
+    /// The change that has written this record. Version 0.5.0 does not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<ChangeOrigin>,
 }
 
 /// The variables that apply to a stack.
@@ -37,6 +48,9 @@ pub struct StoredVariables {
     pub pattern: Option<String>,
     #[serde(skip_serializing_if = "Variables::is_empty")]
     pub values: Variables,
+    /// The variables of which the running stack has another value. Only the query `undeployed` fills this in.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub undeployed: BTreeSet<String>,
 }
 
 /// The body of `PUT /v1/swarmer/variables/NAME`.
@@ -57,7 +71,22 @@ pub fn is_variable_name(name: &str) -> bool {
             .all(|c| c.is_alphanumeric() || "_.-[]".contains(c))
 }
 
+/// What the verdict of a deploy records if the deploy applies a change of variables.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VariableDeploy {
+    /// The variables whose overrides from the shell end with this deploy.
+    pub names: BTreeSet<String>,
+    /// The revisions that are undone if the deploy fails.
+    pub undone_on_failure: BTreeSet<u64>,
+}
+
 impl VariableChange {
+    #[must_use]
+    pub fn names(&self) -> BTreeSet<String> {
+        self.set.keys().chain(&self.remove).cloned().collect()
+    }
+
     /// No error quotes an invalid name, which may be a misplaced value.
     pub fn apply(&self, mut variables: Variables) -> Result<Variables, String> {
         if !self.set.keys().all(|name| is_variable_name(name)) {
@@ -99,6 +128,14 @@ pub fn is_new_stack(state: &State, stack: &str) -> bool {
     ] == [0; 4]
 }
 
+/// The name among `known` that was probably meant instead of `name`.
+pub fn similar_name<'k>(name: &str, known: impl Iterator<Item = &'k str>) -> Option<&'k str> {
+    let others = known.filter(|other| *other != name && !other.ends_with('*'));
+    let edits = |other: &str| distance(&name.to_lowercase(), &other.to_lowercase());
+    let nearest = others.min_by_key(|other| edits(other))?;
+    (edits(nearest) <= 1 + usize::from(nearest.len() >= 6)).then_some(nearest)
+}
+
 /// The pattern whose variables a stack inherits. A new stack takes that of the caller's token, or else the longest
 /// one that has variables. No later pattern applies to an existing stack.
 pub fn pattern_of(
@@ -114,4 +151,25 @@ pub fn pattern_of(
         .filter(|pattern| matches(pattern, stack))
         .max_by_key(|pattern| pattern.len());
     Ok(of_token.or(longest).map(str::to_owned))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_typo_is_close_to_a_known_name_and_a_new_environment_is_not() {
+        let known = ["billing", "shop", "shop-pr-*"];
+        for (name, meant) in [
+            ("biling", Some("billing")),
+            ("Shop", Some("shop")),
+            ("sohp", Some("shop")),
+            ("shop", None),
+            ("shop-staging", None),
+            ("shop-pr-1", None),
+            ("blog", None),
+        ] {
+            assert_eq!(similar_name(name, known.into_iter()), meant, "{name}");
+        }
+    }
 }

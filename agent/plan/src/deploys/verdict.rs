@@ -14,6 +14,7 @@ use swarmer_core::state::{Record, State};
 use super::backups::{BackupLink, DeployBackup};
 use super::inputs::{Commit, ProjectInputs};
 use super::project::Command;
+use super::variables::VariableDeploy;
 use super::{Deploy, DeploySummary, History, Progress};
 use crate::volumes::PlannedService;
 
@@ -68,6 +69,12 @@ pub struct Verdict {
     /// If the deploy creates volumes: the services that the choice of their node must consider.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub pinned_services: Vec<PlannedService>,
+    /// Set if the deploy applies a change of variables. Version 0.5.0 drops this field and the next.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub variables: Option<VariableDeploy>,
+    /// The number of the unfinished deploy that this one completes with other variables.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub continues: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -119,6 +126,9 @@ pub struct Report {
     pub backup: Option<BackupLink>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub commit: Option<Commit>,
+    /// The deploy that completes this superseded one with other variables, and whose result therefore counts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub continued_by: Option<u64>,
 }
 
 /// The timeout of the automatic rollback of a deploy with this timeout.
@@ -200,6 +210,14 @@ impl Verdicts {
         found.map(|(number, _)| *number)
     }
 
+    /// The variables that `swarmer env` has set or removed in the deploys after this one.
+    #[must_use]
+    pub fn variables_set_after(&self, number: u64) -> BTreeSet<String> {
+        let later = self.0.iter().filter(|(other, _)| **other > number);
+        let changes = later.filter_map(|(_, verdict)| verdict.variables.as_ref());
+        changes.flat_map(|change| change.names.clone()).collect()
+    }
+
     /// Overrules what a 0.2.0 server has concluded about the same deploys.
     pub fn copy_to(&self, history: &mut History) {
         for deploy in &mut history.deploys {
@@ -256,7 +274,12 @@ impl Verdicts {
             },
             (_, Progress::Failed(why), _) => of(DeployResult::Failed, Some(why)),
             (_, Progress::Replaced, _) | (.., Some(_)) => {
-                of(DeployResult::Superseded, Some(&successor(history, deploy)))
+                let mut verdicts = self.0.iter();
+                let next = verdicts.find(|(_, next)| next.continues == Some(deploy.number));
+                Report {
+                    continued_by: next.map(|(number, _)| *number),
+                    ..of(DeployResult::Superseded, Some(&successor(history, deploy)))
+                }
             }
             _ => Report::default(),
         }
@@ -282,20 +305,23 @@ impl Verdicts {
             let text = format!("The stack was not rolled back automatically, because {why}.");
             return of(DeployResult::Failed, Some(text));
         };
-        let to = rollback.back_to.unwrap_or_default();
+        let to = match rollback.back_to {
+            Some(number) => format!("deploy {number}"),
+            None => "its earlier variables".to_owned(),
+        };
         let report = self.report(history, rollback);
         let (result, text) = match report.result {
             Some(DeployResult::Succeeded) => (
                 DeployResult::RolledBack,
-                format!("The stack was rolled back to deploy {to}."),
+                format!("The stack was rolled back to {to}."),
             ),
             Some(DeployResult::InProgress) => (
                 DeployResult::InProgress,
-                format!("The stack is being rolled back to deploy {to}."),
+                format!("The stack is being rolled back to {to}."),
             ),
             _ => {
                 let why = report.reason.unwrap_or_default();
-                let text = format!("The rollback to deploy {to} did not succeed: {why}.");
+                let text = format!("The rollback to {to} did not succeed: {why}.");
                 (DeployResult::Failed, text)
             }
         };

@@ -26,6 +26,7 @@ pub mod service_health;
 mod services;
 pub mod slow_servers;
 mod swarm;
+mod variables;
 mod volume_versions;
 mod volumes;
 pub mod zone;
@@ -81,6 +82,7 @@ pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
     findings.extend(proxy::findings(status));
     findings.extend(zone::ZoneHealth::of(status).findings());
     findings.extend(super::jobs::reported(status));
+    findings.extend(variables::findings(status));
     findings.extend(limits::findings(status));
     findings.extend(alerts::findings(status));
     findings.sort_by_key(|finding| finding.severity);

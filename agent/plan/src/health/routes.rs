@@ -1,4 +1,4 @@
-//! Findings about routes whose requests mostly fail, from the reports of all proxies.
+//! Findings about routes whose requests mostly fail or whose check fails, from the reports of all proxies.
 
 use swarmer_core::model::{ClusterStatus, Finding, facts, is_alive};
 use swarmer_core::proxy::traffic::{Check, Traffic, TrafficBySite};
@@ -23,6 +23,7 @@ pub fn failing_routes(status: &ClusterStatus) -> Vec<Finding> {
     }
     let failing = sites.values().filter(|traffic| is_failing(traffic));
     let mut findings = Vec::from_iter(failing.map(|traffic| finding(traffic, status.time)));
+    findings.extend(sites.values().filter_map(failed_check));
     findings.sort_by(|one, other| one.subject.cmp(&other.subject));
     findings.dedup_by(|one, other| one.subject == other.subject);
     findings
@@ -50,6 +51,22 @@ fn is_failing(traffic: &Traffic) -> bool {
     let excused = excused.map(|one| one.count).max().unwrap_or(0);
     are_most(failures.saturating_sub(excused))
         && traffic.samples_with_errors.count_ones() >= MIN_SAMPLES
+}
+
+/// A broken start page is a problem even while most requests, such as those of an API, succeed.
+fn failed_check(traffic: &Traffic) -> Option<Finding> {
+    let Check::Failed(Some(status)) = traffic.check else {
+        return None;
+    };
+    let service = &traffic.service;
+    let problem = format!(
+        "answers the check of https://{} with status {status}",
+        traffic.route
+    );
+    let finding = Finding::warns(codes::SERVICE_CHECK_FAILING, service, problem).next(format!(
+        "Run `swarmer logs {service}` to see why. To check another path, set the label swarmer.check."
+    ));
+    Some(finding)
 }
 
 fn finding(traffic: &Traffic, now: u64) -> Finding {
@@ -143,6 +160,17 @@ mod tests {
         let expected = "6 of the last 6 requests got a 5xx status or no response. The proxy's own request got status 500.";
         assert_eq!(found([&few; 3], "alive"), expected);
         assert_eq!(found([&few; 3], "failed"), "");
+        let mut status = whole();
+        let minority = json!({ "id": traffic(50, &[(2, None)], Failed(Some(500))) });
+        report(
+            &mut status.members[0],
+            facts::PROXY_TRAFFIC,
+            &minority.to_string(),
+        );
+        assert_eq!(
+            failing_routes(&status)[0].code,
+            codes::SERVICE_CHECK_FAILING
+        );
         assert_eq!(
             found([&traffic(0, &[(50, Some(1))], Passed); 3], "alive"),
             ""

@@ -2,8 +2,10 @@
 //!
 //! [`specs`] is the allow-list for Docker's specifications. [`resources`] lists the names that a specification uses,
 //! [`cluster`] says whose they are, and [`owners`] is the record that remembers this between deploys.
-//! [`sharing`] protects the services that a deployer may not change.
+//! [`sharing`] protects the services that a deployer may not change. [`templates`] and [`choices`] cover what a
+//! deploy stores for later deploys, and `deploys/policy_fields.rs` names the rule for each field of a request.
 
+mod choices;
 mod cluster;
 mod images;
 mod owners;
@@ -12,6 +14,7 @@ mod service_names;
 mod sharing;
 pub mod side_effects;
 mod specs;
+mod templates;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,13 +59,17 @@ impl<'a> Policy<'a> {
         };
         for spec in cluster.services_of(stack) {
             let name = string(&spec["Name"]);
-            let volumes = uses(spec).into_iter().filter(|one| one.0 == Kind::Volume);
-            let mut problems = volumes.filter_map(|volume| policy.problem(name, &volume));
-            if let Some(why) = host_access(spec).or_else(|| problems.next()) {
+            if let Some(why) = policy.reason_to_protect(name, spec) {
                 policy.protected.insert(name, why);
             }
         }
         policy
+    }
+
+    /// Why only an operator may change a service with this specification.
+    fn reason_to_protect(&self, name: &str, spec: &Value) -> Option<String> {
+        let mut volumes = uses(spec).into_iter().filter(|used| used.0 == Kind::Volume);
+        host_access(spec).or_else(|| volumes.find_map(|volume| self.problem(name, &volume)))
     }
 
     /// Checks a stack before anything of it is sent to Docker, and returns the reasons to refuse it. The services

@@ -59,12 +59,12 @@ impl Outlook {
                 // A label such as `swarmer.team` does no harm to a service that does not use the proxy.
                 let uses_proxy = labels(spec).any(|(key, _)| misspelled(key).is_some());
                 let what = format!("{}: {}", problem.service, problem.what);
-                let problem = about(
-                    "proxy_label_invalid",
-                    &problem.service,
-                    what,
-                    problem.closed && uses_proxy,
-                );
+                let code = if found.taken.contains(&problem.what) {
+                    StackProblem::HOST_TAKEN
+                } else {
+                    "proxy_label_invalid"
+                };
+                let problem = about(code, &problem.service, what, problem.closed && uses_proxy);
                 outlook.problems.push(problem);
             }
         }

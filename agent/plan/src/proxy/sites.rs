@@ -25,6 +25,8 @@ pub struct Sites {
     /// Sorted by ID.
     pub sites: Vec<Site>,
     pub problems: Vec<Problem>,
+    /// Those of the `problems` that are about a host name of another service.
+    pub taken: Vec<String>,
 }
 
 /// The service that uses each host name and path.
@@ -39,11 +41,12 @@ pub fn sites(all: &[SwarmService], zones: Option<&Zones>) -> Sites {
     services.sort_by_key(|service| (service.labels.get(CREATED).cloned(), service.id.clone()));
     let (mut problems, mut owners) = (Vec::new(), Owners::new());
     let (mut sites, mut auth_sites) = (BTreeMap::new(), Vec::new());
+    let mut taken = Vec::new();
     for service in services {
         let mut labels = ServiceLabels::read(&service.labels);
         labels.errors.extend(reserved_host(&labels, zones));
         let auth_site = resolve_auth(service, &mut labels, all);
-        let mut warnings = claim(&mut owners, service, &mut labels);
+        let mut warnings = claim(&mut owners, service, &mut labels, &mut taken);
         warnings.extend(auth_site.iter().filter(|site| site.closed).map(|site| {
             format!(
                 "requests get a 503 because the authentication service {} has an invalid label",
@@ -71,7 +74,11 @@ pub fn sites(all: &[SwarmService], zones: Option<&Zones>) -> Sites {
         sites.entry(site.id.clone()).or_insert(site);
     }
     let sites = sites.into_values().collect();
-    Sites { sites, problems }
+    Sites {
+        sites,
+        problems,
+        taken,
+    }
 }
 
 /// The site for one port of a service, still without places. `None` selects the service's default port.
@@ -144,7 +151,12 @@ fn resolve_auth(
 }
 
 /// Records the service as the owner of its host names. Those that already have an owner are removed and reported.
-fn claim(owners: &mut Owners, service: &SwarmService, labels: &mut ServiceLabels) -> Vec<String> {
+fn claim(
+    owners: &mut Owners,
+    service: &SwarmService,
+    labels: &mut ServiceLabels,
+    taken: &mut Vec<String>,
+) -> Vec<String> {
     let mut conflicts = Vec::new();
     let mut is_free = |host: &str, path: &str| {
         let key = (host.to_owned(), path.to_owned());
@@ -152,10 +164,15 @@ fn claim(owners: &mut Owners, service: &SwarmService, labels: &mut ServiceLabels
             owners.insert(key, service.name.clone());
             return true;
         };
-        conflicts.push(match *owner == service.name {
-            true => format!("{host}{path} is listed twice, and only the first is used"),
-            false => format!("{host}{path} is already used by the older service {owner}"),
-        });
+        if *owner == service.name {
+            conflicts.push(format!(
+                "{host}{path} is listed twice, and only the first is used"
+            ));
+        } else {
+            let conflict = format!("{host}{path} is already used by the older service {owner}");
+            taken.push(conflict.clone());
+            conflicts.push(conflict);
+        }
         false
     };
     let routes = &mut labels.routes;

@@ -18,6 +18,28 @@ pub struct EnvironmentTemplate {
     /// In Compose's syntax. `None` takes the variable of the same name.
     pub values: BTreeMap<String, Option<String>>,
     pub overrides: BTreeMap<String, Override>,
+    /// A deployer has written this template for a service that only operators may change, so it is not rendered.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_frozen: bool,
+}
+
+/// Who has written the templates of a stack, from the least to the most trusted (safety.md, T12).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TemplateAuthor {
+    /// Version 0.5.0 has stored them, or the policy has not seen them yet.
+    #[default]
+    Unknown,
+    /// The protected services have an operator's templates or frozen ones. A deployer may have written the rest.
+    Deployer,
+    Operator,
+}
+
+impl TemplateAuthor {
+    #[must_use]
+    pub fn is_unknown(&self) -> bool {
+        *self == Self::Unknown
+    }
 }
 
 /// A variable whose value came from elsewhere, such as the shell. It lasts until the stored value changes.

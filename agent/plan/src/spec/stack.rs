@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::environment::EnvironmentTemplate;
+use super::environment::{EnvironmentTemplate, TemplateAuthor};
 use super::json::{container_spec, items};
 
 /// The last word of the health check that `swarmer up` adds to a web server or its backend.
@@ -63,6 +63,9 @@ pub struct Stack {
     /// The project's variables that are used outside the environments, such as in an image's tag, with their values.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub other_variables: BTreeMap<String, Option<String>>,
+    /// Who has written `environments` and `other_variables`. Only servers set this.
+    #[serde(default, skip_serializing_if = "TemplateAuthor::is_unknown")]
+    pub template_author: TemplateAuthor,
 }
 
 impl Stack {
@@ -132,6 +135,13 @@ impl Stack {
         other
             .environments
             .retain(|name, _| !self.services.contains_key(name));
+        if other
+            .services
+            .keys()
+            .any(|name| !self.services.contains_key(name))
+        {
+            self.template_author = self.template_author.min(other.template_author);
+        }
         add(&mut self.environments, other.environments);
         add(&mut self.services, other.services);
         add(&mut self.networks, other.networks);

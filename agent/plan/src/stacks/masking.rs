@@ -181,12 +181,19 @@ impl<'s> Source<'s> {
         message
     }
 
-    /// Whether the text is part of the service's name or image. Masking it there would reveal the value.
+    /// Whether the text is part of the service's name or image, or of a URL of the stack. Masking it there would
+    /// reveal the value.
     fn is_readable_elsewhere(&self, text: &str) -> bool {
         let images = self.values.iter().filter(|value| value.key == ["image"]);
         let images = images.filter_map(|value| value.to.as_deref());
+        let specs = self.stack.iter().flat_map(|stack| stack.services.values());
+        let hosts = specs.filter_map(|spec| spec["Labels"]["swarmer.host"].as_str());
+        let mut urls = hosts
+            .flat_map(|hosts| hosts.split([' ', ',']))
+            .map(|place| format!("https://{place}/"));
         images
             .chain([self.service, HIDDEN])
             .any(|name| name.contains(text))
+            || urls.any(|url| url.contains(text))
     }
 }

@@ -11,7 +11,7 @@ use crate::spec::job_labels::is_template;
 use crate::spec::json::{container_spec, items};
 use crate::spec::one_off::{is_never_restarted, is_one_shot};
 use crate::spec::stack::Stack;
-use crate::spec::stopped::{stop, stopped_replicas};
+use crate::spec::stopped::{start, stop, stopped_replicas};
 use crate::stacks::stack_changes::{Act, service_changes};
 
 /// The services that end by themselves, and whose effects a rollback neither undoes nor repeats.
@@ -98,6 +98,9 @@ pub fn as_today(
         if let Some(replicas) = stopped_replicas(today) {
             stop(spec, replicas);
             notes.push(format!("{name} stays stopped"));
+        } else {
+            // The earlier deploy may have been made while the service was stopped.
+            start(spec);
         }
         if let (Some(then), Some(now)) = (count(spec), count(today))
             && then != now

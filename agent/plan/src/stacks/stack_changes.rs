@@ -63,6 +63,9 @@ pub struct StackPlan {
     /// send `None`, and do not wait for them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_seconds: Option<u64>,
+    /// For a change of variables: the number of its revision in `swarmer env history`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub variable_revision: Option<u64>,
 }
 
 impl StackPlan {
@@ -126,6 +129,8 @@ impl StackProblem {
     pub const IMAGE_NOT_COPIED: &str = "image_not_copied";
     /// A service would begin to write to a volume of another stack. `swarmer up` asks before it does that.
     pub const VOLUME_OF_OTHER_STACK: &str = "volume_of_other_stack";
+    /// An older service has a host name of the stack. `swarmer up` asks before it deploys a service without its site.
+    pub const HOST_TAKEN: &str = "host_taken";
     pub const PLACEMENT_UNMET: &str = "placement_unmet";
     /// A remark about the Compose file, which stays true until the file changes.
     pub const NOTE: &str = "stack_note";

@@ -23,6 +23,9 @@ const CONNECT: Duration = Duration::from_secs(2);
 /// Longer than a commit may take: the agent itself gives up after 10 s or so.
 const ANSWER: Duration = Duration::from_secs(30);
 
+/// The error code of a server whose Docker Engine is not available. That server has changed nothing.
+pub const NO_DOCKER_CODE: &str = "no_docker";
+
 #[derive(Clone, Debug)]
 pub struct Request<'a> {
     pub method: &'a str,
@@ -151,10 +154,24 @@ impl AgentClient {
         &self.target
     }
 
-    /// Asks the first server that takes the connection, and reads its whole answer.
+    /// Asks the first server that takes the connection and has what the request needs, and reads its whole answer.
     pub async fn send(&self, request: Request<'_>) -> Result<Answer, ClientError> {
-        let (from, answer) = self.fetch(request).await?;
-        Ok(Answer::new(from, answer))
+        let (from, answer) = self.fetch(request.clone()).await?;
+        let mut answer = Answer::new(from, answer);
+        let Target::Tls { servers, .. } = &self.target else {
+            return Ok(answer);
+        };
+        let mut rest = servers.clone();
+        while answer.error_code.as_deref() == Some(NO_DOCKER_CODE) {
+            rest.retain(|at| *at != answer.from);
+            let others = self.clone().with_servers(rest.clone());
+            match Box::pin(others.fetch(request.clone())).await {
+                Ok((from, next)) => answer = Answer::new(from, next),
+                Err(ClientError::Unreachable(_)) => break,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(answer)
     }
 
     /// The same, with the answer as it came, and who gave it.

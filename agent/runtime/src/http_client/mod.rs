@@ -18,7 +18,7 @@ mod target;
 mod tests;
 mod url;
 
-pub use agent::{AgentClient, Request};
+pub use agent::{AgentClient, NO_DOCKER_CODE, Request};
 pub use answer::Answer;
 pub use client::{Cause, HttpClient, HttpError};
 pub use connect::{AddressFilter, handshake, host_authorities, tcp};

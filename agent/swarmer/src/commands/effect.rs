@@ -5,7 +5,7 @@ use clap::ArgMatches;
 /// Commands that change the cluster.
 #[rustfmt::skip]
 const CHANGING: &[&str] = &[
-    "up", "down", "deploy", "stack rollback", "stack rm", "env import", "env set", "env rm",
+    "up", "down", "deploy", "stack rollback", "stack rm", "env import", "env set", "env rm", "env undo", "env forget",
     "volume move", "volume backup", "volume restore", "volume forget", "volume pin", "volume unpin", "volume release", "volume adopt",
     "volume replicate", "volume promote",
     "exec", "run", "restart", "scale", "stop", "start", "cp", "job run", "job stop", "job pause", "job resume",
@@ -81,7 +81,7 @@ mod tests {
         registry tags,registry inspect,registry policy,proxy,proxy serve,proxy zone,certificate list,ui,docker,discover,dns serve,\
         dns snippet,dns explain,token new,token derive,token list,login,use,upgrade status,cloud-init,config check,\
         config schema,snapshot save,snapshot save-swarm,snapshot inspect,ca show,trust,log-level,swarm encryption,console,version,\
-        init,join,uninstall,logs,port-forward,restore,alert ls,alert test,backup ls,backup verify,backup key,backup retention,env ls,env export,completions,engine-starting,engine-stopping,task-starting,agent-whole,replication,\
+        init,join,uninstall,logs,port-forward,restore,alert ls,alert test,backup ls,backup verify,backup key,backup retention,env ls,env export,env history,env get,completions,engine-starting,engine-stopping,task-starting,agent-whole,replication,\
         host inspect,host listen,host probe,host esp,host apply,host undo,host resolv-conf,host registry-hosts,\
         host overlay,host check,host backup,host restore,host restored";
 

@@ -17,6 +17,7 @@ mod rolled_back;
 mod slow_stops;
 pub(crate) mod team;
 mod together;
+mod variables;
 mod visitors;
 use std::fs;
 use std::path::PathBuf;
@@ -222,7 +223,7 @@ impl<'c> Project<'c> {
     }
 
     /// Writes a Compose file. Each service gets BusyBox, and `run` is its shell script.
-    fn compose(&self, mut file: serde_json::Value) -> Result<()> {
+    pub(crate) fn compose(&self, mut file: serde_json::Value) -> Result<()> {
         for service in file["services"]
             .as_object_mut()
             .context("no services")?
@@ -237,7 +238,7 @@ impl<'c> Project<'c> {
     }
 
     /// Runs a script in a service's container, and returns its output without the last line break.
-    fn inside(&self, service: &str, script: &str) -> Result<String> {
+    pub(crate) fn inside(&self, service: &str, script: &str) -> Result<String> {
         let mut command = self.command(&["exec", "-T", service, "sh", "-c", script])?;
         Ok(process::run(&mut command)?.trim_end().to_owned())
     }
@@ -264,7 +265,7 @@ impl<'c> Project<'c> {
     }
 
     /// Returns whether the command has succeeded, and its standard output and standard error.
-    fn attempt(&self, line: &str) -> Result<(bool, String)> {
+    pub(crate) fn attempt(&self, line: &str) -> Result<(bool, String)> {
         let words: Vec<&str> = line.split_whitespace().collect();
         let output = process::output(&mut self.command(&words)?)?;
         let text = printed(&output);

@@ -5,7 +5,7 @@ use harness::needs::Need;
 use harness::{Cluster, process};
 use serde_json::{Value, json};
 
-use super::{BASE, Check, Project, is_possible, run_in_parallel, sh, start, until};
+use super::{BASE, Check, Project, is_possible, run_in_parallel, sh, start, until, variables};
 
 /// The page shows the release and the key. The worker uses the key inside another value, and the database does not.
 const COMPOSE: &str = "
@@ -43,6 +43,10 @@ fn d6_t15_a_team_shares_production_staging_and_previews() -> Result<()> {
         ("previews", check_previews),
         ("slips", check_slips),
         ("bad releases", check_bad_releases),
+        ("a wrong value", variables::check_undo),
+        ("simultaneous changes", variables::check_values_in_use),
+        ("half a release", variables::check_failed_migration),
+        ("a deployer's template", variables::check_t12_template),
     ];
     run_in_parallel(cluster, checks)
 }
@@ -189,6 +193,7 @@ fn check_previews(cluster: &Cluster) -> Result<()> {
     )?;
     ann.run("volume backup shop-pr-7_data")?;
 
+    ann.run("env set OWN=1 --no-deploy --name shop-pr-7")?;
     pipeline.run("down --name shop-pr-7")?;
     ensure!(ann.in_volume("shop-pr-7_data", "cat table")? == "rows\n");
     pipeline.fails("down --purge --name shop-pr-7", "--yes")?;
@@ -198,6 +203,7 @@ fn check_previews(cluster: &Cluster) -> Result<()> {
     )?;
     pipeline.run("down --purge --yes --name shop-pr-7")?;
     ensure!(ann.in_volume("shop-pr-7_outside", "cat table")? == "rows\n");
+    ann.prints("env history --name shop-pr-7", "no recorded changes")?;
     ann.fails("volume key shop-pr-7_data", "shop-pr-7_data")?;
     let mut left = remains(&ann, "shop-pr-7")?;
     left.retain(|line| !line.contains("outside"));
@@ -258,6 +264,10 @@ fn check_slips(cluster: &Cluster) -> Result<()> {
     project.run("env import .env")?;
     project.run("env set KEY=new")?;
     shows(&project, "slips", "first new")?;
+    // A squash merge replaces the deployed commit with one that has the same content.
+    git("commit -q --amend -m squashed")?;
+    project.prints("up --strict", "nothing has changed")?;
+    project.prints("stack history", " squashed ")?;
 
     harness::wait::sleep(
         "the container has a log worth mentioning",

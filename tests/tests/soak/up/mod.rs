@@ -7,5 +7,6 @@ mod half_year;
 mod outside_images;
 mod previews;
 mod shop;
+mod two_operators;
 mod virtual_ips;
 mod visitor;

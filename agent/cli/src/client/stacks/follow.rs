@@ -1,6 +1,7 @@
 //! Follows a deploy through any server, and shows the result that the cluster has stored.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter::successors;
 use std::time::{Duration, Instant};
 
 use swarmer_core::model::list;
@@ -144,7 +145,9 @@ impl StackClient {
                 true => failure,
                 false => Failure::not(no_result(failure.to_string()), continues()),
             })?;
-            let Some(deploy) = deploys.iter().find(|one| one.number == number) else {
+            let find = |number: u64| deploys.iter().find(|deploy| deploy.number == number);
+            let chain = successors(find(number), |deploy| find(deploy.report.continued_by?));
+            let Some(deploy) = chain.last() else {
                 return Err(self.superseded("it is no longer in the stack's history"));
             };
             if deploy.report.result.is_some() {
@@ -218,7 +221,16 @@ impl StackClient {
                         "warning: the migrations, the databases and all data stay as they are",
                     );
                 }
-                Err(self.rolled_back(to.unwrap_or_default()))
+                Err(match to {
+                    Some(number) => self.rolled_back(number),
+                    None => Failure::not(
+                        format!(
+                            "the deploy of {} failed, and the change of its variables was undone",
+                            self.stack.name
+                        ),
+                        self.see_history(),
+                    ),
+                })
             }
             (Some(DeployResult::Superseded), _) => {
                 Err(self.superseded(report.reason.as_deref().unwrap_or_default()))

@@ -1,19 +1,17 @@
 //! `swarmer env`: the variables that the cluster stores for a stack.
 
-use std::collections::BTreeSet;
+mod deploy;
+mod history;
+mod import;
 
 use clap::{Args, Subcommand};
-use serde_json::json;
-use swarmer_plan::deploys::variables::{
-    NOT_DEPLOYED, StoredVariables, VariableChange, is_variable_name,
-};
+use swarmer_plan::deploys::variables::{StoredVariables, VariableChange, is_variable_name};
 use swarmer_plan::spec::environment::Variables;
-use swarmer_plan::spec::stack::Stack;
 
+use self::deploy::{Change, DeployOptions};
 use super::stack::project_stack;
 use crate::client::connect::{self, Connect};
 use crate::client::projects;
-use crate::client::stacks::{Options, StackClient, Timeout};
 use crate::failure::Failure;
 use crate::terminal::{consent, output};
 use crate::text_file;
@@ -29,11 +27,11 @@ pub struct Arguments {
 
 #[derive(Subcommand)]
 enum EnvCommand {
-    /// List the names of the stored variables
+    /// List the names of the stored variables, and mark those that are not deployed
     Ls,
-    /// Store the variables of an env file, for the next deploy. Other stored variables are kept
+    /// Store the variables of an env file or a JSON object, for the next deploy. Other stored variables are kept
     Import {
-        /// The env file; `-` is standard input
+        /// The file; `-` is standard input
         file: String,
         /// Do not ask before values are replaced. Required for that when there is no terminal
         #[arg(short, long)]
@@ -50,6 +48,7 @@ enum EnvCommand {
         deploy: DeployOptions,
     },
     /// Remove variables, and restart the services whose environment changes
+    #[command(alias = "unset")]
     Rm {
         /// The names of the variables
         #[arg(value_name = "VARIABLE", required = true)]
@@ -57,21 +56,26 @@ enum EnvCommand {
         #[command(flatten)]
         deploy: DeployOptions,
     },
-}
-
-#[derive(Args)]
-struct DeployOptions {
-    /// Only store the change, for the next deploy
-    #[arg(long)]
-    no_deploy: bool,
-    /// Show what would change, and change nothing
-    #[arg(long)]
-    dry_run: bool,
-    /// Do not ask if a removed variable is in use, or a change made with Docker is undone
-    #[arg(short, long)]
-    yes: bool,
-    #[command(flatten)]
-    timeout: Timeout,
+    /// List the recent changes: who changed which variables, and when. Values are not shown
+    History,
+    /// Give the variables of one change their earlier values, and deploy them
+    Undo {
+        /// The change, by its number in `swarmer env history`. Default: the last one
+        revision: Option<u64>,
+        #[command(flatten)]
+        deploy: DeployOptions,
+    },
+    /// Delete the earlier values of a variable from the history, for example after a leak
+    Forget {
+        /// The name of the variable
+        variable: String,
+        /// Do not ask for confirmation. Required when there is no terminal
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// Keeps the parser from suggesting `set`
+    #[command(hide = true)]
+    Get { variables: Vec<String> },
 }
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
@@ -79,7 +83,11 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         &arguments.name.clone().map_or_else(project_stack, Ok)?,
         connect.operator()?,
     );
-    let listed: StoredVariables = connect::read(&client, &projects::variables_path(stack))
+    let mut path = projects::variables_path(stack);
+    if matches!(arguments.command, EnvCommand::Ls) {
+        path.push_str("?undeployed");
+    }
+    let listed: StoredVariables = connect::read(&client, &path)
         .await
         .map_err(projects::needs_0_5_0)?;
     let mut change = VariableChange::default();
@@ -96,7 +104,20 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
                 false => output::raw(swarmer_compose::write_env_file(&values).as_bytes()),
             };
         }
-        EnvCommand::Import { file, yes } => return import(connect, stack, file, *yes).await,
+        EnvCommand::Import { file, yes } => return import::run(connect, stack, file, *yes).await,
+        EnvCommand::History => return history::list(connect, stack).await,
+        EnvCommand::Undo { revision, deploy } => {
+            return Box::pin(history::undo(connect, stack, *revision, deploy)).await;
+        }
+        EnvCommand::Forget { variable, yes } => {
+            return history::forget(connect, stack, variable, *yes).await;
+        }
+        EnvCommand::Get { .. } => {
+            return Err(Failure::usage(
+                "there is no command `swarmer env get`",
+                "`swarmer env export` prints all values.",
+            ));
+        }
         EnvCommand::Set { variables, deploy } => {
             connect.require_operator("changing variables")?;
             change.set = assignments(variables)?;
@@ -123,7 +144,13 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
             deploy
         }
     };
-    Box::pin(deploy(connect, stack, &change, options)).await
+    Box::pin(deploy::run(
+        connect,
+        stack,
+        &Change::Values(change),
+        options,
+    ))
+    .await
 }
 
 fn joined<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
@@ -136,16 +163,31 @@ fn list(stack: &str, listed: &StoredVariables) -> Result<(), Failure> {
             "{stack} has no stored variables. Store them with `swarmer env import FILE`."
         ));
     }
-    listed.names.iter().try_for_each(|name| {
-        match listed
+    for name in listed.names.union(&listed.undeployed) {
+        let mut notes = Vec::new();
+        if let Some(pattern) = listed
             .pattern
             .as_ref()
             .filter(|_| listed.inherited.contains(name))
         {
-            Some(pattern) => output::line(&format!("{name} (from {pattern})")),
-            None => output::line(name),
+            notes.push(format!("from {pattern}"));
         }
-    })
+        if !listed.names.contains(name) {
+            output::note(&format!(
+                "warning: {name} was removed, but the running stack still has its value"
+            ));
+            continue;
+        }
+        if listed.undeployed.contains(name) {
+            notes.push("not deployed".to_owned());
+        }
+        if notes.is_empty() {
+            output::line(name)?;
+        } else {
+            output::line(&format!("{name} ({})", notes.join(", ")))?;
+        }
+    }
+    Ok(())
 }
 
 fn assignments(words: &[String]) -> Result<Variables, Failure> {
@@ -193,152 +235,4 @@ fn warn_of_copies(before: &Variables, set: &Variables) {
             ));
         }
     }
-}
-
-async fn import(connect: &Connect<'_>, stack: &str, file: &str, yes: bool) -> Result<(), Failure> {
-    connect.require_operator("changing variables")?;
-    let text = text_file::input(file)?;
-    if text.len() > 1024 * 1024 {
-        return Err(Failure::not(format!("{file} is larger than 1 MiB"), ""));
-    }
-    let (set, warnings) =
-        swarmer_compose::read_env_file(file, &text, &|name| std::env::var(name).ok())
-            .map_err(Failure::Config)?;
-    for warning in warnings {
-        output::note(&format!("warning: {warning}"));
-    }
-    if set.is_empty() {
-        return Err(Failure::not(format!("{file} has no variables"), ""));
-    }
-    if set.contains_key("COMPOSE_PROJECT_NAME") {
-        output::note(
-            "warning: a stored COMPOSE_PROJECT_NAME does not choose the stack, so put `name:` into the Compose file",
-        );
-    }
-    let client = connect.operator()?;
-    let before = projects::variables(&client, stack).await?;
-    let replaced = set.keys().filter(|name| {
-        !before.inherited.contains(*name)
-            && before
-                .values
-                .get(*name)
-                .is_some_and(|old| Some(old) != set.get(*name))
-    });
-    let mut lacking = BTreeSet::new();
-    if before.revision == 0 && !stack.ends_with('*') {
-        lacking = projects::state(&client, stack)
-            .await?
-            .inputs
-            .unwrap_or_default()
-            .file_variables;
-        lacking.retain(|name| !set.contains_key(name));
-    }
-    for (names, cost) in [
-        (joined(replaced), "replaces the stored values of"),
-        (
-            joined(&lacking),
-            "lacks these variables of the last deploy:",
-        ),
-    ] {
-        if !names.is_empty() {
-            consent::confirm(
-                &format!("Import it into {stack}"),
-                &[format!("{file} {cost} {names}.")],
-                yes,
-                connect.json(),
-            )?;
-        }
-    }
-    let change = VariableChange {
-        set,
-        is_import: true,
-        ..VariableChange::default()
-    };
-    stack_client(connect, stack, Options::default())?
-        .begin("store_only", &json!(change))
-        .await?;
-    match connect.json() {
-        true => output::json(&json!({ "names": Vec::from_iter(change.set.keys()) })),
-        false => output::line(&format!(
-            "Stored for {stack}: {}.\nFrom the next deploy on, the stored variables replace the project's .env.",
-            joined(change.set.keys())
-        )),
-    }
-}
-
-fn stack_client(
-    connect: &Connect<'_>,
-    stack: &str,
-    options: Options,
-) -> Result<StackClient, Failure> {
-    let named = Stack {
-        name: stack.to_owned(),
-        ..Stack::default()
-    };
-    Ok(StackClient::new(connect, named, options)?.of_variables())
-}
-
-async fn deploy(
-    connect: &Connect<'_>,
-    stack: &str,
-    change: &VariableChange,
-    options: &DeployOptions,
-) -> Result<(), Failure> {
-    let client = stack_client(
-        connect,
-        stack,
-        Options {
-            timeout: options.timeout.explicit()?,
-            is_brief: true,
-            ..Options::default()
-        },
-    )?;
-    let (query, mut body) = (
-        if options.no_deploy { "store_only" } else { "" },
-        json!(change),
-    );
-    let plan = client.plan(query, &mut body).await?;
-    if options.dry_run || !plan.services.is_empty() {
-        client.show(&plan, None)?;
-    }
-    if options.dry_run {
-        return connect.json().then_some(&plan).map_or(Ok(()), output::json);
-    }
-    let mut costs = Vec::new();
-    for one in plan
-        .services
-        .iter()
-        .flat_map(|one| &one.changes)
-        .filter(|one| one.from.is_some())
-    {
-        let key = one.key.join(".");
-        match one.key.first().map(String::as_str) {
-            Some("environment") if !change.remove.is_empty() && one.to.is_some() => {
-                costs.push(format!(
-                    "{key} still uses a removed variable, and gets its default or an empty value."
-                ))
-            }
-            Some("environment" | "deploy") | None => {}
-            Some(_) => costs.push(format!(
-                "A change of {key} since the last deploy is undone."
-            )),
-        }
-    }
-    if !costs.is_empty() {
-        consent::confirm("Deploy the change", &costs, options.yes, connect.json())?;
-    }
-    let plan = client.begin(query, &body).await?;
-    let success = match plan.problems.iter().find(|one| one.code == NOT_DEPLOYED) {
-        Some(problem) => format!(
-            "The variables of {stack} are stored. Nothing was deployed: {}.",
-            problem.what
-        ),
-        None => format!("The variables of {stack} are stored and deployed."),
-    };
-    client.finish(&plan, &success).await.map_err(|mut failure| {
-        if let Failure::Not { next, .. } | Failure::TimedOut { next, .. } = &mut failure {
-            "The change stays stored, and a rollback does not undo it. Correct it with `swarmer env set`.".clone_into(next);
-        }
-        failure
-    })
 }

@@ -1,5 +1,6 @@
 mod ownership;
 mod sharing;
+mod stored_fields;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,10 +1,13 @@
 //! Rendering a deployed stack must give what `swarmer up` would deploy with the same variables.
 
+use std::collections::BTreeSet;
+
 use swarmer_plan::spec::environment::Variables;
 use swarmer_plan::spec::stack::Stack;
 
 use super::Case;
 use crate::environment::{borrow_templates, render};
+use crate::variable_changes::{Applied, Change, undeployed, users_of};
 use crate::{read_env_file, write_env_file};
 
 const PROJECT: &str = "
@@ -88,6 +91,72 @@ fn a_value_from_the_shell_lasts_until_the_stored_one_changes() {
             stack.services["shop_worker"].to_string().contains(expected),
             "{stored}"
         );
+    }
+}
+
+fn names(text: &str) -> BTreeSet<String> {
+    text.split_whitespace().map(str::to_owned).collect()
+}
+
+fn apply(stack: &mut Stack, stored: &str, changed: &str, protected: &str) -> Applied {
+    let change = Change {
+        stored: &variables(stored),
+        names: &names(changed),
+        overridden: &names("TOKEN"),
+        protected: &names(protected),
+    };
+    change.apply(stack).unwrap()
+}
+
+#[test]
+fn setting_the_stored_value_again_ends_its_override() {
+    let mut stack = deployed(Some("TOKEN=1"));
+    assert_eq!(undeployed(&stack, &variables("TOKEN=1")), names("TOKEN"));
+    assert_eq!(
+        apply(&mut stack, "TOKEN=1", "OTHER", ""),
+        Applied::default()
+    );
+    apply(&mut stack, "TOKEN=1", "TOKEN", "");
+    assert!(
+        stack.services["shop_worker"]
+            .to_string()
+            .contains("SHELL=1")
+    );
+    assert_eq!(undeployed(&stack, &variables("TOKEN=1")), names(""));
+}
+
+#[test]
+fn a_variable_that_needs_up_does_not_hold_back_the_others() {
+    let mut stack = deployed(Some("TAG=1 PASSWORD=old"));
+    let stored = "TAG=2 PASSWORD=new";
+    assert_eq!(
+        undeployed(&stack, &variables(stored)),
+        names("TAG PASSWORD")
+    );
+    let users = users_of(&stack, &names("PASSWORD"), &variables(stored));
+    let applied = apply(&mut stack, stored, "PASSWORD", "");
+    assert_eq!(applied.changed, names("shop_child shop_web"));
+    assert_eq!(applied.changed, users);
+    assert_eq!(applied.held_variables, names("TAG"));
+    assert_eq!(
+        stack.services,
+        deployed(Some("TAG=1 PASSWORD=new")).services
+    );
+    assert_eq!(undeployed(&stack, &variables(stored)), names("TAG"));
+}
+
+#[test]
+fn t12_a_protected_service_gets_no_value_that_a_deployer_has_recorded() {
+    let mut stack = deployed(Some("PASSWORD=old"));
+    let before = stack.services.clone();
+    stack
+        .other_variables
+        .insert("LEVEL".into(), Some("planted".into()));
+    stack.environments.get_mut("shop_web").unwrap().is_frozen = true;
+    let applied = apply(&mut stack, "PASSWORD=new", "PASSWORD", "shop_worker");
+    assert_eq!(applied.held_services, names("shop_web shop_worker"));
+    for service in &applied.held_services {
+        assert_eq!(stack.services[service], before[service]);
     }
 }
 

@@ -99,6 +99,12 @@ pub struct DeployContext {
 }
 
 impl StackOptions {
+    /// Whether these are the options of `swarmer env`, which alone repeats the services of `stack` in `others`.
+    pub(crate) fn changes_only_variables(&self, stack: &Stack) -> bool {
+        let mut others = self.others.iter().flat_map(|others| others.services.keys());
+        others.any(|name| stack.services.contains_key(name))
+    }
+
     /// Whether a service that the stack's definition lacks is removed.
     pub(in crate::docker) fn removes(&self, service: &str) -> bool {
         self.prune || self.unwanted.contains(service)

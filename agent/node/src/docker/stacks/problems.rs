@@ -7,6 +7,7 @@ use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::pins::ServiceVolumes;
 use swarmer_plan::spec::placement::unmet;
 use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::spec::stopped::is_stopped;
 use swarmer_plan::stacks::objects::other_writers;
 use swarmer_plan::stacks::stack_changes::StackProblem;
 use swarmer_plan::volumes;
@@ -90,7 +91,8 @@ pub(in crate::docker) fn problems(
 }
 
 fn unmet_constraints(stack: &Stack, found: &Found, options: &StackOptions) -> Vec<StackProblem> {
-    let unmet = stack.services.iter().filter_map(|(name, spec)| {
+    let started = stack.services.iter().filter(|(_, spec)| !is_stopped(spec));
+    let unmet = started.filter_map(|(name, spec)| {
         let unmet = unmet(spec, &found.nodes)?;
         Some(StackProblem {
             fails: options.context.back.is_some(), service: Some(name.clone()),

@@ -8,6 +8,18 @@ use crate::http::swarmer::{
     images, logs, members, network, proxy, snapshots, stats, swarm_services, swarm_tasks, zone,
 };
 
+/// The parameters of an undo. A plain change has all but the first.
+#[rustfmt::skip]
+const VARIABLE_CHANGE: &[(&str, &str)] = &[
+    ("undo", "The number of the revision"),
+    ("dry_run", "Only report what would change"),
+    ("store_only", "Start no deploy"),
+    ("detach", "Respond as soon as two servers have stored the deploy"),
+    ("timeout", "The deploy fails unless it has succeeded within this time (default: 10m)"),
+    ("rollback_on_failure", "If the deploy fails, undo the change, unless a job has run or a changed service has a volume"),
+    ("request_id", "Any text of up to 64 bytes; a repeated request with the same ID starts no second deploy"),
+];
+
 #[rustfmt::skip]
 const SERVICE_CHANGES: &[(&str, &str)] = &[
     ("replicas", "New number of replicas"),
@@ -50,23 +62,23 @@ pub(super) fn reverse_proxy() -> Vec<Endpoint> {
 pub(super) fn swarm_and_images() -> Vec<Endpoint> {
     vec![
         operator("/v1/swarmer/swarm/services/{name}")
-            .on("GET", swarm_services::show).restricted().says("Returns the current definition of a Swarm service as a Compose file")
-            .on("POST", swarm_services::create).says("Creates a Swarm service").query(&[
+            .on("GET", swarm_services::show).needs_docker().restricted().says("Returns the current definition of a Swarm service as a Compose file")
+            .on("POST", swarm_services::create).needs_docker().says("Creates a Swarm service").query(&[
                 ("image", "Image to run"),
                 ("replicas", "Number of replicas (default: 1)"),
                 ("port", "Container port to publish; each node publishes it on a free host port"),
             ])
-            .on("PUT", swarm_services::update).says("Updates a Swarm service; give one of the query parameters").query(SERVICE_CHANGES)
-            .on("DELETE", swarm_services::remove).says("Removes a Swarm service")
+            .on("PUT", swarm_services::update).needs_docker().says("Updates a Swarm service; give one of the query parameters").query(SERVICE_CHANGES)
+            .on("DELETE", swarm_services::remove).needs_docker().says("Removes a Swarm service")
             .lists("Lists the Swarm's services with their stack, URLs, nodes, restarts and health, and the reason why a service is not healthy"),
         operator("/v1/swarmer/swarm/change-check/{name}")
-            .on("GET", swarm_services::check).says("Returns the risks that an update of a Swarm service has for its data, or why it should not be made; give one of the query parameters").query(SERVICE_CHANGES),
+            .on("GET", swarm_services::check).needs_docker().says("Returns the risks that an update of a Swarm service has for its data, or why it should not be made; give one of the query parameters").query(SERVICE_CHANGES),
         operator("/v1/swarmer/swarm/runs/{name}")
-            .on("POST", swarm_services::create_run).says("Creates the temporary service of `swarmer run`, with the registry login of its stack").body(r#"{"stack": {"name": "shop", "services": {}}, "login": null}"#),
+            .on("POST", swarm_services::create_run).needs_docker().says("Creates the temporary service of `swarmer run`, with the registry login of its stack").body(r#"{"stack": {"name": "shop", "services": {}}, "login": null}"#),
         operator("/v1/swarmer/swarm/log/{name}")
-            .on("GET", logs::of_service).restricted().says("Returns a service's most recent log lines from all nodes").query(LOG),
+            .on("GET", logs::of_service).needs_docker().restricted().says("Returns a service's most recent log lines from all nodes").query(LOG),
         operator("/v1/swarmer/swarm/stack-log/{name}")
-            .on("GET", logs::of_stack).restricted().says("Returns the most recent log lines of all services of a stack").query(LOG),
+            .on("GET", logs::of_stack).needs_docker().restricted().says("Returns the most recent log lines of all services of a stack").query(LOG),
         operator("/v1/swarmer/swarm/crashes/{name}")
             .on("GET", swarm_services::crashes).restricted().says("Returns a service's last three series of crashes, oldest first, each with the last log lines of its first crash"),
         operator("/v1/swarmer/swarm/nodes/{node}")
@@ -86,7 +98,7 @@ pub(super) fn swarm_and_images() -> Vec<Endpoint> {
             .on("GET", snapshots::swarm_copy).says("Downloads the newest snapshot of the Swarm's state"),
         operator("/v1/swarmer/stacks/{name}").up_to(STACK_LIMIT)
             .on("GET", stacks::show).restricted().says("Lists the deploys of a stack with their results, newest first")
-            .on("PUT", stacks::deploy).deployers().says("Deploys a Compose file as a stack").query(&[
+            .on("PUT", stacks::deploy).needs_docker().deployers().says("Deploys a Compose file as a stack").query(&[
                 ("dry_run", "Only report what would change, or what is wrong with the file"),
                 ("prune", "Remove services that are no longer in the file"),
                 ("convert", "Deploy the file even though `swarmer up` has made the stack"),
@@ -101,7 +113,7 @@ pub(super) fn swarm_and_images() -> Vec<Endpoint> {
                 ("secrets", "In a rollback (`back`), also roll back secrets"),
             ])
             .body(r#"{"compose": "services: …", "variables": {"TAG": "1.2"}, "files": {"./app.conf": "its content in base64"}}"#)
-            .on("DELETE", stacks::remove).says("Removes a stack, but keeps its volumes").query(&[("wait", "Respond when its containers have stopped")])
+            .on("DELETE", stacks::remove).needs_docker().says("Removes a stack, but keeps its volumes").query(&[("wait", "Respond when its containers have stopped")])
             .lists("Lists the stacks, with the newest deploy of each"),
         operator("/v1/swarmer/images/{name}")
             .on("GET", images::show).restricted().says("Returns an image's manifest")
@@ -124,8 +136,8 @@ pub(super) fn swarm_and_images() -> Vec<Endpoint> {
 pub(super) fn compose_projects() -> Vec<Endpoint> {
     vec![
         operator("/v1/swarmer/projects/{name}").up_to(STACK_LIMIT)
-            .on("GET", projects::show).deployers().says("Returns which command has made a stack, its volumes, and the choices that `swarmer up` remembers for it")
-            .on("PUT", projects::up).deployers().says("Deploys a stack that `swarmer up` has translated from a Compose project").query(&[
+            .on("GET", projects::show).needs_docker().deployers().says("Returns which command has made a stack, its volumes, and the choices that `swarmer up` remembers for it")
+            .on("PUT", projects::up).needs_docker().deployers().says("Deploys a stack that `swarmer up` has translated from a Compose project").query(&[
                 ("dry_run", "Only report what would change"),
                 ("convert", "Deploy the stack even though `swarmer deploy` has made it"),
                 ("detach", "Respond as soon as two servers have stored the deploy"),
@@ -136,26 +148,25 @@ pub(super) fn compose_projects() -> Vec<Endpoint> {
                 ("request_id", "Any text of up to 64 bytes; a repeated request with the same ID starts no second deploy"),
             ]).body(r#"{"stack": {"name": "shop", "services": {}}, "settings": {}}"#),
         operator("/v1/swarmer/variables/{name}").up_to(STACK_LIMIT)
-            .on("GET", variables::names).restricted().says("Lists the names of the stored variables of a stack or a pattern")
-            .on("PUT", variables::change).says("Changes stored variables, and deploys the services whose environment changes").query(&[
-                ("dry_run", "Only report what would change"),
-                ("store_only", "Start no deploy"),
-                ("detach", "Respond as soon as two servers have stored the deploy"),
-                ("timeout", "The deploy fails unless it has succeeded within this time (default: 10m)"),
-                ("request_id", "Any text of up to 64 bytes; a repeated request with the same ID starts no second deploy"),
-            ]).body(r#"{"set": {"MAIL_TOKEN": "abc"}, "remove": []}"#),
+            .on("GET", variables::names).restricted().says("Lists the names of the stored variables of a stack or a pattern").query(&[("undeployed", "Also list the variables of which the running stack has other values")])
+            .on("PUT", variables::change).says("Changes stored variables, and deploys the services whose environment changes").query(VARIABLE_CHANGE.split_at(1).1)
+            .body(r#"{"set": {"MAIL_TOKEN": "abc"}, "remove": []}"#),
+        operator("/v1/swarmer/variable-history/{name}")
+            .on("GET", variables::history).restricted().says("Lists the recent changes of the stored variables, newest first, without values")
+            .on("PUT", variables::undo).says("Gives the variables of one revision their earlier values, and deploys the services whose environment changes").query(VARIABLE_CHANGE)
+            .on("DELETE", variables::forget).says("Deletes the earlier values of a variable from the history, and returns their number").query(&[("variable", "The variable's name")]),
         operator("/v1/swarmer/variables-export/{name}")
             .on("POST", variables::export).deployers().says("Returns the stored variables of a stack or a pattern with their values"),
         operator("/v1/swarmer/previews/{name}")
-            .on("DELETE", previews::remove).deployers().says("Removes a stack that a deployer token with a pattern has created").query(&[("purge", "Also delete the volumes, backups, images and certificates that only this stack owns")]),
+            .on("DELETE", previews::remove).needs_docker().deployers().says("Removes a stack that a deployer token with a pattern has created").query(&[("purge", "Also delete the volumes, backups, images and certificates that only this stack owns")]),
         operator("/v1/swarmer/projects-nodes")
-            .on("GET", swarm_services::platforms).deployers().says("Lists the platforms and labels of the Swarm's nodes, from which a deployer's `swarmer up` chooses the platform of a build"),
+            .on("GET", swarm_services::platforms).needs_docker().deployers().says("Lists the platforms and labels of the Swarm's nodes, from which a deployer's `swarmer up` chooses the platform of a build"),
         operator("/v1/swarmer/projects-image")
-            .on("PUT", projects::image).deployers().says("Returns an image's VOLUME paths and exposed ports; with `fetch`, the server may pull the image, and `built` is the tag under which `swarmer up` has built it").body(r#"{"image": "postgres:17", "fetch": true}"#),
+            .on("PUT", projects::image).needs_docker().deployers().says("Returns an image's VOLUME paths and exposed ports; with `fetch`, the server may pull the image, and `built` is the tag under which `swarmer up` has built it").body(r#"{"image": "postgres:17", "fetch": true}"#),
         operator("/v1/swarmer/projects-volumes/{name}")
-            .on("DELETE", projects::discard_volumes).says("Sets the data in a removed stack's volumes aside, and keeps their backups and keys"),
+            .on("DELETE", projects::discard_volumes).needs_docker().says("Sets the data in a removed stack's volumes aside, and keeps their backups and keys"),
         operator("/v1/swarmer/volumes-import/{name}").up_to(STACK_LIMIT)
-            .on("PUT", projects::import).says("Copies local data into a new volume in several requests; used by `swarmer up --copy-data`").query(&[
+            .on("PUT", projects::import).needs_docker().says("Copies local data into a new volume in several requests; used by `swarmer up --copy-data`").query(&[
                 ("node", "The node from the previous response; without it, the request begins the upload"),
                 ("token", "The token from the previous response"),
                 ("complete", "Create and pin the volume with the uploaded data"),
@@ -167,7 +178,7 @@ pub(super) fn compose_projects() -> Vec<Endpoint> {
 pub(super) fn tasks() -> Vec<Endpoint> {
     vec![
         operator("/v1/swarmer/swarm/tasks/{service}")
-            .on("GET", swarm_tasks::list_tasks).restricted().says("Lists a Swarm service's tasks, current ones first").query(&[
+            .on("GET", swarm_tasks::list_tasks).needs_docker().restricted().says("Lists a Swarm service's tasks, current ones first").query(&[
                 ("stats", "Also measure each task's CPU and memory usage, which takes up to 4 seconds; the values are null if the task's node does not answer"),
             ]),
         servers("/v1/swarmer/deploys/{stack}")

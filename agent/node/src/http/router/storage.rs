@@ -13,11 +13,11 @@ pub(super) fn pinned_volumes() -> Vec<Endpoint> {
             .on("DELETE", volumes::forget).says("Removes an unused or lost volume from the cluster's records, and deletes its backups that are stored in the cluster")
             .lists("Lists the pinned volumes"),
         operator("/v1/swarmer/volumes-pin/{name}")
-            .on("GET", pins::show).says("Returns whether a volume is pinned, or is being pinned or unpinned")
-            .on("PUT", pins::pin).says("Starts pinning a volume to the node that has its data").query(&[
+            .on("GET", pins::show).needs_docker().says("Returns whether a volume is pinned, or is being pinned or unpinned")
+            .on("PUT", pins::pin).needs_docker().says("Starts pinning a volume to the node that has its data").query(&[
                 ("if_in_use", "Do nothing unless a task uses the volume and it is not pinned yet"),
             ])
-            .on("DELETE", pins::unpin).says("Starts unpinning a volume, which keeps its data and its backups"),
+            .on("DELETE", pins::unpin).needs_docker().says("Starts unpinning a volume, which keeps its data and its backups"),
         operator("/v1/swarmer/volumes-move/{name}")
             .on("PUT", volumes::move_to).says("Starts moving a volume to another node").query(&[
                 ("to", "Destination node (default: any other node)"),
@@ -67,7 +67,7 @@ pub(super) fn replicated_volumes() -> Vec<Endpoint> {
     const STACK: (&str, &str) = ("stack", "The name is that of a stack");
     vec![
         operator("/v1/swarmer/volumes-replicate/{name}")
-            .on("PUT", replication::enable).says("Starts replicating a volume and those that share its services, and returns their names").query(&[
+            .on("PUT", replication::enable).needs_docker().says("Starts replicating a volume and those that share its services, and returns their names").query(&[
                 STACK,
                 ("to", "The standby's node (default: the present one, or any)"),
                 ("size", "Grows the named volume's replicas to at least this many bytes"),

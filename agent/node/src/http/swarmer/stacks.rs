@@ -45,7 +45,10 @@ impl From<DeployError> for Problem {
             DeployError::Proxy(error) => error.into(),
             DeployError::Invalid(why) => Self::Bad(why),
             DeployError::Refused(_) => Self::Denied(error.to_string()),
-            DeployError::Missing(..) | DeployError::NoneRan(_) => Self::Missing(error.to_string()),
+            DeployError::OtherVariables { .. } => Self::bad(error),
+            DeployError::Missing(..) | DeployError::NoneRan(_) | DeployError::OnlyVariables(..) => {
+                Self::Missing(error.to_string())
+            }
             DeployError::Record(_) | DeployError::Content(_) => Self::Failed(error.to_string()),
         }
     }
@@ -94,6 +97,7 @@ async fn name<'r>(api: &Api, request: &'r Request) -> Result<&'r str, Problem> {
 pub(crate) async fn show(api: Api, request: Request) -> Outcome {
     let deploys = api.parts().deploys()?;
     if request.tail().is_empty() {
+        api.features().check_docker().await?;
         let services = api.parts().manager()?.stacks().await?;
         let mut stacks: BTreeMap<String, StackSummary> = BTreeMap::new();
         for (name, services) in services {
@@ -203,14 +207,7 @@ async fn submit(
     content.options.prune =
         query.has("prune") && matches!(source, Source::File | Source::Rollback(_));
     content.options.by_deployer = request.caller.deployer_stack().is_some();
-    let server = Server {
-        deploys: api.parts().deploys()?,
-        node: api.node(),
-        authority: api.parts().authority()?,
-        image_config: &|image| {
-            Box::pin(async move { api.parts().images().ok()?.config(&image).await })
-        },
-    };
+    let server = server(api)?;
     let plan = Box::pin(server.admit(DeployRequest {
         content,
         source,
@@ -222,14 +219,32 @@ async fn submit(
         shows_values: query.has("show_values"),
     }))
     .await?;
-    if let Some(number) = plan.number.filter(|_| !query.has("detach")) {
-        require_written(server.deploys.end(&name, number).await?)?;
-    }
+    await_written(api, request, &name, &plan).await?;
     Ok(plan)
 }
 
-fn require_written(progress: Progress) -> Result<(), Problem> {
-    match progress {
+fn server(api: &Api) -> Result<Server<'_>, Problem> {
+    Ok(Server {
+        deploys: api.parts().deploys()?,
+        node: api.node(),
+        authority: api.parts().authority()?,
+        image_config: Box::new(move |image| {
+            Box::pin(async move { api.parts().images().ok()?.config(&image).await })
+        }),
+    })
+}
+
+/// Waits until the plan's deploy has been written to the Swarm, unless the request has `detach`.
+async fn await_written(
+    api: &Api,
+    request: &Request,
+    name: &str,
+    plan: &StackPlan,
+) -> Result<(), Problem> {
+    let Some(number) = plan.number.filter(|_| !request.query.has("detach")) else {
+        return Ok(());
+    };
+    match api.parts().deploys()?.end(name, number).await? {
         Progress::Failed(why) => Err(EngineError::of_deploy(why).into()),
         Progress::Replaced => Err(DeployError::Superseded.into()),
         Progress::Done | Progress::Wanted => Ok(()),

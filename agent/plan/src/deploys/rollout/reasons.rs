@@ -1,7 +1,7 @@
 //! Says what a deploy waits for, and why it has failed.
 
 use super::super::readiness::{Readiness, Stage};
-use super::{CHANGED_OUTSIDE, Failure, REMOVED_OUTSIDE, Services};
+use super::{CHANGED_OUTSIDE, Failure, REMOVED_OUTSIDE, STOPPED_OUTSIDE, Services};
 
 pub(super) fn with_cause(text: String, readiness: &Readiness) -> String {
     match &readiness.cause {
@@ -22,7 +22,7 @@ pub(super) fn failure(services: &Services) -> Option<Failure> {
     let failures = services.iter().filter_map(|(name, (one, _))| {
         let what = one.failure?;
         let failure = Failure {
-            is_outside_change: [CHANGED_OUTSIDE, REMOVED_OUTSIDE].contains(&what),
+            is_outside_change: [CHANGED_OUTSIDE, REMOVED_OUTSIDE, STOPPED_OUTSIDE].contains(&what),
             ..Failure::new(with_cause(format!("{name} {what}"), one))
         };
         Some(blame(name, one, failure))

@@ -331,14 +331,15 @@ fn a_deploy_waits_for_the_monitor_period_of_its_update() {
 }
 
 #[test]
-fn a_colleague_may_scale_a_service_but_not_replace_or_remove_it() {
+fn a_colleague_may_scale_a_service_but_not_replace_stop_or_remove_it() {
     type Change = fn(&mut Vec<Value>);
-    let changes: [(Change, &str); 3] = [
+    let changes: [(Change, &str); 4] = [
         (|all| all[0] = replicated("web", 1), "succeed"),
         (
             |all| all[0]["Spec"]["TaskTemplate"] = version("other"),
             "web was changed by somebody else",
         ),
+        (|all| all[0] = replicated("web", 0), "web was stopped"),
         (Vec::clear, "web was removed"),
     ];
     for (change, result) in changes {

@@ -29,6 +29,7 @@ services:
     deploy: { restart_policy: { delay: 1s } }
 "#;
 const ADD_SECRETS: &str = "
+    swarmer env set -p blog --no-deploy MAIL=earlier
     swarmer env set -p blog --no-deploy MAIL=stored
     for name in own removed; do
         openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 90 -subj /CN=x \
@@ -47,6 +48,7 @@ const KEYS: &str = "swarmer volume key shop_db; docker swarm join-token -q worke
     docker swarm ca | sha256sum; swarmer ca show | sha256sum";
 const OPEN_SECRETS: &str = "
     swarmer env export -p blog | grep MAIL=.*stored
+    swarmer env history -p blog | grep 'changed MAIL'
     swarmer job logs extra_report | grep 'job output'
     swarmer stack history extra --json | grep 'last words'
     swarmer why extra_crash | grep 'last words'

@@ -3,7 +3,7 @@
 
 use swarmer_plan::deploys::project::UpRequest;
 use swarmer_plan::policy::side_effects::{HOST_DROPPED, NAME_AMBIGUOUS};
-use swarmer_plan::stacks::stack_changes::{StackPlan, name_in_file};
+use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem, name_in_file};
 
 use super::session::Session;
 use super::{Arguments, git};
@@ -37,7 +37,7 @@ pub(super) async fn find(
         .filter(|_| request.commit.is_some() && !state.is_preview)
         && git::is_behind(&project.directory, &old.commit)
     {
-        doubts.push(format!("{name} runs commit {:.7}, which this checkout does not contain, so this deploy may undo it. Run `git pull` first.", old.commit));
+        doubts.push(format!("{name} runs commit {:.7}, which this checkout does not contain, so this deploy may undo it. Run `git pull` first, unless that commit was squashed or rebased into this branch.", old.commit));
     }
     if let Some(names) = request
         .inputs
@@ -64,6 +64,7 @@ pub(super) async fn find(
     {
         doubts.push(format!("{file} overrides the stored variables of {name}. If it is meant for another stack, add --name."));
     }
+    doubts.extend(new_overrides(session));
     let uses_default = !uses.of_env_files.is_empty()
         || project
             .used_variables
@@ -79,6 +80,23 @@ pub(super) async fn find(
         ));
     }
     doubts
+}
+
+/// A tool such as direnv may have loaded a developer's values into the shell.
+fn new_overrides(session: &Session) -> Option<String> {
+    let known = session.last_inputs()?.overridden?;
+    let new = session.project.uses.overridden.difference(&known);
+    let new: Vec<String> = new
+        .filter(|name| std::env::var_os(name).is_some())
+        .cloned()
+        .collect();
+    (session.variables != 0 && !new.is_empty()).then(|| {
+        format!(
+            "The shell overrides these stored variables of {}, which it did not in the last deploy: {}. Unset them to deploy the stored values.",
+            session.project.name,
+            new.join(", ")
+        )
+    })
 }
 
 /// The stack that the project would deploy without `--name`, if that exists.
@@ -121,7 +139,7 @@ fn of_server(arguments: &Arguments, name: &str, plan: &mut StackPlan) -> Vec<Str
             .any(|one| Some(one.as_str()) == name_in_file(service, name))
     };
     let of_server = plan.problems.extract_if(.., |one| {
-        [HOST_DROPPED, NAME_AMBIGUOUS].contains(&one.code.as_str())
+        [HOST_DROPPED, StackProblem::HOST_TAKEN, NAME_AMBIGUOUS].contains(&one.code.as_str())
     });
     of_server
         .filter(|one| !one.service.as_ref().is_some_and(is_asked_for))

@@ -62,6 +62,13 @@ pub(super) fn has_commit(directory: &str, commit: &str) -> bool {
     is_hash && git(directory, &["cat-file", "-e", commit]).is_some()
 }
 
+/// Whether the checkout's commit is this commit's ancestor, and not the commit itself.
+pub(super) fn precedes(directory: &str, commit: &str) -> bool {
+    let is_ancestor =
+        |older, newer| git(directory, &["merge-base", "--is-ancestor", older, newer]).is_some();
+    has_commit(directory, commit) && is_ancestor("HEAD", commit) && !is_ancestor(commit, "HEAD")
+}
+
 /// Whether the checkout certainly lacks a commit in its history. A shallow clone cannot tell.
 pub(super) fn is_behind(directory: &str, commit: &str) -> bool {
     let is_complete = git(directory, &["rev-parse", "--is-shallow-repository"])

@@ -31,6 +31,7 @@ pub(super) fn inputs(session: &Session) -> ProjectInputs {
         optional_files: names(&project.optional_files, true),
         file_variables: project.uses.base.keys().cloned().collect(),
         service_variables: project.uses.of_env_files.clone(),
+        overridden: Some(project.uses.overridden.clone()),
         directory: checksum(&project.directory),
         git: git::checkout(&project.directory),
     }
@@ -42,9 +43,11 @@ pub(super) fn differing_variables(
     project: &LoadedProject,
 ) -> Vec<String> {
     let overridden = Vec::from_iter(project.uses.overridden.iter().cloned());
+    let mut ignored = options.ignored_variables();
+    ignored.retain(|name| !overridden.contains(name));
     let lists = [
         (
-            options.ignored_variables(),
+            ignored,
             "the stored variables replace .env, whose values of these are ignored",
         ),
         (

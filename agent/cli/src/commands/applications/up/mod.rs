@@ -101,9 +101,13 @@ impl Arguments {
         translation: &Translation,
         images: &images::Images,
     ) -> UpRequest {
+        let directory = &session.project.directory;
+        let deployed = session.last_inputs().and_then(|inputs| inputs.git);
         UpRequest {
             inputs: Some(input_checks::inputs(session)),
-            commit: git::commit(&session.project.directory),
+            commit: git::commit(directory),
+            is_older_commit: deployed
+                .is_some_and(|deployed| git::precedes(directory, &deployed.commit)),
             pull: &images.pull | &translation.pulled,
             unbuilt: images.unbuilt.clone(),
             remove_orphans: self.remove_orphans,

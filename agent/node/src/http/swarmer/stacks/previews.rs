@@ -30,13 +30,15 @@ pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
     }
     let runs = deploys.present(stack).await?.command.is_some();
     let mut answer = RemovedPreview::default();
-    if claimed_by(&api.store().state(), stack).is_none() {
-        return match !runs && is_new_stack(&api.store().state(), stack) {
-            true => Ok(Reply::json(request.pretty(), &answer)),
-            false => Err(Problem::Bad(format!(
-                "{stack} is not a preview, because no token with a pattern has created it: use `swarmer down --volumes`"
-            ))),
-        };
+    let is_claimed = claimed_by(&api.store().state(), stack).is_some();
+    if !is_claimed && (runs || !is_new_stack(&api.store().state(), stack)) {
+        return Err(Problem::Bad(format!(
+            "{stack} is not a preview, because no token with a pattern has created it: use `swarmer down --volumes`"
+        )));
+    }
+    deploys.record_removal(stack).await?;
+    if !is_claimed {
+        return Ok(Reply::json(request.pretty(), &answer));
     }
     answer.removed = match remove_stack(&api, &request, stack, true).await {
         Err(Problem::Missing(_)) => Vec::new(),

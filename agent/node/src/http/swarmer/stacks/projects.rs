@@ -19,6 +19,7 @@ use swarmer_plan::deploys::project::{
 use swarmer_plan::deploys::verdict::Verdict;
 use swarmer_plan::proxy::Setting;
 use swarmer_plan::spec::choices::ImageFacts;
+use swarmer_plan::spec::environment::TemplateAuthor;
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::labels::IMAGE_LABEL;
 use swarmer_plan::spec::pins::{ServiceVolumes, is_name};
@@ -59,6 +60,7 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
     let (name, deploys) = (name(&api, &request).await?, api.parts().deploys()?);
     require_new_servers(&api)?;
     let present = deploys.present(name).await?;
+    let inputs = Box::pin(deploys.inputs(name)).await?;
     let undone_jobs = Box::pin(deploys.jobs_to_repeat(name)).await?;
     let state = api.store().state();
     let (mut record, _) = PROJECTS.named(name).read_or_default(&state)?;
@@ -85,7 +87,7 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
             .as_ref()
             .is_some_and(|setting| setting.certificates_only),
         proxy_ca: proxy.map(|setting| setting.ca),
-        inputs: deploys.inputs(name)?,
+        inputs,
         now: Some(clock::unix_millis()),
         undone_jobs,
         unedited,
@@ -95,13 +97,19 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
 }
 
 pub(crate) async fn up(api: Api, request: Request) -> Outcome {
-    let (name, input): (_, UpRequest) = (name(&api, &request).await?, parsed(&request)?);
+    let name = name(&api, &request).await?;
+    let mut input: UpRequest = parsed(&request)?;
     require_new_servers(&api)?;
     validate(&input.stack, name).map_err(|why| Problem::Bad(format!("invalid stack: {why}")))?;
     if !input.unbuilt.is_empty() && !request.query.has("dry_run") {
         return Err(Problem::bad("only a dry run may have unbuilt images"));
     }
     let is_deployer = request.caller.deployer_stack().is_some();
+    input.stack.template_author = if is_deployer {
+        TemplateAuthor::Unknown
+    } else {
+        TemplateAuthor::Operator
+    };
     if is_deployer
         && json!([json!(input.settings), json!(input.inputs)])
             .to_string()
@@ -120,17 +128,18 @@ pub(crate) async fn up(api: Api, request: Request) -> Outcome {
     if let Some(setting) = &proxy {
         setting.check().map_err(Problem::Bad)?;
     }
-    let others = match input.is_partial {
-        true => Box::pin(other_services(&api, &input)).await?,
-        false => None,
-    };
+    let mut others = None;
+    if input.is_partial {
+        others = Box::pin(other_services(&api, &input)).await?;
+    }
+    let (others, skipped) = others.unzip();
     let removed = input.orphans.iter().filter(|_| input.remove_orphans);
     let options = StackOptions {
         command: Command::Up,
         logins: input.logins,
         unwanted: removed.cloned().collect(),
         may_finish: input.may_finish,
-
+        skipped: skipped.unwrap_or_default(),
         settings: Some(input.settings),
         others,
         context: DeployContext {
@@ -144,7 +153,7 @@ pub(crate) async fn up(api: Api, request: Request) -> Outcome {
     let project = Project {
         previous: input.previous,
         started: input.started,
-
+        adopts_commit: !input.is_partial && !input.is_older_commit,
         orphans: input.orphans,
         proxy,
     };
@@ -161,22 +170,26 @@ pub(crate) async fn up(api: Api, request: Request) -> Outcome {
     Ok(Reply::json(request.pretty(), &plan))
 }
 
-/// The deployed services that a `swarmer up SERVICE` leaves as they are.
-async fn other_services(api: &Api, input: &UpRequest) -> Result<Option<Stack>, Problem> {
-    let deployed = api
+/// The deployed services that a `swarmer up SERVICE` leaves as they are, and their jobs of another release.
+async fn other_services(
+    api: &Api,
+    input: &UpRequest,
+) -> Result<Option<(Stack, BTreeSet<String>)>, Problem> {
+    let running = api
         .parts()
         .deploys()?
         .running_stack(&input.stack.name)
         .await?;
-    Ok(deployed.map(|mut others| {
+    Ok(running.map(|running| {
+        let mut others = running.stack;
         let depends_on = others.depends_on.clone();
         others.retain(|name| {
             !input.stack.services.contains_key(name) && !input.orphans.contains(name)
         });
-        Stack {
-            depends_on,
-            ..others
-        }
+        others.depends_on = depends_on;
+        let mut skipped = running.skipped;
+        skipped.retain(|job| others.services.contains_key(job));
+        (others, skipped)
     }))
 }
 

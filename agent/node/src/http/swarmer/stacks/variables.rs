@@ -1,17 +1,13 @@
-//! `/v1/swarmer/variables/NAME`, for `swarmer env`. The name is that of a stack, or a pattern.
+//! `/v1/swarmer/variables/NAME` and its history, for `swarmer env`. The name is that of a stack, or a pattern.
 
 use swarmer_cluster::upgrade;
 use swarmer_core::model::grant::StackName;
 use swarmer_core::model::{Requester, Subject};
-use swarmer_http::base::{Outcome, Problem, Reply, Request};
-use swarmer_plan::deploys::project::Command;
-use swarmer_plan::deploys::variables::{INTRODUCED, NOT_DEPLOYED, StoredVariables, VariableChange};
-use swarmer_plan::deploys::verdict::Verdict;
-use swarmer_plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
+use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
+use swarmer_plan::deploys::variables::{INTRODUCED, StoredVariables, VariableChange};
 
-use super::{parsed, record_event, submit, verdict};
-use crate::deploys::admission::Source;
-use crate::deploys::{Deploys, Redeploy};
+use super::{await_written, parsed, record_event, server, verdict};
+use crate::deploys::ChangeRequest;
 use crate::http::Api;
 
 async fn read<'r>(api: &Api, request: &'r Request) -> Result<(&'r str, StoredVariables), Problem> {
@@ -25,8 +21,17 @@ async fn read<'r>(api: &Api, request: &'r Request) -> Result<(&'r str, StoredVar
 }
 
 pub(crate) async fn names(api: Api, request: Request) -> Outcome {
-    let (_, mut stored) = read(&api, &request).await?;
+    let (name, mut stored) = read(&api, &request).await?;
     stored.values.clear();
+    if request.query.has("undeployed") {
+        // The names must be listed even if the stack's definition was lost.
+        match Box::pin(api.parts().deploys()?.undeployed_variables(name)).await {
+            Ok(names) => stored.undeployed = names,
+            Err(error) => {
+                tracing::warn!(stack = name, %error, "cannot compare the stack with its variables")
+            }
+        }
+    }
     Ok(Reply::json(request.pretty(), &stored))
 }
 
@@ -39,83 +44,69 @@ pub(crate) async fn export(api: Api, request: Request) -> Outcome {
 }
 
 pub(crate) async fn change(api: Api, request: Request) -> Outcome {
-    let (name, before) = read(&api, &request).await?;
-    name.parse::<StackName>().map_err(Problem::Bad)?;
-    let (deploys, change): (_, VariableChange) = (api.parts().deploys()?, parsed(&request)?);
-    let (verdict, mut plan) = (
-        verdict(&request, None)?,
-        StackPlan {
-            verifies: true,
-            ..StackPlan::default()
-        },
-    );
-    if let Some(id) = &verdict.request
-        && let Some(number) = deploys.requested(name, id).await?
-    {
-        plan.number = Some(number);
-        return Ok(Reply::json(request.pretty(), &plan));
-    }
-    if before.revision == 0 {
-        check_first_change(deploys, name, &change).await?;
-    }
-    let redeploy = || async {
-        let after = deploys.variables_after(name, None, &change)?;
-        match request.query.has("store_only") || name.ends_with('*') {
-            true => Ok(Redeploy::None(
-                "the next deploy applies the change".to_owned(),
-            )),
-            false => Box::pin(deploys.redeploy(name, &after)).await,
-        }
-    };
-    let mut effect = redeploy().await?;
-    if !request.query.has("dry_run") {
-        upgrade::require_finished(
-            api.store(),
-            Requester::Operator(request.caller.operator()),
-            &INTRODUCED,
-        )
-        .await?;
-        deploys.store_variables(name, &change).await?;
-        record_event(
-            &api,
-            &request,
-            Subject::Cluster,
-            format!("the variables of {name} were changed"),
-            String::new(),
-        )
-        .await;
-        effect = redeploy().await?;
-    }
-    match effect {
-        Redeploy::None(why) => plan.problems.push(StackProblem::warning(NOT_DEPLOYED, why)),
-        Redeploy::Services(deploy) => {
-            let (content, Verdict { inputs, commit, .. }) = *deploy;
-            let verdict = Verdict {
-                inputs,
-                commit,
-                ..verdict
-            };
-            plan = Box::pin(submit(&api, &request, content, Source::Variables, verdict)).await?;
-            plan.services.retain(|one| one.act != Act::Leave);
-        }
-    }
-    Ok(Reply::json(request.pretty(), &plan))
+    let (name, _) = read(&api, &request).await?;
+    Box::pin(submit_change(&api, &request, name, parsed(&request)?, None)).await
 }
 
-async fn check_first_change(
-    deploys: &Deploys,
+pub(crate) async fn history(api: Api, request: Request) -> Outcome {
+    let (name, _) = read(&api, &request).await?;
+    let history = api.parts().deploys()?.variable_history(name).await?;
+    Ok(Reply::json(request.pretty(), &history.summaries()))
+}
+
+pub(crate) async fn undo(api: Api, request: Request) -> Outcome {
+    let (name, _) = read(&api, &request).await?;
+    let number = request.query.some("undo");
+    let number = parse_uint(number.ok_or_else(|| Problem::bad("the parameter undo is missing"))?)?;
+    let history = api.parts().deploys()?.variable_history(name).await?;
+    let change = history.undo(number).map_err(Problem::Bad)?;
+    Box::pin(submit_change(&api, &request, name, change, Some(number))).await
+}
+
+pub(crate) async fn forget(api: Api, request: Request) -> Outcome {
+    let (name, _) = read(&api, &request).await?;
+    let variable = request.query.some("variable");
+    let variable = variable.ok_or_else(|| Problem::bad("the parameter variable is missing"))?;
+    let count = api
+        .parts()
+        .deploys()?
+        .forget_variable(name, variable)
+        .await?;
+    Ok(Reply::json(request.pretty(), &count))
+}
+
+async fn submit_change(
+    api: &Api,
+    request: &Request,
     name: &str,
-    change: &VariableChange,
-) -> Result<(), Problem> {
-    if deploys.present(name).await?.command == Some(Command::Deploy) {
-        return Err(Problem::Bad(format!(
-            "{name} was not deployed with `swarmer up`, and only that command uses stored variables: first run `swarmer up --convert`"
-        )));
+    change: VariableChange,
+    undoes: Option<u64>,
+) -> Outcome {
+    name.parse::<StackName>().map_err(Problem::Bad)?;
+    let by = request.caller.operator();
+    let is_dry_run = request.query.has("dry_run");
+    let is_store_only = request.query.has("store_only") || name.ends_with('*');
+    // A stack's first variables are checked against its services.
+    if !is_store_only || api.parts().deploys()?.variables(name, None)?.revision == 0 {
+        api.features().check_docker().await?;
     }
-    match deploys.env_file_in_use(name)?.filter(|_| !change.is_import) {
-        Some(file) => Err(Problem::Bad(format!(
-            "{name} takes its variables from {file}, and stored variables replace that file: first run `swarmer env import {file} --name {name}`"
-        ))),
-        None => Ok(()),
+    if !is_dry_run {
+        upgrade::require_finished(api.store(), Requester::Operator(by), &INTRODUCED).await?;
     }
+    let change = ChangeRequest {
+        name: name.to_owned(),
+        change,
+        undoes,
+        verdict: verdict(request, None)?,
+        by,
+        is_dry_run,
+        is_store_only,
+    };
+    let plan = Box::pin(server(api)?.change_variables(change)).await?;
+    if !is_dry_run {
+        let what = format!("the variables of {name} were changed");
+        record_event(api, request, Subject::Cluster, what, String::new()).await;
+    }
+    await_written(api, request, name, &plan).await?;
+    Ok(Reply::json(request.pretty(), &plan))
 }

@@ -1,0 +1,198 @@
+//! Sends a change of variables to the cluster, and follows its deploy.
+
+use clap::Args;
+use serde_json::json;
+use swarmer_plan::deploys::variable_history::RevisionSummary;
+use swarmer_plan::deploys::variables::{
+    NOT_DEPLOYED, PARTLY_DEPLOYED, SIMILAR_STACK, UNDOES_DOCKER_CHANGE, VariableChange,
+};
+use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::stacks::stack_changes::StackPlan;
+
+use super::history;
+use crate::client::connect::Connect;
+use crate::client::projects;
+use crate::client::stacks::{Options, StackClient, Timeout};
+use crate::failure::Failure;
+use crate::terminal::{consent, output};
+
+#[derive(Args)]
+pub(super) struct DeployOptions {
+    /// Only store the change, for the next deploy
+    #[arg(long)]
+    no_deploy: bool,
+    /// Show what would change, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask before an undo, if a removed variable is in use, if a change made with Docker is undone, or if the stack's name looks like a typo
+    #[arg(short, long)]
+    yes: bool,
+    /// If the deploy fails, undo the change, unless a job has run or a changed service has a volume
+    #[arg(long, conflicts_with = "no_deploy")]
+    rollback_on_failure: bool,
+    #[command(flatten)]
+    timeout: Timeout,
+}
+
+pub(super) enum Change {
+    Values(VariableChange),
+    Undo {
+        revision: RevisionSummary,
+        /// They describe the revision in the question.
+        lines: Vec<String>,
+    },
+}
+
+pub(super) fn stack_client(
+    connect: &Connect<'_>,
+    stack: &str,
+    options: Options,
+) -> Result<StackClient, Failure> {
+    let named = Stack {
+        name: stack.to_owned(),
+        ..Stack::default()
+    };
+    StackClient::new(connect, named, options)
+}
+
+pub(super) async fn run(
+    connect: &Connect<'_>,
+    stack: &str,
+    change: &Change,
+    options: &DeployOptions,
+) -> Result<(), Failure> {
+    if options.rollback_on_failure {
+        // An older server would accept the option, and keep the wrong value.
+        history::read(connect, stack).await?;
+    }
+    let follow = Options {
+        timeout: options.timeout.explicit()?,
+        rollback_on_failure: options.rollback_on_failure,
+        is_brief: true,
+        ..Options::default()
+    };
+    let mut query = if options.no_deploy { "store_only" } else { "" }.to_owned();
+    let (path, mut body) = match change {
+        Change::Values(values) => (projects::variables_path(stack), json!(values)),
+        Change::Undo { revision, .. } => {
+            query = format!("undo={}&{query}", revision.number);
+            (projects::history_path(stack), json!({}))
+        }
+    };
+    let client = stack_client(connect, stack, follow)?.of_variables(path);
+    let mut plan = client.plan(&query, &mut body).await?;
+    if options.dry_run {
+        client.show(&plan, None)?;
+        return connect.json().then_some(&plan).map_or(Ok(()), output::json);
+    }
+    let undone = take_problems(&mut plan, UNDOES_DOCKER_CHANGE);
+    let doubts = take_problems(&mut plan, SIMILAR_STACK);
+    take_problems(&mut plan, PARTLY_DEPLOYED);
+    if !plan.services.is_empty() {
+        client.show(&plan, None)?;
+    }
+    for doubt in &doubts {
+        output::note(&format!("warning: {doubt}"));
+    }
+    if !doubts.is_empty() && !options.yes && !connect.json() && consent::has_terminal() {
+        consent::confirm(
+            &format!("Store the variables for {stack} anyway"),
+            &[],
+            false,
+            false,
+        )?;
+    }
+    confirm(change, &plan, &undone, options.yes, connect.json())?;
+    let plan = client.begin(&query, &body).await.map_err(|failure| match failure {
+        Failure::Refused { status: ..500, .. } => failure,
+        failure => Failure::Advised(
+            Box::new(failure),
+            format!("The change may have been stored: `swarmer env ls --name {stack}` marks the values that are not deployed."),
+        ),
+    })?;
+    let Err(mut failure) = client.finish(&plan, &success(stack, &plan)).await else {
+        return Ok(());
+    };
+    if let Failure::Not { next, .. } | Failure::TimedOut { next, .. } = &mut failure {
+        *next = Box::pin(way_back(connect, stack, plan.variable_revision)).await;
+    }
+    Err(failure)
+}
+
+fn take_problems(plan: &mut StackPlan, code: &str) -> Vec<String> {
+    let found = plan.problems.extract_if(.., |problem| problem.code == code);
+    found.map(|problem| problem.what).collect()
+}
+
+/// Asks before an undo, and before a deploy that does more than the user has asked for.
+fn confirm(
+    change: &Change,
+    plan: &StackPlan,
+    undone: &[String],
+    yes: bool,
+    json: bool,
+) -> Result<(), Failure> {
+    let (act, mut costs, removes) = match change {
+        Change::Values(values) => (
+            "Deploy the change".to_owned(),
+            Vec::new(),
+            !values.remove.is_empty(),
+        ),
+        Change::Undo { revision, lines } => (
+            format!("Undo revision {}", revision.number),
+            lines.clone(),
+            false,
+        ),
+    };
+    costs.extend(undone.iter().map(|what| format!("{what}.")));
+    let changes = plan.services.iter().flat_map(|service| &service.changes);
+    for change in changes.filter(|change| change.from.is_some()) {
+        let key = change.key.join(".");
+        match change.key.first().map(String::as_str) {
+            Some("environment") if removes && change.to.is_some() => costs.push(format!(
+                "{key} still uses a removed variable, and gets its default or an empty value."
+            )),
+            Some("environment" | "deploy") | None => {}
+            Some(_) => costs.push(format!(
+                "A change of {key} since the last deploy is undone."
+            )),
+        }
+    }
+    if costs.is_empty() {
+        return Ok(());
+    }
+    consent::confirm(&act, &costs, yes, json)
+}
+
+fn success(stack: &str, plan: &StackPlan) -> String {
+    let reasons = |code: &str| {
+        let problems = plan.problems.iter().filter(|problem| problem.code == code);
+        let reasons: Vec<&str> = problems.map(|problem| problem.what.as_str()).collect();
+        (!reasons.is_empty()).then(|| reasons.join("; "))
+    };
+    match (reasons(NOT_DEPLOYED), reasons(PARTLY_DEPLOYED)) {
+        (Some(why), _) => {
+            format!("The variables of {stack} are stored. Nothing was deployed: {why}.")
+        }
+        (None, Some(why)) => {
+            format!("The variables of {stack} are stored and deployed, with an exception: {why}.")
+        }
+        (None, None) => format!("The variables of {stack} are stored and deployed."),
+    }
+}
+
+/// The next step after a failed deploy. `revision` is `None` if no value has changed, or if the server is older.
+async fn way_back(connect: &Connect<'_>, stack: &str, revision: Option<u64>) -> String {
+    let Some(number) = revision else {
+        return "The variables stay stored, and a rollback does not undo them. Correct them with `swarmer env set`.".to_owned();
+    };
+    let revisions = history::read(connect, stack).await.unwrap_or_default();
+    if revisions.iter().any(|later| later.undoes.contains(&number)) {
+        return format!(
+            "The earlier values are stored again. Run `swarmer ps {stack}` to see what runs now."
+        );
+    }
+    format!(
+        "The change stays stored. Undo it with `swarmer env undo {number} --name {stack}`, or correct it with `swarmer env set`."
+    )
+}

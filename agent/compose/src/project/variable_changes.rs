@@ -1,0 +1,170 @@
+//! Applies a change of variables to a deployed stack, and finds the values that the stack does not have.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+use swarmer_plan::spec::environment::{EnvironmentTemplate, Variables};
+use swarmer_plan::spec::stack::Stack;
+
+use super::environment::{entries, render};
+use super::interpolation::fill;
+use super::selection::NAME;
+
+pub struct Change<'c> {
+    pub stored: &'c Variables,
+    /// The variables that the change has set or removed. Their overrides end.
+    pub names: &'c BTreeSet<String>,
+    /// The variables that the shell has overridden in the stack's deploy.
+    pub overridden: &'c BTreeSet<String>,
+    /// The services that must get no value from the stack's `other_variables`, because a deployer has sent those.
+    pub protected: &'c BTreeSet<String>,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Applied {
+    /// The services whose environment has changed.
+    pub changed: BTreeSet<String>,
+    /// The variables that keep their deployed values, because the project also uses them outside the environments.
+    /// A client must not get a new password while the command of its server has the old one.
+    pub held_variables: BTreeSet<String>,
+    /// The protected services that keep an outdated environment.
+    pub held_services: BTreeSet<String>,
+}
+
+impl Change<'_> {
+    /// Fills in all values that a server can apply without the project's files.
+    pub fn apply(&self, stack: &mut Stack) -> Result<Applied, String> {
+        let mut held_variables = outdated(stack, self.stored);
+        let ended = self.names.intersection(self.overridden);
+        held_variables.extend(
+            ended
+                .filter(|name| stack.other_variables.contains_key(*name))
+                .cloned(),
+        );
+        let before = stack.clone();
+        end_overrides(stack, &(self.names - &held_variables));
+        let wanted = rendered_in_full(stack, self.stored)?;
+
+        let mut values = self.stored.clone();
+        for (name, deployed) in &stack.other_variables {
+            values.remove(name);
+            values.extend(deployed.clone().map(|value| (name.clone(), value)));
+        }
+        let mut changed = render(stack, &values)?;
+        let mut held_services = BTreeSet::new();
+        for (name, template) in &before.environments {
+            let is_protected = template.is_frozen || self.protected.contains(name);
+            if is_protected
+                && stack.services.get(name) != wanted.services.get(name)
+                && let Some(spec) = before.services.get(name)
+            {
+                stack.services.insert(name.clone(), spec.clone());
+                stack.environments.insert(name.clone(), template.clone());
+                changed.remove(name);
+                held_services.insert(name.clone());
+            }
+        }
+        Ok(Applied {
+            changed,
+            held_variables,
+            held_services,
+        })
+    }
+}
+
+/// Lets the stored values of these variables replace those from the shell.
+pub fn end_overrides(stack: &mut Stack, names: &BTreeSet<String>) {
+    for template in stack.environments.values_mut() {
+        template
+            .overrides
+            .retain(|name, _| name == NAME || !names.contains(name));
+    }
+}
+
+/// The variables that have changed, and that only `swarmer up` can apply everywhere.
+#[must_use]
+pub fn outdated(stack: &Stack, stored: &Variables) -> BTreeSet<String> {
+    let others = stack.other_variables.iter();
+    let changed = others.filter(|(name, value)| stored.get(*name) != value.as_ref());
+    changed.map(|(name, _)| name.clone()).collect()
+}
+
+/// The stack with the stored values, also in its frozen templates. It is only for comparisons.
+fn rendered_in_full(stack: &Stack, stored: &Variables) -> Result<Stack, String> {
+    let mut wanted = stack.clone();
+    for template in wanted.environments.values_mut() {
+        template.is_frozen = false;
+    }
+    render(&mut wanted, stored)?;
+    Ok(wanted)
+}
+
+/// The variables from which the value of `key` is made.
+fn sources(template: &EnvironmentTemplate, key: &str, stored: &Variables) -> BTreeSet<String> {
+    let Some(Some(text)) = template.values.get(key) else {
+        return [key.to_owned()].into();
+    };
+    let names = RefCell::new(BTreeSet::new());
+    // The names that were read before an error still count.
+    let _ = fill(text, &|name| {
+        names.borrow_mut().insert(name.to_owned());
+        stored.get(name).cloned()
+    });
+    names.into_inner()
+}
+
+/// The services whose environment may contain one of these variables.
+#[must_use]
+pub fn users_of(stack: &Stack, names: &BTreeSet<String>, stored: &Variables) -> BTreeSet<String> {
+    let users = stack.environments.iter().filter(|(_, template)| {
+        let mut keys = template.values.keys();
+        template.takes_all && !names.is_empty()
+            || keys.any(|key| !sources(template, key, stored).is_disjoint(names))
+    });
+    users.map(|(service, _)| service.clone()).collect()
+}
+
+/// The keys in which the environments of two specifications differ.
+#[must_use]
+pub fn differing_keys(one: &Value, other: &Value) -> BTreeSet<String> {
+    let one: BTreeSet<_> = entries(one).collect();
+    let other: BTreeSet<_> = entries(other).collect();
+    let differing = one.symmetric_difference(&other);
+    differing.map(|(key, _)| (*key).to_owned()).collect()
+}
+
+/// The variables of which a deployed stack has other values than the `stored` ones.
+#[must_use]
+pub fn undeployed(stack: &Stack, stored: &Variables) -> BTreeSet<String> {
+    let mut names = outdated(stack, stored);
+    let mut wanted = stack.clone();
+    end_overrides(&mut wanted, &stored.keys().cloned().collect());
+    let Ok(wanted) = rendered_in_full(&wanted, stored) else {
+        return names;
+    };
+    for (service, template) in &stack.environments {
+        let Some((spec, wanted)) = stack
+            .services
+            .get(service)
+            .zip(wanted.services.get(service))
+        else {
+            continue;
+        };
+        let deployed: BTreeMap<&str, Option<&str>> = entries(spec).collect();
+        for key in differing_keys(spec, wanted) {
+            let value = deployed
+                .get(key.as_str())
+                .copied()
+                .flatten()
+                .unwrap_or_default();
+            // Of several variables in one value, those that the deployed value lacks have changed.
+            let all = sources(template, &key, stored);
+            let mut lacking = all.clone();
+            lacking.retain(|name| stored.get(name).is_some_and(|own| !value.contains(own)));
+            names.extend(if lacking.is_empty() { all } else { lacking });
+        }
+    }
+    names.remove(NAME);
+    names
+}
