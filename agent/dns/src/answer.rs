@@ -233,6 +233,7 @@ impl ZoneLookup<'_> {
             master: zone_names.master.clone(),
             mailbox: zone_names.mailbox.clone(),
             serial: self.view.serial(),
+            expire: 86_400,
             negative_ttl: 0,
         };
         Record {

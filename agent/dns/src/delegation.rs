@@ -5,12 +5,22 @@ use std::net::IpAddr;
 
 use futures_util::future::join_all;
 use hickory_proto::op::Message;
-use hickory_proto::rr::{Name, RData, RecordType};
+use hickory_proto::rr::{Name, RData, Record, RecordType};
 use swarmer_plan::proxy::zone::{PublicZone, ZoneLookups};
 
 use super::name::WireName;
 use super::stats::Transport;
 use super::{PublicDns, recurse};
+
+/// The check for hidden records looks up at most this many host names.
+const MAX_HOSTS: usize = 8;
+
+fn addresses(records: &[Record]) -> BTreeSet<IpAddr> {
+    records
+        .iter()
+        .filter_map(|record| record.data.ip_addr())
+        .collect()
+}
 
 fn text(name: &Name) -> String {
     name.to_ascii().trim_end_matches('.').to_ascii_lowercase()
@@ -49,13 +59,13 @@ impl PublicDns {
         Message::from_vec(&answer?).ok()
     }
 
-    async fn resolve(&self, name: &str) -> Option<BTreeSet<IpAddr>> {
+    /// The records in the answers for a name's addresses.
+    async fn resolve(&self, name: &str) -> Option<Vec<Record>> {
         let (four, six) = tokio::join!(
             self.ask(None, name, RecordType::A),
             self.ask(None, name, RecordType::AAAA)
         );
-        let records = four?.answers.into_iter().chain(six?.answers);
-        Some(records.filter_map(|one| one.data.ip_addr()).collect())
+        Some([four?.answers, six?.answers].concat())
     }
 
     /// Whether a server, or else a recursor, has this cluster's SOA record for the zone.
@@ -67,15 +77,41 @@ impl PublicDns {
         answers.iter().flatten().any(|one| matches!(&one.data, RData::SOA(soa) if zone.name_servers.contains_key(&text(&soa.mname))))
     }
 
+    async fn has_record(&self, name: &str, qtype: RecordType) -> bool {
+        let answer = self.ask(None, name, qtype).await;
+        let mut records = answer.iter().flat_map(|message| &message.answers);
+        records.any(|record| record.record_type() == qtype && text(&record.name) == name)
+    }
+
     pub async fn has_mail_records(&self, name: &str) -> bool {
-        let answers = self
-            .ask(None, name, RecordType::MX)
-            .await
-            .map(|one| one.answers);
-        answers
+        self.has_record(name, RecordType::MX).await
+    }
+
+    /// The records that the zone would hide, as "TYPE NAME". DNS cannot list a zone, so only well-known names and
+    /// the `hosts` inside the zone are looked up.
+    pub async fn hidden_records(&self, zone: &str, hosts: &BTreeSet<String>) -> Vec<String> {
+        let suffix = format!(".{zone}");
+        let mut names =
+            BTreeSet::from(["", "www.", "mail.", "_dmarc."].map(|label| format!("{label}{zone}")));
+        let inside = hosts
             .iter()
-            .flatten()
-            .any(|one| one.record_type() == RecordType::MX && text(&one.name) == name)
+            .filter(|host| host.ends_with(&suffix) && !host.starts_with('*'));
+        names.extend(inside.take(MAX_HOSTS).cloned());
+        let mut lookups = Vec::new();
+        for name in &names {
+            for qtype in [
+                RecordType::CAA,
+                RecordType::CNAME,
+                RecordType::MX,
+                RecordType::TXT,
+            ] {
+                lookups.push(async move {
+                    let exists = self.has_record(name, qtype).await;
+                    exists.then(|| format!("{qtype} {name}"))
+                });
+            }
+        }
+        join_all(lookups).await.into_iter().flatten().collect()
     }
 
     /// A recursor would return the zone's own NS records, so the parent's servers are asked.
@@ -86,13 +122,8 @@ impl PublicDns {
             servers = name_servers(&self.ask(None, parent, RecordType::NS).await?, parent);
         }
         for server in servers.into_iter().take(2) {
-            for address in self
-                .resolve(&server)
-                .await
-                .unwrap_or_default()
-                .into_iter()
-                .take(2)
-            {
+            let records = self.resolve(&server).await.unwrap_or_default();
+            for address in addresses(&records).into_iter().take(2) {
                 if let Some(referral) = self.ask(Some(address), zone, RecordType::NS).await {
                     return Some(name_servers(&referral, zone));
                 }
@@ -107,16 +138,26 @@ impl PublicDns {
             .keys()
             .cloned()
             .map(|name| async move { self.resolve(&name).await.map(|found| (name, found)) });
-        let (addresses, delegation) = tokio::join!(
+        let (resolved, delegation) = tokio::join!(
             join_all(Vec::from_iter(lookups)),
             self.delegation(&zone.name)
         );
         // A resolver remembers servers that have refused a zone.
         let resolves = !zone.addresses().is_empty() && self.answers_for(None, zone).await;
-        ZoneLookups {
-            addresses: addresses.into_iter().flatten().collect(),
+        let mut lookups = ZoneLookups {
             delegation,
             resolves,
+            ..ZoneLookups::default()
+        };
+        for (name, records) in resolved.into_iter().flatten() {
+            if records
+                .iter()
+                .any(|record| record.record_type() == RecordType::CNAME)
+            {
+                lookups.aliases.insert(name.clone());
+            }
+            lookups.addresses.insert(name, addresses(&records));
         }
+        lookups
     }
 }

@@ -1,6 +1,6 @@
 //! Answers for the cluster's public zone, which is all that strangers get (safety.md, Z2 and Z3).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,6 +21,8 @@ use super::stats::Transport;
 
 /// For the records that do not depend on health, and for their absence, in seconds.
 const LONG_TTL: u32 = 300;
+/// The expiry in the SOA record, in seconds. RFC 1912 asks for at least a week.
+const EXPIRE: u32 = 7 * 86_400;
 /// The queries that are answered in a second over each transport: for one network of strangers, and for all.
 const LIMITS: (u32, u32) = (200, 5000);
 /// One of so many queries over the limit is told to use TCP, so that forged queries cannot lock a resolver out.
@@ -38,6 +40,8 @@ pub(super) struct View {
     pub(super) apex: Option<WireName>,
     name_servers: Vec<WireName>,
     addresses: Vec<IpAddr>,
+    /// The addresses of the name servers, including those that are withdrawn now.
+    known: BTreeSet<IpAddr>,
 }
 
 #[derive(Default)]
@@ -102,6 +106,7 @@ impl View {
             apex: zone.and_then(|zone| WireName::parse(&zone.name)),
             name_servers: names.filter_map(|name| WireName::parse(name)).collect(),
             addresses,
+            known: zone.map(PublicZone::addresses).unwrap_or_default(),
         }
     }
 
@@ -125,6 +130,7 @@ impl View {
             master: self.name_servers.first()?.clone(),
             mailbox: WireName::under("hostmaster", apex)?,
             serial: 1,
+            expire: EXPIRE,
             negative_ttl: LONG_TTL,
         };
         let addresses = |qtype| {
@@ -155,10 +161,13 @@ impl View {
             (qtype, _) => (TTL, addresses(qtype)),
         };
         shuffler.shuffle(&mut found);
+        // Resolvers must not remember for long that an IP version has no healthy address.
+        let mut known = self.known.iter();
+        let may_return = known.any(|address| address_data(*address, request.qtype).is_some());
         Some(Answer {
             authority: Vec::from_iter(found.is_empty().then_some(Record {
                 owner: Owner::Tail(depth),
-                ttl: LONG_TTL,
+                ttl: if may_return { TTL } else { LONG_TTL },
                 data: soa,
             })),
             answers: found

@@ -34,6 +34,7 @@ pub(super) enum Data {
         master: WireName,
         mailbox: WireName,
         serial: u32,
+        expire: u32,
         negative_ttl: u32,
     },
     /// Any length: it is split into strings of 255 bytes.
@@ -128,12 +129,13 @@ impl Data {
                 master,
                 mailbox,
                 serial,
+                expire,
                 negative_ttl,
             } => {
                 out.extend(master.as_bytes());
                 out.extend(mailbox.as_bytes());
                 // Serial, refresh, retry, expire, minimum: the last is the TTL of negative answers.
-                let numbers = [*serial, 3600, 600, 86_400, *negative_ttl];
+                let numbers = [*serial, 3600, 600, *expire, *negative_ttl];
                 out.extend(numbers.into_iter().flat_map(u32::to_be_bytes));
             }
             Self::Txt(text) if text.is_empty() => out.push(0),

@@ -23,6 +23,7 @@ use swarmer_runtime::http_client::{AgentClient, Request, Target};
 use swarmer_runtime::task::{Chain, Looper, Next, RepeatedLog, Round, Shutdown, clock, spawn};
 
 use crate::firewall::nft::Nft;
+use crate::firewall::table::Table;
 
 /// A copy of the zone in the data directory. The DNS port may be open before a starting agent has read its state.
 pub const SAVED: &str = "public-zone.json";
@@ -66,7 +67,7 @@ impl ZoneServer {
             has_served: self.disk.path(SAVED).exists(),
             health: AddressHealth::default(),
             listeners: &mut listeners,
-            table: None,
+            table: Table::new(Nft::default(), ZONE_TABLE),
             log: RepeatedLog::default(),
         };
         let checker = Checker {
@@ -93,7 +94,7 @@ struct Prober<'s> {
     health: AddressHealth,
     /// Each ends the listener at one of the host's further addresses.
     listeners: &'s mut BTreeMap<IpAddr, Shutdown>,
-    table: Option<String>,
+    table: Table,
     log: RepeatedLog,
 }
 
@@ -196,15 +197,14 @@ impl Round for Prober<'_> {
         // The firewall closes the port only a moment after the zone's removal.
         dns.set(
             zone.as_ref(),
-            self.health.answers(),
+            zone.as_ref()
+                .map(|zone| self.health.answers(zone))
+                .unwrap_or_default(),
             (zone.is_some() || firewall.enabled).then_some(insiders),
         );
-        if self.table.as_ref() != Some(&table)
-            && let Err(error) = Nft::default().load(ZONE_TABLE, &table).await
-        {
+        if let Err(error) = self.table.ensure(&table).await {
             self.warn(&error);
         }
-        self.table = Some(table);
         let fact = zone.map(|zone| ZoneReport {
             zone,
             local,

@@ -42,6 +42,10 @@ pub const PROXY_UNREACHABLE: &str = "proxy_unreachable";
 pub const PROXY_TRAFFIC: &str = "proxy_traffic";
 /// Of the cluster's leader: what is wrong with names and certificates, as JSON of subjects and problems.
 pub const ENTRY_WRONG: &str = "entry_wrong";
+/// Of the cluster's leader: the uploaded certificates that nothing will replace, as JSON of names and Unix seconds.
+pub const UPLOADS_EXPIRING: &str = "uploads_expiring";
+/// `true` if all of this node's containers may write through the HTTP API.
+pub const CONTAINERS_WRITE: &str = "containers_write";
 /// Of servers: the public DNS zone and the health of its addresses, as JSON.
 pub const PUBLIC_ZONE: &str = "public_zone";
 /// How many layers and manifests of the registry's images a server still has to copy; `?`: it has not
@@ -55,6 +59,8 @@ pub const IMAGES_MISSING_SINCE: &str = "images_missing_since";
 pub const IMAGES_LOST: &str = "images_lost";
 /// `true` after a recovery, until a second server has joined.
 pub const SINGLE_REPLICA: &str = "single_replica";
+/// Why a server that was asked to leave could not give its images to the others. Empty if it could.
+pub const IMAGES_NOT_HANDED_OVER: &str = "images_not_handed_over";
 /// Of the cluster's leader: why the bucket can't get all images. Empty: it has them.
 pub const IMAGES_BUCKET: &str = "images_bucket";
 /// Of the cluster's leader: since when services fail, and after the loss of which node, as JSON of

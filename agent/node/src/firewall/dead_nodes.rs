@@ -10,12 +10,12 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use swarmer_cluster::store::{Store, Watch};
 use swarmer_core::model::{MemberStatus, Topic};
+use swarmer_plan::network::firewall::FAILOVER_TABLE;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 
 use super::nft::Nft;
 use crate::docker::reach::{self, GOSSIP_PORT, PROBE_MARK};
 
-const TABLE: &str = "swarmer-failover";
 /// After so many rounds of a second, Docker's gossip has given the node up too.
 const ROUNDS: u32 = 60;
 
@@ -44,7 +44,7 @@ pub(crate) async fn run(store: Arc<Store>, shutdown: Shutdown) {
 fn rules(dead: &BTreeSet<IpAddr>) -> String {
     let tables = dead.iter().enumerate().map(|(number, address)| {
         let family = if address.is_ipv4() { "ip" } else { "ip6" };
-        format!("table inet {TABLE} {{
+        format!("table inet {FAILOVER_TABLE} {{
   set node{number} {{ typeof {family} daddr; flags timeout; elements = {{ {address} timeout 10s }}; }}
   chain node{number} {{
     type filter hook output priority 0
@@ -87,7 +87,7 @@ impl Round for DeadNodes {
             .map(|(address, _)| *address)
             .collect();
         if (dead != self.rejected || !dead.is_empty() && rounds.is_multiple_of(5))
-            && let Err(error) = Nft::default().load(TABLE, &rules(&dead)).await
+            && let Err(error) = Nft::default().load(FAILOVER_TABLE, &rules(&dead)).await
         {
             tracing::debug!(%error, "a failover may wait for a dead node");
         }

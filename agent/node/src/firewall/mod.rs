@@ -5,6 +5,7 @@ pub(crate) mod dead_nodes;
 pub mod isolation;
 pub(crate) mod nft;
 mod swarm_peers;
+pub(crate) mod table;
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -28,6 +29,7 @@ use swarmer_core::model::{JsonVersion, Topic, facts};
 use swarmer_plan::network::firewall::{Rules, SwarmPeers, TABLE, is_foreign_bridge};
 use swarmer_runtime::disk::{self, DataDir, DiskError};
 use swarmer_runtime::task::{Chain, Looper, Next, RepeatedLog, Round, Shutdown};
+use table::Table;
 
 use crate::docker::LocalEngine;
 
@@ -106,7 +108,7 @@ impl Firewall {
             node: self,
             peers,
             saved,
-            loaded: None,
+            table: Table::new(Nft::default(), TABLE),
             log: RepeatedLog::default(),
         };
         let table_loop = Looper::new("firewall", TICK, shutdown).run(table_loop);
@@ -120,16 +122,8 @@ struct TableLoop {
     /// `None` on the first start until the engine was asked, so that an adopted Swarm's nodes are not blocked.
     peers: watch::Receiver<Option<SwarmPeers>>,
     saved: Option<Rules>,
-    loaded: Option<Loaded>,
+    table: Table,
     log: RepeatedLog,
-}
-
-struct Loaded {
-    table: String,
-    /// The table as `nft` listed it after loading.
-    listing: String,
-    /// The kernel's generation when the listing was last compared.
-    generation: Option<u32>,
 }
 
 impl TableLoop {
@@ -149,33 +143,12 @@ impl TableLoop {
         let names = interfaces.map(|interface| interface.name);
         rules.foreign_bridges = names.filter(|name| is_foreign_bridge(name)).collect();
         let rules = rules.clone();
-        let loaded = self.load(rules.table()).await;
+        let loaded = self.table.ensure(&rules.table()).await;
         if self.saved.as_ref() != Some(&rules) {
             self.node.disk.write_versioned(SAVED, VERSION, &rules)?;
             self.saved = Some(rules);
         }
         Ok(loaded?)
-    }
-
-    /// Loads the table unless the kernel has exactly this one.
-    async fn load(&mut self, table: String) -> Result<(), NftError> {
-        let (nft, generation) = (Nft::default(), nft::generation());
-        if let Some(loaded) = self.loaded.as_mut().filter(|loaded| loaded.table == table) {
-            let is_untouched = generation.is_some() && generation == loaded.generation;
-            if is_untouched || nft.list(TABLE).await.is_ok_and(|now| now == loaded.listing) {
-                loaded.generation = generation;
-                return Ok(());
-            }
-            tracing::warn!("another program changed the nftables table {TABLE}: loading it again");
-        }
-        self.loaded = None;
-        nft.load(TABLE, &table).await?;
-        self.loaded = Some(Loaded {
-            table,
-            listing: nft.list(TABLE).await?,
-            generation: None,
-        });
-        Ok(())
     }
 }
 

@@ -23,6 +23,7 @@ pub enum NftError {
     Refused(String),
 }
 
+#[derive(Clone)]
 pub(crate) struct Nft {
     pub(crate) program: PathBuf,
 }

@@ -61,6 +61,11 @@ impl CertificateRenewal {
         self.store.contact().leader == Some(self.node.id)
     }
 
+    fn clear_report(&self) {
+        self.report.set(facts::ENTRY_WRONG, "");
+        self.report.set(facts::UPLOADS_EXPIRING, "");
+    }
+
     /// The client for the configured CA, or `None` for the cluster's own CA.
     fn acme<'a>(&'a self, setting: &'a Setting) -> Result<Option<Acme<'a>>, ProxyError> {
         let Some(directory) = setting.directory() else {
@@ -258,18 +263,21 @@ impl Round for CertificateRenewal {
 
     async fn round(&mut self) -> Result<Next, ProxyError> {
         if !self.is_leader() {
-            self.report.set(facts::ENTRY_WRONG, "");
+            self.clear_report();
             return Ok(Next::After(LEADER_CHECK));
         }
         let state = self.store.state();
         let Some(setting) = records::setting(&state)? else {
-            self.report.set(facts::ENTRY_WRONG, "");
+            self.clear_report();
             return Ok(Next::OnTick);
         };
         let sites = records::sites(&state, &setting, &self.node)?;
         let inventory = records::inventory(&state, &self.node)?;
         self.report
             .set(facts::ENTRY_WRONG, problems(&sites, &inventory));
+        let expiring = serde_json::to_string(&inventory.expiring_uploads());
+        self.report
+            .set(facts::UPLOADS_EXPIRING, expiring.unwrap_or_default());
         if self.tidy(&state, &inventory).await? {
             return Ok(AT_ONCE);
         }

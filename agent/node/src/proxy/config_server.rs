@@ -11,7 +11,7 @@ use swarmer_cluster::store::Store;
 use swarmer_core::model::{NodeId, Topic};
 use swarmer_core::proxy::protocol::{Keys, Peer};
 use swarmer_core::state::State;
-use swarmer_plan::proxy::{Ask, CHALLENGES, DRAINING, News, Setting, is_replaced};
+use swarmer_plan::proxy::{Ask, CHALLENGES, DRAINING, News, Setting};
 use swarmer_runtime::pki::{Csr, Lifetime, PkiError};
 use swarmer_runtime::task::clock;
 
@@ -117,10 +117,10 @@ impl ProxyConfigServer {
 
     fn add_keys(&self, state: &State, ask: &Ask, news: &mut News) -> Result<(), ProxyError> {
         let mut all = records::certificates(state)?;
-        let known = all.iter();
-        let known = known.map(|(name, (one, _))| (name.clone(), one.clone()));
-        let known = known.collect();
-        all.retain(|name, (one, _)| news.web && one.is_there() && !is_replaced(&known, name));
+        let replaced = records::replaced_by_wildcards(state);
+        all.retain(|name, (certificate, _)| {
+            news.web && certificate.is_there() && !replaced.contains(name.as_str())
+        });
         let gone = ask.have.keys().filter(|name| !all.contains_key(*name));
         news.gone = gone.cloned().collect();
         let mut size = 0;
@@ -164,6 +164,10 @@ fn mark(state: &State) -> u64 {
     }
     for member in state.members() {
         (member.id, member.address, member.name.as_str()).hash(&mut hasher);
+    }
+    // The choice of a certificate also depends on the time.
+    for name in records::replaced_by_wildcards(state) {
+        name.hash(&mut hasher);
     }
     // 0 is reserved for a caller that has no complete configuration yet.
     hasher.finish().max(1)

@@ -1,7 +1,7 @@
 //! The proxy's settings and certificates in the cluster state. Agents of 0.1.0 store these internal
 //! entries without reading them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -16,7 +16,8 @@ use swarmer_core::state::{RecordError, State};
 use swarmer_plan::proxy::zone::ZONE;
 use swarmer_plan::proxy::{
     CERTIFICATES, CLUSTER, Certificate, Inventory, Outlook, RETAINED, SETTING, Setting, Sites,
-    key_context, of_traefik, renewal, retained_record, sites as decide,
+    key_context, of_traefik, prefers_wildcard, renewal, retained_record, sites as decide,
+    wildcard_of,
 };
 use swarmer_plan::swarm::SERVICES;
 use swarmer_runtime::pki::{PkiError, Validity, open, seal};
@@ -106,6 +107,25 @@ pub fn certificates(state: &State) -> Result<BTreeMap<String, (Certificate, u64)
         .entries(state)
         .map(|(name, bytes, index)| Ok((name.to_owned(), (CERTIFICATES.decode(bytes)?, index))));
     read.collect()
+}
+
+/// The host names for which the proxy serves a wildcard certificate instead of their own.
+pub(super) fn replaced_by_wildcards(state: &State) -> BTreeSet<&str> {
+    let setting = setting(state).ok().flatten().unwrap_or_default();
+    let is_replaced = |name: &str, own: &[u8]| {
+        let wildcard = CERTIFICATES
+            .named(&wildcard_of(name)?)
+            .read(state)
+            .ok()?
+            .0?;
+        let own = CERTIFICATES.decode(own).ok()?;
+        Some(prefers_wildcard(&own, &wildcard, &setting.ca, now()))
+    };
+    CERTIFICATES
+        .entries(state)
+        .filter(|(name, own, _)| is_replaced(name, own) == Some(true))
+        .map(|(name, ..)| name)
+        .collect()
 }
 
 /// Writes or deletes the record of `name` if its index is still `expect` (0: absent).

@@ -1,5 +1,5 @@
-//! Certificates that an operator has uploaded. A week before one expires, the cluster starts trying to
-//! obtain its own.
+//! Certificates that an operator has uploaded. [`swarmer_plan::proxy::Inventory`] decides when the cluster
+//! replaces them.
 
 use swarmer_cluster::membership::authority::Authority;
 use swarmer_cluster::store::Store;

@@ -4,9 +4,11 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use parking_lot::Mutex;
+use swarmer_plan::network::firewall::{FENCE_TABLE, FORWARD_TABLE};
 use swarmer_plan::swarm::{Forwarded, ForwardedPorts};
 
 use crate::firewall::nft::{Nft, NftError};
+use crate::firewall::table::Table;
 
 /// Blocks the ports on which managers talk to each other and to workers, for established connections
 /// too: a single message of a paused manager can destroy a newer Swarm.
@@ -28,13 +30,12 @@ table inet swarmer-fence {
   }
 }
 ";
-const FENCE: &str = "swarmer-fence";
-const FORWARD: &str = "swarmer-forward";
 
 /// Remembers what it has loaded, so that `nft` does not run in every round.
 pub(super) struct Firewall {
     nft: Nft,
     known: Mutex<Known>,
+    forwarding: tokio::sync::Mutex<Table>,
 }
 
 #[derive(Default)]
@@ -54,9 +55,12 @@ impl Firewall {
     }
 
     pub(super) fn with(program: PathBuf) -> Self {
-        let known = Mutex::default();
         let nft = Nft { program };
-        Self { nft, known }
+        Self {
+            forwarding: Table::new(nft.clone(), FORWARD_TABLE).into(),
+            nft,
+            known: Mutex::default(),
+        }
     }
 
     /// Whether the Swarm ports are blocked now. Without `nft` they cannot be.
@@ -65,7 +69,7 @@ impl Firewall {
             return false;
         }
         // Somebody may have flushed the tables.
-        let shut = self.nft.list(FENCE).await.is_ok();
+        let shut = self.nft.list(FENCE_TABLE).await.is_ok();
         self.known.lock().open = !shut;
         shut
     }
@@ -77,20 +81,26 @@ impl Firewall {
 
     pub(super) async fn shut(&self) -> Result<(), NftError> {
         self.known.lock().open = false;
-        self.nft.load(FENCE, SHUT).await
+        self.nft.load(FENCE_TABLE, SHUT).await
     }
 
     pub(super) async fn open(&self) -> Result<(), NftError> {
-        self.nft.load(FENCE, "").await
+        self.nft.load(FENCE_TABLE, "").await
     }
 
-    /// The forwarded addresses, or `None` if this agent has not loaded them since its start.
-    pub(super) fn forwarded(&self) -> Option<Forwarded> {
-        self.known.lock().forwarded.clone()
+    /// The forwarded addresses, or `None` if this agent has not loaded them since its start. Restores their table
+    /// if another program has removed it.
+    pub(super) async fn forwarded(&self) -> Option<Forwarded> {
+        let forwarded = self.known.lock().forwarded.clone()?;
+        if !forwarded.is_empty() {
+            self.forward(&forwarded).await.ok()?;
+        }
+        Some(forwarded)
     }
 
     pub(super) async fn forward(&self, forwarded: &Forwarded) -> Result<(), NftError> {
-        let loaded = self.nft.load(FORWARD, &forwarding(forwarded)).await;
+        let mut table = self.forwarding.lock().await;
+        let loaded = table.ensure(&forwarding(forwarded)).await;
         if forwarded.is_empty() || loaded.is_ok() {
             // Without nft there was nothing to remove.
             self.known.lock().forwarded = Some(forwarded.clone());
@@ -114,7 +124,7 @@ fn forwarding(forwarded: &Forwarded) -> String {
         let _ = writeln!(rules, "    ip daddr {gone} {ports} dnat ip to {living}");
     }
     format!(
-        "table inet {FORWARD} {{
+        "table inet {FORWARD_TABLE} {{
   chain out {{
     type nat hook output priority -110
 {rules}  }}

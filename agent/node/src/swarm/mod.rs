@@ -271,7 +271,7 @@ impl SwarmLoop {
             offer,
             outlook,
             fenced: self.role == Role::Server && self.firewall.is_shut().await,
-            forwarded: self.firewall.forwarded(),
+            forwarded: self.firewall.forwarded().await,
         })
     }
 

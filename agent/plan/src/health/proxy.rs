@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use jiff::Timestamp;
 use swarmer_core::model::{ClusterStatus, Finding, facts, is_alive, list};
 use swarmer_core::proxy::protocol::{PORT, Trouble};
 
@@ -23,7 +24,25 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let own = troubles.iter();
     let own = own.filter_map(|(node, trouble)| own_problem(node, trouble));
     let all = problems.chain(own).chain(connections(status, &troubles));
-    without_duplicates(all)
+    without_duplicates(all.chain(expiring_uploads(status)))
+}
+
+fn expiring_uploads(status: &ClusterStatus) -> impl Iterator<Item = Finding> {
+    let leaders = status.members.iter().filter(|member| member.leader);
+    let uploads = leaders.flat_map(|leader| {
+        let reported = leader.reported(facts::UPLOADS_EXPIRING);
+        serde_json::from_str::<BTreeMap<String, u64>>(&reported).unwrap_or_default()
+    });
+    uploads.map(|(name, ends)| {
+        let ends = i64::try_from(ends)
+            .ok()
+            .and_then(|ends| Timestamp::from_second(ends).ok());
+        let ends = ends.unwrap_or_default().strftime("%F %R UTC");
+        let problem = format!("has an uploaded certificate that is only valid until {ends}");
+        Finding::warns(codes::UPLOAD_EXPIRING, name, problem)
+            .cost("From then on, visitors get a certificate that browsers do not trust.")
+            .next("Upload a new certificate with `swarmer certificate put`.")
+    })
 }
 
 /// The services that do not answer the proxy. Several nodes can report the same service, and the diagnosis from a

@@ -12,6 +12,32 @@ fn report(member: &MemberSummary) -> Option<ZoneReport> {
     serde_json::from_str(member.report.get(facts::PUBLIC_ZONE)?).ok()
 }
 
+/// The problems of the name servers' own records, which need no probe.
+#[must_use]
+pub fn record_findings(zone: &PublicZone) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let private = zone.private_among_public();
+    for (name, addresses) in &zone.name_servers {
+        if zone.aliases.contains(name) {
+            findings.push(
+                Finding::warns(
+                    codes::ZONE_NAME_SERVER_ALIAS,
+                    name,
+                    "is a CNAME record, so resolvers such as BIND cannot find the zone",
+                )
+                .next("Replace it with an A record."),
+            );
+        }
+        for address in addresses.intersection(&private) {
+            findings.push(
+                Finding::warns(codes::ZONE_ADDRESS_PRIVATE, name, format!("resolves to the private address {address}, which visitors get beside the public ones"))
+                    .next("Make the servers' resolver return the public address for this name."),
+            );
+        }
+    }
+    findings
+}
+
 /// The reports of the living servers.
 pub struct ZoneHealth<'s>(Vec<(&'s str, ZoneReport)>);
 
@@ -40,11 +66,11 @@ impl<'s> ZoneHealth<'s> {
     }
 
     fn of_addresses(&self, zone: &PublicZone) -> Vec<Finding> {
-        let mut findings = Vec::new();
+        let mut findings = record_findings(zone);
         for (name, addresses) in &zone.name_servers {
             findings.extend(zone.unresolved.contains(name).then(|| {
                 Finding::warns(codes::ZONE_RECORD_MISSING, name, "does not resolve")
-                    .next("Add an A record with the public address of a server.")
+                    .next("Add an A record with the public address of a server. A loopback address does not count.")
             }));
             for address in addresses.iter().copied() {
                 if self.fails(address, |one| &one.without_proxy) == Some(true) {

@@ -15,6 +15,21 @@ use crate::spec::json::{items, string};
 use crate::volumes::replication::TUNNEL_PORT;
 /// The name of the nftables table, in the family `inet`.
 pub const TABLE: &str = "swarmer-firewall";
+pub const FAILOVER_TABLE: &str = "swarmer-failover";
+pub const FENCE_TABLE: &str = "swarmer-fence";
+pub const FORWARD_TABLE: &str = "swarmer-forward";
+pub const ZONE_TABLE: &str = "swarmer-zone";
+/// Every nftables table that the agent may load, and that `swarmer uninstall` therefore removes.
+pub const ALL_TABLES: [&str; 8] = [
+    TABLE,
+    FAILOVER_TABLE,
+    FENCE_TABLE,
+    FORWARD_TABLE,
+    ZONE_TABLE,
+    super::probes::TABLE,
+    crate::restore::new_keys::TABLE,
+    crate::restore::rehearsal::TABLE,
+];
 
 /// Everything that the table is made from. A node saves it, and loads it again after a reboot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -147,8 +162,6 @@ impl Rules {
         )
     }
 }
-
-pub const ZONE_TABLE: &str = "swarmer-zone";
 
 /// Limits strangers' packets to a public zone's `addresses`, before they can fill the socket that containers use too.
 #[must_use]

@@ -1,12 +1,13 @@
 //! The stored TLS certificates of the proxy. Decides which host names need a certificate, and when a certificate
 //! is issued or renewed.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use swarmer_core::state::Record;
 
-use super::setting::is_same_ca;
+use super::setting::{is_public, is_same_ca};
 
 /// The certificates in service: one record per host name.
 pub const CERTIFICATES: Record<Certificate> = Record::new("entry/certificate/");
@@ -20,7 +21,7 @@ pub const BY_HAND: &str = "hand";
 pub(super) const REMOVED: &str = "removed";
 pub(super) const HOUR: u64 = 3600;
 pub(super) const DAY: u64 = 24 * HOUR;
-/// The cluster starts to order its own certificate this many seconds before an uploaded one expires.
+/// The cluster orders the replacement of an upload at most this many seconds before the upload expires.
 const LAST_WEEK: u64 = 7 * DAY;
 /// An unused certificate is deleted this many seconds after it has expired.
 const KEPT: u64 = 30 * DAY;
@@ -82,6 +83,11 @@ impl Certificate {
         self.failures > 0 && is_same_ca(&self.failed_at, ca)
     }
 
+    /// Whether an upload is in the last third of its lifetime, and in its last week.
+    fn expires_soon(&self, now: u64) -> bool {
+        now >= self.renew.max(self.ends.saturating_sub(LAST_WEEK))
+    }
+
     /// When the next order at `ca` starts.
     fn due_at(&self, ca: &str) -> u64 {
         let renew = if self.is_issued_by(ca) { self.renew } else { 0 };
@@ -112,12 +118,32 @@ pub fn covers(name: &str, host: &str) -> bool {
             .is_some_and(|domain| parent() == Some(domain))
 }
 
-/// Whether an uploaded wildcard certificate is served for `name` because it outlasts the name's own certificate.
+/// The wildcard name that covers `host`, unless `host` is a wildcard itself.
 #[must_use]
-pub fn is_replaced(certificates: &BTreeMap<String, Certificate>, name: &str) -> bool {
-    let ends = certificates.get(name).map_or(0, |own| own.ends);
-    let mut others = certificates.iter().filter(|(other, _)| *other != name);
-    others.any(|(other, one)| one.is_uploaded() && one.ends > ends && covers(other, name))
+pub fn wildcard_of(host: &str) -> Option<String> {
+    let (label, domain) = host.split_once('.')?;
+    (label != "*").then(|| format!("*.{domain}"))
+}
+
+/// Chooses between a host name's own certificate and the wildcard that covers the name. `ca` is the configured CA.
+///
+/// A valid certificate beats an expired one. Uploads and certificates of the configured public CA beat all others.
+/// Of two equal ones, the name keeps its own until the last hour, unless an uploaded wildcard lasts longer.
+#[must_use]
+pub fn prefers_wildcard(own: &Certificate, wildcard: &Certificate, ca: &str, now: u64) -> bool {
+    let rank = |certificate: &Certificate| {
+        let is_trusted = certificate.is_uploaded() || is_public(ca) && certificate.is_issued_by(ca);
+        (
+            certificate.is_there(),
+            certificate.is_valid(now),
+            is_trusted,
+            certificate.is_valid(now + HOUR),
+        )
+    };
+    match rank(wildcard).cmp(&rank(own)) {
+        Ordering::Equal => wildcard.is_uploaded() && wildcard.ends > own.ends,
+        order => order.is_gt(),
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -143,12 +169,37 @@ pub struct Inventory {
 }
 
 impl Inventory {
-    /// Whether an uploaded certificate covers `host` for more than a week, so that the cluster orders none.
+    /// Whether an upload covers `host`, so that the cluster orders no certificate. Only a public CA replaces an upload
+    /// that is still valid.
     #[must_use]
     pub fn has_upload_for(&self, host: &str) -> bool {
-        self.certificates.iter().any(|(name, one)| {
-            one.by == BY_HAND && one.ends > self.now + LAST_WEEK && covers(name, host)
+        self.certificates.iter().any(|(name, certificate)| {
+            certificate.by == BY_HAND
+                && certificate.is_valid(self.now)
+                && !(is_public(&self.ca) && certificate.expires_soon(self.now))
+                && covers(name, host)
         })
+    }
+
+    /// The uploads in use that expire soon or have expired, and that no public CA will replace, with their expiry.
+    #[must_use]
+    pub fn expiring_uploads(&self) -> BTreeMap<&str, u64> {
+        let expiring = self.certificates.iter().filter(|(name, certificate)| {
+            !is_public(&self.ca)
+                && certificate.by == BY_HAND
+                && certificate.expires_soon(self.now)
+                && self.is_in_use(name)
+        });
+        expiring
+            .map(|(name, certificate)| (name.as_str(), certificate.ends))
+            .collect()
+    }
+
+    /// Whether the proxy serves a wildcard certificate for `name` instead of the name's own.
+    pub(super) fn is_replaced(&self, name: &str) -> bool {
+        let wildcard = wildcard_of(name).and_then(|wildcard| self.certificates.get(&wildcard));
+        let both = self.certificates.get(name).zip(wildcard);
+        both.is_some_and(|(own, wildcard)| prefers_wildcard(own, wildcard, &self.ca, self.now))
     }
 
     /// Whether the cluster obtains and renews the certificate of `name` itself.
@@ -161,7 +212,7 @@ impl Inventory {
     #[must_use]
     pub fn is_in_use(&self, name: &str) -> bool {
         let mut hosts = self.wanted.iter();
-        hosts.any(|host| covers(name, host)) && !is_replaced(&self.certificates, name)
+        hosts.any(|host| covers(name, host)) && !self.is_replaced(name)
     }
 
     /// When the next order for `name` starts, or `None` if the cluster does not manage that name.
@@ -202,14 +253,14 @@ impl Inventory {
         all.any(|(name, one)| one.has_order_at(&self.ca) && self.is_managed(name))
     }
 
-    /// Whether `name` covers a wanted host name that has no valid certificate under its own name.
+    /// Whether `name` covers a wanted host name that has no valid certificate of its own, from a public CA or the
+    /// configured one.
     pub(super) fn has_host_without_certificate(&self, name: &str) -> bool {
+        let is_usable = |own: &Certificate| {
+            own.is_valid(self.now) && (is_public(&own.by) || own.is_issued_by(&self.ca))
+        };
         let mut covered = self.wanted.iter().filter(|host| covers(name, host));
-        covered.any(|host| {
-            self.certificates
-                .get(host)
-                .is_none_or(|own| !own.is_valid(self.now))
-        })
+        covered.any(|host| !self.certificates.get(host).is_some_and(is_usable))
     }
 
     /// A record to delete: an unused certificate that expired long ago, or a removed upload that no host name
@@ -311,16 +362,60 @@ mod tests {
     }
 
     #[test]
-    fn an_uploaded_wildcard_replaces_certificates_that_expire_earlier() {
-        let all = [
-            ("*.a.com", issued(BY_HAND, 0, 500)),
-            ("shop.a.com", issued(LE, 0, 400)),
-            ("blog.a.com", issued(LE, 0, 600)),
-            ("b.com", issued(LE, 0, 100)),
-        ];
-        let all = inventory("", &all, 0).certificates;
-        let replaced: Vec<_> = all.keys().filter(|name| is_replaced(&all, name)).collect();
-        assert_eq!(replaced, ["shop.a.com"]);
+    fn visitors_get_the_certificate_that_they_trust() {
+        const STAGING: &str = "letsencrypt-staging";
+        const FORMER: &str = "https://ca.example.com/dir";
+        // Each certificate is its issuer and the day of its expiry. Today is day 10.
+        for (ca, own, wildcard, is_replaced) in [
+            ("cluster", ("cluster", 100), (BY_HAND, 74), true),
+            (STAGING, (STAGING, 100), (BY_HAND, 11), true),
+            ("cluster", ("cluster", 100), (BY_HAND, 10), false),
+            ("cluster", (BY_HAND, 11), ("cluster", 100), false),
+            ("cluster", (BY_HAND, 10), ("cluster", 100), true),
+            (LE, (LE, 10), (LE, 50), true),
+            (LE, (FORMER, 100), (LE, 50), true),
+            (LE, (STAGING, 100), (LE, 50), true),
+            (LE, (LE, 20), (FORMER, 100), false),
+            (LE, (LE, 20), (LE, 50), false),
+            (LE, (LE, 40), (BY_HAND, 50), true),
+            (LE, (LE, 60), (BY_HAND, 50), false),
+        ] {
+            let all = [
+                ("shop.a.com", issued(own.0, 0, own.1 * DAY)),
+                ("*.a.com", issued(wildcard.0, 0, wildcard.1 * DAY)),
+            ];
+            let mut inventory = inventory("shop.a.com", &all, 10 * DAY);
+            inventory.ca = ca.to_owned();
+            assert_eq!(
+                inventory.is_replaced("shop.a.com"),
+                is_replaced,
+                "{inventory:?}"
+            );
+            assert!(!inventory.is_replaced("*.a.com"));
+        }
+    }
+
+    #[test]
+    fn only_a_public_ca_replaces_a_valid_upload_and_otherwise_status_warns() {
+        let ends = 160 * HOUR;
+        let all = [("a.com", issued(BY_HAND, renewal(0, ends), ends))];
+        for (ca, hour, orders, warns) in [
+            (LE, 1, false, false),
+            (LE, 107, true, false),
+            ("cluster", 1, false, false),
+            ("cluster", 107, false, true),
+            ("letsencrypt-staging", 159, false, true),
+            ("cluster", 160, true, true),
+        ] {
+            let mut inventory = inventory("a.com", &all, hour * HOUR);
+            inventory.ca = ca.to_owned();
+            assert_eq!(inventory.is_managed("a.com"), orders, "{ca} {hour}");
+            assert_eq!(
+                inventory.expiring_uploads().len(),
+                usize::from(warns),
+                "{ca} {hour}"
+            );
+        }
     }
 
     #[test]

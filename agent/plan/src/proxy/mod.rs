@@ -23,8 +23,8 @@ pub use ca_options::{CA_OPTIONS, CaOptions, CaOptionsChange, REGISTRATIONS, Regi
 pub use certificate_commands::{Removal, Renewal};
 pub use certificate_retry::OrderFailure;
 pub use certificates::{
-    ACCOUNTS, BY_HAND, CERTIFICATES, CHALLENGES, Certificate, Due, Inventory, covers, is_replaced,
-    key_context, renewal,
+    ACCOUNTS, BY_HAND, CERTIFICATES, CHALLENGES, Certificate, Due, Inventory, covers, key_context,
+    prefers_wildcard, renewal, wildcard_of,
 };
 pub use diagnosis::{STARTUP, Unreachable, diagnose};
 pub use draining::{DRAINING, Draining, drain_poll_interval, stopping_containers};

@@ -41,6 +41,9 @@ pub struct PublicZone {
     pub name_servers: BTreeMap<String, BTreeSet<IpAddr>>,
     /// The name servers that the last check did not find.
     pub unresolved: BTreeSet<String>,
+    /// The name servers that are CNAME records.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub aliases: BTreeSet<String>,
     /// The parent zone's NS records. `None`: it has never had any, as with a zone that a local resolver forwards.
     pub delegation: Option<BTreeSet<String>>,
     /// Whether the leader's resolver finds the zone, and whether it ever has.
@@ -48,11 +51,22 @@ pub struct PublicZone {
     pub has_resolved: bool,
 }
 
+/// The response to `swarmer proxy zone set`.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ZoneChange {
+    #[serde(flatten)]
+    pub zone: PublicZone,
+    /// The records that disappear with the delegation, as "TYPE NAME".
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hidden: Vec<String>,
+}
+
 /// What outside name servers say about a zone.
 #[derive(Debug, Default)]
 pub struct ZoneLookups {
     /// A name is missing if its lookup has failed.
     pub addresses: BTreeMap<String, BTreeSet<IpAddr>>,
+    pub aliases: BTreeSet<String>,
     /// `None`: no server of the parent zone has answered.
     pub delegation: Option<BTreeSet<String>>,
     pub resolves: bool,
@@ -87,6 +101,12 @@ fn domain(text: &str) -> Result<String, String> {
             "{text:?} is not a domain name such as ns1.example.com"
         )),
     }
+}
+
+/// Whether the address can lead to another machine. A probe of any other address would reach the prober itself.
+fn is_remote(address: IpAddr) -> bool {
+    let address = address.to_canonical();
+    !address.is_loopback() && !address.is_unspecified()
 }
 
 impl PublicZone {
@@ -136,22 +156,43 @@ impl PublicZone {
         })
     }
 
+    /// The addresses to publish. Version 0.5.0 may have stored some that are not.
     #[must_use]
     pub fn addresses(&self) -> BTreeSet<IpAddr> {
-        self.name_servers.values().flatten().copied().collect()
+        let stored = self.name_servers.values().flatten().copied();
+        stored.filter(|address| is_remote(*address)).collect()
+    }
+
+    /// The name servers' private addresses, if the zone has public ones too.
+    #[must_use]
+    pub fn private_among_public(&self) -> BTreeSet<IpAddr> {
+        let networks: Vec<IpNet> = PRIVATE
+            .iter()
+            .filter_map(|network| network.parse().ok())
+            .collect();
+        let (private, public): (BTreeSet<IpAddr>, BTreeSet<IpAddr>) = self
+            .addresses()
+            .into_iter()
+            .partition(|address| networks.iter().any(|network| network.contains(address)));
+        if public.is_empty() { public } else { private }
     }
 
     /// A failed or empty lookup removes no address (Z1).
     pub fn learn(&mut self, lookups: ZoneLookups) {
         self.unresolved.clear();
+        self.aliases.retain(|name| {
+            self.name_servers.contains_key(name) && !lookups.addresses.contains_key(name)
+        });
+        self.aliases.extend(lookups.aliases);
         for (name, addresses) in &mut self.name_servers {
-            match lookups
-                .addresses
-                .get(name)
-                .filter(|found| !found.is_empty())
-            {
-                Some(found) => *addresses = found.iter().copied().take(MAX_ADDRESSES).collect(),
-                None => self.unresolved.extend([name.clone()]),
+            let found = lookups.addresses.get(name).into_iter().flatten().copied();
+            let found = found.filter(|address| is_remote(*address));
+            let found: BTreeSet<IpAddr> = found.take(MAX_ADDRESSES).collect();
+            if found.is_empty() {
+                self.unresolved.insert(name.clone());
+                addresses.retain(|address| is_remote(*address));
+            } else {
+                *addresses = found;
             }
         }
         if let Some(found) = lookups
@@ -184,10 +225,13 @@ impl PublicZone {
             one.failures == 0
                 || one.is_issued_by(&inventory.ca) && one.is_valid(inventory.now + 7 * DAY)
         }) {
-            // The proxy prefers a name's own certificate, which must therefore be renewed.
-            inventory.wanted.retain(|host| {
-                !covers(&wildcard, host) || all.get(host).is_some_and(super::Certificate::is_there)
-            });
+            // A name's own certificate must be renewed for as long as the proxy prefers it.
+            let needs_own = |host: &&String| {
+                !covers(&wildcard, host)
+                    || all.get(*host).is_some_and(super::Certificate::is_there)
+                        && !inventory.is_replaced(host)
+            };
+            inventory.wanted = inventory.wanted.iter().filter(needs_own).cloned().collect();
         }
         inventory.wanted.insert(wildcard);
     }
@@ -247,19 +291,23 @@ impl AddressHealth {
             .collect()
     }
 
-    /// The healthy addresses, or all of an IP version that has no healthy one (Z1).
+    /// The healthy addresses, or all if none is healthy (Z1). This host may lack an IP version, so a version without
+    /// a healthy address gets those of the name servers that are healthy in the other.
     #[must_use]
-    pub fn answers(&self) -> Vec<IpAddr> {
-        let has_healthy = |is_ipv4| {
-            self.0
+    pub fn answers(&self, zone: &PublicZone) -> Vec<IpAddr> {
+        let probed: BTreeSet<IpAddr> = self.0.keys().copied().collect();
+        let healthy = &probed - &self.failing();
+        let is_answered = |address: &IpAddr| {
+            let has_version = healthy
                 .iter()
-                .any(|(one, (is_healthy, _))| *is_healthy && one.is_ipv4() == is_ipv4)
+                .any(|other| other.is_ipv4() == address.is_ipv4());
+            let mut servers = zone.name_servers.values();
+            healthy.is_empty()
+                || healthy.contains(address)
+                || !has_version
+                    && servers.any(|own| own.contains(address) && !own.is_disjoint(&healthy))
         };
-        let chosen = self
-            .0
-            .iter()
-            .filter(|(one, (is_healthy, _))| *is_healthy || !has_healthy(one.is_ipv4()));
-        chosen.map(|(address, _)| *address).collect()
+        probed.into_iter().filter(is_answered).collect()
     }
 }
 
@@ -287,7 +335,7 @@ mod tests {
             for _ in 0..times {
                 health.update([(a, first), (b, second)]);
             }
-            health.answers()
+            health.answers(&PublicZone::default())
         };
         assert_eq!(after(Healthy, Healthy, 1), [a, b]);
         assert_eq!(after(Failed, Healthy, 2), [a, b]);
@@ -304,6 +352,7 @@ mod tests {
             addresses: [("n1.a.com".to_owned(), addresses)].into(),
             delegation: Some(delegation),
             resolves: true,
+            ..ZoneLookups::default()
         };
         zone.learn(found(
             [IpAddr::from([192, 0, 2, 1])].into(),
@@ -313,6 +362,58 @@ mod tests {
         zone.learn(ZoneLookups::default());
         zone.learn(found(BTreeSet::new(), BTreeSet::new()));
         assert!(zone.addresses().len() == 1 && !zone.is_delegated());
+    }
+
+    /// A zone whose name servers resolve to these addresses, which are separated by spaces.
+    fn resolved(first: &str, second: &str) -> PublicZone {
+        let parse = |text: &str| {
+            text.split(' ')
+                .map(|address| address.parse().unwrap())
+                .collect()
+        };
+        let mut zone = zone("apps.a.com", "n1.a.com n2.a.com").unwrap();
+        zone.learn(ZoneLookups {
+            addresses: [
+                ("n1.a.com".into(), parse(first)),
+                ("n2.a.com".into(), parse(second)),
+            ]
+            .into(),
+            ..ZoneLookups::default()
+        });
+        zone
+    }
+
+    #[test]
+    fn z1_a_dead_server_s_ipv6_address_is_withdrawn_although_it_is_the_only_one() {
+        let zone = resolved("192.0.2.1", "192.0.2.2 2001:db8::2");
+        for (probes, answers) in [
+            ([Healthy, Failed, Failed], 1),
+            // The prober has no IPv6.
+            ([Healthy, Healthy, Failed], 3),
+            ([Failed, Failed, Failed], 3),
+        ] {
+            let mut health = AddressHealth::default();
+            health.update(zone.addresses().into_iter().zip(probes));
+            assert_eq!(health.answers(&zone).len(), answers, "{probes:?}");
+        }
+    }
+
+    #[test]
+    fn loopback_is_never_published_and_a_private_address_among_public_ones_is_found() {
+        let zone = resolved("192.0.2.1", "127.0.1.1 ::1");
+        assert_eq!(zone.addresses().len(), 1);
+        assert!(zone.unresolved.contains("n2.a.com"));
+        assert_eq!(
+            resolved("192.0.2.1", "10.0.0.2")
+                .private_among_public()
+                .len(),
+            1
+        );
+        assert!(
+            resolved("10.0.0.1", "10.0.0.2")
+                .private_among_public()
+                .is_empty()
+        );
     }
 
     #[test]

@@ -12,8 +12,7 @@ use swarmer_core::config::Config;
 use swarmer_node::firewall::isolation;
 use swarmer_node::restore::Installed;
 use swarmer_plan::daemon_json::RUNTIME_WRAPPER;
-use swarmer_plan::network::probes;
-use swarmer_plan::restore::rehearsal;
+use swarmer_plan::network::firewall::ALL_TABLES;
 use swarmer_runtime::task::{self, Chain};
 use tokio::runtime::Runtime;
 
@@ -160,14 +159,7 @@ fn remove_agent(runtime: &Runtime, record: &Record) -> Result<(), Failure> {
                 "Check `nft list tables` on that host, and run this command again.",
             )
         })?;
-        for table in [
-            "swarmer-fence",
-            "swarmer-forward",
-            "swarmer-failover",
-            "swarmer-zone",
-            probes::TABLE,
-            rehearsal::TABLE,
-        ] {
+        for table in ALL_TABLES {
             // Most hosts do not have these tables.
             program::run("nft", &["delete", "table", "inet", table]);
         }

@@ -144,7 +144,7 @@ impl Internet {
         fs::write(
             directory.join("example.com.zone"),
             format!(
-                "{soa}@ NS ns.root.\nns1 A {s1}\nns2 A {SECOND_ADDRESS}\nns3 A {s3}\napps NS ns1\napps NS ns2\napps NS ns3\nmail MX 1 ns1\n_acme-challenge CNAME _acme-challenge.apps\n"
+                "{soa}@ NS ns.root.\nns1 A {s1}\nns2 A {SECOND_ADDRESS}\nns3 A {s3}\napps NS ns1\napps NS ns2\napps NS ns3\nmail MX 1 ns1\nwww.old TXT verified\nalias CNAME ns1\n_acme-challenge CNAME _acme-challenge.apps\n"
             ),
         )?;
         fs::write(
@@ -165,6 +165,13 @@ impl Internet {
         shop.fails(SET, "swarmer proxy on")?;
         shop.run(&format!("proxy on --ca {}", pebble::DIRECTORY))?;
         shop.fails(&SET.replace("apps", "mail"), "has mail records")?;
+        let mistakes = SET.replace("apps", "old").replace("ns1", "alias");
+        let warnings = shop.prints(&mistakes, "TXT www.old.example.com")?;
+        ensure!(
+            warnings.contains("alias.example.com is a CNAME"),
+            "{warnings}"
+        );
+        shop.run("proxy zone rm --yes")?;
         shop.prints(SET, SECOND_ADDRESS)?;
         until(cluster, "the zone resolves", || {
             shop.prints("proxy zone", "The zone resolves")
@@ -237,7 +244,13 @@ fn z4_visitors_avoid_a_server_that_dies_or_shuts_down() -> Result<()> {
         ))?;
         ensure!(answers.matches("status: REFUSED").count() == 2, "{answers}");
     }
-    ensure!(sh(cluster.node("s1"), "nft list table inet swarmer-zone")?.contains("limit rate"));
+    sh(cluster.node("s1"), "nft delete table inet swarmer-zone")?;
+    until(cluster, "the rate limit is restored", || {
+        sh(
+            cluster.node("s1"),
+            "nft list table inet swarmer-zone | grep 'limit rate'",
+        )
+    })?;
     shop.run(&SET.replace(",ns3.example.com", ""))?;
     for problem in [
         "differs from the cluster's list",

@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use swarmer_core::model::{Role, Subject, version_of};
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
-use swarmer_plan::proxy::zone::{INTRODUCED, PublicZone, ZONE};
+use swarmer_plan::proxy::zone::{INTRODUCED, PublicZone, ZONE, ZoneChange};
 
 use super::swarm_services::record_event;
 use crate::http::Api;
@@ -82,6 +82,11 @@ pub(crate) async fn set(api: Api, request: Request) -> Outcome {
             zone.name
         )));
     }
+    let mut hidden = Vec::new();
+    if !is_ours {
+        let hosts = proxy::inventory(&api.store().state(), api.node())?.wanted;
+        hidden = dns.hidden_records(&zone.name, &hosts).await;
+    }
     zone.learn(lookups);
     if has_served && zone.addresses().is_empty() {
         return Err(Problem::bad(
@@ -97,7 +102,7 @@ pub(crate) async fn set(api: Api, request: Request) -> Outcome {
         String::new(),
     )
     .await;
-    Ok(Reply::json(request.pretty(), &zone))
+    Ok(Reply::json(request.pretty(), &ZoneChange { zone, hidden }))
 }
 
 pub(crate) async fn remove(api: Api, request: Request) -> Outcome {

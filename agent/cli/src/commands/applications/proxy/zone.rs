@@ -2,8 +2,8 @@
 
 use clap::{Args, Subcommand};
 use serde_json::json;
-use swarmer_plan::health::zone::ZoneHealth;
-use swarmer_plan::proxy::zone::PublicZone;
+use swarmer_plan::health::zone::{ZoneHealth, record_findings};
+use swarmer_plan::proxy::zone::{PublicZone, ZoneChange};
 use swarmer_runtime::http_client::Request;
 
 use super::Table;
@@ -46,7 +46,16 @@ pub(super) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     match (&arguments.act, &zone) {
         (Some(Act::Set { zone: name, ns }), _) => {
             let body = json!({ "name": name, "name_servers": ns }).to_string();
-            zone = connect::parse(&connect::ask(&client, Request::put(PATH, body)).await?)?;
+            let answer = connect::ask(&client, Request::put(PATH, body)).await?;
+            let change: ZoneChange = connect::parse(&answer)?;
+            if !change.hidden.is_empty() {
+                output::note(&format!(
+                    "warning: the zone has only addresses, so its NS records will hide these records and any others below {}: {}",
+                    change.zone.name,
+                    change.hidden.join(", ")
+                ));
+            }
+            zone = Some(change.zone);
         }
         (Some(Act::Rm { yes }), Some(old)) => {
             let costs = [format!("All names in {} stop resolving, unless you have replaced its NS records with A records.", old.name), "Without Swarmer's firewall, first close port 53, or strangers can read the cluster's internal names.".to_owned()];
@@ -62,7 +71,7 @@ pub(super) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let findings = if arguments.act.is_none() {
         health.findings()
     } else {
-        Vec::new()
+        zone.iter().flat_map(record_findings).collect()
     };
     if connect.json() {
         return output::json(&json!({ "zone": zone, "findings": findings }));
@@ -79,6 +88,7 @@ pub(super) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         output::line(&format!("warning: {finding}. {}", finding.next))?;
     }
     output::line(match zone.is_delegated() {
+        true if !zone.aliases.is_empty() => "The zone resolves, but not with every resolver.",
         true => "The zone resolves.",
         false => {
             "Open port 53 for UDP and TCP at your provider, and with `ufw allow 53`. Then check with `swarmer proxy zone`."
@@ -98,6 +108,7 @@ fn records(zone: &PublicZone, health: &ZoneHealth<'_>) -> String {
         for address in addresses {
             let state = match health.fails(*address, |one| &one.without_proxy) {
                 _ if zone.unresolved.contains(name) => "missing",
+                _ if zone.aliases.contains(name) => "replaces the CNAME",
                 Some(true) => "unhealthy",
                 Some(false) => "healthy",
                 None => "present",
