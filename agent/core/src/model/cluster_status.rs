@@ -69,6 +69,9 @@ pub struct ClusterStatus {
     /// The ID of a revoked server token whose derived operator token is still valid.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revoked_with_login: Option<String>,
+    /// Whether a deployer token is valid. Only servers know that.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_deployer_token: bool,
     /// Why the leader's part is missing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,

@@ -25,12 +25,27 @@ const REMOVALS: [&str; 2] = [
     "/v1/agent/check/deregister/",
 ];
 
-/// Refused in the words of the Consul that does not have them either.
-fn without_divisions(query: &Query) -> Result<(), Problem> {
-    for (key, divisions) in [("ns", "Namespaces"), ("partition", "Partitions")] {
+/// Refuses namespaces and partitions in the words of the Consul that does not have them either, and peers.
+fn without_divisions(query: &Query, headers: &HeaderMap) -> Result<(), Problem> {
+    for (key, header, divisions) in [
+        ("ns", "X-Consul-Namespace", "Namespaces"),
+        ("partition", "X-Consul-Partition", "Partitions"),
+    ] {
+        let source = if headers.get(header).is_some_and(|value| !value.is_empty()) {
+            format!("header: {header:?}")
+        } else if query.some(key).is_some() {
+            format!("query parameter: {key:?}")
+        } else {
+            continue;
+        };
+        return Err(Problem::Bad(format!(
+            "Invalid {source} - {divisions} are a Consul Enterprise feature"
+        )));
+    }
+    for key in ["peer", "sameness-group"] {
         if query.some(key).is_some() {
-            return Err(Problem::Bad(format!(
-                "Invalid query parameter: {key:?} - {divisions} are a Consul Enterprise feature"
+            return Err(Problem::Unsupported(format!(
+                "?{key} is not supported by Swarmer: data centers are separate clusters that cannot be federated or peered"
             )));
         }
     }
@@ -81,7 +96,7 @@ impl Request {
         }
         let query = Query::parse(query).ok_or(Problem::Query)?;
         if path.starts_with("/v1/") {
-            without_divisions(&query)?;
+            without_divisions(&query, headers)?;
         }
         let carried = CARRIED.iter().filter_map(|name| {
             let value = headers.get(*name)?.to_str().ok()?;
@@ -191,6 +206,30 @@ mod tests {
         assert_eq!(path("//v1/kv/a").unwrap(), "/v1/kv/a");
         assert_eq!(path("///").unwrap(), "/");
         assert!(matches!(path("/v1/kv/a?x=%"), Err(Problem::Query)));
+    }
+
+    #[test]
+    fn a_peer_or_a_namespace_is_refused_instead_of_ignored() {
+        assert!(matches!(
+            path("/v1/health/service/a?peer=eu"),
+            Err(Problem::Unsupported(_))
+        ));
+        assert!(path("/v1/health/service/a?peer=").is_ok());
+        for (header, value, is_refused) in [
+            ("x-consul-namespace", "staging", true),
+            ("x-consul-partition", "eu", true),
+            ("x-consul-namespace", "", false),
+        ] {
+            let mut headers = HeaderMap::new();
+            headers.insert(header, value.parse().unwrap());
+            let uri = Uri::from_static("/v1/kv/a");
+            let request = Request::new(&Method::PUT, &uri, &headers, Caller::plain(Via::Host));
+            assert_eq!(
+                matches!(request, Err(Problem::Bad(_))),
+                is_refused,
+                "{header}"
+            );
+        }
     }
 
     #[test]

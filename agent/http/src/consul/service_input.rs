@@ -87,7 +87,7 @@ fn parse_service(
         tags: input.texts("Tags")?,
         tagged_addresses: tagged_addresses(input)?,
         address,
-        port: input.number("Port")?,
+        port: default_port(input)?,
         meta,
         weights,
         enable_tag_override: input.flag("EnableTagOverride")?,
@@ -95,6 +95,23 @@ fn parse_service(
         create_index: 0,
         modify_index: 0,
     })
+}
+
+/// `Port`, or else the default among the named `Ports` of Consul 1.22. The catalog keeps no other port.
+fn default_port(input: &Object) -> Result<u16, Problem> {
+    let port = input.number("Port")?;
+    let named = input.objects("Ports")?;
+    if port != 0 || named.is_empty() {
+        return Ok(port);
+    }
+    for port in named {
+        if port.flag("Default")? {
+            return port.number("Port");
+        }
+    }
+    Err(Problem::bad(
+        "Invalid Ports: one port must be marked as Default",
+    ))
 }
 
 /// Adds the tagged addresses that Consul's agent derives from an IP address.
@@ -162,4 +179,25 @@ pub(crate) fn check_meta(meta: &BTreeMap<String, String>) -> Result<(), String> 
         ));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_service_with_named_ports_gets_the_default_one() {
+        for (body, port) in [
+            (r#"{"Port": 80}"#, Some(80)),
+            (
+                r#"{"Ports": [{"Port": 90}, {"Port": 80, "Default": true}]}"#,
+                Some(80),
+            ),
+            (r#"{"Ports": [{"Port": 90}]}"#, None),
+        ] {
+            let input = Object::parse(body.as_bytes()).unwrap();
+            let service = parse_agent_service(&input, "web".into(), "n1");
+            assert_eq!(service.ok().map(|service| service.port), port, "{body}");
+        }
+    }
 }

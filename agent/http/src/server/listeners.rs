@@ -19,7 +19,6 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls::pki_types::CertificateDer;
 use swarmer_cluster::membership::restricted_tokens;
-use swarmer_core::config::ContainerAccess;
 use swarmer_core::model::{NodeId, Role, TokenId};
 use swarmer_plan::access::TokenRefusal;
 use swarmer_runtime::pki::{PeerIdentity, RestrictedToken, Token};
@@ -28,7 +27,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::task::JoinSet;
 
-use super::{Server, origin};
+use super::Server;
+use super::origin::{ContainerPolicy, Origin};
 use crate::base::body::BodyMemory;
 use crate::base::{Api, Caller};
 
@@ -76,12 +76,11 @@ pub struct Tls {
     pub token: TokenCheck,
 }
 
-/// Plain HTTP. Bind it to loopback or to Docker's bridge, nowhere else. `containers`: what these may
-/// do.
+/// Plain HTTP. Bind it to loopback or to Docker's bridge, nowhere else.
 #[must_use]
 pub fn serve_plain(
     listener: TcpListener,
-    containers: ContainerAccess,
+    containers: Arc<ContainerPolicy>,
     server: Arc<Server>,
     shutdown: Shutdown,
 ) -> BoxFuture<'static, ()> {
@@ -94,9 +93,13 @@ pub fn serve_plain(
         let stop = shutdown.clone();
         let serve = move |stream, memory: BodyMemory, place| {
             let (server, stop) = (Arc::clone(&server), stop.clone());
+            let containers = Arc::clone(&containers);
             async move {
-                let caller = origin::caller(&stream, containers);
-                connection(stream, &server, |_| ready(caller), &memory, &stop).await;
+                let origin = Origin::of(&stream);
+                let caller = |request: &Request<Incoming>| {
+                    containers.caller(origin, request.method().is_safe())
+                };
+                connection(stream, &server, caller, &memory, &stop).await;
                 drop::<Place>(place);
             }
         };
@@ -152,8 +155,8 @@ async fn tls_connection(
         token: holder.token,
         ..Caller::tls(Some((holder.role, Some(holder.node))))
     });
-    let caller = |headers: &HeaderMap| {
-        let token = token(headers).map(str::to_owned);
+    let caller = |request: &Request<Incoming>| {
+        let token = token(request.headers()).map(str::to_owned);
         async move {
             match (known, token) {
                 (Some(known), _) => known,
@@ -336,7 +339,7 @@ async fn run<L, C, F>(
 async fn connection<S, C>(
     stream: S,
     server: &Server,
-    caller: impl Fn(&HeaderMap) -> C,
+    caller: impl Fn(&Request<Incoming>) -> C,
     memory: &BodyMemory,
     shutdown: &Shutdown,
 ) where
@@ -344,7 +347,7 @@ async fn connection<S, C>(
     C: Future<Output = Caller>,
 {
     let service = service_fn(|request: Request<Incoming>| {
-        let caller = caller(request.headers());
+        let caller = caller(&request);
         async move {
             let (caller, own) = (caller.await, Some(memory.clone()));
             let answer = server.answer(request.map(Body::new), caller, own).await;

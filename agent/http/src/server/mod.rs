@@ -4,7 +4,7 @@
 mod audit;
 mod host;
 pub mod listeners;
-mod origin;
+pub mod origin;
 
 use std::sync::Arc;
 

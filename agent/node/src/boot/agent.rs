@@ -12,11 +12,12 @@ use swarmer_cluster::local_services::LocalServices;
 use swarmer_cluster::membership::wait_reasons::WaitStatus;
 use swarmer_cluster::store::Store;
 use swarmer_cluster::store::report::Report;
-use swarmer_core::config::{Config, ContainerAccess};
+use swarmer_core::config::Config;
 use swarmer_core::model::Role;
 use swarmer_dns::{Dns, DnsStats};
 use swarmer_http::base::metrics::MetricsSource;
 use swarmer_http::server::Server;
+use swarmer_http::server::origin::ContainerPolicy;
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::pki::{ALPN_JOIN, ALPN_RPC, CertStore, PkiError, tls};
 use swarmer_runtime::rpc::{self, PickConfig};
@@ -59,6 +60,7 @@ pub(super) struct Agent {
     pub(super) engine: Arc<LocalEngine>,
     pub(super) api: Api,
     pub(super) http: Arc<Server>,
+    pub(super) container_policy: Arc<ContainerPolicy>,
     pub(super) rpc_server: Arc<RpcServer>,
     /// Empty until the node has joined.
     pub(super) certificates: Arc<CertStore>,
@@ -115,7 +117,9 @@ impl Agent {
         let audit = Delivery::open(Arc::clone(api.audit()), disk.clone());
         tasks.spawn("audit log", audit.run(tasks.shutdown().clone()));
         let http = api.server();
-        serve_http(&http, listeners.http, config.http.containers, &disk, &tasks)?;
+        let has_registrator = config.docker.enabled && config.docker.registrator.enabled;
+        let container_policy = ContainerPolicy::new(config.http.containers, has_registrator);
+        serve_http(&http, listeners.http, &container_policy, &disk, &tasks)?;
 
         let agent = Self {
             token: JoinToken::find(token, &config, &disk, &node, &waits, &tasks)?,
@@ -131,6 +135,7 @@ impl Agent {
             engine,
             api,
             http,
+            container_policy,
             rpc_server: Arc::default(),
             certificates: CertStore::empty(),
             proxy_metrics,
@@ -170,7 +175,7 @@ impl Agent {
 fn serve_http(
     server: &Arc<Server>,
     listeners: Vec<TcpListener>,
-    containers: ContainerAccess,
+    containers: &Arc<ContainerPolicy>,
     disk: &DataDir,
     tasks: &Tasks,
 ) -> Result<(), AgentError> {
@@ -178,7 +183,7 @@ fn serve_http(
     for listener in listeners {
         let serving = swarmer_http::server::listeners::serve_plain(
             listener,
-            containers,
+            Arc::clone(containers),
             Arc::clone(server),
             shutdown.clone(),
         );

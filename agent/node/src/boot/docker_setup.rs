@@ -11,6 +11,7 @@ use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::membership::restricted_tokens;
 use swarmer_cluster::membership::swarm_status::SwarmStatus;
 use swarmer_cluster::store::Store;
+use swarmer_core::config::ContainerAccess;
 use swarmer_core::config::{Config, Storage, SwarmMode};
 use swarmer_core::model::{Role, facts};
 use swarmer_plan::proxy::Task;
@@ -365,6 +366,9 @@ pub(super) fn checks_and_registrator(joined: &Joined<'_>) -> watch::Receiver<Opt
     let (store, shutdown) = (Arc::clone(&agent.store), tasks.shutdown().clone());
     let checks = checks::run(services(), store, engine.clone(), ports, shutdown);
     tasks.critical("checks", checks);
+    if docker.enabled && agent.config.http.containers == ContainerAccess::Full {
+        joined.report.set(facts::CONTAINERS_WRITE, "true");
+    }
     let found = Tasks::new(None);
     if let Some(engine) = engine.filter(|_| docker.registrator.enabled) {
         let registrator = RegistratorLoop::new(
@@ -374,7 +378,7 @@ pub(super) fn checks_and_registrator(joined: &Joined<'_>) -> watch::Receiver<Opt
             engine,
             join_info(joined),
         );
-        let registrator = registrator.telling(found.clone());
+        let registrator = registrator.reporting(found.clone(), Arc::clone(&agent.container_policy));
         tasks.critical("registrator", registrator.run(tasks.shutdown()));
     }
     proxy(joined, found.subscribe());

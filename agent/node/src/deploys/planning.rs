@@ -9,7 +9,7 @@ use swarmer_plan::deploys::restarts::{Restarts, left_over};
 use swarmer_plan::deploys::rollout::Goal;
 use swarmer_plan::deploys::verdict::verdict_of;
 use swarmer_plan::deploys::{finished, migrations};
-use swarmer_plan::policy::limit_service_names;
+use swarmer_plan::policy::{knows_route_tags, limit_route_tags, limit_service_names};
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::retired_jobs;
@@ -78,6 +78,7 @@ impl Deploys {
         Box::pin(self.review_logins(stack, options, &observation, &mut plan)).await?;
         Box::pin(self.check_starts(stack, &observation, &mut plan)).await?;
         limit_service_names(stack, &plan, &observation.services, options.by_deployer);
+        self.limit_routes(stack, &mut plan, &observation, options.by_deployer);
         let written = plan.services.iter().filter(|one| one.is_written());
         let written: Vec<&str> = written.map(|one| one.name.as_str()).collect();
         plan.irreversible = irreversible(stack, &written);
@@ -88,6 +89,27 @@ impl Deploys {
             .extend(mixed.map(|what| StackProblem::warning("mixed_versions", what)));
         let is_settled = !plan.changes() && goal.is_met(&observation, now);
         Ok((plan, is_settled))
+    }
+
+    fn limit_routes(
+        &self,
+        stack: &mut Stack,
+        plan: &mut StackPlan,
+        observation: &Observation,
+        is_deployer: bool,
+    ) {
+        let state = self.store.state();
+        if !state.members().all(|member| knows_route_tags(member)) {
+            return;
+        }
+        let catalog = state.catalog();
+        let rows = catalog
+            .nodes()
+            .flat_map(|node| catalog.services_of(&node.name));
+        let rows: Vec<_> = rows
+            .map(|row| (row.id.as_str(), row.tags.as_slice()))
+            .collect();
+        limit_route_tags(stack, plan, &observation.services, &rows, is_deployer);
     }
 
     /// Adds to the plan the unchanged services that start again, and what each service waits for.

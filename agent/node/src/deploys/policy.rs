@@ -7,6 +7,8 @@ use serde_json::Value;
 use swarmer_cluster::peers::inventory;
 use swarmer_cluster::store::Store;
 use swarmer_core::state::{RecordError, State};
+use swarmer_plan::access::containers::drop_raw_sockets;
+use swarmer_plan::access::previews::PREVIEWS;
 use swarmer_plan::deploys::logins::Access;
 use swarmer_plan::deploys::project::PROJECTS;
 use swarmer_plan::membership::returning::is_overdue;
@@ -42,6 +44,14 @@ impl Deploys {
         cluster.unverified_images = images.into_iter().collect();
         content.options.context.login_plan.missing = hosts.into_iter().flatten().collect();
         let policy = Policy::new(&name, &cluster);
+        let is_preview = PREVIEWS.named(&name).index(&self.store.state()) != 0;
+        if is_preview && cluster.grants_api_writes() {
+            let protected = policy.protected_in(&content.stack);
+            let services = content.stack.services.iter_mut();
+            for (_, spec) in services.filter(|(service, _)| !protected.contains(*service)) {
+                drop_raw_sockets(spec);
+            }
+        }
         let checked = policy.check(&mut content.stack, &content.options.skipped);
         content.options.context.admission = checked.map_err(DeployError::Refused)?;
         let (plan, is_settled) = Box::pin(self.plan(content)).await?;

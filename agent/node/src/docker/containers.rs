@@ -1,6 +1,7 @@
 //! Containers: events, inspection, and commands in them.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
 
 use bollard::exec::{CreateExecOptions, StartExecOptions, StartExecResults};
@@ -11,6 +12,7 @@ use bollard::query_parameters::{
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
+use serde_json::Value;
 use swarmer_plan::services::checks::Tail;
 use swarmer_plan::services::registrator::signal_number;
 use swarmer_plan::spec::container::Container;
@@ -76,6 +78,10 @@ pub trait Containers: Send + Sync + 'static {
     fn running(&self) -> BoxFuture<'_, Result<Vec<String>, EngineError>>;
     /// `None`: it does not run.
     fn inspect<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<Option<Container>, EngineError>>;
+    /// The addresses on `docker_gwbridge`, by container ID. An engine outside a Swarm has none.
+    fn gateway_addresses(&self) -> BoxFuture<'_, Result<BTreeMap<String, IpAddr>, EngineError>> {
+        Box::pin(async { Ok(BTreeMap::new()) })
+    }
     /// The Swarm's services; `None`: this engine is not a manager.
     fn services(&self) -> BoxFuture<'_, Result<Option<Vec<SwarmService>>, EngineError>>;
     /// Runs a program with its arguments in a container, and returns the last `most` bytes of its
@@ -153,6 +159,24 @@ impl Containers for LocalEngine {
                 Err(EngineError::Api { status: 404, .. }) => Ok(None),
                 Err(error) => Err(error),
             }
+        })
+    }
+
+    fn gateway_addresses(&self) -> BoxFuture<'_, Result<BTreeMap<String, IpAddr>, EngineError>> {
+        Box::pin(async {
+            let network: Value = match self
+                .get("network inspect", "/networks/docker_gwbridge")
+                .await
+            {
+                Err(EngineError::Api { status: 404, .. }) => return Ok(BTreeMap::new()),
+                found => found?,
+            };
+            let endpoints = network["Containers"].as_object().into_iter().flatten();
+            let addresses = endpoints.filter_map(|(id, endpoint)| {
+                let (address, _) = endpoint["IPv4Address"].as_str()?.split_once('/')?;
+                Some((id.clone(), address.parse().ok()?))
+            });
+            Ok(addresses.collect())
         })
     }
 

@@ -14,6 +14,7 @@ use serde_json::Value;
 use swarmer_plan::proxy;
 use swarmer_plan::services::registrator::is_ours;
 use swarmer_plan::spec::container::{Binding, Container, Health, HealthStatus, Port, Protocol};
+use swarmer_plan::spec::labels::API_LABEL;
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::mask::Secrets;
 use swarmer_plan::spec::stopped::is_stopped;
@@ -176,8 +177,9 @@ pub(super) fn registrator_services(services: &[Service]) -> Vec<SwarmService> {
 fn offer(service: &Service) -> Option<SwarmService> {
     let spec = service.spec.as_ref()?;
     let labels = spec.labels.iter().flatten();
-    let labels =
-        labels.filter(|(key, _)| is_ours(key) || proxy::is_ours(key) || proxy::is_rule(key));
+    let labels = labels.filter(|(key, _)| {
+        is_ours(key) || proxy::is_ours(key) || proxy::is_rule(key) || *key == API_LABEL
+    });
     let ports = service.endpoint.as_ref().and_then(|at| at.ports.as_ref());
     let mut ports: Vec<SwarmPort> = ports.into_iter().flatten().filter_map(ingress).collect();
     ports.sort();

@@ -70,6 +70,11 @@ impl RemovedPreviews {
         }
     }
 
+    #[must_use]
+    pub fn contains(&self, stack: &str) -> bool {
+        self.removals.iter().any(|(name, _)| name == stack)
+    }
+
     /// A time in the future comes from a wrong clock, and must not block deploys.
     #[must_use]
     pub fn was_removed_since(&self, stack: &str, started: u64, now: u64) -> bool {

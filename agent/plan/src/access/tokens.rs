@@ -70,6 +70,13 @@ pub fn restricted_token(state: &State, id: TokenId) -> Option<RestrictedTokenRow
     RESTRICTED_TOKENS.named(&id.to_string()).read(state).ok()?.0
 }
 
+/// Whether a deployer token is valid at `now`.
+#[must_use]
+pub fn has_deployer_token(state: &State, now: u64) -> bool {
+    let mut rows = restricted_tokens(state).into_iter().map(|(_, row)| row);
+    rows.any(|row| matches!(row.grant, Grant::Deployer(_)) && row.ended(now).is_none())
+}
+
 /// All restricted tokens, the oldest first.
 #[must_use]
 pub fn restricted_tokens(state: &State) -> Vec<(TokenId, RestrictedTokenRow)> {

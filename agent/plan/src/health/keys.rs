@@ -1,10 +1,25 @@
 //! Warnings about the cluster's CA and its tokens.
 
-use swarmer_core::model::{ClusterStatus, Finding};
+use swarmer_core::model::{ClusterStatus, Finding, facts, list};
 
 use crate::codes;
 
 const DAY: u64 = 86_400_000;
+
+/// The warning for a cluster with a deployer token, if some node lets all its containers write through the API.
+#[must_use]
+pub fn deployer_can_write(status: &ClusterStatus) -> Option<Finding> {
+    let open = status
+        .members
+        .iter()
+        .filter(|member| member.report.contains_key(facts::CONTAINERS_WRITE));
+    let nodes: Vec<&str> = open.map(|member| member.name.as_str()).collect();
+    (!nodes.is_empty()).then(|| {
+        let problem = format!("can overwrite all keys and register any service through its containers, because of `http.containers: full` on {}", list(&nodes));
+        Finding::warns(codes::DEPLOYER_CAN_WRITE_KEYS, "a deployer token", problem)
+            .next("Give the services that need to write the label `swarmer.api: full`, and remove that setting.")
+    })
+}
 
 pub(super) fn findings(status: &ClusterStatus) -> impl Iterator<Item = Finding> {
     let left = status
@@ -35,12 +50,33 @@ pub(super) fn findings(status: &ClusterStatus) -> impl Iterator<Item = Finding> 
     });
     ca.into_iter()
         .chain(login)
+        .chain(deployer_can_write(status).filter(|_| status.has_deployer_token))
         .map(|finding| finding.set_apart(true))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_node_whose_containers_may_write_is_reported_while_a_deployer_token_exists() {
+        let mut member = swarmer_core::model::MemberSummary::default();
+        member
+            .report
+            .insert(facts::CONTAINERS_WRITE.into(), "true".into());
+        for (members, has_deployer_token, warnings) in [
+            (vec![member.clone()], true, 1),
+            (vec![member], false, 0),
+            (Vec::new(), true, 0),
+        ] {
+            let status = ClusterStatus {
+                members,
+                has_deployer_token,
+                ..ClusterStatus::default()
+            };
+            assert_eq!(findings(&status).count(), warnings);
+        }
+    }
 
     #[test]
     fn the_ca_is_reported_a_year_before_it_expires() {

@@ -39,6 +39,7 @@ use crate::codes;
 
 pub use causes::by_cause;
 pub use exits::{ExitKind, FailedService};
+pub use keys::deployer_can_write;
 pub use lost_volumes::{Applications, explain_lost_volumes};
 pub use offsite::backups_line;
 pub use routes::failing_routes;

@@ -5,6 +5,7 @@
 
 use serde_json::{Value, json};
 
+use crate::access::containers::inherit_access;
 use crate::spec::checksum::checksum;
 use crate::spec::json::{items, string};
 use crate::spec::labels::STACK_LABEL;
@@ -66,6 +67,7 @@ pub fn run_spec(template: &Value, name: &str, is_pinned: impl Fn(&str) -> bool) 
         "TaskTemplate": task,
     });
     disable(&mut spec);
+    inherit_access(&mut spec, template);
     // The template lacks the constraint of a volume that was pinned a moment ago.
     let service = ServiceVolumes::of(name, &spec);
     for volume in service.mounts.difference(&service.pins) {

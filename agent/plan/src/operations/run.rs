@@ -18,6 +18,7 @@ use super::Obstacle;
 use super::change_check::names_node;
 use super::selection::{name, stack};
 use super::task::{Task, written_data};
+use crate::access::containers::inherit_access;
 use crate::spec::json::{items, string};
 use crate::spec::one_off::{DETACHED, RUN_LABEL, RUN_STACK_LABEL, SCHEDULED, is_run};
 use crate::spec::pins::{ServiceVolumes, constraint, set_pin};
@@ -113,6 +114,7 @@ impl Run<'_> {
                 "LogDriver": task["LogDriver"],
             },
         });
+        inherit_access(&mut spec, original);
         for volume in self.pins() {
             set_pin(&mut spec, &volume.name, Some(&constraint(&volume.name)));
         }

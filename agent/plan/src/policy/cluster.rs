@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::owners::{Admission, Owners, lasting_uses};
 use super::resources::{Kind, Resource, claims, driver_volumes, stack_claims, uses};
+use crate::access::containers::has_full_access;
 use crate::spec::json::string;
 use crate::spec::labels::STACK_LABEL;
 use crate::spec::one_off::RUN_STACK_LABEL;
@@ -62,6 +63,12 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    /// Whether a service's label lets it write through the HTTP API.
+    #[must_use]
+    pub fn grants_api_writes(&self) -> bool {
+        self.services.iter().any(has_full_access)
+    }
+
     #[must_use]
     pub fn new(mut services: Vec<Value>, owners: Owners) -> Self {
         // A run is a copy of its service, and has no stack label.

@@ -9,10 +9,11 @@ use serde_json::Value;
 use super::images;
 use super::specs::{entries, has_driver_options, is_empty, is_reserved_label};
 use crate::proxy::{auth_service_names, misspelled, of_traefik, sites};
-use crate::services::registrator::given_names;
+use crate::services::registrator::{given_names, given_routes};
 use crate::spec::json::{container_spec, endpoint_ports, items, string};
 use crate::spec::labels::{
-    ALLOWED_NAMES, CACHE_LABEL, IMAGE_LABEL, REPLICATE_LABEL, SHARED_LABEL, STACK_LABEL,
+    ALLOWED_NAMES, ALLOWED_ROUTES, API_LABEL, CACHE_LABEL, IMAGE_LABEL, REPLICATE_LABEL,
+    SHARED_LABEL, STACK_LABEL,
 };
 use crate::spec::pins::pinned_by;
 use crate::spec::stack::Stack;
@@ -28,12 +29,13 @@ pub(super) const FILE_REFERENCES: [(Kind, &str, &str, &str); 2] = [
 ];
 /// The reserved labels that only affect their own service, or whose values are checked as resources. Each also
 /// stands for the labels below it, such as `swarmer.cron.timeout`.
-const OWN_LABELS: [&str; 25] = [
+const OWN_LABELS: [&str; 26] = [
     STACK_LABEL,
     IMAGE_LABEL,
     CACHE_LABEL,
     SHARED_LABEL,
     ALLOWED_NAMES,
+    ALLOWED_ROUTES,
     STOPPED_LABEL,
     REPLICATE_LABEL,
     "swarmer:finished",
@@ -275,7 +277,9 @@ fn settings(spec: &Value) -> Vec<String> {
             key.strip_prefix(*own)
                 .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
         };
-        if is_reserved_label(key) && !OWN_LABELS.iter().any(is_below) {
+        if key == API_LABEL {
+            found.push(format!("the label {key}={value}"));
+        } else if is_reserved_label(key) && !OWN_LABELS.iter().any(is_below) {
             let meant = misspelled(key).filter(|meant| *meant != key);
             let hint = meant.map_or_else(String::new, |meant| format!(" (did you mean {meant}?)"));
             found.push(format!(
@@ -286,6 +290,9 @@ fn settings(spec: &Value) -> Vec<String> {
     // Of two services with one ID, the registrator keeps only the newer.
     let ids = given_names(metadata(spec)).filter(|(key, _)| *key == "id");
     found.extend(ids.map(|(_, id)| format!("a SERVICE_ID={id}")));
+    for tag in given_routes(metadata(spec)) {
+        found.push(format!("a tag for Traefik or Fabio in SERVICE_TAGS={tag}"));
+    }
     let logging = &task["LogDriver"];
     let is_known = entries(logging).all(|(key, _)| key == "Name" || key == "Options");
     let name = string(&logging["Name"]);

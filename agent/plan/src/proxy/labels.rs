@@ -12,6 +12,7 @@ use super::label_values::{AuthEndpoint, boolean, list};
 use crate::spec::address;
 use crate::spec::image_copy::COPY_LABEL;
 use crate::spec::job_labels::{self, CRON_LABEL, TIME_ZONE_LABEL, TIMEOUT_LABEL};
+use crate::spec::labels::API_LABEL;
 use crate::spec::replicas::FAILOVER_LABEL;
 
 const PREFIX: &str = "swarmer.";
@@ -45,7 +46,7 @@ const V0_4: Version = Version::new(0, 4, 0);
 /// Every `swarmer.` label of a service, also those of other features, with the version that introduced it. A node
 /// closes a service over a label that it does not know. The deploy therefore refuses a label that is not listed
 /// here, and one that is newer than any node.
-static LABELS: [(&str, Version); 20] = [
+static LABELS: [(&str, Version); 21] = [
     (HOST, FIRST_VERSION),
     (PORT, FIRST_VERSION),
     (REDIRECT, FIRST_VERSION),
@@ -66,6 +67,7 @@ static LABELS: [(&str, Version); 20] = [
     (CRON_LABEL, V0_3),
     (TIME_ZONE_LABEL, V0_3),
     (TIMEOUT_LABEL, V0_3),
+    (API_LABEL, Version::new(0, 6, 0)),
 ];
 
 /// Words from the configuration of Traefik and nginx, each with the label that does the same.
@@ -95,7 +97,7 @@ const SYNONYMS: [(&str, &str); 19] = [
 #[must_use]
 pub fn is_ours(key: &str) -> bool {
     key.starts_with(PREFIX)
-        && ![FAILOVER_LABEL, COPY_LABEL].contains(&key)
+        && ![FAILOVER_LABEL, COPY_LABEL, API_LABEL].contains(&key)
         && !job_labels::LABELS.contains(&key)
 }
 

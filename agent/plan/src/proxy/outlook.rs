@@ -7,7 +7,9 @@ use super::labels::{
 };
 use super::setting::Setting;
 use super::sites::{auth_service_names, sites};
+use crate::access::containers::parse_access;
 use crate::spec::json::{container_spec, endpoint_ports};
+use crate::spec::labels::API_LABEL;
 use crate::spec::swarm::SwarmService;
 use crate::stacks::stack_changes::StackProblem;
 use semver::Version;
@@ -72,6 +74,14 @@ impl Outlook {
         let is_traefik = setting.is_some_and(|setting| setting.certificates_only);
         for (name, spec) in wanted {
             outlook.check_ignored_labels(name, spec, is_traefik);
+            let access = spec["Labels"][API_LABEL].as_str();
+            if let Some(value) = access.filter(|value| parse_access(value).is_none()) {
+                let what =
+                    format!("{name}: {API_LABEL}: expected full, read or off, found {value:?}");
+                outlook
+                    .problems
+                    .push(about("api_label_invalid", name, what, true));
+            }
         }
         let mut own = found.sites;
         own.retain(|site| wanted.contains_key(&site.name) && !site.closed && !is_traefik);
@@ -367,6 +377,12 @@ mod tests {
             (misplaced, open(), "below deploy.labels", true),
             (mistyped, open(), "use swarmer.allow instead", true),
             (unrelated, open(), "unknown label", false),
+            (
+                labelled(API_LABEL, "write"),
+                open(),
+                "full, read or off",
+                true,
+            ),
             (protected, traefik, "Traefik's own middleware", false),
         ] {
             let problems = Outlook::of(&[], &stack, Some(&setting), None).problems;

@@ -16,6 +16,13 @@ pub const SHARED_LABEL: &str = "swarmer.shared";
 /// it, separated by commas. Any others come from the image, and are ignored.
 pub const ALLOWED_NAMES: &str = "swarmer:service-names";
 
+/// The label of a container that a deployer has started. It is a JSON list of the catalog tags with which the
+/// container may route requests in Traefik or Fabio. Any others come from the image, and are ignored.
+pub const ALLOWED_ROUTES: &str = "swarmer:route-tags";
+
+/// What a service's containers may do with the plain HTTP API, instead of the node's `http.containers`.
+pub const API_LABEL: &str = "swarmer.api";
+
 /// Marks a one-off command or a job that has run, and that Swarm must not repeat.
 pub const FINISHED_LABEL: &str = "swarmer:finished";
 

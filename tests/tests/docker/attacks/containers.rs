@@ -42,7 +42,11 @@ fn configure(cluster: &Cluster, containers: &str) -> Result<()> {
         settings.more = format!("http: {{ containers: {containers} }}");
     });
     node.restart()?;
-    cluster.wait_serving()
+    cluster.wait_serving()?;
+    cluster.wait("the agent has inspected the container", SOON, || {
+        ensure!(!from_container(cluster, "PUT /v1/kv/ready", "")?.is_empty());
+        Ok(())
+    })
 }
 
 /// Registers an HTTP check of `url` through `put`, and returns the output of its first run.
@@ -77,6 +81,30 @@ fn with_container(lab: &Arc<Lab>) -> Result<Cluster> {
     Ok(cluster)
 }
 
+fn labelled_service_writes(cluster: &Cluster) -> Result<()> {
+    let engine = cluster.engine("s1");
+    engine.docker(&["network", "create", "--driver=overlay", "pg"])?;
+    let script = format!("(echo -n \"$0\"; sleep 5) | nc {BRIDGE} 8500; sleep 3600");
+    for (name, label) in [("other", "--container-label"), ("patroni", "--label")] {
+        let request = format!(
+            "PUT /v1/kv/leader?cas=0 HTTP/1.1\r\nHost: {BRIDGE}\r\nContent-Length: {}\r\n\r\n{name}",
+            name.len()
+        );
+        let create = format!(
+            "service create -d --name {name} {label} swarmer.api=full --network pg --endpoint-mode dnsrr --no-resolve-image {IMAGE} sh -c"
+        );
+        engine.docker(&Vec::from_iter(
+            create.split(' ').chain([&*script, &*request]),
+        ))?;
+        cluster.wait("the task has its answer", SOON, || {
+            let answer = engine.docker(&["service", "logs", "--raw", name])?;
+            expect(&answer, if name == "other" { "403" } else { "200" }, "")
+        })?;
+    }
+    ensure!(cluster.node("s1").http_get("/v1/kv/leader?raw")?.text() == "patroni");
+    Ok(())
+}
+
 #[test]
 fn t6_containers_do_what_the_operator_lets_them_do() -> Result<()> {
     let needs = [lab::ENGINE_NEEDS, &[Need::Program("curl")]].concat();
@@ -106,6 +134,10 @@ fn t6_containers_do_what_the_operator_lets_them_do() -> Result<()> {
     let run = format!("run --rm --net=host {IMAGE} sh -c");
     let run: Vec<_> = run.split(' ').chain([script, request]).collect();
     expect(&cluster.engine("s1").docker(&run)?, "200", "true")?;
+
+    phases.phase("the label of a service lets only its tasks write, from their first request");
+    labelled_service_writes(&cluster)?;
+    expect(&ask("PUT /v1/kv/leader", "x")?, "403", "swarmer.api")?;
 
     phases.phase("another machine that routes packets to Docker's bridge gets nothing");
     let own = node.address().to_string();

@@ -10,11 +10,13 @@ use serde_json::{Value, json};
 use swarmer_api::responses::{CreatedToken, TokenRole, TokenSummary};
 use swarmer_core::model::grant::Grant;
 use swarmer_core::model::{Role, duration};
+use swarmer_plan::health::deployer_can_write;
 use swarmer_runtime::http_client::Request;
 use swarmer_runtime::pki::Token;
 use swarmer_runtime::task::clock;
 
 use self::revocation::Revocation;
+use crate::client::cluster_status;
 use crate::client::connect::{self, Connect, TOKEN};
 use crate::commands::applications::registry::age;
 use crate::failure::Failure;
@@ -100,7 +102,15 @@ pub(crate) async fn run(command: &TokenCommand, connect: &Connect<'_>) -> Result
             if let Some(lifetime) = expires {
                 body["Lifetime"] = json!(duration::format(*lifetime));
             }
-            make(&format!("{TOKENS}/create"), &body, connect).await
+            make(&format!("{TOKENS}/create"), &body, connect).await?;
+            // Only a deployer has a stack.
+            if stack.is_some()
+                && let Ok((_, status)) = cluster_status::fetch(connect).await
+                && let Some(finding) = deployer_can_write(&status)
+            {
+                output::note(&format!("warning: {finding}. {}", finding.next));
+            }
+            Ok(())
         }
         TokenCommand::Rotate { role, yes } => {
             let rows: Vec<TokenSummary> = connect::read(&connect.operator()?, ALL_TOKENS).await?;

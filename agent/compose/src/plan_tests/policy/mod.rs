@@ -216,6 +216,8 @@ refused_files! {
     t13_its_service_name_in_dns: "deploy: {labels: {SERVICE_NAME: bank_db}}", "" => "service name bank_db, which belongs";
     t13_its_name_with_a_port: "labels: {SERVICE_NAME: ledger-5432}", "" => "belongs to another";
     t13_a_template_as_a_name_in_dns: "environment: {SERVICE_NAME: '{{.Service.Labels.a}}'}", "" => "is a template";
+    t12_a_route_tag: "environment: {SERVICE_80_TAGS: 'v1,urlprefix-bank.com/'}", "" => "a tag for Traefik or Fabio";
+    t12_write_access_to_the_api: "deploy: {labels: {swarmer.api: full}}", "" => "the label swarmer.api";
     t13_a_service_id: "environment: {SERVICE_ID: 'n1:bank_db:5432'}", "" => "a SERVICE_ID";
 }
 

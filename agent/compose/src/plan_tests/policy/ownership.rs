@@ -1,7 +1,8 @@
 //! Sequences of deploys by operators and deployers.
 
+use swarmer_plan::policy::limit_route_tags;
 use swarmer_plan::spec::json::container_spec;
-use swarmer_plan::spec::labels::ALLOWED_NAMES;
+use swarmer_plan::spec::labels::{ALLOWED_NAMES, ALLOWED_ROUTES};
 use swarmer_plan::stacks::stack_changes::Act;
 
 use super::*;
@@ -291,4 +292,35 @@ fn the_allowed_names_change_only_when_the_tasks_are_replaced() {
         (Act::Update, Value::Null)
     );
     assert_eq!(deploy("image: new", true), (Act::Update, json!("")));
+}
+
+#[test]
+fn t12_a_deployer_s_image_keeps_the_route_tags_that_it_has_and_gets_no_others() {
+    let mut swarm = Swarm::new();
+    let mut old = shop("", "");
+    limit_service_names(&mut old, &swarm.plan(&shop("", "")), &[], true);
+    swarm.write(&old);
+    let own = (
+        "n1:shop_web.1.abc:80",
+        &["urlprefix-shop/".to_owned(), "v1".to_owned()][..],
+    );
+    let other = ("n1:shop_web.x:80", &["urlprefix-bank/".to_owned()][..]);
+    for (image, catalog, warnings) in [
+        ("image: b", vec![own, other], 1),
+        ("image: c", Vec::new(), 0),
+    ] {
+        let mut stack = shop(image, "");
+        let present = Vec::from_iter(swarm.services.values().map(|spec| json!({ "Spec": spec })));
+        let mut plan = swarm.plan(&stack);
+        limit_route_tags(&mut stack, &mut plan, &present, &catalog, true);
+        swarm.write(&stack);
+        let labels = &container_spec(&stack.services["shop_web"])["Labels"];
+        assert_eq!(labels[ALLOWED_ROUTES], r#"["urlprefix-shop/"]"#);
+        assert_eq!(plan.problems.len(), warnings);
+
+        // An operator's change of variables replaces the tasks with the stored specification.
+        let mut repeated = stack.clone();
+        limit_route_tags(&mut repeated, &mut plan, &present, &[], false);
+        assert_eq!(repeated.services, stack.services);
+    }
 }

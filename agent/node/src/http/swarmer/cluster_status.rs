@@ -12,8 +12,8 @@ use swarmer_core::model::{
 use swarmer_core::state::State;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint, read};
 use swarmer_http::consul::status::lease_check;
-use swarmer_plan::access::join_tokens;
 use swarmer_plan::access::visibility::limit_status;
+use swarmer_plan::access::{has_deployer_token, join_tokens};
 use swarmer_plan::deploys::DEPLOYS;
 use swarmer_plan::health;
 use swarmer_plan::services::failures;
@@ -251,6 +251,7 @@ fn view(api: &Api, state: &State, report: &StatusReport, problem: Option<String>
         is_rehearsal: api.store().is_rehearsal(),
         ca_expires: ca_expires(state),
         revoked_with_login: join_tokens::revoked_with_login(state).map(|id| id.to_string()),
+        has_deployer_token: has_deployer_token(state, clock::unix_millis()),
         left_drained: IN_PLACE
             .read(state)
             .ok()

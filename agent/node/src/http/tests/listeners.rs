@@ -8,6 +8,7 @@ use serde_json::json;
 use super::*;
 use crate::machine::log;
 use swarmer_core::config::ContainerAccess;
+use swarmer_http::server::origin::ContainerPolicy;
 use swarmer_runtime::task::{self, Shutdown};
 
 const PROMPT: Duration = Duration::from_secs(5);
@@ -20,7 +21,7 @@ async fn plain(agent: &TestAgent) -> (std::net::SocketAddr, Shutdown) {
         "http",
         serve_plain(
             listener,
-            ContainerAccess::Off,
+            ContainerPolicy::new(ContainerAccess::Off, false),
             Arc::clone(&agent.server),
             shutdown.clone(),
         ),
@@ -181,7 +182,7 @@ async fn a_shutdown_ends_the_listener_and_its_blocking_queries() {
         "http",
         serve_plain(
             listener,
-            ContainerAccess::Off,
+            ContainerPolicy::new(ContainerAccess::Off, false),
             Arc::clone(&agent.server),
             shutdown.clone(),
         ),

@@ -14,6 +14,8 @@ use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _};
 use swarmer_cluster::local_services::LocalServices;
 use swarmer_core::config::Registrator;
+use swarmer_http::server::origin::ContainerPolicy;
+use swarmer_plan::access::containers::ContainerAddresses;
 use swarmer_plan::proxy::Task;
 use swarmer_plan::services::registrator::{
     Desired, RegistratorInput, Step, Stopping, desired, plan, suspend,
@@ -67,6 +69,10 @@ pub struct RegistratorLoop {
     warnings: BTreeSet<String>,
     errors: RepeatedLog,
     tasks: Tasks,
+    /// The addresses on `docker_gwbridge`, by container ID.
+    gateway: BTreeMap<String, IpAddr>,
+    is_gateway_stale: bool,
+    api_access: Option<Arc<ContainerPolicy>>,
 }
 
 /// The Swarm's tasks on this node that were not told to stop; `None`: not known yet.
@@ -120,13 +126,20 @@ impl RegistratorLoop {
             warnings: BTreeSet::new(),
             errors: RepeatedLog::default(),
             tasks: Tasks::new(None),
+            gateway: BTreeMap::new(),
+            is_gateway_stale: false,
+            api_access: None,
         }
     }
 
-    /// Also tells which tasks run.
+    /// Also reports the running tasks, and the containers' addresses for the HTTP API.
     #[must_use]
-    pub fn telling(self, tasks: Tasks) -> Self {
-        Self { tasks, ..self }
+    pub fn reporting(self, tasks: Tasks, api_access: Arc<ContainerPolicy>) -> Self {
+        Self {
+            tasks,
+            api_access: Some(api_access),
+            ..self
+        }
     }
 
     pub fn run(self, shutdown: &Shutdown) -> BoxFuture<'static, ()> {
@@ -178,6 +191,7 @@ impl RegistratorLoop {
             self.refreshed = None;
             self.inspected = Some(clock::now());
         }
+        self.is_gateway_stale |= !self.stale.is_empty();
         while let Some(id) = self.stale.first().cloned() {
             match self.engine.inspect(&id).await {
                 Ok(Some(container)) => {
@@ -195,6 +209,17 @@ impl RegistratorLoop {
                 Err(error) => return Err(error),
             }
             self.stale.remove(&id);
+        }
+        if self.is_gateway_stale {
+            match self.engine.gateway_addresses().await {
+                Ok(addresses) => {
+                    self.gateway = addresses;
+                    self.is_gateway_stale = false;
+                }
+                Err(error) => {
+                    tracing::debug!("cannot list the containers' addresses: {}", Chain(&error))
+                }
+            }
         }
         self.refresh_swarm_services().await;
         Ok(())
@@ -239,12 +264,23 @@ impl RegistratorLoop {
         }
         let services = fetch_swarm_services(&*self.engine, &*self.swarm);
         let timeout = SWARM_TIMEOUT + self.engine.latency().rest();
-        match tokio::time::timeout(timeout, services).await {
-            Ok(Ok(services)) => self.swarm_services = services,
-            Ok(Err(error)) => {
-                tracing::debug!("cannot list the Swarm's services: {}", Chain(&error))
+        let cause = match tokio::time::timeout(timeout, services).await {
+            Ok(Ok(services)) => {
+                self.swarm_services = services;
+                None
             }
-            Err(_) => tracing::debug!("cannot list the Swarm's services: the request timed out"),
+            Ok(Err(error)) => Some(Chain(&error).to_string()),
+            Err(_) => Some("the request timed out".to_owned()),
+        };
+        if let Some(cause) = cause {
+            tracing::debug!("cannot list the Swarm's services: {cause}");
+            // An agent that starts while the Swarm has no leader needs the services' labels too.
+            if self.swarm_services.is_empty()
+                && let Ok(Ok(recorded)) =
+                    tokio::time::timeout(SWARM_TIMEOUT, self.swarm.services()).await
+            {
+                self.swarm_services = recorded;
+            }
         }
         self.new_task = false;
         self.refreshed = Some(clock::now());
@@ -263,6 +299,13 @@ impl RegistratorLoop {
         // Services of an earlier run of the agent stay until it is known whether there is an engine.
         if !self.engine_seen && self.engine_down_since.is_none() {
             return Ok(());
+        }
+        if let Some(policy) = &self.api_access {
+            policy.set(ContainerAddresses::of(
+                &self.containers,
+                &self.gateway,
+                &self.swarm_services,
+            ));
         }
         match self.engine_down_since {
             Some(since) if age(since) >= self.engine_down_limit => self.containers.clear(),

@@ -1,6 +1,6 @@
 //! `SERVICE_*` of a container's environment and labels: the metadata for the service of one port.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use swarmer_core::model::{META_PAIRS, meta_problem};
 
@@ -41,14 +41,33 @@ pub fn given_names<'a>(
     pairs: impl Iterator<Item = (&'a str, &'a str)>,
 ) -> impl Iterator<Item = (&'static str, &'a str)> {
     pairs.filter_map(|(key, value)| {
-        let key = key.strip_prefix(PREFIX)?.to_lowercase();
-        let field = match key.split_once('_') {
-            Some((number, rest)) if number.parse::<i64>().is_ok() => rest,
-            _ => &key,
-        };
-        let field = ["name", "id"].into_iter().find(|known| *known == field)?;
-        (!value.is_empty()).then_some((field, value))
+        let field = field(key)?;
+        (field != "tags" && !value.is_empty()).then_some((field, value))
     })
+}
+
+/// The field of a service that this variable or label sets, for any port.
+fn field(key: &str) -> Option<&'static str> {
+    let key = key.strip_prefix(PREFIX)?.to_lowercase();
+    let field = match key.split_once('_') {
+        Some((number, rest)) if number.parse::<i64>().is_ok() => rest,
+        _ => &key,
+    };
+    CONSUMED.into_iter().find(|known| *known == field)
+}
+
+/// Whether Traefik or Fabio routes requests because of this tag in the catalog.
+#[must_use]
+pub fn is_route_tag(tag: &str) -> bool {
+    let tag = tag.trim().to_ascii_lowercase();
+    tag.starts_with("traefik.") || tag.starts_with("urlprefix-")
+}
+
+/// The route tags that these variables or labels give a service, for any port.
+pub fn given_routes<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> BTreeSet<String> {
+    let lists = pairs.filter(|(key, _)| field(key) == Some("tags"));
+    let tags = lists.flat_map(|(_, list)| super::naming::split_tags(list));
+    tags.filter(|tag| is_route_tag(tag)).collect()
 }
 
 /// `allowed` is the container's label [`ALLOWED_NAMES`].

@@ -26,11 +26,11 @@ use self::metadata::Metadata;
 use self::ports::ReachablePort;
 use super::sync::{LocalCheck, Managed};
 use crate::spec::container::{Container, Health, Port};
-use crate::spec::labels::ALLOWED_NAMES;
+use crate::spec::labels::{ALLOWED_NAMES, ALLOWED_ROUTES};
 use crate::spec::mask::Secrets;
 use crate::spec::swarm::SwarmService;
 pub use checks::engine_check_id;
-pub use metadata::{given_names, is_ours};
+pub use metadata::{given_names, given_routes, is_ours, is_route_tag};
 pub use plan::{Step, plan, suspend};
 pub use stopping::{Stopping, signal_number};
 
@@ -344,6 +344,19 @@ impl<'a> Builder<'a> {
         warnings: &mut Warnings<'_>,
     ) -> Vec<String> {
         let mut tags = naming::split_tags(metadata.get("tags").unwrap_or_default());
+        if let Some(allowed) = source.container.labels.get(ALLOWED_ROUTES) {
+            let mut allowed: Vec<String> = serde_json::from_str(allowed).unwrap_or_default();
+            // The policy has checked the service's labels, which can change without a new container.
+            let labels = source.swarm.iter().flat_map(|service| &service.labels);
+            allowed.extend(given_routes(
+                labels.map(|(key, value)| (key.as_str(), value.as_str())),
+            ));
+            let count = tags.len();
+            tags.retain(|tag| !is_route_tag(tag) || allowed.contains(tag));
+            if tags.len() < count {
+                warnings.add("its image's tags for Traefik or Fabio are ignored, because a deployer has started it; let an operator deploy the service".into());
+            }
+        }
         for template in &self.view.config.tags {
             tags.extend(naming::render(template, source.container, warnings));
         }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::spec::image_copy::original;
 use crate::spec::json::{items, string};
-use crate::spec::labels::{ALLOWED_NAMES, IMAGE_LABEL, STACK_LABEL};
+use crate::spec::labels::{ALLOWED_NAMES, ALLOWED_ROUTES, IMAGE_LABEL, STACK_LABEL};
 
 const SECOND: u64 = 1_000_000_000;
 
@@ -23,7 +23,7 @@ const IGNORED: [&str; 7] = [
 ];
 
 /// The deploy adds these labels.
-pub const OWN_LABELS: [&str; 3] = [STACK_LABEL, IMAGE_LABEL, ALLOWED_NAMES];
+pub const OWN_LABELS: [&str; 4] = [STACK_LABEL, IMAGE_LABEL, ALLOWED_NAMES, ALLOWED_ROUTES];
 
 /// The objects whose keys are the user's own. An empty value in them differs from a missing one.
 const MAPS: [&str; 4] = ["Labels", "Sysctls", "Options", "DriverOpts"];

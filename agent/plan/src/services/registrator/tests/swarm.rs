@@ -159,3 +159,18 @@ fn an_image_cannot_name_the_service_of_a_deployer() {
         ["n1:web.1.x:80 shop :8080"]
     );
 }
+
+#[test]
+fn t12_an_image_cannot_route_requests_to_the_service_of_a_deployer() {
+    let mut task = task(1, &["80:8080"]);
+    let tags = "v1,traefik.enable=true, Traefik.http.x=y,urlprefix-bank/";
+    task.env.push(("SERVICE_80_TAGS".into(), tags.into()));
+    let tags = |task: &Container| {
+        let mut services = desired_for(std::slice::from_ref(task), &[]).services;
+        services.pop_first().unwrap().1.service.tags
+    };
+    assert_eq!(tags(&task).len(), 4);
+    task.labels
+        .insert(ALLOWED_ROUTES.into(), r#"["traefik.enable=true"]"#.into());
+    assert_eq!(tags(&task), ["v1", "traefik.enable=true"]);
+}
