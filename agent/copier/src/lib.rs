@@ -22,5 +22,4 @@ pub use change::Change;
 pub use mirror::{DATA, Mirror};
 pub use parts::read_parts;
 pub use sender::{Pass, Sender};
-pub use tree::has_changed_since;
-pub use tree::remove_all;
+pub use tree::{has_changed_since, remove_all, size_and_newest_write};

@@ -43,24 +43,43 @@ pub(super) fn split_path(path: &[u8]) -> (&[u8], &[u8]) {
 
 /// Whether anything in `directory` was written, created or removed after `reference` was last modified.
 pub fn has_changed_since(directory: &Path, reference: &Metadata) -> io::Result<bool> {
-    let (root, since) = (
-        File::open(directory)?,
-        (reference.mtime(), reference.mtime_nsec()),
-    );
-    let mut paths = vec![b".".to_vec()];
-    while let Some(path) = paths.pop() {
-        let about = open_in(&root, &path, OFlags::PATH)?.metadata()?;
-        let changed = match &path[..] {
+    let since = (reference.mtime(), reference.mtime_nsec());
+    any_entry(directory, |path, about| {
+        let changed = match path {
             // Renaming the directory itself changes its ctime.
             b"." => (about.mtime(), about.mtime_nsec()),
             _ => (about.ctime(), about.ctime_nsec()),
         };
-        if changed > since {
+        changed > since
+    })
+}
+
+/// The size of the files in `directory`, and the newest modification of one in Unix seconds.
+pub fn size_and_newest_write(directory: &Path) -> io::Result<(u64, Option<i64>)> {
+    let mut bytes = 0;
+    let mut newest = None;
+    any_entry(directory, |_, about| {
+        if about.is_file() {
+            bytes += about.len();
+            newest = newest.max(Some(about.mtime()));
+        }
+        false
+    })?;
+    Ok((bytes, newest))
+}
+
+/// Visits `directory` and everything in it, until `test` returns true.
+fn any_entry(directory: &Path, mut test: impl FnMut(&[u8], &Metadata) -> bool) -> io::Result<bool> {
+    let root = File::open(directory)?;
+    let mut paths = vec![b".".to_vec()];
+    while let Some(path) = paths.pop() {
+        let about = open_in(&root, &path, OFlags::PATH)?.metadata()?;
+        if test(&path, &about) {
             return Ok(true);
         }
         if about.is_dir() {
-            for one in Dir::new(open_in(&root, &path, OFlags::DIRECTORY)?)? {
-                match one?.file_name().to_bytes() {
+            for entry in Dir::new(open_in(&root, &path, OFlags::DIRECTORY)?)? {
+                match entry?.file_name().to_bytes() {
                     b"." | b".." => {}
                     name => paths.push([&path[..], b"/", name].concat()),
                 }

@@ -89,6 +89,7 @@ async fn check(arguments: &Arguments, operator: &Operator) -> Result<(Plan, Encr
     let tokens = tokens.collect();
     let mut plan = survey.plan(layout, tokens)?;
     operator.check_name_is_free(&plan)?;
+    Box::pin(operator.check_no_live_namesake(&plan)).await?;
     let encryption = match (is_encrypted(&plan).await, arguments.no_encryption) {
         (true, _) => Encryption::require(&plan, &[]).await?,
         (false, true) => Encryption::Declined,

@@ -83,6 +83,29 @@ impl Operator {
         ))
     }
 
+    /// Refuses to create a second cluster while the login of that name still reaches the first one.
+    pub(super) async fn check_no_live_namesake(&self, plan: &Plan) -> Result<(), Failure> {
+        let cluster = &plan.layout.cluster;
+        let Ok(target) = self.files(&cluster.stack, &cluster.dc).target() else {
+            return Ok(());
+        };
+        let status = cluster_status::fetch_from(&AgentClient::new(target)).await;
+        let Some(live) = status.ok().and_then(|(_, status)| status.cluster) else {
+            return Ok(());
+        };
+        let mut hosts = plan.survey.candidates.iter();
+        if hosts.any(|host| host.cluster_id.as_ref() == Some(&live)) {
+            return Ok(());
+        }
+        Err(Failure::not(
+            format!(
+                "the cluster {} is still running on other hosts, and `init` would create a second one",
+                plan.cluster_name()
+            ),
+            "Add these hosts to it with `swarmer members add`, or choose another name with --stack NAME.",
+        ))
+    }
+
     /// Logs in with a token of this machine's own, which can be revoked alone. A login that works is kept,
     /// unless the cluster was restored: its backup may be older than that login's token.
     /// Returns the directory of the credentials, or `None` if this machine reaches no server.

@@ -59,8 +59,8 @@ pub enum LeaveResult {
     Left,
     /// It is out of DNS and of the Swarm, but still votes.
     StillVoting,
-    /// They could not be moved, so it has not begun to leave.
-    HasVolumes,
+    /// Its volumes or images could not be moved, so it has not begun to leave.
+    HasData,
 }
 
 /// Closes the proxy, and leaves DNS, the Swarm, Raft and the membership, in this order. After that the data

@@ -317,6 +317,7 @@ pub(super) fn deploys(joined: &Joined<'_>, server: &RaftServer) {
         let failures = Box::pin(failures.run(shutdown.clone()));
         agent.tasks.critical("failed services", failures);
         let settings = NodeSettingsLoop {
+            reviewed: clock::now(),
             node: agent.node.id,
             store: Arc::clone(&store),
             engine: Arc::clone(&engine),

@@ -20,6 +20,7 @@ use tokio::sync::watch;
 
 use super::agent::Agent;
 use super::error::AgentError;
+use super::image_handover;
 use super::listeners::MemberListeners;
 use super::raft_setup::{self, RaftServer};
 use super::run::{self, End};
@@ -195,7 +196,10 @@ impl Joined<'_> {
     ) -> Result<LeaveResult, AgentError> {
         let agent = self.agent;
         let Some(reason) = volume_setup::evacuate(self, reason).await else {
-            return Ok(LeaveResult::HasVolumes);
+            return Ok(LeaveResult::HasData);
+        };
+        let Some(reason) = image_handover::run(self, reason).await else {
+            return Ok(LeaveResult::HasData);
         };
         let raft = self.server.as_ref().map(|server| &server.raft);
         let limit = match reason {

@@ -14,6 +14,7 @@ mod docker_setup;
 mod error;
 mod firewall_setup;
 mod first_server;
+mod image_handover;
 mod join;
 mod join_token;
 mod listeners;

@@ -18,6 +18,7 @@ use crate::losses::LossesLoop;
 use crate::services;
 use crate::swarm::{BeforeRestore, HeartbeatLoop};
 use crate::volumes::backup_state::BackupReporter;
+use crate::volumes::host::copied::CopyReporter;
 use crate::volumes::{self, Context, Coordinator, Host, LocalRestic};
 
 /// Whoever forces a node to leave may have no Swarm any more that could move anything.
@@ -48,6 +49,8 @@ pub(super) fn start(joined: &Joined<'_>) -> Result<Option<Arc<Host>>, AgentError
         .rpc_server
         .set_volumes(joined.certificates(), Arc::clone(&host));
     tasks.critical("folders of volumes", Arc::clone(&host).keep_up(shutdown()));
+    let copies = CopyReporter::run(Arc::clone(&host), report(), shutdown());
+    tasks.critical("copied volumes", copies.boxed());
     let guard = Arc::clone(&host).guard(shutdown());
     tasks.critical("volume guard", guard.boxed());
     if agent.config.docker.swarm != SwarmMode::Off {

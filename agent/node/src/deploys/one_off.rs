@@ -9,6 +9,7 @@ use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::spec::stopped::is_stopped;
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
+use swarmer_plan::upgrade::can_await_stops;
 
 use super::{DeployError, Deploys};
 use crate::docker::logins::registry_host;
@@ -58,7 +59,8 @@ impl Deploys {
             if let Some(planned) = planned.filter(|_| spec["Mode"]["Global"].is_object()) {
                 "The service was stopped, and starts again.".clone_into(&mut planned.how);
             }
-            let mut writers = self.engine.running_writers(spec).await?;
+            let can_wait = can_await_stops(&self.store.state());
+            let mut writers = self.engine.running_writers(spec, can_wait).await?;
             writers.retain(|other| other["Name"] == *name || is_run(string(&other["Name"])));
             plan.problems.extend(writers.iter().map(|other| {
                 let what = format!(

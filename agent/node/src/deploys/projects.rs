@@ -124,6 +124,14 @@ impl Deploys {
         .await
     }
 
+    /// The services of all stacks, as Docker lists them.
+    pub async fn all_services(&self) -> Result<Vec<Value>, DeployError> {
+        Ok(self
+            .engine
+            .list_services(crate::docker::Filter::ALL)
+            .await?)
+    }
+
     /// What the last successful deploy has read, if `swarmer up` has made it.
     pub async fn inputs(&self, stack: &str) -> Result<Option<ProjectInputs>, DeployError> {
         let (history, _) = self.history(stack)?;

@@ -10,8 +10,8 @@ use swarmer_cluster::store::report::Report;
 use swarmer_cluster::store::{Answer, Question, Store, StoreError};
 use swarmer_core::model::{JsonVersion, NodeId, Role, duration, facts};
 use swarmer_core::state::RecordError;
-use swarmer_plan::access::restricted_tokens;
 use swarmer_plan::deploys::DEPLOYS;
+use swarmer_plan::deploys::variables::is_or_was_preview;
 use swarmer_plan::disks::{
     Builds, CacheRecord, EngineImage, ImageUses, Observation, OwnImages, add_previews,
     collects_images, has_unlimited_logs, image_uses,
@@ -290,12 +290,11 @@ async fn find_uses(
     for (_, bytes, _) in DEPLOYS.entries(&store.state()) {
         deployed.extend(DEPLOYS.decode(bytes)?.images().cloned());
     }
-    let (mut uses, tokens) = (
-        image_uses(references, &services, &deployed),
-        restricted_tokens(&store.state()),
-    );
-    let patterns = tokens.iter().filter_map(|(_, row)| row.grant.pattern());
-    add_previews(&mut uses, references, &Vec::from_iter(patterns));
+    let mut uses = image_uses(references, &services, &deployed);
+    let state = store.state();
+    add_previews(&mut uses, references, |stack| {
+        is_or_was_preview(&state, stack)
+    });
     Ok(uses)
 }
 

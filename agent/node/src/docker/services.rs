@@ -17,6 +17,7 @@ use swarmer_plan::spec::job_labels::is_template;
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::one_off::is_run_of;
+use swarmer_plan::spec::slow_stop::start_waits;
 use swarmer_plan::spec::task::{TaskState, TaskView, masked_error};
 
 use super::error::EngineError;
@@ -94,6 +95,7 @@ impl LocalEngine {
         name: &str,
         change: &ServiceChange,
         members: &ClusterNodes,
+        can_wait: bool,
     ) -> Result<ChangeCheck, EngineError> {
         let (service, mut runs, nodes) = tokio::try_join!(
             self.inspect_service(name),
@@ -122,10 +124,8 @@ impl LocalEngine {
         }
         .check(change);
         if *change == ServiceChange::Start {
-            let (spec, writers) = (
-                &service["Spec"],
-                self.running_writers(&service["Spec"]).await?,
-            );
+            let spec = &service["Spec"];
+            let writers = self.running_writers(spec, can_wait).await?;
             check
                 .risks
                 .extend(writers.iter().map(|other| second_writer(spec, other)));
@@ -133,10 +133,19 @@ impl LocalEngine {
         Ok(check)
     }
 
-    /// The specifications of the running services that write to the data of this stopped one.
-    pub(crate) async fn running_writers(&self, stopped: &Value) -> Result<Vec<Value>, EngineError> {
+    /// The specifications of the running services that write to the data of this stopped one. `can_wait`: all servers
+    /// can make a task wait for its own previous container.
+    pub(crate) async fn running_writers(
+        &self,
+        stopped: &Value,
+        can_wait: bool,
+    ) -> Result<Vec<Value>, EngineError> {
+        let is_awaited =
+            |other: &Value| can_wait && other["Name"] == stopped["Name"] && start_waits(stopped);
         let mut others = self.list_services(Filter::ALL).await?;
-        others.retain(|other| !contested_data(stopped, &other["Spec"]).is_empty());
+        others.retain(|other| {
+            !is_awaited(&other["Spec"]) && !contested_data(stopped, &other["Spec"]).is_empty()
+        });
         if others.is_empty() || is_template(stopped) {
             return Ok(Vec::new());
         }

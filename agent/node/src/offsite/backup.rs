@@ -8,10 +8,12 @@ use swarmer_core::model::size;
 use swarmer_core::state::State;
 use swarmer_plan::deploys::histories;
 use swarmer_plan::offsite::{
-    CLUSTER_HOST, FORMAT, IMAGES_TAG, ImagesPart, Manifest, Snapshot, cluster_tags,
+    CLUSTER_HOST, FORMAT, IMAGES_TAG, ImagesPart, Manifest, Snapshot, cluster_tags, unscheduled,
 };
 use swarmer_plan::registry::PREFIX;
+use swarmer_plan::restore::restore_warning;
 use swarmer_plan::swarm::{self, CLUSTER, COPY};
+use swarmer_plan::volumes::VOLUMES;
 use swarmer_runtime::task::clock;
 
 use super::cluster_files::{DIRECTORY, Files};
@@ -72,7 +74,30 @@ impl Job<'_> {
             self.setting.to.shown,
             size(manifest.bytes())
         )];
-        lines.extend(manifest.omitted);
+        lines.extend(manifest.omitted.iter().cloned());
+        if requested {
+            lines.extend(Box::pin(self.restore_warnings(&manifest)).await?);
+        }
+        Ok(lines)
+    }
+
+    /// Names what a restore of this backup would not bring back, or not with its newest data.
+    async fn restore_warnings(&self, manifest: &Manifest) -> Result<Vec<String>> {
+        let (volumes, _) = VOLUMES.read_or_default(&self.context.store.state())?;
+        let mut lines = unscheduled(&volumes, &manifest.volumes, manifest.time);
+        if manifest.swarm.is_some() {
+            let included = manifest.volumes.keys().cloned().collect();
+            match self.context.deploys.all_services().await {
+                Ok(services) => lines.extend(
+                    services
+                        .iter()
+                        .filter_map(|service| restore_warning(&service["Spec"], &included)),
+                ),
+                Err(error) => lines.push(format!(
+                    "It is not known whether every service has its data in the backup: {error}."
+                )),
+            }
+        }
         Ok(lines)
     }
 

@@ -15,6 +15,7 @@ use uuid::Uuid;
 use super::answer::Refusal;
 use super::blobs::{Piece, Purpose};
 use super::images::Images;
+use super::lost_content::DIGESTS_PER_REQUEST;
 use super::peers::Peer;
 
 /// Pieces of a body that wait for a disk or another server.
@@ -86,6 +87,54 @@ impl Images {
         Err(Refusal::denied(format!(
             "only {copies} of {wanted} servers could store the image data: {problem}"
         )))
+    }
+
+    /// Gives the other servers the content that this server has, before it leaves (I8). Each blob gets two replicas
+    /// there if possible, because another server may be leaving too. Fails if a blob has none.
+    pub(crate) async fn hand_over(&self) -> io::Result<()> {
+        if !self.index.refresh().await {
+            return Err(io::Error::other("the cluster has no leader"));
+        }
+        let needed = self.index.needed().into_iter();
+        let own: Vec<Digest> = needed
+            .filter(|digest| self.blobs.has(digest) && self.in_bucket(digest).is_none())
+            .collect();
+        for part in own.chunks(DIGESTS_PER_REQUEST) {
+            self.hand_over_part(part).await?;
+        }
+        Ok(())
+    }
+
+    async fn hand_over_part(&self, own: &[Digest]) -> io::Result<()> {
+        let mut servers: Vec<Holdings> = self.peers.have(self.peers.others(), own).collect().await;
+        let replicas = |servers: &[Holdings], digest| {
+            servers
+                .iter()
+                .filter(|(_, has)| has.contains_key(digest))
+                .count()
+        };
+        let mut problem = io::Error::other("no other server's registry answers");
+        for wanted in [1, 2] {
+            for digest in own {
+                let mut count = replicas(&servers, digest);
+                for (peer, has) in &mut servers {
+                    if count >= wanted || has.contains_key(digest) {
+                        continue;
+                    }
+                    match self.peers.fetch(peer, digest).await {
+                        Ok(()) => {
+                            has.insert(digest.clone(), 0);
+                            count += 1;
+                        }
+                        Err(error) => problem = error,
+                    }
+                }
+                if count == 0 {
+                    return Err(problem);
+                }
+            }
+        }
+        Ok(())
     }
 
     /// How large these are, as far as another server has them.

@@ -14,7 +14,7 @@ use super::images::Images;
 use super::index::RESTIC;
 
 /// The number of digests in one request to another server, which limits the size of a request's body.
-const DIGESTS_PER_REQUEST: usize = 10_000;
+pub(super) const DIGESTS_PER_REQUEST: usize = 10_000;
 
 impl Images {
     /// Returns those of the digests that are on no server and not in the bucket. Returns `None` if content is missing

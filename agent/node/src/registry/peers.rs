@@ -128,12 +128,10 @@ impl Peers {
     /// after a recovery until a second server has joined.
     pub(super) fn copies(&self) -> usize {
         let state = self.store.state();
-        let alone = state.cluster().is_some_and(|cluster| cluster.expect == 1);
-        let is_only_survivor = || {
-            self.others().is_empty()
-                && AfterRecovery::of(&state).is_some_and(|progress| !progress.has_second_server)
-        };
-        if alone || is_only_survivor() {
+        // A cluster that shrinks to one server still has others, and any of them may be the one that stays.
+        let may_be_alone = state.cluster().is_some_and(|cluster| cluster.expect == 1)
+            || AfterRecovery::of(&state).is_some_and(|progress| !progress.has_second_server);
+        if may_be_alone && self.others().is_empty() {
             1
         } else {
             self.copies

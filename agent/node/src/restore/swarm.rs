@@ -17,6 +17,7 @@ use swarmer_plan::restore::{
 };
 use swarmer_plan::spec::json::{replica_count, string};
 use swarmer_plan::spec::one_off::is_run;
+use swarmer_plan::stacks::retired_jobs;
 use swarmer_plan::swarm::{EngineState, LocalRecord, Origin, SwarmCopy};
 use swarmer_runtime::task::clock;
 
@@ -56,6 +57,7 @@ impl SwarmRecovery<'_> {
                 .load(new_keys::TABLE, &new_keys::rules(SWARM_PORT))
                 .await?;
         }
+        let begun = clock::unix_millis();
         let mut started = self.start(&engine, &root).await;
         for _ in 1..ATTEMPTS {
             if started.is_err() {
@@ -63,7 +65,7 @@ impl SwarmRecovery<'_> {
             }
         }
         let own = started?;
-        let (stopped, ids) = self.stop_services(&engine).await?;
+        let (stopped, ids) = self.stop_services(&engine, begun).await?;
         for node in engine.list_nodes(Filter::ALL).await? {
             if node["ID"] != own {
                 engine
@@ -114,16 +116,19 @@ impl SwarmRecovery<'_> {
         Ok(own)
     }
 
-    /// Returns the stopped services, and their IDs.
+    /// Returns the stopped services, and their IDs. The Swarm's recovery has `begun` at this Unix millisecond.
     async fn stop_services(
         &self,
         engine: &LocalEngine,
+        begun: u64,
     ) -> Result<(Vec<StoppedService>, BTreeSet<String>)> {
         let (mut stopped, mut ids) = (Vec::new(), BTreeSet::new());
         for listed in engine.list_services(Filter::ALL).await? {
             let id = string(&listed["ID"]);
             let service = engine.editable_service(id).await?;
-            let mut spec = service["Spec"].clone();
+            let tasks = engine.list_tasks(Filter::services(&[id])).await?;
+            let retired = retired_jobs::retired_after_restore(&service, tasks, begun);
+            let mut spec = retired.unwrap_or_else(|| service["Spec"].clone());
             let mut reasons = prepare_service(&mut spec, &self.volumes);
             if reasons.is_none() && self.is_rehearsal {
                 reasons = rehearsal::stop_service(&mut spec);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use swarmer_cluster::store::{Answer, Question, Store};
 use swarmer_core::model::{NewEvent, Requester, facts};
+use swarmer_plan::deploys::exit_causes::EXIT_CAUSES;
 use swarmer_plan::health::crashes::{CRASHES, Crash, Crashes, KILLED, MemoryKill};
 
 use crate::deploys::{DeployError, Deploys};
@@ -12,8 +13,28 @@ use crate::deploys::{DeployError, Deploys};
 pub(super) async fn record(
     store: &Store,
     deploys: &Deploys,
-    services: BTreeMap<String, (String, Vec<Crash>)>,
+    mut services: BTreeMap<String, (String, Vec<Crash>)>,
 ) -> Result<(), DeployError> {
+    if services
+        .values()
+        .flat_map(|(_, found)| found)
+        .any(Crash::is_doubtful)
+        && let Answer::Status(status) = store.leader()?.ask(Question::Status).await?
+    {
+        let reports = status.leases.iter().map(|lease| &lease.report);
+        let engines = reports.filter(|report| report.contains_key(facts::SWARM_NODE));
+        let causes: Vec<_> = engines.map(|report| report.get(EXIT_CAUSES)).collect();
+        let kills = reported_kills(store).await;
+        for (name, (_, found)) in &mut services {
+            found.retain(|crash| {
+                !crash.is_doubtful()
+                    || crash.is_confirmed(&causes)
+                    || kills
+                        .iter()
+                        .any(|kill| kill.service == *name && kill.explains(crash))
+            });
+        }
+    }
     let state = store.state();
     let gone = CRASHES.entries(&state).filter(|(name, record, _)| {
         let id = services.get(*name).map(|(id, _)| id);

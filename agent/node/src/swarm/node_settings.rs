@@ -1,24 +1,27 @@
-//! Keeps the labels of unreachable nodes, as `plan::swarm::node_settings` decides, while this node's engine leads.
+//! Keeps the labels of nodes that may return, as `plan::swarm::node_settings` decides, while this node's engine leads.
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use swarmer_cluster::store::Store;
 use swarmer_core::model::NodeId;
 use swarmer_plan::swarm::NODES;
-use swarmer_plan::swarm::node_settings::{NODE_SETTINGS, Step, is_needed, steps};
-use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown};
+use swarmer_plan::swarm::node_settings::{NODE_SETTINGS, Step, is_urgent, steps};
+use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
 
 use super::WorkError;
 use crate::docker::{Filter, LocalEngine};
 
 const TICK: Duration = Duration::from_secs(2);
+/// How soon a label that an operator has changed is saved.
+const SAVE_EVERY: Duration = Duration::from_secs(15);
 
 pub(crate) struct NodeSettingsLoop {
     pub(crate) node: NodeId,
     pub(crate) store: Arc<Store>,
     pub(crate) engine: Arc<LocalEngine>,
+    pub(crate) reviewed: Instant,
 }
 
 impl NodeSettingsLoop {
@@ -69,14 +72,13 @@ impl Round for NodeSettingsLoop {
     }
 
     async fn round(&mut self) -> Result<Next, Infallible> {
+        if !is_urgent(&self.store.state()) && clock::now() - self.reviewed < SAVE_EVERY {
+            return Ok(Next::OnTick);
+        }
+        self.reviewed = clock::now();
         // An engine that does not answer, and a lost quorum, are reported elsewhere.
-        if is_needed(&self.store.state())
-            && let Err(error) = Box::pin(self.review()).await
-        {
-            tracing::debug!(
-                "cannot keep the labels of unreachable nodes: {}",
-                Chain(&error)
-            );
+        if let Err(error) = Box::pin(self.review()).await {
+            tracing::debug!("cannot save the labels of the nodes: {}", Chain(&error));
         }
         Ok(Next::OnTick)
     }

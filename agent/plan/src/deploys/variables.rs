@@ -9,7 +9,7 @@ use swarmer_core::state::{Record, RecordError, State};
 use super::DEPLOYS;
 use super::project::PROJECTS;
 use super::variable_history::ChangeOrigin;
-use crate::access::previews::{PREVIEWS, matches};
+use crate::access::previews::{PREVIEWS, REMOVED_PREVIEWS, claimed_by, matches};
 use crate::spec::environment::Variables;
 use semver::Version;
 
@@ -126,6 +126,14 @@ pub fn is_new_stack(state: &State, stack: &str) -> bool {
         VARIABLES.named(stack).index(state),
         PREVIEWS.named(stack).index(state),
     ] == [0; 4]
+}
+
+/// Whether a token with a pattern has created the stack, or such a stack was purged and its name is unused since.
+/// A name that merely fits a pattern may be an operator's.
+#[must_use]
+pub fn is_or_was_preview(state: &State, stack: &str) -> bool {
+    let (removed, _) = REMOVED_PREVIEWS.read_or_default(state).unwrap_or_default();
+    claimed_by(state, stack).is_some() || removed.contains(stack) && is_new_stack(state, stack)
 }
 
 /// The name among `known` that was probably meant instead of `name`.

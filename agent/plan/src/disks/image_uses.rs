@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::access::previews;
 use crate::deploys::project::is_in_cluster_registry;
 use crate::spec::image::ImageRef;
 
@@ -40,17 +39,18 @@ pub fn image_uses(references: &[String], services: &[String], histories: &[Strin
         .collect()
 }
 
-/// Adds the unused references by digest whose repositories belong to the previews of these patterns.
-pub fn add_previews(uses: &mut ImageUses, references: &[String], patterns: &[&str]) {
+/// Adds the unused references by digest whose repositories belong to a stack for which `is_preview` holds.
+pub fn add_previews(
+    uses: &mut ImageUses,
+    references: &[String],
+    is_preview: impl Fn(&str) -> bool,
+) {
     for reference in references
         .iter()
         .filter(|one| one.contains('@') && is_in_cluster_registry(one))
     {
         let stack = reference.split('/').nth(1).unwrap_or_default();
-        if patterns
-            .iter()
-            .any(|pattern| previews::matches(pattern, stack))
-        {
+        if is_preview(stack) {
             uses.entry(reference.clone()).or_insert(ImageUse {
                 of_preview: true,
                 ..ImageUse::default()

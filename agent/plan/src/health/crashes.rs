@@ -8,6 +8,7 @@ use swarmer_core::model::{ClusterStatus, Finding, NewEvent, Subject, facts};
 use swarmer_core::state::Record;
 
 use crate::codes;
+use crate::deploys::exit_causes::{ExitCause, ExitCauses};
 use crate::spec::checksum::checksum;
 use crate::spec::json::{string, unix_millis};
 use crate::spec::task::{TaskState, TaskView, masked_error};
@@ -21,6 +22,8 @@ const SERIES_KEPT: usize = 3;
 const LONGEST_WRITE_PAUSE: u64 = 300_000;
 /// A node may notice a kill this many milliseconds before its engine reports the exit.
 const KILL_MARGIN: u64 = 5000;
+/// Begins the error of a task whose container a restart of Docker has removed.
+pub(super) const CONTAINER_LOST: &str = "No such container";
 /// The exit code after SIGKILL.
 pub const KILLED: i64 = 137;
 
@@ -37,6 +40,8 @@ pub struct Crash {
     pub error: String,
     /// A checksum of the task's specification.
     pub version: u32,
+    #[serde(skip)]
+    pub container: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,7 +91,8 @@ impl Crash {
         let (status, container) = (&task["Status"], &task["Status"]["ContainerStatus"]);
         let time = unix_millis(&status["Timestamp"]);
         let has_crashed = TaskView::of(task).state() == TaskState::Failed
-            && !string(&container["ContainerID"]).is_empty();
+            && !string(&container["ContainerID"]).is_empty()
+            && !string(&status["Err"]).starts_with(CONTAINER_LOST);
         (has_crashed && now.saturating_sub(time) < QUIET).then(|| Self {
             task: string(&task["ID"]).to_owned(),
             node: node.to_owned(),
@@ -94,6 +100,25 @@ impl Crash {
             exit_code: container["ExitCode"].as_i64().unwrap_or(0),
             error: masked_error(task),
             version: u32::try_from(checksum(task["Spec"].to_string()) >> 32).unwrap_or(0),
+            container: string(&container["ContainerID"]).to_owned(),
+        })
+    }
+
+    /// Whether Docker may have caused the exit. It reports 255 for a container that it finds dead after a reboot, and
+    /// 137 or 143 for one that it has stopped. A stop after a failed health check is the service's own failure.
+    #[must_use]
+    pub fn is_doubtful(&self) -> bool {
+        [KILLED, 143, 255].contains(&self.exit_code) && !self.error.contains("unhealthy")
+    }
+
+    /// Whether a node has seen the container exit without a signal from Docker. `causes` has each node's fact
+    /// [`EXIT_CAUSES`](crate::deploys::exit_causes::EXIT_CAUSES), which a node before 0.4.0 lacks.
+    #[must_use]
+    pub fn is_confirmed(&self, causes: &[Option<&String>]) -> bool {
+        causes.iter().any(|fact| {
+            fact.is_none_or(|fact| {
+                ExitCauses::find(fact, &self.container) == Some(ExitCause::ByItself)
+            })
         })
     }
 
@@ -164,6 +189,12 @@ impl Crashes {
 }
 
 impl MemoryKill {
+    /// Whether this kill has ended the container of a crash of the same service.
+    #[must_use]
+    pub fn explains(&self, crash: &Crash) -> bool {
+        crash.exit_code == KILLED && self.time.abs_diff(crash.time) <= KILL_MARGIN
+    }
+
     /// The kills in a node's report.
     #[must_use]
     pub fn reported(fact: Option<&String>) -> Vec<Self> {
@@ -243,6 +274,31 @@ pub(super) fn add_memory_kills(status: &ClusterStatus, findings: &mut Vec<Findin
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn a_task_that_docker_has_lost_or_stopped_has_not_crashed() {
+        let causes = r#"[["own", "by_itself"], ["stopped", "stopped"]]"#.to_owned();
+        for (container, code, error, has_crashed) in [
+            ("lost", 0, "No such container: web.1.x", false),
+            ("lost", 255, "task: non-zero exit (255)", false),
+            ("stopped", 137, "task: non-zero exit (137)", false),
+            (
+                "stopped",
+                137,
+                "task: non-zero exit (137): dockerexec: unhealthy container",
+                true,
+            ),
+            ("own", 255, "task: non-zero exit (255)", true),
+            ("unreported", 1, "task: non-zero exit (1)", true),
+        ] {
+            let container = serde_json::json!({ "ContainerID": container, "ExitCode": code });
+            let task = serde_json::json!({ "Status": { "State": "failed", "Err": error, "ContainerStatus": container } });
+            let crash = Crash::read(&task, "s1", 0);
+            let counts = crash
+                .is_some_and(|crash| !crash.is_doubtful() || crash.is_confirmed(&[Some(&causes)]));
+            assert_eq!(counts, has_crashed, "{task}");
+        }
+    }
+
     use swarmer_core::model::MemberSummary;
 
     use super::*;

@@ -21,9 +21,26 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
             }
         })
         .collect();
+    findings.extend(status.members.iter().filter_map(refused_leave));
     findings.extend(bucket(status));
     findings.extend(after_recovery(status));
     findings
+}
+
+fn refused_leave(server: &MemberSummary) -> Option<Finding> {
+    let why = server
+        .report
+        .get(facts::IMAGES_NOT_HANDED_OVER)
+        .filter(|why| !why.is_empty())?;
+    let name = server.name.as_str();
+    let finding = Finding::warns(
+        codes::NODE_KEEPS_IMAGES,
+        name,
+        "has not left, because it may have the only copy of an image or a volume backup",
+    )
+    .evidence(format!("The other servers could not store a copy: {why}."))
+    .next(format!("Fix that, and run `swarmer leave {name}` again."));
+    Some(finding)
 }
 
 /// These are warnings, because waiting does not bring lost images back, and nodes must be able to join meanwhile.

@@ -4,14 +4,22 @@ use swarmer_core::model::{ClusterStatus, Finding, list};
 
 use super::{is_unreachable, replication, servers};
 use crate::codes;
-use crate::volumes::{AWAITS_RESTORE, PIN_FINDINGS, Summary, VolumeJobKind, backup_health, pinned};
+use crate::volumes::{
+    AWAITS_RESTORE, CopiedDirectory, PIN_FINDINGS, Summary, VolumeJobKind, backup_health, pinned,
+};
 
 const HOUR: u64 = 3_600_000;
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings = Vec::new();
+    let mut of_pins = of_pins(status);
     for volume in pinned(status) {
         let subject = format!("volume {}", volume.name);
+        if CopiedDirectory::of(status, &volume).is_some() {
+            // The finding about the copy has the same cause, and better advice.
+            of_pins
+                .retain(|other| other.code != codes::VOLUME_REPLACED || other.subject != subject);
+        }
         match unusable(status, &volume, &subject) {
             Some(finding) => findings.push(finding),
             None => {
@@ -39,7 +47,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
             findings.push(finding);
         }
     }
-    findings.extend(of_pins(status));
+    findings.extend(of_pins);
     findings
 }
 
@@ -111,6 +119,19 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
             "Choose between the backup and the older data. Neither choice deletes the other.",
         ));
     }
+    if let Some(copy) = CopiedDirectory::of(status, volume).filter(|_| is_blocked) {
+        let evidence = format!(
+            "Its directory on {owner} was replaced by a copy. {}",
+            copy.describe(volume, status.time)
+        );
+        let accept = format!("To use the copies on {owner}, run `swarmer volume accept {owner}`.");
+        let next = if copy.is_outdated(volume) {
+            format!("{} {accept}", volume.loss(status.time))
+        } else {
+            accept
+        };
+        return Some(finding.evidence(evidence).next(next));
+    }
     if let Some(promotion) = replication::promotion(status, volume) {
         return Some(finding.next(promotion));
     }
@@ -154,4 +175,45 @@ fn uncopied(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
     let next = format!("Run `swarmer volume backup {}` to try again.", volume.name);
     let finding = finding.evidence(why.unwrap_or_default()).next(next);
     Some(finding.cost(volume.loss(status.time)))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use swarmer_core::model::MemberSummary;
+
+    use super::*;
+    use crate::volumes::COPIED_VOLUMES;
+
+    #[test]
+    fn a_restore_is_advised_only_if_the_copy_of_a_directory_is_older_than_the_backup() {
+        for (mark, counter, newest_write, advises_restore) in [
+            (7, 5, Some(900), false),
+            (7, 4, Some(900), true),
+            (6, 50, Some(900), true),
+            (7, 5, None, true),
+        ] {
+            let mut owner = MemberSummary {
+                name: "s1".into(),
+                status: "alive".into(),
+                ..MemberSummary::default()
+            };
+            let copies = json!({ "db": { "mark": mark, "backup_counter": counter, "bytes": 9, "newest_write": newest_write } });
+            owner
+                .report
+                .insert(COPIED_VOLUMES.into(), copies.to_string());
+            let volume = json!({
+                "name": "db", "home": "s1", "node": owner.id, "blocked": "replaced", "backup_counter": { "mark": 7, "number": 5 }, "bytes": 9,
+                "newest": { "time": 500, "snapshot": "a", "paused": 0, "asked": false },
+            });
+            let status = ClusterStatus {
+                members: vec![owner],
+                ..ClusterStatus::default()
+            };
+            let volume = serde_json::from_value(volume).unwrap();
+            let next = unusable(&status, &volume, "volume db").unwrap().next;
+            assert!(next.contains("volume accept s1"), "{next}");
+            assert_eq!(next.contains("volume restore"), advises_restore, "{next}");
+        }
+    }
 }

@@ -1,6 +1,6 @@
 //! Findings about replicated volumes that would not survive their node, or that cannot grow.
 
-use swarmer_core::model::{ClusterStatus, Finding, is_alive};
+use swarmer_core::model::{ClusterStatus, Finding, duration, is_alive};
 
 use super::{is_unreachable, servers};
 use crate::codes;
@@ -26,8 +26,10 @@ pub(super) fn findings(status: &ClusterStatus, volume: &Summary, subject: &str) 
     let mut findings = Vec::new();
     if let Some(risk) = replication.risk.as_ref().filter(|_| replication.enabled) {
         let problem = format!("would not survive the loss of {}", volume.owner);
+        let left = replication.verification_left(status.time);
+        let left = left.map(|left| format!(" That needs about {} more.", duration::age(left)));
         let finding = Finding::warns(codes::VOLUME_NOT_REDUNDANT, subject, problem)
-            .evidence(format!("It cannot fail over, because {risk}.{causes}"))
+            .evidence(format!("It cannot fail over, because {risk}.{}{causes}", left.unwrap_or_default()))
             .cost(volume.loss(status.time))
             .next(format!("The cluster resyncs or replaces the standby by itself. To choose another one now, run `swarmer volume replicate {} --standby NODE`.", volume.name));
         let mut members = status.members.iter();

@@ -19,6 +19,8 @@ const CRASH_LOOP_WINDOW: u64 = 600_000;
 const CLEAN_EXIT_WINDOW: u64 = 60_000;
 /// During an update, a new task can wait this many milliseconds for the port or memory of an old one.
 const SCHEDULING_GRACE: u64 = 10_000;
+/// The same for a task that waits for the label of its volume, which takes longer on an overloaded host.
+const PINNED_SCHEDULING_GRACE: u64 = 30_000;
 /// A crash loop is a finding after this many exits. Two exits may be two reboots.
 const REPORTED_EXITS: usize = 3;
 /// For this many milliseconds after a task has started, the failed requests may be those of its predecessor.
@@ -79,6 +81,8 @@ pub struct Task {
     /// When the task entered its state, in Unix milliseconds.
     pub since: u64,
     pub image: String,
+    /// The task needs a pinned volume, whose node gets its label only after the task was created.
+    pub is_pinned: bool,
     pub error: Option<String>,
 }
 
@@ -121,6 +125,12 @@ impl Task {
     /// Whether the task ended without being told to, in the service's current version.
     fn has_exited(&self) -> bool {
         self.up_to_date && (self.has_failed() || self.has_completed())
+    }
+
+    /// Whether a restart of Docker has removed the task's container.
+    fn is_lost(&self) -> bool {
+        let error = self.error.as_deref().unwrap_or_default();
+        error.starts_with(super::crashes::CONTAINER_LOST)
     }
 
     /// Whether the task is running on a reachable node, and is meant to keep running.
@@ -203,15 +213,18 @@ impl Slot<'_> {
 
     fn unschedulable(&self, now: u64) -> SlotState {
         let error = self.task.error.clone().unwrap_or_default();
+        let grace = if self.task.is_pinned {
+            PINNED_SCHEDULING_GRACE
+        } else {
+            SCHEDULING_GRACE
+        };
         let lost = self.earlier.first();
         match lost.filter(|task| task.node_state == NodeState::Unreachable) {
             Some(lost) => SlotState::Vacant(format!(
                 "{}, and no other node can run the task",
                 unreachable(lost)
             )),
-            None if now.saturating_sub(self.task.created) < SCHEDULING_GRACE => {
-                SlotState::Starting(error)
-            }
+            None if now.saturating_sub(self.task.created) < grace => SlotState::Starting(error),
             None => SlotState::Vacant(error),
         }
     }
@@ -223,7 +236,7 @@ impl Slot<'_> {
                 true => CRASH_LOOP_WINDOW,
                 false => CLEAN_EXIT_WINDOW,
             };
-            task.has_exited() && now.saturating_sub(task.since) < window
+            task.has_exited() && !task.is_lost() && now.saturating_sub(task.since) < window
         };
         let earlier = self.earlier.iter().copied();
         earlier.take_while(is_recent_exit).collect()

@@ -24,4 +24,5 @@ pub use snapshots::{
 };
 pub use volume_selection::{
     CarriedOver, Refresh, carry_over, newest_backups, refresh, repair_may_forget, restorable,
+    unscheduled,
 };

@@ -144,6 +144,26 @@ pub fn refresh(all: &Volumes, pins: &Pins, since: u64) -> Refresh {
     refresh
 }
 
+/// Sentences about the volumes that [`refresh`] has skipped, and of which `included` has an older backup.
+#[must_use]
+pub fn unscheduled(
+    all: &Volumes,
+    included: &BTreeMap<String, VolumePart>,
+    now: u64,
+) -> Vec<String> {
+    let off = all
+        .volumes
+        .iter()
+        .filter(|(_, volume)| volume.schedule.every == 0);
+    let sentences = off.filter_map(|(name, _)| {
+        let age = duration::age(now.saturating_sub(included.get(name)?.time));
+        Some(format!(
+            "Volume {name} is included as it was {age} earlier, because its schedule is off. For its newest data, first run `swarmer volume backup {name}`."
+        ))
+    });
+    sentences.collect()
+}
+
 #[cfg(test)]
 mod tests {
     use swarmer_core::model::NodeId;
@@ -193,6 +213,24 @@ mod tests {
         let chosen = newest_backups(&all, &states);
         let times = chosen.iter().map(|(name, one)| (name.as_str(), one.time));
         assert!(times.eq([("data", 2), ("left", 4), ("right", 5), ("wal", 2)]));
+    }
+
+    #[test]
+    fn a_volume_without_a_schedule_is_named_with_the_age_of_its_backup() {
+        let mut all = volumes(&[("books", "ledger", &[0]), ("data", "db", &[0])]);
+        all.volumes.get_mut("books").unwrap().schedule.every = 0;
+        let part = VolumePart {
+            time: 0,
+            snapshot: String::new(),
+            bytes: 0,
+            external: None,
+        };
+        let included = all.volumes.keys().map(|name| (name.clone(), part.clone()));
+        let sentences = unscheduled(&all, &included.collect(), 7_200_000);
+        assert!(
+            matches!(&sentences[..], [only] if only.contains("books is included as it was 2")),
+            "{sentences:?}"
+        );
     }
 
     fn snapshot(id: &str, host: &str) -> Snapshot {

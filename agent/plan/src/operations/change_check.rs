@@ -11,13 +11,13 @@ use super::selection::name;
 use super::task::{Task, written_data};
 use crate::deploys::finished::is_finished;
 use crate::spec::job_labels::is_template;
-use crate::spec::json::string;
+use crate::spec::json::{replica_count, string};
 use crate::spec::node::NodeView;
 use crate::spec::one_off::is_run;
 use crate::spec::pins::ServiceVolumes;
 use crate::spec::replicas::Replicas;
 use crate::spec::slow_stop;
-use crate::spec::stopped::is_stopped;
+use crate::spec::stopped::{MISSING_DATA_LABEL, is_stopped};
 
 /// A change of one service, outside a deploy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,7 +81,10 @@ impl ServiceState<'_> {
             ServiceChange::RollBack => Ok(self.roll_back()),
             ServiceChange::Stop => self.stop(),
             // The server adds the writers that `stop::contested_data` finds among the other services.
-            ServiceChange::Start => Ok(ChangeCheck::default()),
+            ServiceChange::Start => Ok(ChangeCheck {
+                risks: Vec::from_iter(self.missing_data()),
+                ..ChangeCheck::default()
+            }),
         };
         checked.unwrap_or_else(|obstacle| ChangeCheck {
             refusal: Some(obstacle),
@@ -118,9 +121,26 @@ impl ServiceState<'_> {
                 format!("To run it once more, use `swarmer run {name}`."),
             ));
         }
+        let missing = self.missing_data().filter(|_| replicas > 0);
         Ok(ChangeCheck {
-            risks: Vec::from_iter(self.second_writer(spec, replicas)),
+            risks: missing
+                .into_iter()
+                .chain(self.second_writer(spec, replicas))
+                .collect(),
             ..ChangeCheck::default()
+        })
+    }
+
+    /// The risk of starting a service whose data a restore has not brought back.
+    fn missing_data(&self) -> Option<String> {
+        let spec = &self.service["Spec"];
+        let reasons = spec["Labels"][MISSING_DATA_LABEL].as_str()?;
+        let has_no_tasks = is_stopped(spec) || replica_count(spec) == Some(0);
+        has_no_tasks.then(|| {
+            format!(
+                "{} may start without its data, which the restore has not brought back: {reasons}.",
+                name(self.service)
+            )
         })
     }
 

@@ -15,6 +15,6 @@ mod tests;
 
 pub use backups::{choose_backup, recorded_groups};
 pub use configuration::NewConfiguration;
-pub use services::{StoppedService, could_start, is_at_rest, prepare_service};
+pub use services::{StoppedService, could_start, is_at_rest, prepare_service, restore_warning};
 pub use state::{NewCluster, StateError};
 pub use volume_backups::{Listing, choose_for_group};

@@ -59,6 +59,7 @@ pub fn stop_service(spec: &mut Value) -> Option<StoppedService> {
     let replicas = Replicas::of_spec(spec).map_or(1, |count| count.asked);
     if crate::jobs::job_of(spec).is_some()
         || stopped::is_stopped(spec)
+        || crate::spec::job_runs::retirement(spec).is_some()
         || replicas == 0 && !is_template(spec)
     {
         return None;

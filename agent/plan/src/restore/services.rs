@@ -5,9 +5,14 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::deploys::finished::is_finished;
+use crate::spec::job_labels::is_template;
+use crate::spec::job_runs::retirement;
 use crate::spec::json::{container_spec, items, string};
 use crate::spec::one_off::is_run;
 use crate::spec::pins::ServiceVolumes;
+use crate::spec::slow_stop;
+use crate::spec::stopped::{self, MISSING_DATA_LABEL};
 use crate::spec::task::{TaskState, TaskView};
 
 /// No node meets this constraint. It stops global services and jobs, which cannot be scaled to 0.
@@ -35,10 +40,15 @@ pub fn prepare_service(spec: &mut Value, restored: &BTreeSet<String>) -> Option<
         spec["Mode"]["Replicated"]["Replicas"] = json!(0);
         return None;
     }
-    if service.replicas == Some(0) {
+    // A command that has ended does not run again by itself.
+    if is_finished(spec) || retirement(spec).is_some() {
         return None;
     }
-    let (reasons, name) = (missing_data(&service, spec, restored), &service.name);
+    let reasons = missing_data(&service, spec, restored);
+    let name = &service.name;
+    if service.replicas == Some(0) || stopped::is_stopped(spec) {
+        return (!reasons.is_empty()).then(|| keep_stopped(spec, name, reasons));
+    }
     if reasons.is_empty() {
         // The tasks on the lost machines count as failed attempts.
         let task = &mut spec["TaskTemplate"];
@@ -62,6 +72,34 @@ pub fn prepare_service(spec: &mut Value, restored: &BTreeSet<String>) -> Option<
         reasons,
         start,
     })
+}
+
+/// Marks a service that has no tasks now, so that it does not start later without a question. A scheduled job is paused.
+fn keep_stopped(spec: &mut Value, name: &str, reasons: Vec<String>) -> StoppedService {
+    let start = if is_template(spec) {
+        stopped::stop(spec, 0);
+        format!("swarmer job resume {name}")
+    } else if stopped::is_stopped(spec) {
+        format!("swarmer start {name}")
+    } else {
+        format!("swarmer scale {name}=1")
+    };
+    spec["Labels"][MISSING_DATA_LABEL] = json!(reasons.join(", and "));
+    StoppedService {
+        name: name.to_owned(),
+        reasons,
+        start,
+    }
+}
+
+/// The sentence for `swarmer backup now` about a service that a restore would not start.
+#[must_use]
+pub fn restore_warning(spec: &Value, restored: &BTreeSet<String>) -> Option<String> {
+    let StoppedService { name, reasons, .. } = prepare_service(&mut spec.clone(), restored)?;
+    Some(format!(
+        "A restore would leave {name} stopped, because {}.",
+        reasons.join(", and ")
+    ))
 }
 
 /// Returns the command that starts the service.
@@ -92,8 +130,12 @@ fn missing_data(
     let bound = items(&container_spec(spec)["Mounts"]).filter_map(bound_path);
     let paths = service.binds.iter().map(String::as_str).chain(bound);
     let paths = paths.map(|path| format!("it writes to the host path {path}"));
-    let constraints = service.constraints.iter().filter(|one| names_nodes(one));
-    let constraints = constraints.map(|one| format!("its constraint `{one}` named a former node"));
+    let is_own =
+        |constraint: &str| constraint == stopped::NO_NODE || slow_stop::is_constraint(constraint);
+    let constraints = service.constraints.iter();
+    let constraints = constraints
+        .filter(|constraint| names_nodes(constraint) && !is_own(constraint))
+        .map(|constraint| format!("its constraint `{constraint}` named a former node"));
     volumes.chain(paths).chain(constraints).collect()
 }
 

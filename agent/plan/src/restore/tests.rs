@@ -85,6 +85,55 @@ fn a_global_service_is_stopped_by_the_constraint_that_its_command_removes() {
 }
 
 #[test]
+fn a_stopped_service_gets_the_checks_of_a_running_one_and_its_start_asks() {
+    use crate::operations::change_check::{ServiceChange, ServiceState};
+    use crate::spec::stopped;
+
+    let unpinned = json!([{ "Type": "volume", "Source": "pages" }]);
+    for mode in [
+        json!({ "Replicated": { "Replicas": 2 } }),
+        json!({ "Global": {} }),
+    ] {
+        for (mounts, lacks_data) in [(&unpinned, true), (&json!([]), false)] {
+            let mut running = service(mounts, &[]);
+            running["Mode"] = mode.clone();
+            running["Labels"] = json!({});
+            let mut spec = running.clone();
+            stopped::stop(&mut spec, 2);
+            let listed = prepare_service(&mut spec, &BTreeSet::new());
+            assert_eq!(
+                listed.map(|listed| listed.start),
+                lacks_data.then(|| "swarmer start app".into())
+            );
+            // A change of variables rebuilds the specification from an earlier deploy.
+            let mut stack = crate::spec::stack::Stack::default();
+            stack.services.insert("app".into(), running.clone());
+            let today = [("app".to_owned(), spec)].into();
+            crate::stacks::rollback::as_today(
+                &mut stack,
+                &today,
+                &BTreeSet::new(),
+                &BTreeSet::new(),
+            );
+            let mut spec = stack.services.remove("app").unwrap();
+            let state = ServiceState {
+                service: &json!({ "Spec": spec }),
+                tasks: &[],
+                run_tasks: &[],
+                nodes: &[],
+                is_reachable: &|_| true,
+            };
+            assert_eq!(
+                state.check(&ServiceChange::Start).risks.len(),
+                usize::from(lacks_data)
+            );
+            stopped::start(&mut spec);
+            assert_eq!(spec, running);
+        }
+    }
+}
+
+#[test]
 fn a_service_that_would_not_restart_gets_new_tasks_but_a_job_does_not() {
     for (policy, is_forced) in [
         (json!({ "Condition": "any", "MaxAttempts": 0 }), false),

@@ -95,6 +95,20 @@ pub fn warning(spec: &Value, can_wait: bool) -> Option<String> {
     ))
 }
 
+/// Whether [`Writers::protect`] makes the task of a stopped service wait for its previous container when it starts.
+#[must_use]
+pub fn start_waits(spec: &Value) -> bool {
+    let count = super::stopped::stopped_replicas(spec).or_else(|| replicas(spec));
+    count == Some(1)
+        && spec["Mode"]["Replicated"].is_object()
+        && may_wait(spec)
+        && exclusive_data(container_spec(spec)).next().is_some()
+}
+
+fn may_wait(spec: &Value) -> bool {
+    spec["UpdateConfig"]["Order"] != "start-first" && !is_run(string(&spec["Name"]))
+}
+
 /// Docker's lists of the tasks of a service or its stack, and of all nodes.
 #[derive(Default)]
 pub struct Writers {
@@ -133,8 +147,7 @@ impl Writers {
         // Stopping several tasks at once would turn a rolling update into an outage.
         let can_wait = own.filter(|task| TaskView::of(task).is_active()).count() <= 1
             && (replicas(wanted) == Some(1) || wanted["Mode"]["Global"].is_object())
-            && wanted["UpdateConfig"]["Order"] != "start-first"
-            && !is_run(string(&wanted["Name"]));
+            && may_wait(wanted);
         let writer = self.of(present, wanted).filter(|task| {
             let is_slow = stop_time(&task.json["Spec"]["ContainerSpec"]).is_some();
             can_wait && (!task.is_wanted() || replaces_tasks && is_slow)
@@ -166,6 +179,23 @@ pub fn differ_in_tasks(one: &Value, other: &Value) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_start_waits_only_for_the_single_writer_that_stops_first() {
+        for (replicas, order, waits) in [
+            (1, "stop-first", true),
+            (2, "stop-first", false),
+            (1, "start-first", false),
+        ] {
+            let mut spec = json!({
+                "Mode": { "Replicated": { "Replicas": replicas } }, "UpdateConfig": { "Order": order },
+                "TaskTemplate": { "ContainerSpec": { "Mounts": [{ "Source": "data" }] } },
+            });
+            assert_eq!(start_waits(&spec), waits);
+            crate::spec::stopped::stop(&mut spec, replicas);
+            assert_eq!(start_waits(&spec), waits);
+        }
+    }
 
     #[test]
     fn v5_only_the_successor_of_a_slow_or_stopping_writer_waits() {

@@ -10,7 +10,9 @@ use super::replicas::TEMPORARY_REPLICAS;
 
 /// The number of replicas before the stop. On a scheduled job, the label pauses the schedule.
 pub const STOPPED_LABEL: &str = "swarmer:stopped";
-const NO_NODE: &str = "node.id == swarmer-stopped";
+/// A restore has found the stopped service without its data. The value has the reasons, which `swarmer start` shows.
+pub const MISSING_DATA_LABEL: &str = "swarmer:stopped.missing-data";
+pub(crate) const NO_NODE: &str = "node.id == swarmer-stopped";
 
 fn constraints(spec: &Value) -> impl Iterator<Item = &Value> {
     items(&spec["TaskTemplate"]["Placement"]["Constraints"])
@@ -34,7 +36,8 @@ pub fn stop(spec: &mut Value, replicas: u64) {
         return;
     }
     spec["Labels"][STOPPED_LABEL] = json!(replicas.to_string());
-    if replica_count(spec).is_some() {
+    // A Compose file may leave the count out.
+    if spec["Mode"]["Replicated"].is_object() {
         spec["Mode"]["Replicated"]["Replicas"] = json!(0);
         remove_label(spec, TEMPORARY_REPLICAS);
     } else {
@@ -45,18 +48,18 @@ pub fn stop(spec: &mut Value, replicas: u64) {
 
 /// Undoes [`stop`].
 pub fn start(spec: &mut Value) {
-    match (stopped_replicas(spec), replica_count(spec)) {
-        (Some(count), Some(_)) => spec["Mode"]["Replicated"]["Replicas"] = json!(count),
-        (Some(_), None) => {
-            let others: Value = constraints(spec)
-                .filter(|one| *one != NO_NODE)
-                .cloned()
-                .collect();
-            spec["TaskTemplate"]["Placement"]["Constraints"] = others;
+    if let Some(count) = stopped_replicas(spec) {
+        if replica_count(spec).is_some() {
+            spec["Mode"]["Replicated"]["Replicas"] = json!(count);
         }
-        (None, _) => {}
+        // Version 0.5.0 may have given a replicated service the constraint too.
+        if constraints(spec).any(|constraint| constraint == NO_NODE) {
+            let others = constraints(spec).filter(|constraint| *constraint != NO_NODE);
+            spec["TaskTemplate"]["Placement"]["Constraints"] = others.cloned().collect();
+        }
     }
     remove_label(spec, STOPPED_LABEL);
+    remove_label(spec, MISSING_DATA_LABEL);
 }
 
 fn remove_label(spec: &mut Value, label: &str) {
@@ -84,6 +87,16 @@ mod tests {
             start(&mut spec);
             assert_eq!(spec, running);
         }
+    }
+
+    #[test]
+    fn a_replicated_service_without_a_count_gets_no_constraint() {
+        let mut spec = json!({ "Mode": { "Replicated": {} } });
+        stop(&mut spec, 1);
+        assert_eq!(
+            (replica_count(&spec), constraints(&spec).count()),
+            (Some(0), 0)
+        );
     }
 
     #[test]

@@ -76,6 +76,18 @@ pub fn retired<'t>(service: &Value, tasks: impl IntoIterator<Item = &'t Value>) 
     Some(spec)
 }
 
+/// [`retired`] for a Swarm whose recovery from a backup has `begun` at this Unix millisecond. That Swarm may have
+/// written a task's state again, and a job would then seem newer than the backups that have its changes.
+#[must_use]
+pub fn retired_after_restore(service: &Value, mut tasks: Vec<Value>, begun: u64) -> Option<Value> {
+    for task in &mut tasks {
+        if unix_millis(&task["Status"]["Timestamp"]) >= begun {
+            task["Status"]["Timestamp"] = task["CreatedAt"].clone();
+        }
+    }
+    retired(service, &tasks)
+}
+
 /// Rule D7: the names of the failed jobs that are not retired yet.
 #[must_use]
 pub fn failed(present: &Observation) -> Vec<&str> {

@@ -11,7 +11,7 @@ use crate::spec::job_labels::is_template;
 use crate::spec::json::{container_spec, items};
 use crate::spec::one_off::{is_never_restarted, is_one_shot};
 use crate::spec::stack::Stack;
-use crate::spec::stopped::{start, stop, stopped_replicas};
+use crate::spec::stopped::{MISSING_DATA_LABEL, start, stop, stopped_replicas};
 use crate::stacks::stack_changes::{Act, service_changes};
 
 /// The services that end by themselves, and whose effects a rollback neither undoes nor repeats.
@@ -101,6 +101,9 @@ pub fn as_today(
         } else {
             // The earlier deploy may have been made while the service was stopped.
             start(spec);
+        }
+        if let Some(reasons) = today["Labels"].get(MISSING_DATA_LABEL) {
+            spec["Labels"][MISSING_DATA_LABEL] = reasons.clone();
         }
         if let (Some(then), Some(now)) = (count(spec), count(today))
             && then != now

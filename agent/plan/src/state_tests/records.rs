@@ -1,11 +1,13 @@
-//! Which changes of typed records wake the Swarm loop.
+//! What typed records decide: which changes wake the Swarm loop, and which stacks are previews.
 
 use bytes::Bytes;
 use swarmer_core::model::Op;
 use swarmer_core::state::test_harness::TestState;
 
-use crate::deploys::DEPLOYS;
+use crate::access::previews::{PREVIEWS, Preview, REMOVED_PREVIEWS, RemovedPreviews};
+use crate::deploys::variables::is_or_was_preview;
 use crate::deploys::verdict::VERDICTS;
+use crate::deploys::{DEPLOYS, History};
 use crate::swarm::{COPY, REVIVAL, STOPPING, relevant_indexes};
 use crate::volumes::{BACKUP_STATES, VOLUMES};
 
@@ -31,5 +33,34 @@ fn the_swarm_loop_reacts_to_its_own_records_and_to_deploys_but_not_to_backups() 
             let has_changed = relevant_indexes(&test.state) != before;
             assert_eq!(has_changed, is_relevant, "{key}: {value:?}");
         }
+    }
+}
+
+#[test]
+fn i5_a_stack_whose_name_only_fits_a_pattern_is_no_preview() {
+    let mut test = TestState::formed();
+    let mut removed = RemovedPreviews::default();
+    for purged in ["shop-pr-purged", "shop-pr-reused"] {
+        removed.add(purged, 1);
+    }
+    let claim = Preview {
+        pattern: "shop-pr-*".into(),
+        is_claimed: true,
+    };
+    test.does(REMOVED_PREVIEWS.put(Some(&removed), None).unwrap());
+    test.does(PREVIEWS.named("shop-pr-7").put(Some(&claim), None).unwrap());
+    test.does(
+        DEPLOYS
+            .named("shop-pr-reused")
+            .put(Some(&History::default()), None)
+            .unwrap(),
+    );
+    for (stack, is_preview) in [
+        ("shop-pr-7", true),
+        ("shop-pr-purged", true),
+        ("shop-pr-reused", false),
+        ("shop-pr-tools", false),
+    ] {
+        assert_eq!(is_or_was_preview(&test.state, stack), is_preview, "{stack}");
     }
 }

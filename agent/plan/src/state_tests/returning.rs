@@ -132,11 +132,12 @@ fn labels_follow_a_node_that_returns_but_not_its_replacement() {
     for is_returning in [true, false] {
         let mut test = TestState::formed();
         test.does(nodes(3));
-        failed(&mut test, 3);
+        // The Swarm has no leader from the node's failure until its return.
         let Some(Step::Save(_, mut settings)) = steps(&test.state, &listed).unwrap().pop() else {
             panic!("the labels are not saved");
         };
         assert_eq!(Vec::from_iter(settings.labels.keys()), ["gpu"]);
+        failed(&mut test, 3);
         (settings.is_returning, settings.node) = (is_returning, "removed".into());
         test.does(
             NODE_SETTINGS
@@ -152,7 +153,7 @@ fn labels_follow_a_node_that_returns_but_not_its_replacement() {
         } else {
             Step::Delete(id(3))
         };
-        assert_eq!(steps(&test.state, &listed).unwrap(), [expected]);
+        assert_eq!(steps(&test.state, &listed).unwrap().pop(), Some(expected));
     }
 }
 

@@ -1,5 +1,7 @@
 //! Carries an operator's node labels and drain over to a node that joins again after a timeout, because Swarm deletes
 //! them with the old node. A replacement of the same name gets nothing: it lacks the data that a label may stand for.
+//!
+//! The settings are saved while the node still runs, because the Swarm may have no leader from then on.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +16,7 @@ use crate::spec::json::string;
 use crate::spec::node::NodeView;
 use crate::spec::pins::label;
 
-/// By the ID of the unreachable member.
+/// By the ID of the member.
 pub const NODE_SETTINGS: Record<NodeSettings> = Record::new("node-settings/");
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,11 +43,18 @@ fn is_unreachable(status: MemberStatus) -> bool {
     matches!(status, MemberStatus::Lapsed | MemberStatus::Failed)
 }
 
-/// Whether [`steps`] can have any.
+/// Whether [`steps`] may have more to do than to save a label that an operator has changed.
 #[must_use]
-pub fn is_needed(state: &State) -> bool {
+pub fn is_urgent(state: &State) -> bool {
+    let (recorded, _) = NODES.read_or_default(state).unwrap_or_default();
+    let is_current = |key: &str, record: &[u8]| {
+        let member = state.member(key.parse().ok()?)?;
+        Some(recorded.nodes.get(&member.id)?.swarm == NODE_SETTINGS.decode(record).ok()?.node)
+    };
     state.members().any(|member| is_unreachable(member.status))
-        || NODE_SETTINGS.entries(state).next().is_some()
+        || NODE_SETTINGS
+            .entries(state)
+            .any(|(key, record, _)| is_current(key, record) != Some(true))
 }
 
 /// `listed` has the Swarm's nodes as Docker lists them.
@@ -64,7 +73,7 @@ pub fn steps(state: &State, listed: &[Value]) -> Result<Vec<Step>, RecordError> 
     let mut steps = Vec::new();
     for member in state
         .members()
-        .filter(|member| is_unreachable(member.status))
+        .filter(|member| member.status != MemberStatus::Leaving)
     {
         let Some(node) = swarm_node(member.id) else {
             continue;
@@ -82,7 +91,11 @@ pub fn steps(state: &State, listed: &[Value]) -> Result<Vec<Step>, RecordError> 
             is_returning: false,
         };
         let is_due = match NODE_SETTINGS.named(&member.id.to_string()).read(state)?.0 {
-            Some(saved) => saved != settings && !saved.is_returning,
+            // A running member's new Swarm node gets the saved settings first.
+            Some(saved) if saved.node != settings.node && !is_unreachable(member.status) => false,
+            Some(saved) => {
+                saved != settings && !(saved.is_returning && is_unreachable(member.status))
+            }
             None => settings.is_drained || !settings.labels.is_empty(),
         };
         steps.extend(is_due.then_some(Step::Save(member.id, settings)));
@@ -100,7 +113,9 @@ pub fn steps(state: &State, listed: &[Value]) -> Result<Vec<Step>, RecordError> 
                 Some(node) if node["ID"] != settings.node => {
                     Some(Step::Apply(id, string(&node["ID"]).to_owned(), settings))
                 }
-                Some(node) if NodeView(node).is_ready() => Some(Step::Delete(id)),
+                Some(node) if member.id != id && NodeView(node).is_ready() => {
+                    Some(Step::Delete(id))
+                }
                 _ => None,
             },
             None if may_return => None,

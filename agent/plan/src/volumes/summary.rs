@@ -31,6 +31,9 @@ pub struct Summary {
     pub blocked: Option<String>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_rolled_back: bool,
+    /// The directory's mark and the counter of its newest backup, while the volume is blocked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup_counter: Option<super::BackupCounter>,
     pub misuse: Vec<String>,
     /// Only the API sets this. Status reports have it in a fact of its own: see [`backup_health`].
     #[serde(skip_serializing_if = "is_healthy")]
@@ -66,6 +69,16 @@ impl Summary {
             failures,
             blocked: volume.blocked.clone(),
             is_rolled_back: volume.is_rolled_back,
+            backup_counter: volume
+                .blocked
+                .as_ref()
+                .and(volume.owner.as_ref())
+                .map(|owner| super::BackupCounter {
+                    mark: owner.mark,
+                    number: volume
+                        .expected_counter()
+                        .map_or(0, |counter| counter.number),
+                }),
             misuse: volume.misuse.clone(),
             backup_health: BackupHealth::default(),
             replication: None,

@@ -7,7 +7,7 @@ use clap::ArgMatches;
 const CHANGING: &[&str] = &[
     "up", "down", "deploy", "stack rollback", "stack rm", "env import", "env set", "env rm", "env undo", "env forget",
     "volume move", "volume backup", "volume restore", "volume forget", "volume pin", "volume unpin", "volume release", "volume adopt",
-    "volume replicate", "volume promote",
+    "volume replicate", "volume promote", "volume accept",
     "exec", "run", "restart", "scale", "stop", "start", "cp", "job run", "job stop", "job pause", "job resume",
     "alert add", "alert rm", "alert mute", "alert heartbeat",
     "backup to", "backup now", "backup off",

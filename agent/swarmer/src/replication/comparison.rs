@@ -4,7 +4,9 @@
 //! writes since the disconnect. Unlike a full resync, a comparison leaves the replica usable for a promotion.
 
 use std::fs;
+use std::time::UNIX_EPOCH;
 
+use swarmer_core::model::duration;
 use swarmer_plan::volumes::replication::{Device, Disk};
 
 use super::drbd::{self, Drbd};
@@ -48,6 +50,14 @@ impl Comparison {
             _ if state == COMPARED => 100,
             _ => 0,
         })
+    }
+
+    /// When the running comparison began, in Unix milliseconds.
+    pub(super) fn since(&self) -> Option<u64> {
+        let file = self.0.file(FILE);
+        fs::read_to_string(&file).ok()?.parse::<u64>().ok()?;
+        let written = fs::metadata(file).ok()?.modified().ok()?;
+        Some(duration::millis(written.duration_since(UNIX_EPOCH).ok()?))
     }
 
     /// The caller is the standby of an owner that has mounted its replica.

@@ -176,6 +176,7 @@ impl LocalReplica {
             size: self.upkeep.filled,
             resync: device.resync,
             compared: self.device().and_then(|drbd| Comparison(drbd).progress()),
+            compared_since: self.device().and_then(|drbd| Comparison(drbd).since()),
             problem: self.host.problem.clone().or_else(|| self.problem.clone()),
         };
         let (volume, saved) = (self.paths.volume.clone(), self.saved);

@@ -214,6 +214,33 @@ fn i4_damaged_content_is_replaced_by_a_good_copy() -> Result<()> {
     })
 }
 
+#[test]
+fn i8_a_server_that_leaves_hands_over_the_only_copy_of_an_image() -> Result<()> {
+    if !needs::met(
+        "i8_a_server_that_leaves_hands_over_the_only_copy_of_an_image",
+        images::NEEDS,
+    ) {
+        return Ok(());
+    }
+    let cluster = Cluster::of(3).registry().start()?;
+    wait_healthy(&cluster)?;
+    let (client, images) = push_some(&cluster)?;
+    let folder = |name: &str| cluster.folder().join(name).join("registry");
+    for name in ["s1", "s2", "s3"] {
+        cluster.wait("a server has all images", RECOVERS_WITHIN, || {
+            check_disk(&images, &folder(name))
+        })?;
+    }
+    // The two servers still report that they have all images, as they do just after a push.
+    for name in ["s1", "s2"] {
+        for file in walk(&folder(name).join("blobs/sha256"))? {
+            std::fs::remove_file(file)?;
+        }
+    }
+    process::run(&mut cluster.swarmer("s1", &["leave", "s3", "--yes"])?)?;
+    client.check(&images, [cluster.node("s1"), cluster.node("s2")])
+}
+
 /// Nobody is left who could tell that it is back.
 #[test]
 fn a_server_that_was_silent_serves_images_when_all_others_are_lost() -> Result<()> {

@@ -117,6 +117,29 @@ fn nothing_starts_after_a_prune(cluster: &Cluster, shop: &Shop<'_>) -> Result<()
     swarmer(cluster, "volume move shop_db w1")?;
     shop.runs_on("w1")?;
     ensure!(shop.setbacks()? == [1]);
+    a_copy_waits_for_the_operator(cluster, shop)
+}
+
+fn a_copy_waits_for_the_operator(cluster: &Cluster, shop: &Shop<'_>) -> Result<()> {
+    docker(cluster, "service rm shop_db")?;
+    until(cluster, "the service has ended", || {
+        ensure!(labelled(cluster)?.is_empty());
+        sh(cluster, "w1", "test -z \"$(docker ps -q -f name=shop_db)\"")
+    })?;
+    let copy = "for volume in shop_db shop_log; do cd /var/lib/docker/volumes/$volume; cp -a _data copy; rm -r _data; mv copy _data; done";
+    sh(cluster, "w1", copy)?;
+    swarmer(cluster, &format!("deploy --detach {}", shop.file))?;
+    for volume in ["shop_db", "shop_log"] {
+        let status = status_says(cluster, &format!("The copy of {volume} has"))?;
+        ensure!(
+            !status.contains(&format!("volume restore {volume}")),
+            "{status}"
+        );
+    }
+    is_refused(cluster, "volume accept w1", "its newest write was")?;
+    swarmer(cluster, "volume accept w1 --yes")?;
+    shop.runs_on("w1")?;
+    ensure!(shop.setbacks()? == [1]);
     Ok(())
 }
 

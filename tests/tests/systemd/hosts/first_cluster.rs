@@ -140,7 +140,11 @@ fn disturb(phases: &Phases, site: &Site, hosts: &mut [BootedMachine]) -> Result<
     let image = names::shop_image(&hosts[0])?;
     site.unplug(&hosts[0])?;
     hosts[0].cut_power()?;
-    names::pull_survives_a_new_hosts_file(&hosts[1], &image)
+    names::pull_survives_a_new_hosts_file(&hosts[1], &image)?;
+    phases.phase("init on a host that has lost its state does not create a second cluster");
+    hosts[1].run("systemctl stop swarmer; rm -r /etc/swarmer/swarmer.yaml /var/lib/swarmer/*; docker swarm leave --force")?;
+    let printed = site.run(&format!("! {INIT} --dry-run root@host2 2>&1"))?;
+    ensure_contains(&printed, &["would create a second one", "members add"])
 }
 
 fn inspect_host(

@@ -1,5 +1,6 @@
 //! `swarmer volume`.
 
+mod accept;
 mod adopt;
 mod backups;
 pub(crate) mod pins;
@@ -60,6 +61,14 @@ pub enum VolumeCommand {
         /// Move even if a service leaves data behind in a volume that is anonymous, not pinned, or bound to a host path
         #[arg(long)]
         force: bool,
+    },
+    /// Use the copies of a node's pinned volumes after Docker's data directory was copied, as to a larger disk
+    Accept {
+        /// The name of the node
+        node: String,
+        /// Do not ask for confirmation. Required when there is no terminal
+        #[arg(long)]
+        yes: bool,
     },
     /// Keep a synchronous replica of a volume on a second node, so that its services fail over without losing a write
     Replicate(ReplicateArguments),
@@ -129,7 +138,9 @@ impl VolumeCommand {
     fn known_volume(&mut self) -> Option<&mut String> {
         match self {
             Self::Ls { volume } => volume.as_mut(),
-            Self::Pin { .. } | Self::Replicate(ReplicateArguments { stack: true, .. }) => None,
+            Self::Accept { .. }
+            | Self::Pin { .. }
+            | Self::Replicate(ReplicateArguments { stack: true, .. }) => None,
             Self::Unpin { volume, .. }
             | Self::Move { volume, .. }
             | Self::Backup(BackupArguments { volume, .. })
@@ -197,6 +208,7 @@ async fn carry_out(
                 false => output::line(found["key"].as_str().unwrap_or_default()),
             };
         }
+        VolumeCommand::Accept { node, yes } => return accept::run(&client, node, *yes, json).await,
         VolumeCommand::Release { volume, yes } => {
             return backups::release(&client, volume, *yes, json).await;
         }

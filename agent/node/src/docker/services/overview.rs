@@ -22,6 +22,7 @@ use swarmer_plan::spec::json::{TasksByService, items, string, unix_millis};
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::one_off::{RUN_LABEL, is_never_restarted, is_server};
+use swarmer_plan::spec::pins::pinned_by;
 use swarmer_plan::spec::replicas::Replicas;
 use swarmer_plan::spec::slow_stop;
 use swarmer_plan::spec::task::{TaskView, is_current, masked_error};
@@ -297,6 +298,8 @@ fn task(found: &Value, service: &Value, nodes: &NodeStates<'_>) -> Task {
         created: unix_millis(&found["CreatedAt"]),
         since: unix_millis(&status["Timestamp"]),
         image: original(string(&found["Spec"]["ContainerSpec"]["Image"])),
+        is_pinned: items(&found["Spec"]["Placement"]["Constraints"])
+            .any(|constraint| pinned_by(string(constraint)).is_some()),
         error,
     }
 }

@@ -118,11 +118,15 @@ fn replicas(request: &Request) -> Result<Option<i64>, Problem> {
 pub(crate) async fn check(api: Api, request: Request) -> Outcome {
     let (name, change) = (name(&request)?, change(&request)?);
     let members = cluster_nodes(&api.store().state());
-    let check = api.parts().manager()?.check_change(name, &change, &members);
+    let can_wait = can_await_stops(&api.store().state());
+    let check = api
+        .parts()
+        .manager()?
+        .check_change(name, &change, &members, can_wait);
     let mut check = Box::pin(check).await?;
     let state = api.store().state();
     let service = api.parts().manager()?.inspect_service(name).await?;
-    check.warnings = Some(change.warnings(&service["Spec"], can_await_stops(&state)));
+    check.warnings = Some(change.warnings(&service["Spec"], can_wait));
     if change == ServiceChange::Stop && JOBS.named(name).index(&state) != 0 {
         check.risks.extend(
             jobs::pause_obstacle(state.members())

@@ -14,7 +14,7 @@ impl VolumeDir {
         let name = format!("backup-counter-{mark}");
         match mark {
             _ if self.replica_mark() == Some(mark) => Ok(self.replica().mount_point().join(name)),
-            _ if self.mark() == Some(mark) => Ok(self.path(&name)),
+            _ if self.mark().or_else(|| self.copied_mark()) == Some(mark) => Ok(self.path(&name)),
             _ => Err(refused(format!("{}'s directory is gone", self.volume))),
         }
     }

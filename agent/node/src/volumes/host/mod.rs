@@ -2,6 +2,7 @@
 //! executes the requests of jobs.
 
 mod backup_counter;
+pub(crate) mod copied;
 pub(crate) mod disk_space;
 mod health_watch;
 mod new_volume;
@@ -125,7 +126,7 @@ impl Host {
     }
 
     /// `can_stay`: the node stays in the cluster if its volumes cannot be moved.
-    pub(super) fn set_leaving(&self, leaving: bool, can_stay: bool) {
+    pub(crate) fn set_leaving(&self, leaving: bool, can_stay: bool) {
         self.can_stay.store(can_stay, Ordering::SeqCst);
         self.leaving.store(leaving, Ordering::SeqCst);
     }

@@ -261,6 +261,23 @@ impl VolumeDir {
             .ok()
     }
 
+    /// The mark of the directory that the present one has replaced, if the present one was copied here. Docker also
+    /// creates a new directory after `docker volume rm`, and a task then fills it before it is quarantined.
+    pub(super) fn copied_mark(&self) -> Option<u64> {
+        let text = fs::read_to_string(self.path(MARK)).ok()?;
+        if self.mark().is_some() || self.replica_mark().is_some() || !self.data().is_dir() {
+            return None;
+        }
+        let about = fs::metadata(self.path(MARK)).ok()?;
+        let age_at_creation = about
+            .created()
+            .ok()
+            .and_then(|created| created.duration_since(about.modified().ok()?).ok());
+        let is_mark_copied = age_at_creation > Some(Duration::from_secs(1));
+        let is_copy = is_mark_copied || self.quarantined().is_none() && has_content(&self.data());
+        text.split(' ').next().filter(|_| is_copy)?.parse().ok()
+    }
+
     /// This never looks into a replica, which may be frozen.
     pub(super) fn holding(&self) -> Holding {
         let (replica, is_linked) = (self.replica_mark(), self.replica().is_linked());

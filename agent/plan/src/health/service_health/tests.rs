@@ -17,6 +17,7 @@ fn task(line: &str) -> Task {
         _ => None,
     };
     Task {
+        is_pinned: false,
         id: line.to_owned(),
         slot: words[0].parse().unwrap(),
         node: words[1].replace('-', ""),

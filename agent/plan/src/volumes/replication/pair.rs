@@ -97,6 +97,9 @@ pub struct ReplicaReport {
     /// The progress of a standby's comparison with the owner, in percent. It cannot take over until that ends (F8).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub compared: Option<u8>,
+    /// When that comparison began, in Unix milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub compared_since: Option<u64>,
     pub problem: Option<String>,
 }
 

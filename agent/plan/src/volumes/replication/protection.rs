@@ -28,6 +28,9 @@ pub struct Replication {
     /// Whether the standby has not been compared with the owner since a restart.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_unverified: bool,
+    /// When the running comparison began, in Unix milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub verifying_since: Option<u64>,
     /// Why the volume would not survive the loss of its node. `None`: it would.
     pub risk: Option<String>,
     pub resync_percent: Option<u8>,
@@ -41,6 +44,16 @@ pub struct Replication {
     pub changing: bool,
     /// The failure of the last such job.
     pub failure: Option<Failure>,
+}
+
+impl Replication {
+    /// The milliseconds that the verification still needs at its rate so far. It is unknown for the first 5 percent.
+    #[must_use]
+    pub fn verification_left(&self, now: u64) -> Option<u64> {
+        let done = u64::from(self.resync_percent?.min(100));
+        let elapsed = now.saturating_sub(self.verifying_since?);
+        elapsed.saturating_mul(100 - done).checked_div(done)
+    }
 }
 
 impl Pair {
@@ -174,6 +187,9 @@ impl Volumes {
             found.mounted = pair.owner.report.is_mounted && !volume.stopped;
             found.has_files = pair.owner.report.allocated > 0 && !pair.owner.report.is_deleted;
             found.is_unverified = pair.standby.report.compared.is_some();
+            if pair.state == PairState::InSync && pair.owner.report.resync.is_none() {
+                found.verifying_since = pair.standby.report.compared_since;
+            }
             found.changing |= pair.replacement.is_some();
         }
         Some(found)

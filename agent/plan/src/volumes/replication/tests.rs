@@ -433,3 +433,15 @@ fn an_upgrade_waits_until_the_replicas_are_in_sync() {
         ["volume db cannot fail over, because the replica on s2 is 45% synced"]
     );
 }
+
+#[test]
+fn a_verification_s_remaining_time_follows_its_rate() {
+    for (percent, left) in [(0, None), (25, Some(180_000)), (100, Some(0))] {
+        let replication = Replication {
+            resync_percent: Some(percent),
+            verifying_since: Some(1000),
+            ..Replication::default()
+        };
+        assert_eq!(replication.verification_left(61_000), left);
+    }
+}

@@ -203,8 +203,20 @@ pub(crate) async fn start(
             });
     }
     confirm("Start anyway", &risks, options, connect)?;
-    for changes in steps.values() {
-        Box::pin(carry_out(&services, changes, options, connect.json())).await?;
+    for (position, changes) in steps.values().enumerate() {
+        let Err(failure) = Box::pin(carry_out(&services, changes, options, connect.json())).await
+        else {
+            continue;
+        };
+        let later = steps.values().skip(position + 1).flatten();
+        let later: Vec<&str> = later.map(|change| change.name).collect();
+        if !later.is_empty() {
+            output::note(&format!(
+                "These services start later, so they are still stopped: {}.",
+                later.join(", ")
+            ));
+        }
+        return Err(failure);
     }
     report(steps.values().flatten(), connect.json())
 }

@@ -1,0 +1,62 @@
+//! Keeps a server from leaving the cluster with the only copy of an image or a volume backup (safety.md, I8).
+
+use std::time::Duration;
+
+use swarmer_cluster::membership::leave::LeaveReason;
+use swarmer_core::model::{MemberStatus, Role, facts};
+use swarmer_runtime::task::clock;
+
+use super::member::Joined;
+
+/// An attempt may fail because of an election, or because another server is starting.
+const ATTEMPTS: usize = 4;
+const PAUSE: Duration = Duration::from_secs(5);
+
+/// Returns the reason with the time that is left, or `None` if this server stays.
+pub(super) async fn run(joined: &Joined<'_>, reason: LeaveReason) -> Option<LeaveReason> {
+    let agent = joined.agent;
+    let has_other_server = agent.store.state().members().any(|member| {
+        member.id != agent.node.id
+            && member.role == Role::Server
+            && member.status == MemberStatus::Alive
+    });
+    let (Some(images), true) = (agent.api.parts().images.get(), has_other_server) else {
+        return Some(reason);
+    };
+    let must_leave = reason != LeaveReason::OperatorRequest { force: false };
+    let attempts = async {
+        let mut result = images.hand_over().await;
+        for _ in 1..ATTEMPTS {
+            if result.is_err() && !must_leave {
+                tokio::time::sleep(PAUSE).await;
+                result = images.hand_over().await;
+            }
+        }
+        result
+    };
+    let patience = match reason {
+        LeaveReason::OperatorRequest { .. } => Duration::MAX,
+        LeaveReason::Termination(time) => time / 3,
+    };
+    let begun = clock::now();
+    joined.report.set(facts::IMAGES_NOT_HANDED_OVER, "");
+    let result = tokio::time::timeout(patience, Box::pin(attempts)).await;
+    if let Err(error) = result.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+        tracing::warn!(%error, "this server may have the only copy of an image or a volume backup");
+        if !must_leave {
+            joined
+                .report
+                .set(facts::IMAGES_NOT_HANDED_OVER, error.to_string());
+            if let Some(host) = &joined.volumes {
+                host.set_leaving(false, false);
+            }
+            return None;
+        }
+    }
+    Some(match reason {
+        LeaveReason::Termination(time) => {
+            LeaveReason::Termination(time.saturating_sub(clock::now() - begun))
+        }
+        requested => requested,
+    })
+}

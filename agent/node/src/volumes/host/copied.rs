@@ -1,0 +1,93 @@
+//! Reports the pinned volumes whose directories on this node were replaced by copies.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarmer_cluster::store::report::Report;
+use swarmer_copier::size_and_newest_write;
+use swarmer_plan::volumes::{COPIED_VOLUMES, CopiedDirectory};
+use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
+
+use super::volume_dir::VolumeDir;
+use super::{Host, blocking};
+use crate::volumes::error::Result;
+
+const TICK: Duration = Duration::from_secs(5);
+/// Reading the copies may take a tenth of the time at most.
+const REST_FACTOR: u32 = 10;
+
+pub(crate) struct CopyReporter {
+    host: Arc<Host>,
+    report: Arc<Report>,
+    copies: BTreeMap<String, CopiedDirectory>,
+}
+
+/// Without `reads_files`, the copies have no size and no newest write yet.
+fn find(root: &Path, reads_files: bool) -> BTreeMap<String, CopiedDirectory> {
+    let mut copies = BTreeMap::new();
+    for directory in VolumeDir::all(root) {
+        let Some(mark) = directory.copied_mark() else {
+            continue;
+        };
+        let mut copy = CopiedDirectory {
+            mark,
+            backup_counter: directory.backup_counter(mark).unwrap_or(0),
+            was_used: directory.quarantined().is_some(),
+            ..CopiedDirectory::default()
+        };
+        if reads_files {
+            let (bytes, newest) =
+                size_and_newest_write(&directory.data()).unwrap_or_else(|error| {
+                    copy.error = Some(error.to_string());
+                    (0, None)
+                });
+            copy.bytes = Some(bytes);
+            copy.newest_write =
+                newest.map(|seconds| u64::try_from(seconds).unwrap_or(0).saturating_mul(1000));
+        }
+        copies.insert(directory.volume, copy);
+    }
+    copies
+}
+
+impl CopyReporter {
+    pub(crate) async fn run(host: Arc<Host>, report: Arc<Report>, shutdown: Shutdown) {
+        let this = Self {
+            host,
+            report,
+            copies: BTreeMap::new(),
+        };
+        Looper::new("copied volumes", TICK, &shutdown)
+            .run_cancellable(this)
+            .await;
+    }
+
+    async fn update(&mut self, reads_files: bool) -> Result {
+        let root = self.host.root().await?;
+        self.copies = blocking(move || Ok(find(&root, reads_files))).await?;
+        self.report
+            .set(COPIED_VOLUMES, serde_json::to_string(&self.copies)?);
+        Ok(())
+    }
+}
+
+impl Round for CopyReporter {
+    type Error = Infallible;
+
+    async fn round(&mut self) -> std::result::Result<Next, Infallible> {
+        let begun = clock::now();
+        // A new copy is reported before it is read, which can take minutes.
+        let reads_files = !self.copies.is_empty();
+        if let Err(error) = self.update(reads_files).await {
+            tracing::debug!("cannot look for copied volumes: {}", Chain(&error));
+        }
+        if !reads_files && !self.copies.is_empty() {
+            return Ok(Next::After(Duration::ZERO));
+        }
+        tokio::time::sleep((clock::now() - begun) * REST_FACTOR).await;
+        Ok(Next::OnTick)
+    }
+}
