@@ -15,14 +15,29 @@ jobs:
   test:
     uses: ./.github/workflows/test.yml
 
-  release-check:
-    needs: test
+  parts:
     runs-on: ubuntu-24.04
-    timeout-minutes: 360
+    timeout-minutes: 5
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - id: list
+        run: |
+          names=$(tools/runner/soak.py release-check --stage 1 --list)
+          echo "names=$(jq -Rc 'split(" ")' <<<"$names")" >>"$GITHUB_OUTPUT"
+
+  # Each part has its own job, because the whole stage takes nearly the six hours that GitHub allows a job.
+  release-check-1:
+    needs: [test, parts]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
     strategy:
       fail-fast: false
       matrix:
-        stage: [1, 2]
+        part: ${{ fromJSON(needs.parts.outputs.names) }}
     steps:
       - uses: actions/checkout@v5
         with:
@@ -31,11 +46,30 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/debian
         with:
-          command: make release-check STAGE=${{ matrix.stage }}
+          command: make release-check PART=${{ matrix.part }}
       - uses: actions/upload-artifact@v4
         if: always()
         with:
-          name: results-${{ matrix.stage }}
+          name: results-1-${{ matrix.part }}
+          path: target/results/
+
+  release-check-2:
+    needs: test
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The upgrade tests build earlier releases from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: ./.github/actions/debian
+        with:
+          command: make release-check STAGE=2
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: results-2
           path: target/results/
 
   linux:
@@ -110,7 +144,7 @@ jobs:
 
   # This job is separate so that the build scripts of dependencies never run with write permission.
   publish:
-    needs: [test, release-check, linux, macos, images]
+    needs: [test, release-check-1, release-check-2, linux, macos, images]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
