@@ -1,6 +1,12 @@
-//! What a cluster is: its model, its replicated state and its configuration.
+//! Swarmer's data model, replicated state and configuration, on which the other crates build.
 //!
-//! No IO, no clock, no randomness: time and random values arrive as arguments.
+//! * [`model`]: IDs, the rows of the replicated state, and the Raft commands that change them.
+//! * [`state`]: the state machine that applies committed Raft commands.
+//! * [`config`]: the parsers and JSON Schemas of `swarmer.yaml` and `servers.yml`.
+//! * [`cloud_init`]: the cloud-init data for the machines of `servers.yml`.
+//! * [`proxy`]: the types that the agent shares with the reverse proxy process.
+//!
+//! The crate does no IO, reads no clock and uses no randomness. Callers pass in times and random values.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 pub mod cloud_init;

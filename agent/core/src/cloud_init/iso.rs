@@ -4,8 +4,8 @@
 const SECTOR: usize = 2048;
 /// Sectors of the system area, which is empty.
 const RESERVED: usize = 16;
-/// After the primary descriptor, the Joliet descriptor, the terminator, and two path tables and a
-/// directory for each descriptor.
+/// The first sector of file data. It follows the primary descriptor, the Joliet descriptor, the terminator, and two
+/// path tables and a directory for each descriptor.
 const FIRST_FILE: u32 = 25;
 const TERMINATOR: u8 = 255;
 /// Joliet's escape sequence for UCS-2, level 3.
@@ -22,7 +22,7 @@ const SUPPLEMENTARY: Sectors = Sectors {
 };
 /// The length of a path table that contains only the root directory.
 const TABLE: u32 = 10;
-const IS_FOLDER: u8 = 2;
+const IS_DIRECTORY: u8 = 2;
 
 /// Where the path tables and the directory of a descriptor are.
 #[derive(Clone, Copy)]
@@ -39,8 +39,8 @@ struct Extent<'f> {
     size: u32,
 }
 
-/// `files`: ISO 9660 name, Joliet name and content, sorted by name. A directory has one sector, which
-/// is enough for about 20 files.
+/// Builds the image. Each of `files` is an ISO 9660 name, a Joliet name and the content, and the list must be sorted by
+/// name. A directory has one sector, which is enough for about 20 files.
 pub(super) fn image(volume: &str, files: &[(&str, &str, &[u8])]) -> Vec<u8> {
     let mut content = Vec::new();
     let mut extents = Vec::new();
@@ -71,7 +71,7 @@ pub(super) fn image(volume: &str, files: &[(&str, &str, &[u8])]) -> Vec<u8> {
     image
 }
 
-/// Images have a few thousand sectors.
+/// Converts a size or a sector count to `u32`. The value fits, because images have only a few thousand sectors.
 fn count(number: usize) -> u32 {
     u32::try_from(number).unwrap_or(u32::MAX)
 }
@@ -94,7 +94,7 @@ fn ucs2(text: &str) -> Vec<u8> {
     text.encode_utf16().flat_map(u16::to_be_bytes).collect()
 }
 
-/// The fields in the order of ECMA-119 8.4 and 8.5.
+/// Encodes a volume descriptor, with the fields in the order of ECMA-119 8.4 and 8.5.
 fn descriptor(kind: u8, volume: &str, total: u32, sectors: Sectors) -> Vec<u8> {
     let is_joliet = kind == 2;
     let text = |text: &str, length: usize| {
@@ -127,7 +127,7 @@ fn descriptor(kind: u8, volume: &str, total: u32, sectors: Sectors) -> Vec<u8> {
     out.extend([0; 4]);
     out.extend(sectors.big_table.to_be_bytes());
     out.extend([0; 4]);
-    out.extend(record(&[0], sectors.directory, count(SECTOR), IS_FOLDER));
+    out.extend(record(&[0], sectors.directory, count(SECTOR), IS_DIRECTORY));
     // Volume set, publisher, preparer, application; copyright, abstract and bibliographic file.
     out.extend(text("", 4 * 128 + 3 * 37));
     for _ in 0..4 {
@@ -146,7 +146,7 @@ fn terminator() -> Vec<u8> {
     out
 }
 
-/// ECMA-119 9.4, for the root directory, which is its own parent.
+/// Encodes a path table (ECMA-119 9.4) that contains only the root directory, which is its own parent.
 fn table(directory: [u8; 4], parent: [u8; 2]) -> Vec<u8> {
     let mut out = vec![1, 0];
     out.extend(directory);
@@ -158,8 +158,8 @@ fn table(directory: [u8; 4], parent: [u8; 2]) -> Vec<u8> {
 
 fn directory(own: u32, extents: &[Extent<'_>], is_joliet: bool) -> Vec<u8> {
     let size = count(SECTOR);
-    let mut out = record(&[0], own, size, IS_FOLDER);
-    out.extend(record(&[1], own, size, IS_FOLDER));
+    let mut out = record(&[0], own, size, IS_DIRECTORY);
+    out.extend(record(&[1], own, size, IS_DIRECTORY));
     for extent in extents {
         let name = match is_joliet {
             true => ucs2(extent.joliet),
@@ -171,7 +171,7 @@ fn directory(own: u32, extents: &[Extent<'_>], is_joliet: bool) -> Vec<u8> {
     out
 }
 
-/// ECMA-119 9.1.
+/// Encodes a directory record (ECMA-119 9.1).
 fn record(name: &[u8], sector: u32, size: u32, flags: u8) -> Vec<u8> {
     const FIXED: usize = 33;
     let length = (FIXED + name.len()).next_multiple_of(2);
@@ -209,7 +209,7 @@ mod tests {
         little as usize
     }
 
-    /// Names and contents in the directory of the descriptor in this sector.
+    /// Returns the name and content of each file in the root directory of the descriptor in sector `descriptor`.
     fn listing(image: &[u8], descriptor: usize) -> Vec<(Vec<u8>, Vec<u8>)> {
         let root = descriptor * SECTOR + 156;
         let (mut at, size) = (number(image, root + 2) * SECTOR, number(image, root + 10));
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn both_folders_have_the_files() {
+    fn both_directories_have_the_files() {
         let image = labelled("CIDATA");
         assert_eq!(image.len() % SECTOR, 0);
         assert_eq!(number(&image, 16 * SECTOR + 80) * SECTOR, image.len());

@@ -15,14 +15,15 @@ use crate::config::{Machine, Secret, Servers};
 pub struct Seed {
     /// A `#cloud-config`. Contains the token.
     pub user_data: String,
-    /// For NoCloud only; clouds have their own.
+    /// The instance ID and host name. Only NoCloud needs this file, because clouds provide their own metadata.
     pub meta_data: String,
-    /// For NoCloud only (version 2): the address in the admin network.
+    /// The network configuration (version 2) with the machine's address in the admin network. Only NoCloud uses it.
     pub network_config: String,
 }
 
 impl Seed {
-    /// For `machine`, one of `servers`. `token` is that of its role, and `multiplier` is `timing.multiplier`.
+    /// Renders the data for `machine`, which is one of `servers`. `token` is the join token for the machine's role, and
+    /// `multiplier` is `timing.multiplier`.
     #[must_use]
     pub fn new(servers: &Servers, machine: &Machine, token: &Secret, multiplier: u32) -> Self {
         let (stack, dc, name) = (&servers.stack, &servers.dc, &machine.name);

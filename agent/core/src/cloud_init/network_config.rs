@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use crate::config::{Machine, Servers};
 
-/// The first interface, through which Vagrant reaches a machine with two.
+/// The first interface. Vagrant uses it to reach a machine that has two interfaces.
 const FIRST: &str = "eth0";
 
 pub(super) fn render(servers: &Servers, machine: &Machine) -> String {

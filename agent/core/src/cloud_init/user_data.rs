@@ -28,7 +28,7 @@ pub(super) fn render(
     for line in swarmer_yaml(servers, machine, token).lines() {
         let _ = writeln!(text, "      {line}");
     }
-    // Agents before 0.6.0 refuse the key.
+    // The default is omitted, because agents before 0.6.0 reject the key `timing.multiplier`.
     if multiplier > 1 {
         let _ = writeln!(text, "      timing: {{ multiplier: {multiplier} }}");
     }
@@ -55,7 +55,7 @@ fn swarmer_yaml(servers: &Servers, machine: &Machine, token: &Secret) -> String 
     text
 }
 
-/// JSON's quotes are valid in YAML.
+/// Quotes `text` as a JSON string, which is also a valid YAML string.
 fn quoted(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }

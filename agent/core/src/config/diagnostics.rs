@@ -4,16 +4,16 @@ use super::error::{ConfigError, ConfigErrors, Place, Problem};
 use super::field::Field;
 use super::yaml::{self, Node, Value};
 
-/// Finding a line costs one more pass over the file.
+/// The maximum number of errors to report. Finding the line of each error costs one more pass over the file.
 const MAX_ERRORS: usize = 20;
 
-/// Each with the number of its YAML node and the path of its key.
+/// A list of problems, each with the number of its YAML node and the path of its key.
 type Found = Vec<(u32, String, Problem)>;
 
 #[derive(Default)]
 pub struct Diagnostics {
     errors: Found,
-    /// What the file says in vain.
+    /// Problems that do not make the file invalid, such as settings that are ignored.
     notes: Found,
 }
 
@@ -33,8 +33,8 @@ impl Diagnostics {
         }
     }
 
-    /// Reports a wrong value, unless there is an error in it already: a check of several keys sees
-    /// the default in its place.
+    /// Reports a wrong value, unless the field already has an error. In that case a check across several keys has seen
+    /// the field's default, not the value in the file.
     pub fn wrong(&mut self, field: &Field<'_>, expected: impl Into<String>) {
         if !self.has(&field.path) {
             let problem = Problem::wrong(field.found(), expected);
@@ -60,7 +60,7 @@ impl Diagnostics {
         self.locate(file, text, &secrets)
     }
 
-    /// The same, but only these texts are secrets.
+    /// Like [`Self::finish`], but hides only the given `secrets`.
     pub fn locate(self, file: &str, text: &str, secrets: &[&str]) -> ConfigErrors {
         self.locate_with(&|at| (file.to_owned(), yaml::locate(text, at)), secrets)
     }
@@ -91,8 +91,8 @@ impl Diagnostics {
     }
 }
 
-/// Collects the texts under keys that sound secret. Errors do not quote those keys' values, but the
-/// same text may stand under another key by mistake.
+/// Collects the strings under keys whose names suggest a secret. Errors never quote the values of such keys, but the
+/// same string may appear under another key by mistake.
 fn collect_secrets<'t>(node: &'t Node, secret: bool, secrets: &mut Vec<&'t str>) {
     match &node.value {
         Value::Text(text) if secret && text.len() >= 4 => secrets.push(text),

@@ -1,6 +1,6 @@
-//! The text of files as people save them.
+//! Decodes and encodes text files in the encodings that common editors use.
 
-/// Why a file is no text, and what to do.
+/// Why a file cannot be decoded as text. Each message includes the fix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotText {
     #[error("line {0} is not valid UTF-8: save the file as UTF-8")]
@@ -17,8 +17,8 @@ impl From<NotText> for std::io::Error {
     }
 }
 
-/// UTF-8 with a byte-order mark or without, or UTF-16 with one, as Windows' editors and PowerShell save
-/// it. The mark is gone.
+/// Decodes UTF-8 with or without a byte order mark, or UTF-16 with one, as Windows editors and PowerShell write it. The
+/// result does not include the mark.
 pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
     let utf16 = |units: &[u8], read: fn([u8; 2]) -> u16| {
         let (pairs, rest) = units.as_chunks::<2>();
@@ -50,7 +50,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
     }
 }
 
-/// `text` in the encoding of a file that [`decode`] reads.
+/// Encodes `text` with the same encoding and byte order mark as `file`. This is the inverse of [`decode`].
 #[must_use]
 pub fn encode_like(file: &[u8], text: &str) -> Vec<u8> {
     let marked = format!("\u{feff}{text}");

@@ -12,11 +12,11 @@ pub struct Place {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigError {
-    /// The file as it was named.
+    /// The file's name as the caller gave it.
     pub file: String,
-    /// `None`: the file as a whole.
+    /// `None` if the error concerns the entire file.
     pub place: Option<Place>,
-    /// The key's path (`listen.rpc`, `join[2]`); empty: the file as a whole.
+    /// The key's path, such as `listen.rpc` or `join[2]`. Empty if the error concerns the entire file.
     pub key: String,
     pub problem: Problem,
 }
@@ -25,12 +25,12 @@ pub struct ConfigError {
 pub enum Problem {
     #[error("not valid YAML: {0}")]
     Syntax(&'static str),
-    /// It is larger than any configuration, or would be once aliases are expanded.
+    /// The file is larger than any real configuration, or would be once its aliases are expanded.
     #[error("the file exceeds a limit: {0}")]
     TooMuch(&'static str),
     #[error("unknown key{}, {hint}", .found.as_ref().map(|key| format!(" {key:?}")).unwrap_or_default())]
     UnknownKey {
-        /// `None`: it may be part of a secret.
+        /// The unknown key, or `None` if it may be part of a secret.
         found: Option<String>,
         hint: String,
     },
@@ -71,7 +71,7 @@ impl fmt::Display for ConfigError {
         f.write_str(&self.file)?;
         if let Some(place) = self.place {
             write!(f, ":{}", place.line)?;
-            // A key says where on its line it is; else the column must.
+            // The key identifies the position within the line, so the column is only needed without a key.
             if self.key.is_empty() {
                 write!(f, ":{}", place.column)?;
             }
@@ -85,7 +85,7 @@ impl fmt::Display for ConfigError {
 
 impl std::error::Error for ConfigError {}
 
-/// All errors, in the file's order. Displayed, each has a line.
+/// All errors, in the file's order. `Display` prints one error per line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigErrors(pub Vec<ConfigError>);
 

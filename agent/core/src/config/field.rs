@@ -5,7 +5,7 @@ use super::error::Problem;
 use super::unknown_key::{is_showable, one_of, unknown_key};
 use super::yaml::{Node, Value};
 
-/// Longer texts are described, not quoted.
+/// Errors quote strings of up to this many characters, and give only the length of longer ones.
 const MAX_QUOTE: usize = 40;
 
 #[derive(Clone)]
@@ -33,7 +33,7 @@ impl<'t> Field<'t> {
         }
     }
 
-    /// The node of its key.
+    /// Returns the node number of the field's key.
     pub fn key(&self) -> u32 {
         self.key
     }
@@ -49,7 +49,7 @@ impl<'t> Field<'t> {
         }
     }
 
-    /// The value as errors quote it.
+    /// Formats the value for an error message.
     pub fn found(&self) -> String {
         match &self.node.value {
             Value::Bool(value) => value.to_string(),
@@ -63,7 +63,7 @@ impl<'t> Field<'t> {
         }
     }
 
-    /// What errors say instead if the value may be a secret.
+    /// Describes the value's type. Errors show this instead of a value that may be a secret.
     pub fn kind(&self) -> &'static str {
         match &self.node.value {
             Value::Null => "nothing",
@@ -77,7 +77,7 @@ impl<'t> Field<'t> {
         }
     }
 
-    /// The value with quotes if it has none, or without them.
+    /// Returns the value as YAML would read it with quotes added or removed, and the advice to make that change.
     pub(crate) fn quoted_otherwise(&self) -> Option<(Node, &'static str)> {
         let (value, advice) = match &self.node.value {
             Value::Text(text) => {
@@ -94,7 +94,7 @@ impl<'t> Field<'t> {
         Some((Node { number, value }, advice))
     }
 
-    /// The same key with another value.
+    /// Returns a field with the same key and path, but with `node` as its value.
     pub fn with<'o>(&self, node: &'o Node) -> Field<'o> {
         Field {
             path: self.path.clone(),
@@ -146,8 +146,8 @@ impl<'t> Field<'t> {
         Some(fields.collect())
     }
 
-    /// A map's entries. Reports other types, keys that are there twice and, unless any will do,
-    /// keys that are not `known`.
+    /// Returns a map's entries. Reports an error for a value that is not a map, for duplicate keys, and for keys that
+    /// are not in `known`. If `known` is `None`, any key is allowed.
     pub fn entries(
         &self,
         known: Option<&[&str]>,
@@ -158,7 +158,7 @@ impl<'t> Field<'t> {
             Value::Null => &[],
             _ => {
                 let keys = known.map(|known| format!(" with {}", one_of(known)));
-                // Not `found`: a secret may have been put here by mistake.
+                // Show only the type, because a secret may have been put here by mistake.
                 let problem =
                     Problem::wrong(self.kind(), format!("a map{}", keys.unwrap_or_default()));
                 errors.add(self.place(), &self.path, problem);

@@ -8,13 +8,13 @@ use super::error::Problem;
 use super::field::Field;
 use super::key::{Key, text};
 
-/// The port of a peer that is named without one.
+/// The RPC port of a peer whose entry has no port.
 pub const DEFAULT_RPC_PORT: u16 = 8300;
 
 const FORMS: &str = "an address with or without a port, \"dns:NAME\", or \"provider=KIND …\"";
 
-/// A cloud that `provider=` can name, and its arguments as in go-discover, separated by spaces.
-/// Each has `port`, too.
+/// A cloud that `provider=` can name. `required` and `optional` are space-separated lists of its arguments, named as in
+/// go-discover. Every provider also accepts `port`.
 struct Provider {
     kind: &'static str,
     required: &'static str,
@@ -105,7 +105,7 @@ pub(super) fn peer() -> Key<JoinSource> {
     })
 }
 
-/// A provider's arguments may hold secrets, and errors do not quote them.
+/// Formats an entry for an error message, without a provider's arguments, which may contain secrets.
 fn without_arguments(item: &Field<'_>) -> String {
     let Some(rest) = item.text().and_then(|text| text.strip_prefix("provider=")) else {
         return item.found();
@@ -115,7 +115,7 @@ fn without_arguments(item: &Field<'_>) -> String {
     format!("provider={}", if is_word { kind } else { "…" })
 }
 
-/// `address`, `address:port`, `[address]:port` or `[address]`, if it is a unicast address.
+/// Parses `address`, `address:port`, `[address]:port` or `[address]`. Only unicast addresses are accepted.
 pub(super) fn read_address(text: &str, port: u16) -> Option<SocketAddr> {
     let bare = text
         .strip_prefix('[')
@@ -179,8 +179,8 @@ fn read_provider(text: &str) -> Result<JoinSource, String> {
     Ok(JoinSource::Provider { kind, args, port })
 }
 
-/// `KEY=VALUE KEY="A \"VALUE\""`, as go-discover reads them. Without quotes a value may have `=`, too:
-/// secrets do.
+/// Parses `KEY=VALUE KEY="A \"VALUE\""` as go-discover does. An unquoted value may also contain `=`, because secrets
+/// often do.
 fn read_pairs(text: &str) -> Option<BTreeMap<String, String>> {
     let mut pairs = BTreeMap::new();
     let mut rest = text.trim_ascii();
@@ -196,8 +196,8 @@ fn read_pairs(text: &str) -> Option<BTreeMap<String, String>> {
     Some(pairs)
 }
 
-/// The word at the beginning, and what follows it; a key ends at its `=`. `None`: it is empty, or its
-/// quotes have no end.
+/// Splits `text` into its first word and the rest. An unquoted key ends at `=`. Returns `None` if the word is empty,
+/// has an invalid escape, or lacks its closing quote.
 fn read_word(text: &str, is_key: bool) -> Option<(String, &str)> {
     let Some(quoted) = text.strip_prefix('"') else {
         let ends = |c: char| c.is_ascii_whitespace() || (is_key && c == '=');
@@ -215,13 +215,14 @@ fn read_word(text: &str, is_key: bool) -> Option<(String, &str)> {
     }
 }
 
-/// A key that looks like a word; anything else may be a piece of a secret.
+/// Returns `key` for an error message if it looks like a word. Any other key may be part of a secret, and is hidden.
 fn quotable(key: &str) -> &str {
     let is_word = key.len() <= 32 && key.bytes().all(|b| b.is_ascii_lowercase() || b == b'_');
     if is_word { key } else { "another" }
 }
 
-/// RFC 1123 section 2.1, with a letter in the last label so that no bad address passes.
+/// Checks a host name (RFC 1123 section 2.1). The last label must contain a letter, so that a mistyped IP address is
+/// not accepted as a name.
 fn is_host_name(text: &str) -> bool {
     let name = text.strip_suffix('.').unwrap_or(text);
     let label_is_fine = |label: &str| {

@@ -1,4 +1,4 @@
-//! What the value of a key may be: for the reader, for its error messages, and for the JSON Schema.
+//! [`Key`] defines the valid values of a configuration key, for the parser, its error messages and the JSON Schema.
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ use super::unknown_key::one_of;
 use super::yaml::{self, Node};
 use crate::model::{Name, duration};
 
-/// `None`: the value is not what is expected.
+/// Parses a value. Returns `None` if the value is invalid.
 type Read<T> = Box<dyn Fn(&Field<'_>, &mut Diagnostics) -> Option<T>>;
 
 pub(super) struct Key<T> {
@@ -24,14 +24,14 @@ pub(super) struct Key<T> {
     expected: String,
     pub(super) schema: Value,
     is_required: bool,
-    /// Also stands for a wrong value, and for a required one that is missing, while the rest of the
-    /// file is checked.
+    /// The default value. It also replaces an invalid or missing required value, so that the rest of the file can be
+    /// checked.
     default: T,
     is_secret: bool,
 }
 
 impl<T: 'static> Key<T> {
-    /// A required key.
+    /// Creates a required key.
     pub(super) fn new(
         expected: impl Into<String>,
         schema: Value,
@@ -48,7 +48,7 @@ impl<T: 'static> Key<T> {
         }
     }
 
-    /// With a reader that may report errors itself.
+    /// Replaces the reader with one that may report its own errors.
     pub(super) fn reporting(
         self,
         read: impl Fn(&Field<'_>, &mut Diagnostics) -> Option<T> + 'static,
@@ -62,7 +62,7 @@ impl<T: 'static> Key<T> {
         Self { expected, ..self }
     }
 
-    /// Errors say what kind of value was found, and do not quote it.
+    /// Marks the value as secret: errors name its type, and do not quote it.
     pub(super) fn secret(self) -> Self {
         let is_secret = true;
         Self { is_secret, ..self }
@@ -79,7 +79,7 @@ impl<T: 'static> Key<T> {
         self.rule("description", note.into())
     }
 
-    /// The value if the key is missing, which the JSON Schema does not name.
+    /// Makes the key optional. Unlike [`Self::default`], this does not add the default to the JSON Schema.
     pub(super) fn or(self, default: T) -> Self {
         Self {
             is_required: false,
@@ -96,7 +96,7 @@ impl<T: 'static> Key<T> {
         self.rule("default", json!(default)).or(default)
     }
 
-    /// Makes something else of a valid value. `None`: it is not what is expected after all.
+    /// Converts a valid value with `make`. If `make` returns `None`, the value is invalid.
     pub(super) fn and_then<U: 'static>(
         self,
         placeholder: U,
@@ -131,7 +131,7 @@ impl<T: 'static> Key<T> {
         }
     }
 
-    /// Reports a wrong value, unless the reader did.
+    /// Parses the value. Reports an invalid value, unless the reader has already reported an error for it.
     pub(super) fn read(&self, field: &Field<'_>, errors: &mut Diagnostics) -> Option<T> {
         let value = (self.read)(field, errors);
         if value.is_none() && !errors.has(&field.path) {
@@ -149,14 +149,15 @@ impl<T: 'static> Key<T> {
         value
     }
 
-    /// What to do if only the quotes are wrong: YAML takes a machine called 12 for a number.
+    /// Returns advice if adding or removing quotes would make the value valid. For example, YAML reads the machine name
+    /// 12 as a number.
     fn advice(&self, field: &Field<'_>) -> Option<&'static str> {
         let (other, advice) = field.quoted_otherwise()?;
         let read = (self.read)(&field.with(&other), &mut Diagnostics::default());
         read.is_some().then_some(advice)
     }
 
-    /// Reads a list, and reports each item that is wrong. `None`: it is no list.
+    /// Parses a list, and reports each invalid item. Returns `None` if the value is not a list.
     pub(super) fn read_items(&self, field: &Field<'_>, errors: &mut Diagnostics) -> Option<Vec<T>> {
         let items = field.items()?;
         let read = items.iter().filter_map(|item| self.read(item, errors));
@@ -225,7 +226,7 @@ pub(super) fn port(default: u16) -> Key<u16> {
         .default(default)
 }
 
-/// One of several words.
+/// A key whose value must be one of `choices`.
 pub(super) fn choice<T: Serialize + Copy + 'static, const N: usize>(choices: [T; N]) -> Key<T> {
     let words = choices.map(|choice| json!(choice));
     let names: Vec<&str> = words.iter().filter_map(Value::as_str).collect();
@@ -237,7 +238,7 @@ pub(super) fn choice<T: Serialize + Copy + 'static, const N: usize>(choices: [T;
     })
 }
 
-/// Like Go's: "1h30m". Both limits are valid.
+/// A duration in Go's syntax, such as "1h30m". The limits `from` and `to` are inclusive.
 pub(super) fn duration(default: Duration, from: Duration, to: Duration) -> Key<Duration> {
     let (low, high) = (duration::format(from), duration::format(to));
     let schema = json!({
@@ -273,7 +274,7 @@ pub(super) fn absolute_path() -> Key<PathBuf> {
     })
 }
 
-/// `read` understands the forms that `expected` names.
+/// A key that contains a secret or names its source. `read` must parse the forms that `expected` describes.
 pub(super) fn secret(expected: &str, read: fn(&str) -> Option<SecretSource>) -> Key<SecretSource> {
     let placeholder = SecretSource::Literal(Secret::new(""));
     let key = Key::new(expected, text().schema, placeholder, move |field| {
@@ -282,7 +283,7 @@ pub(super) fn secret(expected: &str, read: fn(&str) -> Option<SecretSource>) -> 
     key.secret()
 }
 
-/// Nothing is an empty list, too.
+/// A list of `item`. A missing key or a null value is an empty list.
 pub(super) fn list<T: 'static>(item: Key<T>) -> Key<Vec<T>> {
     let schema = json!({ "type": ["array", "null"], "items": item.schema.clone(), "default": [] });
     let key = Key::new("a list", schema, Vec::new(), |_| None).or(Vec::new());
@@ -292,7 +293,7 @@ pub(super) fn list<T: 'static>(item: Key<T>) -> Key<Vec<T>> {
     })
 }
 
-/// Also there if its key is missing, with the defaults of its own keys.
+/// A nested section. If the section is missing, all of its keys get their defaults.
 pub(super) fn section<S: Section + 'static>() -> Key<S> {
     let key = Key::new("a map", S::schema(), section_defaults(), |_| None);
     let key = key.reporting(|field, errors| Some(S::read(field, errors)));

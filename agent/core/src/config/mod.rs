@@ -1,8 +1,8 @@
 //! `swarmer.yaml`, which configures a node, and `servers.yml`, which lists a cluster's machines.
 //!
-//! Each section of a file is one table (`section!`) that makes its struct, its reader and its JSON
-//! Schema. Reading reports all errors at once, each with its line and key, what was found and what
-//! was expected. Errors never quote a secret. No input makes the parser panic or run long.
+//! Each section of a file is declared once with `section!`, which generates its struct, its parser and its JSON Schema.
+//! Parsing reports all errors at once, each with its line and key, what was found and what was expected. Errors never
+//! quote a secret. No input makes the parser panic or run for long.
 //!
 //! Nothing here reads files, the environment or the host's interfaces: see
 //! [`SecretSource::resolve`] and [`AdminNetwork::pick`].

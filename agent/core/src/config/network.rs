@@ -1,4 +1,4 @@
-//! `admin_network`: which of the host's addresses is this node's.
+//! The setting `admin_network`, which selects this node's address from the host's addresses.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -25,7 +25,7 @@ impl AdminNetwork {
             let fine = !address.is_unspecified() && !address.is_multicast();
             return fine.then_some(Self::Address(address));
         }
-        // At least one letter: a mistyped address is not taken for an interface.
+        // Require a letter, so that a mistyped address is not accepted as an interface name.
         let fine = (1..=15).contains(&text.len())
             && text.bytes().any(|b| b.is_ascii_alphabetic())
             && text
@@ -34,8 +34,8 @@ impl AdminNetwork {
         fine.then(|| Self::Interface(text.to_owned()))
     }
 
-    /// Picks one of the host's addresses, which come with their interfaces' names, in the system's
-    /// order.
+    /// Picks the first matching address, preferring IPv4. `host` lists the host's interface names and addresses in the
+    /// system's order.
     #[must_use]
     pub fn pick(&self, host: &[(String, IpAddr)]) -> Option<IpAddr> {
         let mut fitting = host.iter().filter(|(interface, address)| match self {

@@ -33,8 +33,8 @@ pub enum SecretSource {
     File(String),
     /// `${NAME}`: a variable of the agent's environment.
     Environment(String),
-    /// `ssm:NAME`, `secretsmanager:NAME`, `guestinfo:KEY`. Only for the token: the agent fetches it
-    /// when it starts.
+    /// `ssm:NAME`, `secretsmanager:NAME` or `guestinfo:KEY`. Only the join token can have such a source. The agent
+    /// fetches the token at startup.
     Remote(SecretStore, String),
 }
 
@@ -55,7 +55,7 @@ const STORES: [(&str, SecretStore); 3] = [
     ("guestinfo", SecretStore::Guestinfo),
 ];
 
-/// As written in the file, except that a literal secret is not shown.
+/// Prints the source as it is written in the file, but hides a literal secret.
 impl fmt::Display for SecretSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -89,7 +89,7 @@ pub enum SecretError {
 }
 
 impl SecretSource {
-    /// Reads the value of `token`; `None`: none of the forms.
+    /// Parses the value of `token`, which may also name a remote store. Returns `None` if the value is invalid.
     pub(super) fn read_token(text: &str) -> Option<Self> {
         let remote = STORES.iter().find_map(|(prefix, store)| {
             let name = text.strip_prefix(prefix)?.strip_prefix(':')?;
@@ -99,7 +99,7 @@ impl SecretSource {
             return Self::read(text);
         };
         let is_valid = match store {
-            // It becomes an argument of a command.
+            // The name is passed to a command as an argument.
             SecretStore::Guestinfo => |b: u8| b.is_ascii_alphanumeric() || b"._-".contains(&b),
             // Names and ARNs (ssm: `a-zA-Z0-9_.-/`, secretsmanager: `/_+=.@-`).
             SecretStore::Ssm | SecretStore::SecretsManager => {
@@ -110,7 +110,7 @@ impl SecretSource {
         fits.then(|| Self::Remote(store, name.to_owned()))
     }
 
-    /// Reads the value of any other key; `None`: none of the three local forms.
+    /// Parses a literal secret, `file:/path` or `${NAME}`. Returns `None` if the text has none of these forms.
     #[must_use]
     pub fn read(text: &str) -> Option<Self> {
         if let Some(path) = text.strip_prefix("file:") {
@@ -126,7 +126,7 @@ impl SecretSource {
         (fine && !text.contains("${")).then(|| Self::Literal(Secret::new(text)))
     }
 
-    /// The secret itself. `environment` and `file` read a variable and a file.
+    /// Returns the secret's value. The callbacks `environment` and `file` read a variable and a file.
     pub fn resolve(
         &self,
         environment: impl Fn(&str) -> Option<String>,

@@ -1,5 +1,5 @@
-//! `section!` makes a section of a configuration file from one table: the struct that the agent
-//! uses, its reader, and its JSON Schema.
+//! The macro `section!`, which generates the struct, the parser and the JSON Schema of a configuration section from one
+//! declaration.
 
 use serde_json::json;
 
@@ -13,14 +13,14 @@ use super::yaml_errors::{NO_DOCUMENT, lookalike};
 pub(super) trait Section: Sized {
     const KEYS: &'static [&'static str];
 
-    /// A key that is wrong or missing is reported, and has its default here.
+    /// Parses the section. An invalid or missing required key is reported in `errors`, and gets its default value.
     fn read(map: &Field<'_>, errors: &mut Diagnostics) -> Self;
 
     fn schema() -> serde_json::Value;
 }
 
-/// Each key is a field of the struct: its comment is the schema's description, and `= …` is its
-/// [`Key`], which knows the default and what is valid.
+/// Declares a section. Each key is a field of the struct. The field's doc comment becomes the description in the JSON
+/// Schema, and `= …` is the [`Key`] that defines its default and its valid values.
 macro_rules! section {
     (
         $(#[$attribute:meta])*
@@ -61,8 +61,8 @@ pub(super) fn empty_schema() -> serde_json::Value {
     json!({ "type": ["object", "null"], "additionalProperties": false, "properties": {} })
 }
 
-/// The JSON Schema (draft 2020-12) of a file. It accepts all that the parser accepts, but not the
-/// other way round: whether a lease is shorter than a grace, say, only the parser knows.
+/// Returns the JSON Schema (draft 2020-12) of a file. The schema accepts everything that the parser accepts, but is
+/// less strict. For example, only the parser checks that `timing.lease` is shorter than `timing.grace`.
 pub(super) fn file_schema<S: Section>(title: &str, description: &str) -> serde_json::Value {
     let mut schema = S::schema();
     schema["$schema"] = json!("https://json-schema.org/draft/2020-12/schema");
@@ -71,14 +71,14 @@ pub(super) fn file_schema<S: Section>(title: &str, description: &str) -> serde_j
     schema
 }
 
-/// Reads a file and reports all that is wrong with it at once. `check` sees what keys mean together;
-/// `file_name` is for the errors.
+/// Parses a file and reports all of its errors at once. `check` validates combinations of keys. `file_name` appears in
+/// the errors.
 pub(super) fn parse_file<S: Section>(
     file_name: &str,
     text: &str,
     check: fn(&S, &Field<'_>, &mut Diagnostics),
 ) -> Result<S, ConfigErrors> {
-    // Some editors put a byte order mark there.
+    // Some editors begin the file with a byte order mark.
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     parse_text(file_name, text, check).map_err(|mut errors| {
         let lookalike = lookalike(text, &errors.0);

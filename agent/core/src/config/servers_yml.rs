@@ -15,9 +15,9 @@ use super::section::{file_schema, parse_file, section};
 use super::swarmer_yaml::MAX_EXPECT;
 use crate::model::{Name, Role};
 
-/// The image's `docker0`: a network that contains it could not be reached.
+/// The network of `docker0` in the machine image. An admin network that overlaps it would be unreachable.
 const DOCKER_NETWORK: &str = "172.17.0.0/16";
-/// Below this there is no room for a host and a machine.
+/// A network with a longer prefix has no room for both the VM host and one machine.
 const LONGEST_PREFIX: u8 = 30;
 const IP: &str = "an IPv4 address in admin_network";
 
@@ -65,7 +65,7 @@ section! {
 }
 
 impl Servers {
-    /// Reads the file. `file_name` is for the errors.
+    /// Parses the file. `file_name` appears in the errors.
     pub fn parse(file_name: &str, text: &str) -> Result<Self, ConfigErrors> {
         parse_file(file_name, text, Self::check)
     }
@@ -93,13 +93,14 @@ impl Servers {
         for (at, field) in list.items().unwrap_or_default().iter().enumerate() {
             self.check_machine(at, field, errors);
         }
-        // A server whose role is misspelt is not a missing one.
+        // Count the servers only if the list has no errors, so that a misspelt role is not also reported as a missing
+        // server.
         if !errors.has("servers") {
             self.check_voters(&list, errors);
         }
     }
 
-    /// Names and addresses are unique, and an address can be a machine's.
+    /// Checks that the machine at index `at` has a unique name, and a unique and usable address.
     fn check_machine(&self, at: usize, item: &Field<'_>, errors: &mut Diagnostics) {
         let (before, [machine, ..]) = self.servers.split_at(at) else {
             return;
@@ -123,7 +124,7 @@ impl Servers {
         }
     }
 
-    /// Why no machine can have this address.
+    /// If no machine may use `ip`, returns the "expected" part of the error message.
     fn objection(&self, ip: Ipv4Addr) -> Option<String> {
         let network = self.admin_network;
         let objection = if !network.contains(&ip) {
@@ -172,7 +173,7 @@ pub fn servers_schema() -> Value {
 fn network() -> Key<Ipv4Net> {
     const EXPECTED: &str = "an IPv4 network like 192.168.101.0/24";
     let schema = json!({ "type": "string", "pattern": "^[0-9.]+/[0-9]+$" });
-    // The placeholder contains every address: none is held against a network that is wrong itself.
+    // The placeholder contains every address, so an invalid network causes no further errors about the addresses.
     let key = Key::new(EXPECTED, schema, Ipv4Net::default(), |_| None);
     key.reporting(|field, errors| {
         let network: Ipv4Net = field.text()?.parse().ok()?;
@@ -225,7 +226,7 @@ fn nameserver() -> Key<IpAddr> {
     .note("An address.")
 }
 
-/// One line as in `authorized_keys`, without control characters: it becomes part of another file.
+/// One line of `authorized_keys`. Control characters are rejected, because the line is copied into another file.
 fn public_key() -> Key<String> {
     text()
         .expected("a public key like \"ssh-ed25519 AAAA… name\"")
@@ -243,7 +244,7 @@ fn public_key() -> Key<String> {
         })
 }
 
-/// Checked, but kept as written for the machines' own `join`; it may hold a secret.
+/// A `join` entry that is validated, but kept as text for each machine's `swarmer.yaml`. It may contain a secret.
 fn peer_as_written() -> Key<Secret> {
     peer().and_then(Secret::new(""), |_, field| field.text().map(Secret::new))
 }

@@ -1,5 +1,5 @@
-//! The keys that a service's registration may have, in Consul's files and requests. Consul ignores others,
-//! and so a misspelt port is port 0.
+//! Finds unknown keys in Consul's service definitions, in files and in requests. Consul ignores unknown keys, so a
+//! misspelt `port` would register the service with port 0.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use super::unknown_key::unknown_key;
 
-/// Those that Consul knows, also if they mean nothing here. Answers of the API have the last ones.
+/// The service keys that Consul knows, including keys that Swarmer ignores. The last ones occur in API responses.
 const SERVICE: [&str; 29] = [
     "id",
     "name",
@@ -85,7 +85,8 @@ const CHECK: [&str; 43] = [
     "node",
 ];
 
-/// `unknown key "prot", did you mean "port"?`, for each key of a service that Consul would ignore.
+/// Returns a message for each key of a service or its checks that Consul would ignore, such as
+/// `unknown key "prot", did you mean "port"?`.
 #[must_use]
 pub fn unknown_service_keys(service: &Map<String, Value>) -> Vec<String> {
     let mut found = unknown(service, &SERVICE);
@@ -101,7 +102,7 @@ pub fn unknown_service_keys(service: &Map<String, Value>) -> Vec<String> {
     found
 }
 
-/// The same for a check.
+/// Returns a message for each key of a check that Consul would ignore.
 #[must_use]
 pub fn unknown_check_keys(check: &Map<String, Value>) -> Vec<String> {
     unknown(check, &CHECK)
@@ -117,7 +118,7 @@ fn unknown(object: &Map<String, Value>, known: &[&str]) -> Vec<String> {
         .collect()
 }
 
-/// The same for all spellings of a key: Consul reads `TaggedAddresses` and `tagged_addresses`.
+/// Normalizes the spelling of a key, because Consul accepts both `TaggedAddresses` and `tagged_addresses`.
 #[must_use]
 pub fn fold_key(key: &str) -> String {
     let letters = key.chars().filter(|c| *c != '_');

@@ -1,4 +1,4 @@
-//! `registry.storage`: a folder, or also an S3 bucket, with the settings of CNCF Distribution's driver.
+//! The setting `registry.storage`: a local directory, or an S3 bucket with the options of CNCF Distribution's driver.
 
 use std::path::PathBuf;
 
@@ -10,7 +10,7 @@ use super::key::{Key, absolute_path, choice, flag, number, secret, section, text
 use super::secret::SecretSource;
 use super::section::section;
 
-/// In `data_dir`.
+/// The default directory for images, relative to `data_dir`.
 pub(super) const IMAGES: &str = "registry";
 /// Amazon's own limits on the parts of an upload.
 const SMALLEST_PART: u64 = 5 << 20;
@@ -83,7 +83,7 @@ section! {
 }
 
 impl Storage {
-    /// Names the keys that only Distribution knew.
+    /// Returns a warning for each configured key that only CNCF Distribution uses.
     pub(super) fn warnings(&self) -> Vec<String> {
         let Self::S3(s3) = self else {
             return Vec::new();

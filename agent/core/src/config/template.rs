@@ -2,8 +2,7 @@
 
 use std::fmt;
 
-/// Of Go's templates, as registrator's `-tags` has them, only paths of fields are supported, not
-/// functions.
+/// A tag template, as in registrator's `-tags`. It supports the field paths of Go templates, but not their functions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Template(Vec<Part>);
 
@@ -15,7 +14,7 @@ pub enum Part {
 }
 
 impl Template {
-    /// `None`: braces contain anything but a path of fields, or the text is empty.
+    /// Parses a template. Returns `None` if the text is empty, or if braces contain anything but a field path.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let mut parts = Vec::new();

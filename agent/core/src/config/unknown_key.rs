@@ -2,7 +2,7 @@
 
 use super::error::Problem;
 
-/// `a, b or c`.
+/// Formats a list of alternatives as `a, b or c`.
 pub(crate) fn one_of(words: &[&str]) -> String {
     match words {
         [] => String::new(),
@@ -11,9 +11,9 @@ pub(crate) fn one_of(words: &[&str]) -> String {
     }
 }
 
-/// The error for a key that is not among the `known`. After a typing mistake (a comma in `{ token:
-/// a,b }`) a key may be part of a secret: it is quoted only if it resembles a known one, or is a
-/// plain word that `has_value`.
+/// Builds the error for a key that is not in `known`. A typo, such as the comma in `{ token: a,b }`, can turn part of a
+/// secret into a key. The error therefore quotes the key only if it resembles a known key, or is a plain word with a
+/// value.
 pub(crate) fn unknown_key(name: &str, known: &[&str], has_value: bool) -> Problem {
     let folded = name.to_ascii_lowercase().replace('-', "_");
     let nearest = known.iter().map(|key| (distance(&folded, key), *key)).min();

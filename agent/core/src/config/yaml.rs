@@ -1,8 +1,8 @@
 //! Reads YAML into a tree of numbered nodes, within limits, and writes it. The only module that uses
 //! `serde_yaml`.
 //!
-//! serde does not tell where a value is in the file, but an error that is raised in a value does.
-//! So each node has a number, and to find a node's line, the text is parsed again and fails there.
+//! serde does not report the position of a value, but its errors have one. Each node therefore gets a number. To find a
+//! node's line, the text is parsed again, and an error is raised at the node with that number.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,15 +13,16 @@ use serde::{Deserializer, Serialize};
 use super::error::{Place, Problem};
 use super::yaml_errors as syntax;
 
-/// More than any real file has. Aliases of aliases can expand to billions.
+/// The maximum number of nodes, far more than any real file has. Nested aliases can expand to billions of nodes.
 pub const MAX_NODES: u32 = 10_000;
-/// Of all texts together, aliases expanded.
+/// The maximum total length of all strings, with aliases expanded.
 const MAX_TEXT: usize = 1024 * 1024;
 const MAX_DEPTH: u32 = 16;
 const TOO_DEEP: &str = "nested deeper than 16 levels";
-/// Brackets that are open at once; more than the depth, since some stand in quotes and comments.
+/// The maximum number of brackets that are open at once. It exceeds `MAX_DEPTH`, because brackets in quotes and
+/// comments are counted too.
 const MAX_OPEN: usize = 1_000;
-/// Of the file.
+/// The maximum size of the file.
 const MAX_BYTES: usize = 256 * 1024;
 
 /// One value, or a key.
@@ -60,12 +61,12 @@ pub enum Tag {
 pub type Tags = BTreeMap<u32, Tag>;
 type SyntaxError = (Option<Place>, Problem);
 
-/// The text of a file with this content, whose keys are texts: nothing else fails.
+/// Serializes `content` as YAML. All map keys must be strings, in which case serialization cannot fail.
 pub fn write(content: &impl Serialize) -> String {
     serde_yaml::to_string(content).unwrap_or_default()
 }
 
-/// Reads a whole file. Errors do not quote it.
+/// Parses a file. Errors never quote the file's content.
 pub fn read(text: &str) -> Result<Node, SyntaxError> {
     read_with(text, &mut Parser::default())
 }
@@ -97,7 +98,7 @@ fn read_with(text: &str, parser: &mut Parser) -> Result<Node, SyntaxError> {
     })
 }
 
-/// Where the node with this number is.
+/// Returns the position of the node with this number.
 pub fn locate(text: &str, number: u32) -> Option<Place> {
     let mut parser = Parser {
         fail_at: Some(number),
@@ -115,7 +116,7 @@ fn parse(text: &str, parser: &mut Parser) -> Result<Node, serde_yaml::Error> {
     let root = (&mut *parser).deserialize(first)?;
     match documents.next() {
         None => Ok(root),
-        // One document is expected: parsed to find the place for the error.
+        // Only one document is allowed. The second is parsed only to get a position for the error.
         Some(second) => {
             parser.fail_at = Some(parser.next);
             parser.deserialize(second)

@@ -1,5 +1,4 @@
-//! Messages for invalid YAML. The parser's own are not used: they may quote the text, and so a
-//! secret.
+//! Error messages for invalid YAML. The YAML parser's own messages are not shown, because they may quote a secret.
 
 use super::error::{ConfigError, Place, Problem};
 
@@ -8,7 +7,7 @@ pub(super) const TWO_DOCUMENTS: &str =
     "there is a second document after the first: remove the \"---\" between them";
 pub(super) const TAG: &str = "there is a YAML tag (!…) here: remove it, or put the value in quotes";
 
-/// Part of the parser's message, and ours.
+/// Pairs of a substring of the YAML parser's message, and the message to show instead.
 const MESSAGES: [(&str, &str); 17] = [
     (NO_DOCUMENT, NO_DOCUMENT),
     ("EOF while parsing", NO_DOCUMENT),
@@ -68,7 +67,7 @@ const MESSAGES: [(&str, &str); 17] = [
     ),
 ];
 
-/// The error to show for what the parser said about `text` at `place`.
+/// Translates the YAML parser's `message` about `text` at `place` into the error to show.
 pub(super) fn problem(text: &str, place: Option<Place>, message: &str) -> (Option<Place>, Problem) {
     if place.is_some_and(|place| has_tab(text, place.line)) {
         let ours = "this line is indented with a tab: use spaces instead";
@@ -87,7 +86,7 @@ pub(super) fn problem(text: &str, place: Option<Place>, message: &str) -> (Optio
         "there is a syntax error at or just before this position",
         |(_, ours)| ours,
     );
-    // The parser notices these further down. The end of its message names where they begin.
+    // The parser detects these errors on a later line. The end of its message has the position where they begin.
     let is_noticed_late = ["not closed", "has no ':'"]
         .iter()
         .any(|late| ours.contains(late));
@@ -113,7 +112,7 @@ fn has_tab(text: &str, line: usize) -> bool {
         .any(|c| c == '\t')
 }
 
-/// Characters that look like others, or like none, and what to do.
+/// Characters that are invisible or look like ASCII characters, each group with its error message.
 const LOOKALIKES: [(&[char], &str); 3] = [
     (
         &['\u{a0}', '\u{2007}', '\u{202f}', '\u{3000}'],
@@ -129,9 +128,9 @@ const LOOKALIKES: [(&[char], &str); 3] = [
     ),
 ];
 
-/// The first such character in the lines that have errors. It explains them.
+/// Finds the first of the [`LOOKALIKES`] in the lines that have errors. Such a character is their likely cause.
 pub(super) fn lookalike(text: &str, errors: &[ConfigError]) -> Option<(Place, Problem)> {
-    // The error of a file without any key is at its beginning.
+    // An error without a key may be reported at the start of the file, so it makes every line a candidate.
     let has_error = |line| {
         let mut places = errors.iter().map(|error| (error.place, &error.key));
         places.any(|(place, key)| key.is_empty() || place.is_some_and(|place| place.line == line))

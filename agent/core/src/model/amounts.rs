@@ -1,4 +1,4 @@
-//! How much is stored, and how much may be.
+//! Storage usage and limits of the replicated state.
 
 use std::fmt;
 
@@ -14,13 +14,13 @@ pub fn size(bytes: u64) -> String {
     }
 }
 
-/// What clients can fill the servers' memory with.
+/// A kind of data that clients store in the servers' memory, and that has a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Resource {
     Keys,
     Sessions,
-    /// Service instances; their bytes are those of the whole catalog.
+    /// Service instances. The byte count covers the entire catalog, including nodes and checks.
     Services,
 }
 
@@ -53,8 +53,7 @@ impl std::str::FromStr for Resource {
     }
 }
 
-/// A number of rows, and the memory that they need at least: their texts and values, and
-/// [`Amount::ROW`] for each.
+/// A number of rows, and the minimum memory that they need: their strings and values, plus [`Amount::ROW`] per row.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Amount {
     pub number: u64,
@@ -62,10 +61,10 @@ pub struct Amount {
 }
 
 impl Amount {
-    /// What an empty row needs.
+    /// The size of an empty row, in bytes.
     pub const ROW: u64 = 256;
 
-    /// Of one row with texts and values of these lengths.
+    /// Returns the amount for one row whose strings and values have these lengths.
     #[must_use]
     pub fn row(lengths: impl IntoIterator<Item = usize>) -> Self {
         let texts: usize = lengths.into_iter().sum();
@@ -92,7 +91,7 @@ impl Amount {
     }
 }
 
-/// `20 with 3 MiB`
+/// Prints the number of rows and their size, as in `20 with 3 MiB`.
 impl fmt::Display for Amount {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
@@ -113,7 +112,7 @@ pub struct Amounts {
 }
 
 impl Amounts {
-    /// What a new cluster allows.
+    /// The limits of a new cluster.
     pub const LIMITS: Self = Self {
         keys: Amount {
             number: 200_000,

@@ -1,4 +1,4 @@
-//! Rows of the service catalog. On input the two indexes of a row are ignored: the state sets them.
+//! Rows of the service catalog. The state sets `create_index` and `modify_index`, and ignores them in commands.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -22,17 +22,17 @@ pub const AGENT_SERVICE: &str = "consul";
 /// The service of the cluster's image registry.
 pub const REGISTRY_SERVICE: &str = "registry";
 
-/// Names and ids with this prefix belong to the agents, too.
+/// Names and IDs with this prefix are also reserved for the agents.
 const RESERVED_PREFIX: &str = "swarmer:";
 
-/// Whether a check fails since somebody wants it so.
+/// Whether `check` is the ID of a maintenance check, which fails on purpose.
 #[must_use]
 pub fn is_maintenance(check: &str) -> bool {
     check == NODE_MAINTENANCE || check.starts_with(SERVICE_MAINTENANCE)
 }
 
-/// Whether services and checks with this name or id are the agents' own, which nobody else can
-/// register, replace or remove. The catalog ignores case, and so does this.
+/// Whether this service or check name or ID is reserved for the agents. Clients cannot register, replace or remove such
+/// rows. The comparison ignores case, as the catalog does.
 #[must_use]
 pub fn is_reserved(name: &str) -> bool {
     let own = [AGENT_SERVICE, REGISTRY_SERVICE, SERF_HEALTH];
@@ -44,7 +44,7 @@ pub fn is_reserved(name: &str) -> bool {
 /// How many pairs of metadata a node or a service may have.
 pub const META_PAIRS: usize = 64;
 
-/// What is wrong with a pair of metadata, with Consul's messages.
+/// Validates a metadata pair. Returns Consul's error message if the pair is invalid.
 #[must_use]
 pub fn meta_problem(key: &str, value: &str) -> Option<&'static str> {
     const KEY: usize = 128;
@@ -68,9 +68,9 @@ pub fn meta_problem(key: &str, value: &str) -> Option<&'static str> {
 /// A node of the catalog: a member's own row, or one registered for a host without an agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRow {
-    /// For rows without an agent it is derived from the name, so that every node has one.
+    /// For a host without an agent, the ID is derived from the name, so that every node has an ID.
     pub id: NodeId,
-    /// Look-ups ignore case; answers keep it.
+    /// Lookups ignore the name's case, and responses preserve it.
     pub name: String,
     /// An IP address, or a host name for rows without an agent.
     pub address: String,
@@ -84,7 +84,7 @@ pub struct NodeRow {
     pub modify_index: u64,
 }
 
-/// The tagged addresses of a member's node. Behind no NAT that we know of, so `wan` is `lan`.
+/// Returns the tagged addresses of a member's node. Swarmer assumes that there is no NAT, so `wan` equals `lan`.
 #[must_use]
 pub fn tagged_addresses_of(address: IpAddr) -> BTreeMap<String, String> {
     let tags = match address {
@@ -99,9 +99,9 @@ pub fn tagged_addresses_of(address: IpAddr) -> BTreeMap<String, String> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Weights {
-    /// While all checks pass: 1 to 65535.
+    /// The weight while all checks pass: 1 to 65535.
     pub passing: u16,
-    /// While one warns: 0 to 65535.
+    /// The weight while a check has the status `warning`: 0 to 65535.
     pub warning: u16,
 }
 
@@ -130,9 +130,9 @@ pub struct ServiceRow {
     /// The service's name; look-ups ignore case.
     pub name: String,
     pub tags: Vec<String>,
-    /// Empty: the node's address.
+    /// If empty, the node's address applies.
     pub address: String,
-    /// 0: none.
+    /// 0 if the instance has no port.
     pub port: u16,
     /// At most 64 pairs.
     pub meta: BTreeMap<String, String>,
@@ -140,15 +140,14 @@ pub struct ServiceRow {
     /// Tags that were changed in the catalog replace the agent's.
     pub enable_tag_override: bool,
     pub tagged_addresses: BTreeMap<String, ServiceAddress>,
-    /// Consul's `Kind`, stored and returned only.
+    /// Consul's `Kind`. Swarmer stores and returns it, but does not act on it.
     pub kind: String,
     pub create_index: u64,
     pub modify_index: u64,
 }
 
 impl ServiceRow {
-    /// The only instance of a service on a node, at the node's address, and nothing more: the id is the
-    /// name.
+    /// Creates an instance whose ID is the service's name. It uses the node's address, and has no tags or metadata.
     #[must_use]
     pub fn new(node: &str, name: &str, port: u16) -> Self {
         Self {
@@ -174,7 +173,7 @@ impl ServiceRow {
 pub enum CheckStatus {
     Passing,
     Warning,
-    /// Not in DNS answers nor with `?passing`.
+    /// The instance is left out of DNS answers and of queries with `?passing`.
     Critical,
 }
 
@@ -189,12 +188,12 @@ impl CheckStatus {
     }
 }
 
-/// What a check does, as the catalog shows it. Durations have Go's syntax (`10s`). Empty texts and
-/// lists were not given by the client.
+/// What a check does, as the catalog shows it. Durations have Go's syntax (`10s`). A field that the client did not set
+/// is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckDefinition {
     pub http: String,
-    /// Empty: GET.
+    /// The HTTP method. Empty means GET.
     pub method: String,
     pub header: BTreeMap<String, Vec<String>>,
     pub body: String,
@@ -219,13 +218,13 @@ pub struct CheckRow {
     pub name: String,
     pub status: CheckStatus,
     pub notes: String,
-    /// Of the last run.
+    /// The output of the last run.
     pub output: String,
-    /// Empty: a check of the node.
+    /// Empty for a check of the node itself.
     pub service_id: String,
-    /// Set by the state.
+    /// The state copies this from the service's row.
     pub service_name: String,
-    /// Set by the state.
+    /// The state copies these from the service's row.
     pub service_tags: Vec<String>,
     /// `http`, `tcp`, `ttl`, `docker`, `maintenance`, or empty.
     pub kind: String,

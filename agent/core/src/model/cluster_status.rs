@@ -1,6 +1,6 @@
-//! The JSON of `/v1/swarmer/status`: the agent writes it, the commands read it.
+//! The JSON response of `/v1/swarmer/status`, which the agent sends and the CLI reads.
 //!
-//! Roles and states are text, so that a command can read the answer of a newer agent.
+//! Roles and states are strings, so that the CLI can read the response of a newer agent.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -26,10 +26,10 @@ pub struct ClusterStatus {
     /// How many servers should vote.
     pub expect: Option<u32>,
     pub leader: Option<String>,
-    /// Since the node last heard of the leader.
+    /// The time since the node last heard from the leader.
     pub leader_contact: u64,
     pub term: u64,
-    /// The index of the state that the members are from. Servers of 0.1.0 say the leader's.
+    /// The Raft index of the state from which `members` was read. Servers of 0.1.0 report the leader's index.
     pub applied: u64,
     pub voters: Vec<String>,
     pub learners: Vec<String>,
@@ -38,23 +38,24 @@ pub struct ClusterStatus {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failing: Vec<FailingService>,
     pub swarm: SwarmSummary,
-    /// How much clients store, and how much they may.
+    /// The storage that clients use. `limits` has the maximum.
     pub stored: Amounts,
     pub limits: Amounts,
-    /// When this was said, in Unix milliseconds.
+    /// When this status was created, in Unix milliseconds.
     pub time: u64,
-    /// What is wrong; empty if the cluster is whole.
+    /// The cluster's problems. Empty if the cluster is healthy.
     pub findings: Vec<Finding>,
-    /// Before there is a cluster: what the node waits for.
+    /// What the node is waiting for, while it is not yet in a cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waiting: Option<String>,
-    /// The node was removed from the cluster: why it does not join again, which is empty while that is unknown.
+    /// Set if the node was removed from the cluster: the reason why it does not rejoin, or empty while the reason is
+    /// unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub removed: Option<String>,
-    /// By name: the servers that the answering server knows to run on an earlier state of their disks.
+    /// The servers whose disks were rolled back to an earlier state, by name, as far as the answering server knows.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub rolled_back: BTreeMap<String, ServerRollback>,
-    /// What the leader has measured or, without a leader, the answering node.
+    /// The slow servers, as measured by the leader or, without a leader, by the answering node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub slow_servers: Option<SlowServers>,
     /// The nodes that a failed in-place upgrade has left drained. Only servers know them.
@@ -69,10 +70,10 @@ pub struct ClusterStatus {
     /// The ID of a revoked server token whose derived operator token is still valid.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revoked_with_login: Option<String>,
-    /// Whether a deployer token is valid. Only servers know that.
+    /// Whether the cluster has a valid deployer token. Only servers report this field.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_deployer_token: bool,
-    /// Why the leader's part is missing.
+    /// Why the status lacks the information that only the leader has.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
 }
@@ -92,7 +93,7 @@ pub struct SlowServers {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ServerRollback {
-    /// The server has noticed it, and takes no part in Raft. Versions before 0.5.0 never do.
+    /// The server has detected the rollback, and takes no part in Raft. Always false for versions before 0.5.0.
     pub is_suspended: bool,
     /// The other servers were rolled back further, so this one has committed writes that they lack.
     pub has_diverged: bool,
@@ -101,8 +102,8 @@ pub struct ServerRollback {
 }
 
 impl ClusterStatus {
-    /// Whether the server that answers still catches up: it doesn't know the leader, or a server that the leader
-    /// names, and lists members of long ago.
+    /// Whether the answering server is still catching up, so that its member list is out of date. This is the case if
+    /// the list lacks the leader, or a voter or learner that the leader names.
     #[must_use]
     pub fn is_outdated(&self) -> bool {
         let knows = |name: &String| self.members.iter().any(|member| member.name == *name);
@@ -117,7 +118,7 @@ impl ClusterStatus {
 #[serde(default)]
 pub struct FailingService {
     pub name: String,
-    /// How many instances pass.
+    /// The number of healthy instances.
     pub passing: usize,
     pub failing: Vec<FailingInstance>,
 }
@@ -126,16 +127,17 @@ pub struct FailingService {
 #[serde(default)]
 pub struct FailingInstance {
     pub node: String,
-    /// The name of the first check that is critical, and what it says.
+    /// The name of the first critical check. `output` is that check's output.
     pub check: String,
     pub output: String,
-    /// When the check changed last, as an index in the log.
+    /// The Raft index of the check's last change.
     #[serde(skip)]
     pub changed: u64,
 }
 
 impl FailingInstance {
-    /// `server-1: HTTP GET http://…: 503 Service Unavailable`: the output's first line, or the check.
+    /// Describes the failure with the first line of the check's output, or with the check's name if there is no output:
+    /// `server-1: HTTP GET http://…: 503 Service Unavailable`.
     #[must_use]
     pub fn text(&self) -> String {
         const MOST: usize = 200;
@@ -153,11 +155,11 @@ impl FailingInstance {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SwarmSummary {
-    /// The newest copy of its state: the digest, and when it was made (Unix milliseconds).
+    /// The digest of the newest backup of the Swarm's state, and its time in Unix milliseconds.
     pub copy: Option<(String, u64)>,
-    /// Where its managers are listed, `address:port`, by node id in the Swarm.
+    /// The `address:port` under which the Swarm lists each manager, by Swarm node ID.
     pub managers: BTreeMap<String, String>,
-    /// Its managers ask for a key after a restart.
+    /// Whether the Swarm's managers need an unlock key after a restart.
     pub locked: bool,
 }
 
@@ -176,21 +178,21 @@ pub struct MemberSummary {
     pub voter: bool,
     /// The status of its `serfHealth` check.
     pub health: Option<String>,
-    /// Since its lease was last renewed.
+    /// The time since the member's lease was last renewed.
     pub lease_age: Option<u64>,
-    /// Until it counts as alive again, if it was lost too often of late.
+    /// For a member that has recently been unreachable too often: the time until it counts as alive again.
     pub proving: Option<u64>,
-    /// Its agent has stopped, and said that it will start again. It keeps its lease for 10 s.
+    /// The member's agent has stopped and announced a restart. The member keeps its lease for 10 s.
     pub restarting: bool,
-    /// Since its status last changed. For a failed member, since it became unreachable.
+    /// The time since the member's status last changed. For a failed member, the time since it became unreachable.
     pub since: u64,
     pub services: usize,
-    /// What the node itself reports: its Swarm role, its images, its certificate's end.
+    /// The facts that the node reports about itself, such as its Swarm role, its images and its certificate's expiry.
     pub report: BTreeMap<String, String>,
 }
 
 impl MemberSummary {
-    /// The address with one of the member's ports; `None` if it does not have that one.
+    /// Returns the member's address with the selected port, or `None` if that port is 0 or the address is invalid.
     #[must_use]
     pub fn address_of(&self, port: impl FnOnce(&Ports) -> u16) -> Option<SocketAddr> {
         let ip: IpAddr = self.address.parse().ok()?;
@@ -253,7 +255,7 @@ mod tests {
             };
             assert_eq!(status.is_outdated(), outdated, "{case}");
         }
-        // Without a leader nobody knows better.
+        // Without a leader, there is nothing to compare the member list with.
         assert!(!ClusterStatus::default().is_outdated());
     }
 }

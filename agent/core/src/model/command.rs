@@ -18,7 +18,7 @@ use super::token::{TokenId, TokenRow};
 use super::txn::{TxnOp, TxnOutcome};
 use super::user_event::UserEvent;
 
-/// On whose behalf a command is proposed. The server that proposes it checks what they may do.
+/// On whose behalf a command is proposed. The proposing server checks the requester's permissions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Requester {
     /// The node's agent itself.
@@ -26,15 +26,15 @@ pub enum Requester {
     Agent,
     /// A client of the node's HTTP API, with the role that its certificate or token proved.
     Client(Option<Role>),
-    /// An operator whom a server's agent obeys. Events name them.
+    /// An operator, acting through a server's agent. Events record the operator's name.
     Operator(Operator),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Operator {
-    /// On the node that proposes the command.
+    /// The root user of the node that proposes the command.
     Root,
-    /// Who logged in with this token.
+    /// The operator who logged in with this token.
     Token(TokenId),
 }
 
@@ -44,13 +44,13 @@ pub struct RequestId {
     /// The node that received the request.
     pub node: NodeId,
     pub boot: BootId,
-    /// Its number in that process, from 1.
+    /// The request's sequence number within the agent process, starting at 1.
     pub seq: u64,
     /// The process never retries numbers up to this one: their replies can be dropped.
     pub settled: u64,
 }
 
-/// What raft replicates.
+/// An entry of the Raft log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Command {
     /// `None` only for the leader's own commands, which are idempotent.
@@ -58,13 +58,13 @@ pub struct Command {
     pub requester: Requester,
     /// Set by the leader when it proposes.
     pub time: ClusterTime,
-    /// The leader's wall clock then, in Unix milliseconds. Only people read it, in events.
+    /// The leader's wall clock at the proposal, in Unix milliseconds. It is only used for display in events.
     pub clock: u64,
     pub op: Op,
 }
 
 impl Command {
-    /// One of the leader's own, at no known time of day.
+    /// Creates a command of the leader itself, without a request ID or a wall-clock time.
     #[must_use]
     pub fn new(time: ClusterTime, op: Op) -> Self {
         Self {
@@ -77,7 +77,7 @@ impl Command {
     }
 }
 
-/// For raft's log lines: the kind of change, never its content.
+/// Prints the kind of change for Raft's log lines, and never its content.
 impl fmt::Display for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match &self.op {
@@ -114,7 +114,7 @@ pub enum Op {
     InitCluster(Box<Genesis>),
     Kv(KvOp),
     SessionCreate(Box<Session>),
-    /// From a client. Replies `true` even if there is no such session.
+    /// Destroys a session at a client's request. Replies `true` even if there is no such session.
     SessionDestroy(SessionId),
     /// Destroys sessions whose TTL has expired.
     SessionsExpire(Vec<SessionId>),
@@ -122,7 +122,7 @@ pub enum Op {
     /// Removes a node with all its rows, or one service, or one check.
     Deregister {
         node: String,
-        /// A service id; wins over `check`.
+        /// A service ID. It takes precedence over `check`.
         service: Option<String>,
         check: Option<String>,
     },
@@ -138,7 +138,8 @@ pub enum Op {
     /// A change of a member's lease that the leader has noticed.
     Lease {
         node: NodeId,
-        /// Events about another process than the member's present one are ignored.
+        /// The agent process that the event is about. Except for `Held`, an event is ignored if the member's current
+        /// process is a different one.
         boot: BootId,
         event: LeaseEvent,
     },
@@ -146,7 +147,7 @@ pub enum Op {
     MemberRemove(NodeId, RemovalReason),
     TokenPut(Box<TokenRow>),
     TokenRevoke(TokenId),
-    /// Sets an internal entry; with `expect`, only if this is the index of its value (0: absent).
+    /// Sets an internal entry. With `expect`, the write only succeeds if the entry has that index (0: absent).
     InternalPut {
         /// For example `swarm/tokens`.
         key: String,
@@ -158,15 +159,15 @@ pub enum Op {
     Tick,
     /// Sets how many voters the cluster should have.
     SetExpect(u32),
-    /// Replaces what clients wrote by a saved state.
+    /// Replaces the data that clients wrote with the content of a snapshot.
     Restore(Box<Saved>),
     /// Sets how much clients may store.
     SetLimit(Resource, Amount),
     /// Runs all operations or none.
     Txn(Vec<TxnOp>),
-    /// Adds an event that no other command tells.
+    /// Records an event that is not derived from any other command.
     Event(Box<NewEvent>),
-    /// From a client, for others.
+    /// Stores an event that a client fired for other clients, as with `consul event`.
     UserEvent(Box<UserEvent>),
     /// Adds a prepared query, or changes one.
     QueryPut {
@@ -193,7 +194,7 @@ pub struct Saved {
     pub registrations: Vec<Registration>,
 }
 
-/// The time-outs are in `timing` of the configuration (safety.md L1).
+/// A change of a member's lease. The timeouts are in the configuration section `timing` (safety.md L1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeaseEvent {
     /// This process holds the lease (again).
@@ -216,7 +217,7 @@ pub enum KvOp {
         key: String,
         value: Bytes,
         flags: u64,
-        /// Only if the key's modify index is this (0: absent).
+        /// If set, the write only succeeds if the key has this modify index (0: absent).
         cas: Option<u64>,
     },
     /// Locks a key and sets its value.
@@ -235,17 +236,17 @@ pub enum KvOp {
     },
     Delete {
         key: String,
-        /// Only if its modify index is this. Deleting an absent key succeeds.
+        /// If set, the key is only deleted if it has this modify index. Deleting an absent key succeeds.
         cas: Option<u64>,
     },
     DeletePrefix {
-        /// Empty: every key.
+        /// An empty prefix deletes every key.
         prefix: String,
     },
 }
 
-/// Everything that a cluster starts with. The proposer of the bootstrap makes it once and sends it
-/// to all founders, so that the first leader proposes the same, whoever it is.
+/// The initial state of a cluster. The server that proposes the bootstrap creates it once and sends it to all founding
+/// servers, so that any of them proposes the same state if it becomes the first leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Genesis {
     pub cluster: ClusterId,
@@ -279,7 +280,7 @@ pub enum Reply {
 pub enum Refusal {
     #[error("the cluster has not been initialised yet")]
     NotInitialised,
-    /// `InitCluster` with another id.
+    /// An `InitCluster` has a different cluster ID from this cluster's.
     #[error("this is cluster {ours}, not {theirs}")]
     OtherCluster { ours: ClusterId, theirs: ClusterId },
     #[error("invalid session \"{0}\"")]
@@ -304,7 +305,8 @@ pub enum Refusal {
         holder: NodeId,
         address: std::net::IpAddr,
     },
-    /// A certificate for it would let a worker pose as that server.
+    /// A worker tried to join with a server's address. A certificate for that address would let the worker impersonate
+    /// the server.
     #[error(
         "the address {address} belongs to server {server}: a worker cannot use it; if that server will not come back, run `swarmer members remove {server}`"
     )]
@@ -320,17 +322,17 @@ pub enum Refusal {
     NotAMember(NodeId),
     #[error("there is no token {0}")]
     UnknownToken(TokenId),
-    /// A late copy of a request whose reply was dropped. Nobody waits for it.
+    /// A late duplicate of a request whose stored reply was already dropped. No caller is waiting for it.
     #[error(
         "request {seq} of node {node} is a late duplicate of a request that was already processed"
     )]
     Settled { node: NodeId, seq: u64 },
-    /// A retry of a transaction, whose answer had values.
+    /// A transaction was retried after it took effect. Its first reply contained values, and so was not stored.
     #[error(
         "the transaction took effect, but the connection to the leader broke before its answer arrived; read the keys again to get the results"
     )]
     AnswerLost,
-    /// Clients store as much as they may.
+    /// The write would exceed a storage limit.
     #[error(
         "no room for more {resource}: the limit is {limit}; delete some, or raise the limit with `swarmer limits set`"
     )]

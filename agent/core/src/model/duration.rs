@@ -18,7 +18,7 @@ const UNITS: [(&str, u64); 8] = [
 /// Go's durations are an `i64` of nanoseconds.
 const MAX: u64 = 1 << 63;
 
-/// With Go's messages.
+/// Why a duration is invalid. The messages match Go's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DurationError {
     /// Not a number, or more than 292 years.
@@ -40,7 +40,7 @@ pub fn parse(text: &str) -> Result<Duration, DurationError> {
         .map_err(|_| DurationError::Negative(text.to_owned()))
 }
 
-/// Nanoseconds, possibly negative, like Go's `time.ParseDuration`.
+/// Parses a duration into nanoseconds, which may be negative, like Go's `time.ParseDuration`.
 pub fn parse_nanos(text: &str) -> Result<i64, DurationError> {
     let invalid = || DurationError::Invalid(text.to_owned());
     let (negative, mut rest) = match text.as_bytes().first() {
@@ -70,7 +70,7 @@ pub fn parse_nanos(text: &str) -> Result<i64, DurationError> {
     }
 }
 
-/// One number with its unit, in nanoseconds, and what comes after it.
+/// Parses one number with its unit from the start of `rest`. Returns the nanoseconds and the remaining text.
 fn one_part<'a>(text: &str, rest: &'a str) -> Result<(u64, &'a str), DurationError> {
     let invalid = || DurationError::Invalid(text.to_owned());
     let (whole_digits, after) = split_digits(rest);
@@ -166,7 +166,7 @@ fn decimal(nanos: u64, unit: u64, name: &str) -> String {
     format!("{whole}.{}{name}", part.trim_end_matches('0'))
 }
 
-/// Go's `quote`: what is not printable ASCII comes as bytes in hexadecimal.
+/// Quotes `text` like Go's `quote`: characters other than printable ASCII are escaped as hexadecimal bytes.
 fn quote(text: &str) -> String {
     let mut quoted = String::from("\"");
     for c in text.chars() {
@@ -188,16 +188,17 @@ fn quote(text: &str) -> String {
     quoted
 }
 
-/// The age of what never was, in milliseconds: what Consul sends then, and every program can hold.
+/// The age, in milliseconds, of something that never happened. Consul sends this value, and every client can represent
+/// it.
 pub const NEVER: u64 = 9_223_372_036_854;
 
-/// Milliseconds, at most [`NEVER`].
+/// Converts an age to milliseconds, capped at [`NEVER`].
 #[must_use]
 pub fn millis(age: Duration) -> u64 {
     u64::try_from(age.as_millis()).map_or(NEVER, |millis| millis.min(NEVER))
 }
 
-/// `340 ms ago`, or `never`.
+/// Formats an age as `340 ms ago`, or as `never`.
 #[must_use]
 pub fn ago(millis: u64) -> String {
     match millis >= NEVER {
@@ -206,7 +207,7 @@ pub fn ago(millis: u64) -> String {
     }
 }
 
-/// `340 ms`, `12 s`, `5 min`, `3 h`, `2 d`: one unit.
+/// Formats an age with a single unit: `340 ms`, `12 s`, `5 min`, `3 h` or `2 d`.
 #[must_use]
 pub fn age(millis: u64) -> String {
     let seconds = millis / 1000;

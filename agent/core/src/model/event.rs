@@ -1,7 +1,7 @@
-//! What changed in the cluster, and why.
+//! Cluster events, which record what changed and why.
 //!
-//! The state holds facts and the program makes sentences of them when they are read. So servers of
-//! different versions have the same state.
+//! The state stores events as structured data, which is turned into sentences when it is read. Servers of different
+//! versions therefore have the same state, even if their wording differs.
 
 use std::net::IpAddr;
 
@@ -13,7 +13,7 @@ use super::token::TokenId;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
-    /// The raft index of the command that changed it. No two events have the same.
+    /// The Raft index of the command that caused the event. It is unique among events.
     pub index: u64,
     /// In Unix milliseconds, by the leader's clock.
     pub time: u64,
@@ -29,7 +29,7 @@ pub enum Subject {
     Cluster,
     Node(String),
     Service(String),
-    /// Who was refused as a member, by the name that it gave.
+    /// A node whose request to join was refused, with the name that it gave.
     Refused(String),
 }
 
@@ -40,9 +40,9 @@ pub enum Author {
     /// The agent of this node.
     Agent(String),
     Operator {
-        /// `None`: root on the node.
+        /// The operator's name, or `None` for root on the node.
         name: Option<String>,
-        /// The server that they asked.
+        /// The server that received the operator's request.
         node: String,
     },
 }
@@ -52,23 +52,23 @@ pub enum Change {
     Joined {
         role: Role,
         address: IpAddr,
-        /// It took the name of a node that was silent.
+        /// Whether the node took over the name of an unreachable node.
         replaced: bool,
     },
     Moved {
         from: IpAddr,
         to: IpAddr,
     },
-    /// Its lease expired, or its connection was closed.
+    /// The node became unreachable: its lease expired, or its connection was closed.
     Silent,
-    /// It was silent for so long that this many sessions ended.
+    /// The node was unreachable for so long that this many of its sessions ended.
     SessionsEnded(u64),
     Failed,
     Returned {
-        /// With another process than before.
+        /// Whether the node returned with a new agent process.
         restarted: bool,
     },
-    /// Its agent was restarted before its lease expired.
+    /// The node's agent was restarted before its lease expired.
     Restarted,
     Leaving,
     Removed(RemovalReason),
@@ -94,11 +94,11 @@ pub enum RemovalReason {
     /// The node itself or an operator asked for it.
     Asked,
     SilentForTooLong,
-    /// Its cloud says so.
+    /// The cloud provider reports that the node's machine was terminated.
     MachineTerminated,
 }
 
-/// What a server's agent did or saw, and that no other command tells.
+/// An action or observation of a server's agent that no other command records as an event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewEvent {
     pub subject: Subject,
@@ -109,7 +109,7 @@ pub struct NewEvent {
     pub cause: Option<u64>,
 }
 
-/// An event in words, as `/v1/swarmer/events` has it.
+/// An event as text, as `/v1/swarmer/events` returns it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventSummary {
     pub index: u64,
@@ -117,12 +117,12 @@ pub struct EventSummary {
     pub time: u64,
     /// `cluster`, `node`, `service` or `refused`.
     pub kind: String,
-    /// Its name; empty for the cluster.
+    /// The subject's name. Empty if the subject is the cluster.
     pub subject: String,
     pub what: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub seen: String,
-    /// What followed at once.
+    /// The event's immediate consequence.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub decided: String,
     pub by: String,
@@ -141,7 +141,7 @@ impl Subject {
 }
 
 impl Event {
-    /// Whether this node or service was changed, or this node changed something.
+    /// Whether the node or service `name` is the event's subject, or is the node that made the change.
     #[must_use]
     pub fn is_about(&self, name: &str) -> bool {
         let by = match &self.by {

@@ -1,31 +1,31 @@
-//! One thing that is wrong with the cluster.
+//! Findings: the problems that `swarmer status` reports.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// "worker-5 is unreachable", then the evidence, what it costs, and what to do next.
+/// One problem, such as "worker-5 is unreachable", with its evidence, its impact and the next step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
     /// The kind of problem, which programs compare instead of the wording. Nodes before 0.4.0 send none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub code: String,
     pub severity: Severity,
-    /// A node's name, or what else it is about.
+    /// The name of the node or other object that has the problem.
     pub subject: String,
-    /// A sentence without its subject.
+    /// The rest of the sentence that begins with `subject`, such as "is unreachable".
     pub problem: String,
-    /// For how many milliseconds, if that is known.
+    /// How long the problem has lasted, in milliseconds, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<u64>,
-    /// What was seen; may be empty, as the next two.
+    /// What was observed. This field, `cost` and `next` may be empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub evidence: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub cost: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub next: String,
-    /// It has nothing to do with the nodes that come and go, so `--wait-healthy` only names it.
+    /// The problem is unrelated to nodes joining or leaving, so `--wait-healthy` prints it but does not wait for it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub apart: bool,
     /// The finding of which this one is only a consequence, as its subject and problem: `w1 is unreachable`.
@@ -36,9 +36,9 @@ pub struct Finding {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
-    /// The cluster is not whole until this is over.
+    /// The cluster is unhealthy until the problem is resolved.
     Fails,
-    /// Somebody should look at it in time.
+    /// The problem needs attention, but does not make the cluster unhealthy.
     Warns,
 }
 

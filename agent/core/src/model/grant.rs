@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// Docker refuses a service whose name is longer, and that name begins with the stack's.
+/// Docker refuses longer service names, and a service's name begins with the name of its stack.
 const MAX_STACK_NAME: usize = 63;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,7 +24,7 @@ pub enum Grant {
     Deployer(StackName),
 }
 
-/// The name of a deployer's stack. It is stored inline, so that the caller of a request is `Copy`.
+/// The name of a deployer's stack. It is stored inline, so that the type that identifies a caller can be `Copy`.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct StackName([u8; MAX_STACK_NAME]);
@@ -65,8 +65,8 @@ impl Grant {
         self.stack().filter(|name| name.ends_with('*'))
     }
 
-    /// Whether the holder may see an object of this stack. `None` is an object outside all stacks.
-    /// A pattern's previews are not known here.
+    /// Whether the holder may see an object of this stack. `None` is an object outside all stacks. This function does
+    /// not match a pattern against its preview stacks.
     #[must_use]
     pub fn sees_stack(&self, stack: Option<&str>) -> bool {
         self.stack().is_none_or(|own| stack == Some(own))

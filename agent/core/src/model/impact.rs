@@ -1,17 +1,17 @@
-//! The JSON that says what an operator's act will cost: the agent writes it, the commands read it.
+//! The JSON that describes the impact of an operator's action. The agent sends it, and the CLI reads it.
 
 use serde::{Deserialize, Serialize};
 
-/// What follows from an act, before it happens.
+/// The consequences of an action, determined before the action is taken.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[serde(rename = "Price")]
 pub struct Impact {
-    /// The node that leaves or is removed; empty if the act is not about one.
+    /// The node that leaves or is removed. Empty if the action does not concern a node.
     pub node: String,
-    /// Full sentences, the gravest first. Empty: nothing worth a question.
+    /// The consequences as full sentences, the most serious first. Empty if none needs a confirmation.
     pub costs: Vec<String>,
-    /// `cluster`, `quorum` or `swarm`: what is lost for good. The agent refuses the act unless
-    /// `?force=` names it.
+    /// What the action would destroy permanently: `cluster`, `quorum` or `swarm`. The agent refuses the action unless
+    /// `?force=` has this value.
     pub loses: Option<String>,
 }

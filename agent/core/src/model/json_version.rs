@@ -1,16 +1,16 @@
-//! Versions of JSON that outlives its writer: files of the data directory, internal entries.
+//! Format versions for stored JSON: the files in the data directory, and the state's internal entries.
 //!
-//! A new field needs no new version. Give it a default (`#[serde(default)]`): files of older programs
-//! do not have it. Those programs ignore it, and lose it when they write the value again. Only what
-//! they would misread needs a new version, which they refuse. So it is written only once no older
-//! member may come back (`plan::upgrade`).
+//! A new field needs no new version. Give it a default (`#[serde(default)]`), because data from older releases lacks
+//! it. Older releases ignore the field, and drop it when they rewrite the value. Only a change that they would misread
+//! needs a new version, which they refuse to read. A new version may therefore be written only once no older member can
+//! rejoin (`plan::upgrade`).
 
 use serde_json::Value;
 
 /// Turns a value of one version into one of the next.
 pub type Upgrade = fn(Value) -> Value;
 
-/// The version that this program writes, with what it needs to read all older ones.
+/// The format version that this program writes, and the conversions from all older versions.
 #[derive(Clone, Copy, Debug)]
 pub struct JsonVersion {
     upgrades: &'static [Upgrade],
@@ -30,8 +30,7 @@ impl JsonVersion {
         u32::try_from(self.upgrades.len()).map_or(u32::MAX, |older| older.saturating_add(1))
     }
 
-    /// A value of version `found` as one of this version. `None`: there is no such version, or it is a
-    /// newer one.
+    /// Converts a value of version `found` to this version. Returns `None` if `found` is 0 or a newer version.
     #[must_use]
     pub fn read(self, found: u32, value: Value) -> Option<Value> {
         let done = usize::try_from(found.checked_sub(1)?).ok()?;

@@ -16,7 +16,7 @@ pub struct KvEntry {
     pub flags: u64,
     /// The session that holds the lock on this key.
     pub session: Option<SessionId>,
-    /// How often the lock on this key was taken by another holder than before.
+    /// How many times the lock on this key has been acquired. A repeated acquire by the current holder does not count.
     pub lock_index: u64,
     pub create_index: u64,
     pub modify_index: u64,

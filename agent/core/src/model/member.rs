@@ -16,7 +16,7 @@ use super::time::ClusterTime;
 pub enum Role {
     /// Votes in raft, stores the state, signs certificates.
     Server,
-    /// Follows the catalog.
+    /// Keeps a copy of the catalog, which it receives from the servers.
     Worker,
     /// A person or a tool outside the cluster.
     Operator,
@@ -64,27 +64,27 @@ pub struct Ports {
     pub https: u16,
     /// DNS, UDP and TCP.
     pub dns: u16,
-    /// The registry's TLS front.
+    /// The image registry, over TLS.
     pub registry: u16,
-    /// The Docker Engine's TLS front; 0 on a node without an engine.
+    /// The Docker Engine's API, over TLS. 0 on a node without an engine.
     pub docker: u16,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum MemberStatus {
-    /// It holds its lease.
+    /// The member holds its lease.
     Alive,
-    /// Its lease expired: the node is left out of DNS and health answers, nothing else.
+    /// The member's lease has expired. The only effect is that the node is left out of DNS and health query results.
     Lapsed,
-    /// Silent for longer than `grace`: it can lose its vote and, after `reap`, its membership.
+    /// The member has been unreachable for longer than `grace`. It can lose its vote and, after `reap`, its membership.
     Failed,
-    /// Left out of DNS.
+    /// The member has announced that it is leaving, and is left out of DNS.
     Leaving,
 }
 
 impl MemberStatus {
-    /// As JSON has it.
+    /// Returns the status as it is spelled in JSON.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -100,7 +100,7 @@ impl MemberStatus {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     pub id: NodeId,
-    /// Belongs to its key: no node with another key can take it.
+    /// The name is bound to the member's key. A node with another key cannot take it while the member is alive.
     pub name: Name,
     pub role: Role,
     /// Its address in the admin network.
@@ -108,10 +108,10 @@ pub struct Member {
     /// Where its agent listens.
     pub ports: Ports,
     pub key: KeyFingerprint,
-    /// The process that held its lease last.
+    /// The agent process that last held the member's lease.
     pub boot: Option<BootId>,
     pub status: MemberStatus,
-    /// Since when it has this status.
+    /// When the member got its current status.
     pub since: ClusterTime,
     pub version: String,
 }
@@ -130,7 +130,7 @@ pub struct CaRow {
     pub cert_pem: String,
     /// Its private key (PKCS#8 DER), sealed under the servers' data key.
     pub sealed_key: Vec<u8>,
-    /// The Ed25519 join key's seed, sealed likewise.
+    /// The seed of the Ed25519 join key, also sealed under the servers' data key.
     pub sealed_join_key: Vec<u8>,
 }
 
@@ -140,7 +140,7 @@ impl fmt::Debug for CaRow {
     }
 }
 
-/// A version that can't be read is older than all.
+/// Returns the member's Swarmer version. An unparsable version counts as 0.0.0, which is older than every release.
 pub fn version_of(member: &Member) -> Version {
     Version::parse(&member.version).unwrap_or(Version::new(0, 0, 0))
 }

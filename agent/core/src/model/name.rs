@@ -21,7 +21,7 @@ pub struct NameError {
 }
 
 impl Name {
-    /// Checks and folds `text`.
+    /// Validates `text` and converts it to lower case.
     pub fn new(text: &str) -> Result<Self, NameError> {
         let fine = (1..=63).contains(&text.len())
             && text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
@@ -36,12 +36,11 @@ impl Name {
         }
     }
 
-    /// Stands for a name that is wrong while the rest of a configuration is checked.
+    /// An empty name that replaces an invalid one while the rest of a configuration is checked.
     pub const fn placeholder() -> Self {
         Self(String::new())
     }
 
-    /// The label.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0

@@ -16,13 +16,13 @@ uuid_type! {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PreparedQuery {
     pub id: QueryId,
-    /// Of a template: the beginning of the names that it is for. May be empty.
+    /// The query's name or, for a template, the prefix of the names that it matches. May be empty.
     pub name: String,
     /// The query is deleted with this session.
     pub session: Option<SessionId>,
     pub template: Option<QueryTemplate>,
     pub service: ServiceQuery,
-    /// Of DNS answers, in Go's syntax; empty: as for other names.
+    /// The TTL of DNS answers, in Go's duration syntax. If empty, the TTL is the same as for other names.
     pub dns_ttl: String,
     pub create_index: u64,
     pub modify_index: u64,
@@ -30,7 +30,7 @@ pub struct PreparedQuery {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueryTemplate {
-    /// Its groups are `${match(1)}` and so on; may be empty.
+    /// A regular expression whose groups are available as `${match(1)}` and so on. May be empty.
     pub regexp: String,
     pub remove_empty_tags: bool,
 }
@@ -44,11 +44,11 @@ pub struct ServiceQuery {
     pub ignored_checks: Vec<String>,
     /// The node whose instances come first.
     pub near: String,
-    /// An instance must have these, and none of those that begin with `!`.
+    /// The tags that an instance must have. A tag that begins with `!` is one that the instance must not have.
     pub tags: Vec<String>,
     pub node_meta: BTreeMap<String, String>,
     pub service_meta: BTreeMap<String, String>,
-    /// Shown again, but not used: each data center is a cluster of its own.
+    /// The failover settings are stored and returned, but not used, because each data center is a separate cluster.
     pub failover_nearest: u32,
     pub failover_datacenters: Vec<String>,
 }

@@ -27,12 +27,12 @@ pub enum SessionBehavior {
 pub struct Session {
     pub id: SessionId,
     pub name: String,
-    /// The node that it belongs to. The session is destroyed with it.
+    /// The node that the session belongs to. Removing the node destroys the session.
     pub node: String,
-    /// For how long nobody can take its locks after it was destroyed (at most 60 s).
+    /// How long the session's locks cannot be acquired after the session is destroyed (at most 60 s).
     pub lock_delay: Duration,
     pub behavior: SessionBehavior,
-    /// It expires between one and two TTLs after its last renewal; `None`: never.
+    /// The session expires between one and two TTLs after its last renewal. With `None`, it never expires.
     pub ttl: Option<Duration>,
     /// The TTL as the client wrote it (`"15s"`), which the API returns.
     pub ttl_text: String,

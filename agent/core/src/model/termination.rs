@@ -1,11 +1,11 @@
-//! What follows from a cloud's termination notices for the machine that this node runs on.
+//! Decides how a node reacts to a cloud's termination notices for its machine.
 
 use std::time::Duration;
 
-/// A spot instance has two minutes from its notice; the rest is for the machine's own shutdown.
+/// How long a spot instance may take to leave. The notice gives two minutes, and the machine's shutdown needs the rest.
 const SPOT: Duration = Duration::from_secs(90);
-/// A lifecycle hook can be extended, and the owner of a VM waits. In this time another server can
-/// replace one whose vote is needed.
+/// How long a node may take to leave after a lifecycle hook or a vSphere request. A hook can be extended, and the owner
+/// of a VM waits. This is enough time for another server to replace one whose vote is needed.
 const HOOK: Duration = Duration::from_secs(300);
 
 /// What the clouds' sources report.
@@ -16,7 +16,7 @@ pub struct Notices {
     pub spot: Option<String>,
     /// AWS: a spot instance is at a higher risk than others.
     pub rebalance: bool,
-    /// AWS: the state that an autoscaling group wants it in.
+    /// AWS: the lifecycle state to which the autoscaling group is moving the instance.
     pub lifecycle: Option<String>,
     /// vSphere: the value of `guestinfo.swarmer.leave`.
     pub key: Option<String>,
@@ -72,7 +72,8 @@ pub fn plan(notices: &Notices) -> Action {
     Action::None
 }
 
-/// Any other value means yes, also [`LEFT`].
+/// Whether the vSphere key requests a leave. Every value that is not an explicit "no" or empty does, including
+/// [`LEFT`].
 fn is_yes(value: &str) -> bool {
     let no = ["", "0", "false", "no"];
     !no.contains(&value.trim().to_ascii_lowercase().as_str())

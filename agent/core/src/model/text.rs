@@ -1,6 +1,6 @@
 //! Lists of names in messages.
 
-/// `a`, `a and b`, `a, b and c`; after ten, the rest is counted.
+/// Formats names as `a`, `a and b` or `a, b and c`. Names after the tenth are only counted.
 #[must_use]
 pub fn list(names: &[&str]) -> String {
     const SHOWN: usize = 10;

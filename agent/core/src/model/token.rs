@@ -1,4 +1,4 @@
-//! Join tokens in the state: never the token itself, only what is needed to verify a proof of it.
+//! Join tokens in the state. The state never stores a token itself, only what is needed to verify a proof of it.
 
 use std::fmt;
 
@@ -43,7 +43,7 @@ impl std::str::FromStr for TokenId {
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenRow {
     pub id: TokenId,
-    /// The role that it lets a node join with.
+    /// The role with which the token lets a node join.
     pub role: Role,
     pub description: String,
     pub created: ClusterTime,

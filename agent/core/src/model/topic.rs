@@ -23,9 +23,9 @@ pub enum Topic {
     Trust,
     /// The internal entries, except for the audit log.
     Internal,
-    /// What `swarmer why` tells.
+    /// The cluster events that `swarmer why` shows.
     Events,
-    /// What clients fired.
+    /// The events that clients fire, as with `consul event`.
     UserEvents,
     Queries,
 }

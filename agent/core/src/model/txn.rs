@@ -8,7 +8,7 @@ use super::command::KvOp;
 use super::kv::KvEntry;
 use super::session::SessionId;
 
-/// How many operations a transaction may have: as in Consul since 1.13; before it was 64.
+/// The maximum number of operations in a transaction. Consul has had this limit since 1.13, and allowed 64 before.
 pub const TXN_OPS: usize = 128;
 
 /// One operation. If it fails, the whole transaction does.
@@ -20,18 +20,18 @@ pub enum TxnOp {
     /// Like `Get`, but an absent key is an entry without a value.
     GetOrEmpty(String),
     GetTree(String),
-    /// The key's modify index is this.
+    /// Fails unless the key has this modify index.
     CheckIndex {
         key: String,
         index: u64,
     },
-    /// This session holds the lock on the key; `None`: nobody does.
+    /// Fails unless this session holds the lock on the key. With `None`, the key must be unlocked.
     CheckSession {
         key: String,
         session: Option<SessionId>,
     },
     CheckNotExists(String),
-    /// Writes one row of the catalog; with `cas`, only if its modify index is this (0: absent).
+    /// Writes one row of the catalog. With `cas`, it fails unless the row has that modify index (0: absent).
     Register {
         rows: Box<Registration>,
         cas: Option<u64>,
@@ -44,7 +44,7 @@ pub enum TxnOp {
 }
 
 impl TxnOp {
-    /// Whether it changes nothing.
+    /// Whether the operation only reads.
     #[must_use]
     pub fn is_read(&self) -> bool {
         !matches!(
@@ -72,8 +72,8 @@ impl RowId {
 }
 
 impl Registration {
-    /// The row that a transaction writes with this: the only check, else the only service, else the
-    /// node.
+    /// Identifies the row that a transaction writes with this registration: its check if it has one, otherwise its
+    /// service if it has one, otherwise its node.
     #[must_use]
     pub fn row_id(&self) -> RowId {
         let node = self.node.name.clone();
@@ -94,7 +94,7 @@ impl Registration {
 /// What one operation returns.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TxnResult {
-    /// After writes and checks without its value.
+    /// A KV entry. The results of write and check operations omit the value.
     Entry(KvEntry),
     Node(NodeRow),
     Service(ServiceRow),
@@ -105,11 +105,11 @@ pub enum TxnResult {
 pub struct TxnError {
     /// Which operation failed, from 0.
     pub op: u32,
-    /// Consul's text.
+    /// The error message, in Consul's wording.
     pub why: String,
 }
 
-/// Without errors the transaction took effect; with any, nothing did.
+/// The outcome of a transaction. If `errors` is not empty, none of the operations took effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TxnOutcome {
     pub results: Vec<TxnResult>,
@@ -117,7 +117,7 @@ pub struct TxnOutcome {
 }
 
 impl TxnOutcome {
-    /// Whether it has indexes and errors only, so that it can be remembered for a retry.
+    /// Whether the outcome contains no values and no catalog rows, so that it is small enough to store for a retry.
     #[must_use]
     pub fn is_small(&self) -> bool {
         let is_small = |result: &TxnResult| match result {

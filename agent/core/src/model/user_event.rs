@@ -1,5 +1,5 @@
-//! What `consul event` fires: a name and a few bytes for everybody who watches. Nothing to do with
-//! [`super::Event`], which says what changed in the cluster.
+//! User events, as `consul event` fires them: a name and a small payload for all watchers. They are unrelated to
+//! [`super::Event`], which records a change of the cluster.
 
 use std::collections::BTreeSet;
 
@@ -11,26 +11,25 @@ use super::id::NodeId;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UserEvent {
-    /// The raft index of its command; 0 before that.
+    /// The Raft index of the command that stored the event, or 0 until it is applied.
     pub index: u64,
-    /// One half of its id.
+    /// The random first half of the event's ID.
     pub random: u64,
     pub name: String,
     pub payload: Bytes,
-    /// Regular expressions that say which nodes it is for; empty: all.
+    /// This filter and the next two are regular expressions that select the receiving nodes. An empty one matches all.
     pub node_filter: String,
     pub service_filter: String,
     pub tag_filter: String,
-    /// The nodes that these matched when it was fired; `None`: there is no filter.
+    /// The nodes that matched the filters when the event was fired, or `None` if there is no filter.
     pub nodes: Option<BTreeSet<NodeId>>,
 }
 
 impl UserEvent {
-    /// How long its texts and its payload may be together, in bytes. Serf's limit.
+    /// The maximum total size of the name, the filters and the payload, in bytes. Serf has the same limit.
     pub const LIMIT: usize = 512;
 
-    /// Clients get the index for their next blocking query from the id: they combine its halves with
-    /// XOR.
+    /// Returns the event's ID. Clients XOR its two halves to get the index for their next blocking query.
     #[must_use]
     pub fn id(&self) -> Uuid {
         Uuid::from_u64_pair(self.random, self.random ^ self.index)

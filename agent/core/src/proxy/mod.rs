@@ -1,4 +1,4 @@
-//! What the agent and the reverse proxy process both know: sites, names and the messages between the two.
+//! The types that the agent and the reverse proxy process share: sites, host names and the messages between the two.
 
 pub mod names;
 pub mod protocol;

@@ -62,7 +62,7 @@ pub enum AgentMessage {
 /// The credentials with which proxies authenticate each other. Nothing else accepts them.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Credentials {
-    /// All three in PEM.
+    /// The CA's certificate. This field and the next two are in PEM format.
     pub ca: String,
     pub certificate: String,
     pub key: String,

@@ -25,7 +25,7 @@ pub enum Response {
 }
 
 impl Response {
-    /// A 404 or a login page also shows that the application works.
+    /// Whether the status is below 500. A 404 or a login page also shows that the application works.
     #[must_use]
     pub fn is_good(&self) -> bool {
         matches!(self, Self::Status(..500))

@@ -50,7 +50,7 @@ pub enum Check {
     Passed,
     /// The check is turned off, or its status is 3xx or 4xx, as it is for an API without a front page.
     Inconclusive,
-    /// With the 5xx status, or `None` for a timeout.
+    /// The check failed with this 5xx status, or with a timeout (`None`).
     Failed(Option<u16>),
 }
 

@@ -30,7 +30,7 @@ impl State {
             && !self.members.is_fenced(request.node)
         {
             match &reply {
-                // A retry of a transaction that only reads reads again.
+                // The reply to a read-only transaction is not stored, because a retry can read again.
                 Reply::Txn(_) if is_read_only(&command.op) => {}
                 Reply::Txn(outcome) if !outcome.is_small() => {
                     let lost = Reply::Refused(Refusal::AnswerLost);

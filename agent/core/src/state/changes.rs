@@ -1,5 +1,4 @@
-//! What a command changes besides its rows: topics whose watchers wake, and sessions that become
-//! invalid.
+//! The side effects of a command: the topics whose watchers must wake, and the sessions that become invalid.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,13 +6,14 @@ use std::sync::Arc;
 use super::normalize::lowercase;
 use crate::model::{ClusterTime, Command, NodeId, Requester, Topic};
 
-/// Collected while one command is applied.
+/// The context and side effects of the command that is being applied.
 pub(super) struct Changes {
     /// The command's raft index: the create or modify index of every row that it changes.
     pub(super) index: u64,
     pub(super) now: ClusterTime,
     pub(super) clock: u64,
-    /// Who asked for the command, and from which node; `None`: the leader.
+    /// Who requested the command. `from` is the node that received the request, or `None` for the leader's own
+    /// commands.
     pub(super) requester: Requester,
     pub(super) from: Option<NodeId>,
     topics: BTreeSet<Topic>,
@@ -40,7 +40,7 @@ impl Changes {
         }
     }
 
-    /// For events, which say who asked for the command, and when.
+    /// Records who requested the command and when, for the events that the command causes.
     pub(super) fn asked_by(self, command: &Command) -> Self {
         Self {
             clock: command.clock,

@@ -1,7 +1,7 @@
 //! Reads a state that another node has sent.
 //!
-//! `imbl` reserves memory for as many entries as the input announces, and a wrong number would end
-//! the process. So this wraps postcard's reader, and hides how many entries it announces.
+//! `imbl` allocates memory for as many entries as the input announces, so a corrupt length could abort the process.
+//! This module therefore wraps postcard's deserializer and hides the announced lengths.
 
 use std::fmt;
 
@@ -13,13 +13,13 @@ use serde::de::{
 use super::State;
 
 impl State {
-    /// From what `postcard` has written.
+    /// Decodes a state that was serialized with `postcard`.
     pub fn decode(bytes: &[u8]) -> Result<Self, postcard::Error> {
         Self::deserialize(WithoutHints(&mut postcard::Deserializer::from_bytes(bytes)))
     }
 }
 
-/// Passes everything on, except `size_hint`.
+/// Wraps a serde type, and forwards every call except `size_hint`.
 struct WithoutHints<T>(T);
 
 macro_rules! read {
@@ -147,7 +147,7 @@ impl<'de, S: DeserializeSeed<'de>> DeserializeSeed<'de> for WithoutHints<S> {
     }
 }
 
-// Without `size_hint`, lists and maps grow with what really comes.
+// Without `size_hint`, lists and maps grow only as their elements are actually read.
 impl<'de, A: SeqAccess<'de>> SeqAccess<'de> for WithoutHints<A> {
     type Error = A::Error;
 

@@ -12,7 +12,7 @@ use crate::state::{Record, RecordError, State};
 
 pub const RECOVERY: Record<Recovery> = Record::new("recovery");
 
-/// Each epoch has 2^40 Raft indexes. Those of the first 8,191 recoveries are exact as JSON numbers.
+/// Each epoch has 2^40 Raft indexes. JSON numbers can represent the indexes of the first 8,191 recoveries exactly.
 const INDEX_BITS: u32 = 40;
 
 /// Identifies a history of the cluster; the greater one is newer. The default is that of a cluster that was never
@@ -94,7 +94,8 @@ impl Recovery {
         !self.isolated_from.is_empty()
     }
 
-    /// The recovery by `me` that follows the epoch `newest`. It removes the servers of `state` that are not `kept`.
+    /// Builds the recovery with which the server `me` begins the epoch after `newest`. The recovery removes the servers
+    /// of `state` that are not in `kept`.
     #[must_use]
     pub fn after(
         state: &State,
@@ -136,7 +137,7 @@ impl Recovery {
 }
 
 impl State {
-    /// Makes this the first state of the recovery's epoch.
+    /// Turns this state into the first state of the recovery's epoch.
     pub fn recover(&mut self, recovery: &Recovery) -> Result<(), RecordError> {
         let Recovery {
             epoch, by, kept, ..

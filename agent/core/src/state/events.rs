@@ -1,7 +1,7 @@
-//! The last events: what changed in the cluster, and why.
+//! The history of recent cluster events: what changed, and why.
 //!
-//! Most are derived from the command that made the change, so none is lost and none costs an entry
-//! in the log.
+//! Most events are derived from the command that made the change, so they cannot get lost and need no Raft log entry of
+//! their own.
 
 use std::sync::Arc;
 
@@ -18,11 +18,11 @@ use crate::model::{
 /// The prefix of the records of viewer and deployer tokens. Of those, only a deployer can cause an event.
 pub const RESTRICTED_TOKEN_PREFIX: &str = "access/tokens/";
 
-/// How many are kept, in all and of each subject: a node that comes and goes all the time leaves
-/// the others theirs.
+/// How many events are kept in total (`ALL`) and per subject (`EACH`). The second limit prevents a flapping node from
+/// displacing the events of other subjects.
 const ALL: usize = 5000;
 const EACH: usize = 500;
-/// The longest texts, in bytes. So all events need 5 MB at most.
+/// The maximum lengths of names and texts, in bytes. They limit all events together to 5 MB.
 const NAME: usize = 128;
 const TEXT: usize = 384;
 
@@ -34,7 +34,7 @@ pub struct Events {
 }
 
 impl Events {
-    /// The newest come last.
+    /// Iterates over the events, oldest first.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Arc<Event>> {
         self.rows.values()
     }
@@ -45,10 +45,10 @@ impl Events {
         self.last.max(1)
     }
 
-    /// The events about a node or service, and what led to them or followed. The newest come last.
+    /// Returns the events about a node or service, with their causes and consequences, oldest first.
     #[must_use]
     pub fn about(&self, name: &str) -> Vec<&Arc<Event>> {
-        // The first event of each one's chain. A cause has a lower index than what follows.
+        // Maps each event to the first event of its causal chain. A cause has a lower index than its consequences.
         let mut first = std::collections::BTreeMap::new();
         for event in self.iter() {
             let cause = event.cause.and_then(|cause| first.get(&cause).copied());
@@ -65,7 +65,7 @@ impl Events {
             .collect()
     }
 
-    /// Why a node is not there: the last event of its present silence, its leave or its removal.
+    /// If the node is unreachable, leaving or removed, returns the index of the newest event about that absence.
     #[must_use]
     pub fn absence(&self, node: &str) -> Option<u64> {
         let of_node = self.by_subject.get(&Subject::Node(node.to_owned()))?;
@@ -119,7 +119,7 @@ impl Events {
     }
 }
 
-/// Who is refused can give any name, so all these count as one subject.
+/// Returns the subject whose limit an event counts against. Refused nodes can give any name, so they share one subject.
 fn group(subject: &Subject) -> Subject {
     match subject {
         Subject::Refused(_) => Subject::Refused(String::new()),
@@ -138,13 +138,13 @@ impl State {
         &self.events
     }
 
-    /// Adds what a command did to a member. Call it before the member's row is removed.
+    /// Records an event about a member. Call this before the member's row is removed.
     pub(super) fn add_member_event(&mut self, node: &str, change: Change, changes: &mut Changes) {
         let cause = self.events.absence(node);
         self.add_event(Subject::Node(node.to_owned()), change, cause, changes);
     }
 
-    /// Adds what an operator changed with this command, or an agent reports.
+    /// Records the event for an operator's change or an agent's report, if `op` is one and was not refused.
     pub(super) fn add_event_of(&mut self, op: &Op, reply: &Reply, changes: &mut Changes) {
         if matches!(reply, Reply::Refused(_)) {
             return;
@@ -229,7 +229,7 @@ impl State {
         }
     }
 
-    /// As events name who made a request to the agent of `from`.
+    /// Returns the author that an event names for a request that the agent of node `from` received.
     #[must_use]
     pub fn author(&self, from: Option<NodeId>, requester: Requester) -> Author {
         let Some(node) = from.map(|node| self.name_of(node)) else {

@@ -1,4 +1,4 @@
-//! How workers follow the public part of the state: as a copy, and then as differences.
+//! Replication of the public part of the state to workers, which receive a full copy and then differences.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use super::genesis::ClusterInfo;
 use super::queries::Queries;
 use crate::model::{ClusterTime, Member, NodeId, PreparedQuery, QueryId, TokenId, Topic};
 
-/// One difference between two public states. Their order matters.
+/// One difference between two public states. Rows must be applied in order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Row {
     /// The raft index and the cluster's time of the state.
@@ -35,8 +35,8 @@ pub enum Row {
 }
 
 impl State {
-    /// What every node may know: without keys, sessions, tokens, the CA, internal entries,
-    /// replies to requests and events.
+    /// Returns the part of the state that every node may have. It omits keys, sessions, tokens, the CA, internal
+    /// entries, replies to requests, and events.
     #[must_use]
     pub fn public(&self) -> Self {
         Self {
@@ -51,7 +51,7 @@ impl State {
         }
     }
 
-    /// What turns the public part of `old` into that of `new`. The cost depends on the number of
+    /// Returns the differences that turn the public part of `old` into that of `new`. The cost depends on the number of
     /// differences, not on the size of the state.
     #[must_use]
     pub fn delta(old: &Self, new: &Self) -> Vec<Row> {

@@ -1,5 +1,4 @@
-//! The cluster's identity, and its first command, which brings everything that a cluster starts
-//! with.
+//! The cluster's identity, and the first Raft command, which sets up the initial state.
 
 use std::sync::Arc;
 
@@ -21,8 +20,7 @@ pub struct ClusterInfo {
 }
 
 impl State {
-    /// Initialises the cluster. Every first leader may propose this; a second time it changes
-    /// nothing.
+    /// Initialises the cluster. More than one leader may propose the command, and a repetition changes nothing.
     pub(super) fn init(&mut self, genesis: &Genesis, changes: &mut Changes) -> Reply {
         if let Some(ours) = &self.cluster {
             if ours.cluster == genesis.cluster {

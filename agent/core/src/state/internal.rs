@@ -35,7 +35,7 @@ impl Internal {
             .map(|(key, (value, index))| (key.as_ref(), value, *index))
     }
 
-    /// Sets or removes an entry; with `expect`, only if its index is that (0: absent).
+    /// Sets or removes an entry. With `expect`, the write only succeeds if the entry has that index (0: absent).
     pub(super) fn put(
         &mut self,
         key: &str,
@@ -61,7 +61,7 @@ impl Internal {
     }
 }
 
-/// Keys only: values may be secrets.
+/// Prints only the keys, because values may be secrets.
 impl fmt::Debug for Internal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.entries.keys()).finish()

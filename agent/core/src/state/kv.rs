@@ -63,7 +63,7 @@ impl Kv {
         let alive = self.range(prefix).map(|entry| entry.modify_index).max();
         let known = alive.unwrap_or(0).max(self.tombstones.under(prefix));
         if known == 0 {
-            // The tombstones may have been forgotten, but no deletion here was later than this.
+            // The prefix's tombstones may have been dropped, but no deletion is newer than the store's index.
             self.table.max(1)
         } else {
             known.max(self.tombstones.floor())
@@ -115,7 +115,7 @@ impl Kv {
     }
 }
 
-/// The number of entries only: values may be secrets.
+/// Prints only the number of entries and the index, because values may be secrets.
 impl fmt::Debug for Kv {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Kv")

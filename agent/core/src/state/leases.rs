@@ -19,12 +19,12 @@ impl State {
             return Reply::Refused(Refusal::NotAMember(node));
         };
         let same_boot = before.boot == Some(boot);
-        // A member that never held its lease has no process yet.
+        // A member that has never held its lease has no boot ID yet.
         let about_another = before.boot.is_some() && !same_boot;
         let (status, is_new) = (before.status, before.boot.is_none());
         let mut member = Member::clone(before);
         match event {
-            // A last renewal of the process that is leaving does not bring it back.
+            // A late renewal by the process that is leaving does not make the member alive again.
             LeaseEvent::Held if same_boot && member.status == MemberStatus::Leaving => {}
             LeaseEvent::Held => {
                 member.boot = Some(boot);
@@ -69,7 +69,7 @@ impl State {
         Reply::Done
     }
 
-    /// Returns how many there were.
+    /// Destroys the member's sessions that depend on `serfHealth`, and returns their number.
     fn destroy_lease_sessions(&mut self, member: &Member, changes: &mut Changes) -> u64 {
         let invalid: Vec<SessionId> = self
             .sessions
@@ -81,7 +81,7 @@ impl State {
         invalid.len() as u64
     }
 
-    /// Sets the check `serfHealth` of the member's node to what its lease says.
+    /// Updates the check `serfHealth` of the member's node from the member's status.
     pub(super) fn update_serf_health(&mut self, member: &Member, changes: &mut Changes) {
         let (status, output) = if member.status == MemberStatus::Alive {
             (CheckStatus::Passing, "Agent alive and reachable")

@@ -1,8 +1,8 @@
-//! Limits on what clients store, so that none can fill the servers' memory.
+//! Limits on what clients store, so that no client can fill the servers' memory.
 //!
-//! A command is refused if it needs more than is left. What needs no more than before always passes:
-//! deletions, unlocks, smaller values, however full the state is. So do the rows that agents write
-//! of their own nodes; each agent limits what its clients register there.
+//! A command is refused if it needs more space than is left. A command that needs no additional space, such as a
+//! deletion, an unlock or a smaller value, is always accepted. So are the rows that agents write for their own nodes,
+//! because each agent limits what its clients register there.
 
 use super::State;
 use super::changes::Changes;
@@ -21,7 +21,7 @@ pub(super) fn of_session(session: &Session) -> Amount {
     Amount::row(texts.into_iter().chain(checks).map(String::len))
 }
 
-/// Nodes and checks count with their bytes only.
+/// Nodes and checks count towards the limit on bytes, but not towards the limit on rows.
 pub(super) fn of_node(row: &NodeRow) -> Amount {
     let pairs = row.meta.iter().chain(&row.tagged_addresses);
     let pairs = pairs.map(|(key, value)| key.len() + value.len());
@@ -66,7 +66,7 @@ pub(super) fn of_check(row: &CheckRow) -> Amount {
 }
 
 impl State {
-    /// How much is stored now. A key counts while nobody may lock it.
+    /// Returns the current storage usage. Each active lock-delay counts as a key.
     #[must_use]
     pub fn stored(&self) -> Amounts {
         Amounts {
@@ -97,7 +97,7 @@ impl State {
         Reply::Done
     }
 
-    /// Why there is no room for a client's command.
+    /// Returns a refusal if a client's command would exceed a storage limit.
     #[must_use]
     pub fn over_limit(&self, op: &Op) -> Option<Refusal> {
         let (resource, more) = match op {

@@ -12,7 +12,7 @@ use crate::model::{Amount, ClusterTime};
 /// Consul's `session.MaxLockDelay`.
 const LONGEST: Duration = Duration::from_secs(60);
 
-/// In the cluster's time, so that they survive a change of leader.
+/// The active lock-delays. They are measured in cluster time, so that they survive a change of leader.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LockDelays {
     until: OrdMap<Arc<str>, ClusterTime>,

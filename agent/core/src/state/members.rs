@@ -38,7 +38,7 @@ impl Members {
         self.table.max(1)
     }
 
-    /// Another member than `id` with this name.
+    /// Returns the member with this name, unless its ID is `id`.
     pub(super) fn other_named(&self, name: &str, id: NodeId) -> Option<&Arc<Member>> {
         self.named(name).filter(|member| member.id != id)
     }
@@ -63,7 +63,7 @@ impl Members {
         changes.touch(Topic::Members);
     }
 
-    /// Sets a row without moving the index.
+    /// Sets a row without advancing the index.
     pub(super) fn put(&mut self, row: Arc<Member>) {
         self.drop_row(row.id);
         self.by_name.insert(row.name.as_str().into(), row.id);

@@ -110,7 +110,7 @@ impl State {
         }
     }
 
-    /// Idempotent.
+    /// Removes a member and records the event. Removing the same member again changes nothing.
     pub(super) fn remove_member(
         &mut self,
         id: NodeId,

@@ -1,9 +1,9 @@
 //! The replicated state: a pure function of the commands that raft committed.
 //!
-//! Replicas that applied the same commands are equal, bit for bit. So there is no clock, no
-//! randomness and no unordered map here: time and random values come inside the commands. A command
-//! that is refused, or that changes nothing, changes no index but the state's own. Indexes that
-//! readers see never decrease and are never 0. Clones are cheap: the maps share structure.
+//! Replicas that applied the same commands are identical, bit for bit. This module therefore uses no clock, no
+//! randomness and no unordered map: commands carry times and random values. A command that is refused or changes
+//! nothing advances only [`State::index`]. The indexes that readers see never decrease and are never 0. Clones are
+//! cheap, because the maps share structure.
 
 mod apply;
 mod catalog;
@@ -89,7 +89,7 @@ impl State {
         self.index
     }
 
-    /// The cluster's time: that of the last command, and never an earlier one (safety.md R9).
+    /// The cluster time of the last command. It never decreases (safety.md R9).
     #[must_use]
     pub fn time(&self) -> ClusterTime {
         self.time
@@ -111,7 +111,7 @@ impl State {
         &self.sessions
     }
 
-    /// Until when the lock-delay keeps everybody from the lock on `key`.
+    /// Returns the end of the lock-delay on `key`, if one is active. No session can lock the key until then.
     #[must_use]
     pub fn lock_delay(&self, key: &str) -> Option<ClusterTime> {
         self.lock_delays.until(key, self.time)
@@ -178,7 +178,7 @@ impl State {
         self.trust.tokens()
     }
 
-    /// Whether a token was revoked. Workers know that, too.
+    /// Whether a token was revoked. This information is also available on workers.
     #[must_use]
     pub fn is_revoked(&self, token: TokenId) -> bool {
         self.trust.revoked().contains(&token)
@@ -204,7 +204,7 @@ impl State {
     }
 }
 
-/// Counts and names only: values may be secrets.
+/// Omits the values of keys and internal entries, which may be secrets.
 impl fmt::Debug for State {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("State")

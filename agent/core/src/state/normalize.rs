@@ -1,4 +1,4 @@
-//! Names as they are compared: look-ups ignore case, as Consul's do; answers keep it.
+//! Normalizes names for comparison. As in Consul, lookups ignore case and responses preserve it.
 
 use std::borrow::Cow;
 use std::net::IpAddr;
@@ -13,7 +13,7 @@ pub(super) fn lowercase(name: &str) -> Cow<'_, str> {
     }
 }
 
-/// `::1` and `0:0::1` are one address, and so are the host names `Web` and `web`.
+/// Normalizes an address for comparison, so that `::1` equals `0:0::1`, and the host name `Web` equals `web`.
 pub(super) fn normalize_address(address: &str) -> Cow<'_, str> {
     match address.parse::<IpAddr>() {
         Ok(ip) => Cow::Owned(ip.to_string()),

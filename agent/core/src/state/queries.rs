@@ -10,7 +10,7 @@ use super::changes::Changes;
 use super::follow::Row;
 use crate::model::{PreparedQuery, QueryId, Refusal, Reply, SessionId, Topic};
 
-/// How many there may be, and how large each. So they need 4 MB at most.
+/// The maximum number of queries, and the maximum size of each in bytes. Together they need at most 4 MB.
 const MOST: usize = 1000;
 const LARGEST: usize = 4096;
 
@@ -26,7 +26,7 @@ impl Queries {
         self.rows.get(&id)
     }
 
-    /// All of them, by id.
+    /// Iterates over all queries, sorted by ID.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<PreparedQuery>> {
         self.rows.values()
     }
@@ -37,7 +37,8 @@ impl Queries {
         self.table.max(1)
     }
 
-    /// Without the index: workers run queries for DNS, and forward everything else.
+    /// Returns the queries for a worker's copy of the state. Workers need no index, because they only run queries for
+    /// DNS and forward all other requests.
     pub(super) fn public(&self) -> Self {
         Self {
             rows: self.rows.clone(),

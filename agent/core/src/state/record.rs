@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::State;
 use crate::model::{JsonVersion, Op};
 
-/// The format version of all records. A record that gets a newer one needs a version of its own.
+/// The format version of all records. A record type whose format changes will need a version of its own.
 const VERSION: JsonVersion = JsonVersion::FIRST;
 
 /// The key of an internal entry that holds a `T`, or the key prefix of several such entries.
@@ -133,7 +133,8 @@ fn decode_as<T: DeserializeOwned>(
     let found = serde_json::from_slice::<OnlyVersion>(bytes)
         .map_err(malformed)?
         .v;
-    // Loops read large records every few seconds, and only a conversion needs the costly tree of values.
+    // Parse the current version directly. Loops read large records every few seconds, and only a conversion needs the
+    // expensive `Value` tree.
     if found == version.number() {
         return serde_json::from_slice(bytes).map_err(malformed);
     }

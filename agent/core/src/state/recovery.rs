@@ -8,7 +8,7 @@ impl State {
     /// Begins an epoch at the index `first`: ends all sessions, removes the servers that are not kept, and
     /// applies `records`. `clock` is the time for the events.
     ///
-    /// Every key gets a new modify index, so that no client takes an index from before for a current one.
+    /// Every key gets a new modify index, so that no client mistakes an index of an earlier epoch for a current one.
     pub(crate) fn begin_epoch(
         &mut self,
         first: u64,

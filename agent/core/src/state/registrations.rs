@@ -47,8 +47,8 @@ impl State {
         })
     }
 
-    /// Removes a service if one is given, else a check if one is given, else the node. A member's
-    /// node stays as long as the member.
+    /// Removes a service if one is given, otherwise a check if one is given, otherwise the node. A member's node row is
+    /// kept until the member is removed.
     pub(super) fn deregister(
         &mut self,
         node: &str,
@@ -110,12 +110,12 @@ impl State {
         Reply::Done
     }
 
-    /// The check `serfHealth` of a member's node is set by its lease only.
+    /// Whether this is the check `serfHealth` of a member's node, which only the member's lease may change.
     fn is_lease_check(&self, node: &str, id: &str) -> bool {
         id.eq_ignore_ascii_case(SERF_HEALTH) && self.members.named(node).is_some()
     }
 
-    /// The service `consul` of a server's node is there as long as the server is a member.
+    /// Whether this is the service `consul` of a server's node, which exists as long as the server is a member.
     fn is_agent_service(&self, node: &str, id: &str) -> bool {
         let member = self.members.named(node);
         id.eq_ignore_ascii_case(AGENT_SERVICE)

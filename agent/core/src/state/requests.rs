@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::{BootId, NodeId, Refusal, Reply, RequestId};
 
-/// For how many processes of a node replies are stored. One runs at a time, but requests of earlier
-/// ones may still be under way, and random boot ids have no order.
+/// For how many agent processes of a node replies are stored. Only one process runs at a time, but requests of earlier
+/// ones may still be in flight, and random boot IDs do not show which process is the newest.
 const BOOTS: usize = 4;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,7 +17,7 @@ pub(super) struct Requests {
 /// The requests of one process.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Answered {
-    /// Index of its last command. The process with the lowest is forgotten first.
+    /// The index of the process's last command. The process with the lowest index is evicted first.
     last: u64,
     /// The process never retries requests up to this number; their replies are dropped.
     settled: u64,
@@ -35,7 +35,7 @@ impl Requests {
         answered.replies.get(&request.seq).cloned()
     }
 
-    /// Stores a reply, and drops those that the process has settled.
+    /// Stores a reply, and drops the replies to requests that the process will not retry.
     pub(super) fn store(&mut self, request: &RequestId, reply: Reply, index: u64) {
         let boots = self.nodes.entry(request.node).or_default();
         let answered = boots.entry(request.boot).or_default();

@@ -6,7 +6,7 @@ use super::changes::Changes;
 use crate::model::{KvOp, Refusal, Registration, Reply, Saved};
 
 impl State {
-    /// The keys, and the rows of nodes without an agent.
+    /// Returns the content of a snapshot: the KV entries, and the catalog rows of nodes without an agent.
     #[must_use]
     pub fn saved(&self) -> Saved {
         let nodes = self.catalog.nodes().filter(|node| node.owner.is_none());
@@ -31,7 +31,7 @@ impl State {
         }
     }
 
-    /// Locks are not restored, since their sessions are not.
+    /// Replaces the clients' data with a snapshot. Locks are not restored, because snapshots contain no sessions.
     pub(super) fn restore(&mut self, saved: &Saved, changes: &mut Changes) -> Reply {
         self.write_kv(
             &KvOp::DeletePrefix {

@@ -1,4 +1,4 @@
-//! A state under test, and short functions for commands.
+//! Test helpers: a wrapper around [`State`], and short constructors for commands and rows.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::collections::BTreeMap;
@@ -219,7 +219,7 @@ pub fn node(name: &str, address: &str) -> NodeRow {
     }
 }
 
-/// The node row that member `number` writes of itself.
+/// The node row that member `number` registers for itself.
 pub fn own_node(number: u128, name: &str) -> NodeRow {
     NodeRow {
         id: NodeId::from_u128(number),

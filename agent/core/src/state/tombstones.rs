@@ -1,5 +1,4 @@
-//! When keys were deleted, so that a blocking query on a prefix sees a larger index after a
-//! deletion.
+//! Tombstones record when keys were deleted, so that a blocking query on a prefix sees a larger index after a deletion.
 //!
 //! Consul drops tombstones after 15 minutes, after which an index may decrease. Here their number
 //! is limited, not their age: there are two generations, and when the older one is dropped, its
@@ -12,7 +11,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-/// How many tombstones a generation has: some hundred kilobytes.
+/// The number of tombstones in a generation, which takes a few hundred kilobytes.
 const GENERATION: usize = 4096;
 
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

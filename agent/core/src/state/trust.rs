@@ -12,8 +12,8 @@ use crate::model::{CaRow, Refusal, Reply, TokenId, TokenRow, Topic};
 pub(super) struct Trust {
     ca: Option<Arc<CaRow>>,
     tokens: OrdMap<TokenId, Arc<TokenRow>>,
-    /// Apart from the tokens, because workers know these, too: they must refuse the certificates that
-    /// were made with a revoked token.
+    /// The IDs of revoked tokens. They are stored separately, because workers need them too: a worker must refuse
+    /// certificates that were issued for a revoked token.
     revoked: OrdSet<TokenId>,
 }
 
@@ -33,12 +33,11 @@ impl Trust {
         self.tokens.get(&id)
     }
 
-    /// Which tokens were revoked.
     pub(super) fn revoked(&self) -> &OrdSet<TokenId> {
         &self.revoked
     }
 
-    /// What workers may know.
+    /// Returns the part that workers receive: only the IDs of revoked tokens.
     pub(super) fn public(&self) -> Self {
         Self {
             revoked: self.revoked.clone(),
@@ -46,7 +45,7 @@ impl Trust {
         }
     }
 
-    /// For a worker's copy, which has no tokens.
+    /// Updates the revoked IDs in a worker's copy of the state, which has no tokens.
     pub(super) fn set_revoked(&mut self, id: TokenId, revoked: bool) {
         if revoked {
             self.revoked.insert(id);

@@ -11,8 +11,7 @@ use crate::model::{
     KvEntry, KvOp, Op, Refusal, Reply, RowId, SessionId, TxnError, TxnOp, TxnOutcome, TxnResult,
 };
 
-/// How much the entries that a transaction reads may need, so that its answer fits a message between
-/// agents.
+/// The maximum total size of the entries that a transaction reads, so that its reply fits into one RPC message.
 const READ_LIMIT: u64 = 32 * 1024 * 1024;
 
 impl State {
@@ -119,7 +118,8 @@ impl State {
         Ok(entry.map(without_value).into_iter().collect())
     }
 
-    /// A command that is not conditional. It obeys the same limits as outside of transactions.
+    /// Applies a command with the same limits as outside a transaction. Returns an error if the command is refused, and
+    /// `false` if its condition does not hold.
     fn perform_or_fail(&mut self, op: &Op, changes: &mut Changes) -> Result<bool, String> {
         match self.perform(op, changes) {
             Reply::Refused(refusal) => Err(refusal.to_string()),
@@ -233,7 +233,7 @@ fn empty(key: &str) -> KvEntry {
     }
 }
 
-/// As Consul's errors name it.
+/// Names a row as Consul's error messages do.
 fn named(row: &RowId) -> String {
     match row {
         RowId::Node(name) => format!("node {name:?}"),

@@ -1,4 +1,4 @@
-//! The last events that clients fired.
+//! The most recent user events, which clients fire as with `consul event`.
 
 use std::sync::Arc;
 
@@ -8,14 +8,14 @@ use super::State;
 use super::changes::Changes;
 use crate::model::{Reply, Topic, UserEvent};
 
-/// As many as an agent of Consul remembers.
+/// The number of events that are kept. A Consul agent keeps the same number.
 const KEPT: usize = 256;
 
-/// By index.
+/// The user events by Raft index.
 pub(super) type UserEvents = OrdMap<u64, Arc<UserEvent>>;
 
 impl State {
-    /// What clients fired; the newest come last.
+    /// Iterates over the user events, oldest first.
     pub fn user_events(&self) -> impl DoubleEndedIterator<Item = &Arc<UserEvent>> {
         self.user_events.values()
     }

@@ -1,4 +1,4 @@
-//! What is wrong with keys only in view of others.
+//! Validation that involves more than one key of `swarmer.yaml`.
 
 use ipnet::IpNet;
 
@@ -41,7 +41,7 @@ impl Config {
         let given = |section: &str, name: &str| file.get(section)?.get(name);
         for (at, (section, name, port)) in ports.iter().enumerate() {
             for (other_section, other, _) in ports[..at].iter().filter(|(.., used)| used == port) {
-                // Reported at the later one that the file gives; the other may be a default.
+                // Report the conflict at the later key that the file sets. The other port may be a default.
                 let (field, other) = match given(section, name) {
                     Some(field) => (field, format!("{other_section}.{other}")),
                     None => match given(other_section, other) {
@@ -59,7 +59,7 @@ impl Config {
 }
 
 impl Timing {
-    /// Applies the multiplier to the stages that the file does not set.
+    /// Applies the multiplier to the timeouts that the file does not set.
     pub(super) fn with_scaled_defaults(mut self, section: &Field<'_>) -> Option<Self> {
         let stages = [
             ("lease", &mut self.lease),
@@ -74,7 +74,7 @@ impl Timing {
         Some(self)
     }
 
-    /// Each stage of silence is longer than the one before.
+    /// Checks that each timeout for an unreachable node is longer than the one before.
     pub(super) fn check(&self, section: &Field<'_>, errors: &mut Diagnostics) {
         let stages = [
             ("lease", self.lease),
@@ -89,7 +89,7 @@ impl Timing {
             if small < large {
                 continue;
             }
-            // Reported at the key that the file gives; at the second, if it gives both.
+            // Report the error at the key that the file sets, or at the second key if the file sets both.
             let (small, large) = (duration::format(small), duration::format(large));
             if let Some(field) = section.get(more) {
                 errors.wrong(&field, format!("more than timing.{less} ({small})"));

@@ -228,7 +228,7 @@ impl Config {
     pub fn parse(file_name: &str, text: &str) -> Result<Self, ConfigErrors> {
         let mut config = parse_file(file_name, text, Self::check)?;
         if let Storage::Filesystem(directory) = &mut config.registry.storage {
-            // The default is relative.
+            // The default directory is relative to `data_dir`.
             *directory = config.data_dir.join(&directory);
         }
         Ok(config)
@@ -286,7 +286,7 @@ impl Config {
 pub fn schema() -> Value {
     let mut schema =
         file_schema::<Config>("swarmer.yaml", "The configuration file of a Swarmer node.");
-    // As in `Config::check`.
+    // The keys that each role requires, as in `Config::check`.
     schema["if"] = json!({ "properties": { "role": { "const": "worker" } } });
     schema["then"] = json!({
         "required": ["join"],

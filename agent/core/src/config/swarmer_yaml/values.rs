@@ -1,4 +1,4 @@
-//! Values that only `swarmer.yaml` has.
+//! The value types and key definitions that only `swarmer.yaml` uses.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -91,7 +91,7 @@ pub enum LogFormat {
     Json,
 }
 
-/// Only servers need it: see `Config::check`.
+/// The key `expect`. Only servers require it, which `Config::check` enforces.
 pub(super) fn expect() -> Key<u32> {
     number(1, MAX_EXPECT).expected(EXPECT).or(0)
 }
@@ -117,7 +117,7 @@ pub(super) fn allowed_network() -> Key<IpNet> {
     })
 }
 
-/// A pool of networks for 254 containers each.
+/// The pool from which the Swarm allocates its networks, each with room for 254 containers.
 pub(super) fn address_pool() -> Key<Ipv4Net> {
     let expected = "a private IPv4 network like 10.128.0.0/9, with a prefix from /8 to /20";
     let schema = json!({ "type": "string", "pattern": "^[0-9.]+/[0-9]+$" });

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// One line on top of [`BASE`], and the whole message.
+/// Each case is a line to apply to [`BASE`], and the complete error message.
 const CASES: &[(&str, &str)] = &[
     (
         "listen: { rpc: banana }",
@@ -260,7 +260,7 @@ fn characters_that_look_like_others_are_found() {
         assert_eq!(errors[0], format!("swarmer.yaml{message}"), "{errors:?}");
         assert!(errors.len() > 1, "{errors:?}");
     }
-    // Elsewhere they are the user's own.
+    // On lines without an error, such characters are assumed to be intentional.
     let text = base_with(&["meta: { note: “a\u{a0}b” }", "name: a.b"]);
     assert_eq!(errors(&text).len(), 1);
 }
@@ -314,7 +314,7 @@ fn an_error_has_its_column_too() {
     );
 }
 
-/// The whole file, and the whole message.
+/// Each case is a complete file, and the complete error message.
 const SYNTAX: &[(&str, &str)] = &[
     ("", ":1:1: not valid YAML: the file is empty"),
     (

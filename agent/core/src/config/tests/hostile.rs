@@ -7,7 +7,8 @@ use proptest::prelude::*;
 use super::good::FULL;
 use super::*;
 
-/// In a debug build on a busy machine; the parser alone would take 12 s for one of them.
+/// The time limit for each file, which allows for a debug build on a busy machine. Without our limits, the YAML parser
+/// would take 12 s for one of the files.
 const SOON: Duration = Duration::from_secs(8);
 
 #[test]
@@ -128,7 +129,7 @@ proptest! {
         if let Err(errors) = parse(&with_typos(&full, &typos)) {
             prop_assert!(!errors.0.is_empty());
             let shown = errors.to_string();
-            // The mistake may have split it.
+            // The typo may have split the secret, so look for its parts.
             for part in ["q7ZkP", "Pw93m", "93mVt"] {
                 prop_assert!(!shown.contains(part), "{}", shown);
             }

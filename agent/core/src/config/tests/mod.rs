@@ -8,7 +8,7 @@ mod servers;
 
 use super::*;
 
-/// The smallest server.
+/// The smallest valid configuration of a server.
 const BASE: &str = "\
 stack: vagrant
 dc: dev
@@ -18,8 +18,8 @@ admin_network: 192.168.101.0/24
 token: s3cret-t0ken
 ";
 
-/// [`BASE`] with other lines: each replaces the one that starts with the same key, or comes last.
-/// `-key` takes one out.
+/// Returns [`BASE`] with `lines` applied. Each line replaces the line with the same key, or is appended. `-key` removes
+/// a line.
 fn base_with(lines: &[&str]) -> String {
     let mut text: Vec<String> = BASE.lines().map(str::to_owned).collect();
     for line in lines {

@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::good::FULL;
 use super::*;
 
-/// As much of JSON Schema as ours uses, without patterns.
+/// Validates `value` with the subset of JSON Schema that our schemas use. Patterns are not checked.
 pub(super) fn accepts(schema: &Value, value: &Value) -> bool {
     let Some(rules) = schema.as_object() else {
         return schema.as_bool().unwrap_or(true);

@@ -35,7 +35,7 @@ fn read(text: &str) -> Result<Servers, Vec<String>> {
     Servers::parse("servers.yml", text).map_err(texts)
 }
 
-/// [`BASE`] with another text in place of one of its own has these errors.
+/// Asserts that [`BASE`], with `old` replaced by `new`, has exactly the `expected` errors.
 #[track_caller]
 fn check_errors(old: &str, new: &str, expected: &[&str]) {
     assert!(BASE.contains(old), "{old}");
@@ -131,7 +131,7 @@ fn the_network_must_have_room_for_machines() {
     ];
     for (network, right) in cases {
         let message = format!(":3: admin_network: found \"{network}\", expected {right}");
-        // The addresses are not held against a network that is wrong itself.
+        // An invalid network must not cause further errors about the machines' addresses.
         check_errors("192.168.101.0/24", network, &[&message]);
     }
     assert!(read(&BASE.replace("101.0/24", "101.7/24")).is_ok());

@@ -43,7 +43,7 @@ impl Catalog {
             row.create_index = changes.index;
         }
         row.modify_index = changes.index;
-        // A member's sessions end later than its health (safety.md L1): see `State::lease`.
+        // A critical `serfHealth` does not end a member's sessions. They end later, in `State::lease` (safety.md L1).
         let of_lease = host.row.owner.is_some() && *id == *lowercase(SERF_HEALTH);
         if row.status == CheckStatus::Critical && !of_lease {
             changes.lose(Lost::Check {
@@ -67,7 +67,7 @@ impl Catalog {
         }
     }
 
-    /// Moves the indexes of reads that show this check.
+    /// Advances the indexes of the queries whose results include this check.
     fn bump_check(&mut self, node: &str, row: &CheckRow, changes: &mut Changes) {
         self.counters.checks = changes.index;
         changes.touch(Topic::Checks);

@@ -35,7 +35,7 @@ pub enum CatalogRow {
 type Push<'a> = dyn FnMut(CatalogRow) + 'a;
 
 impl Catalog {
-    /// What turns this catalog into `new`: removals, then rows, then indexes.
+    /// Passes the differences that turn this catalog into `new` to `push`: removals, then rows, then indexes.
     pub(in crate::state) fn delta(&self, new: &Self, push: &mut Push<'_>) {
         let hosts: Vec<_> = self.hosts.diff(&new.hosts).collect();
         for difference in &hosts {

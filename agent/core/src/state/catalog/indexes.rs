@@ -28,7 +28,7 @@ pub struct Counters {
 }
 
 impl Catalog {
-    /// Index of the last change of a node; at least 1, as all of these.
+    /// Index of the last change of a node. Like all of the catalog's indexes, it is at least 1.
     #[must_use]
     pub fn nodes_index(&self) -> u64 {
         self.counters.nodes.max(1)
@@ -46,9 +46,9 @@ impl Catalog {
         self.counters.checks.max(1)
     }
 
-    /// Index of the last change of a service's instances, of their checks, or of their nodes.
-    /// If there is no such service: when the last instance of any service was removed, so that a
-    /// blocking query sees it disappear and appear.
+    /// Index of the last change of a service's instances, of their checks, or of their nodes. For an unknown service,
+    /// it is the index at which any service last lost its final instance, so that a blocking query sees the service
+    /// disappear and appear.
     #[must_use]
     pub fn service_index(&self, name: &str) -> u64 {
         let counters = &self.counters;
@@ -60,8 +60,8 @@ impl Catalog {
         index.max(1)
     }
 
-    /// Index of the last change of a node's row or services; if there is no such node: of the last
-    /// removal of any node.
+    /// Index of the last change of a node's row or services. For an unknown node, it is the index of the last removal
+    /// of any node.
     #[must_use]
     pub fn node_index(&self, name: &str) -> u64 {
         let counters = &self.counters;

@@ -1,4 +1,4 @@
-//! An index from a text to a set.
+//! A secondary index that maps a string to a set of values.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use imbl::{OrdMap, OrdSet};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// Has no empty sets, so that equal contents are equal.
+/// Empty sets are removed, so that two lookups with the same contents compare equal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(bound = "T: Ord + Clone + Serialize + DeserializeOwned")]
 pub(super) struct Lookup<T: Ord + Clone> {

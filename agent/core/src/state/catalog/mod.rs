@@ -1,8 +1,7 @@
 //! The catalog: nodes, the service instances on them, the checks of both, and their indexes.
 //!
-//! `tables` keeps the look-up tables equal to the rows. A service exists as long as it has an
-//! instance. Names that differ only in case are the same. Who may write which row is checked in
-//! `state::registrations`.
+//! The module `tables` keeps the lookup tables consistent with the rows. A service exists as long as it has an
+//! instance. Names are case-insensitive. `state::registrations` checks who may write which row.
 
 mod checks;
 mod follow;
@@ -49,13 +48,13 @@ pub struct Instance {
 }
 
 impl Catalog {
-    /// Whether one is a clone of the other, and no row of either has changed since.
+    /// Whether one catalog is a clone of the other, and no row of either has changed since.
     #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
         self.hosts.ptr_eq(&other.hosts) && self.services.ptr_eq(&other.services)
     }
 
-    /// Ignores case.
+    /// Returns the node with this name, ignoring case.
     #[must_use]
     pub fn node(&self, name: &str) -> Option<&Arc<NodeRow>> {
         self.host(name).map(|host| &host.row)
@@ -97,7 +96,7 @@ impl Catalog {
         self.host(node)?.services.get(lowercase(id).as_ref())
     }
 
-    /// The instances with an address of their own that is this one.
+    /// Returns the instances whose own address is `address`. Instances that use their node's address are left out.
     pub fn services_by_address<'a>(
         &'a self,
         address: &str,

@@ -34,8 +34,8 @@ impl Catalog {
         }
     }
 
-    /// A node with the id of another one is that node under a new name: the old one is removed,
-    /// with all that was registered there.
+    /// Removes any other node that has the ID of `row`, with its services and checks. A known ID under a new name means
+    /// that the node was renamed.
     fn free_id(&mut self, row: &NodeRow, changes: &mut Changes) {
         let former = self.node_by_id(row.id).map(|former| former.name.clone());
         if let Some(former) = former.filter(|former| lowercase(former) != lowercase(&row.name)) {

@@ -9,15 +9,15 @@ use crate::state::changes::Changes;
 use crate::state::normalize::lowercase;
 
 impl Catalog {
-    /// A node row that belongs to a member is changed by that member only.
+    /// Writes all rows of a registration, or none. A member's node row is only changed by that member.
     pub(in crate::state) fn register(
         &mut self,
         rows: &Registration,
         changes: &mut Changes,
     ) -> Result<(), Refusal> {
         let host = self.host(&rows.node.name);
-        // Of rows with the same id only the last is written. Writing both would change the index
-        // every time that the same registration comes.
+        // If several rows have the same ID, only the last is written. Writing all of them would advance the index each
+        // time the same registration is repeated.
         let services = rows.services.iter().map(|row| (lowercase(&row.id), row));
         let services: BTreeMap<_, _> = services.collect();
         let checks = rows

@@ -1,5 +1,5 @@
-//! Puts and removes rows, and updates the look-up tables with them. Indexes and topics do not
-//! change here, so that commands and followed differences can share this.
+//! Inserts and removes rows, and keeps the lookup tables consistent with them. This module changes no Raft index and
+//! wakes no watcher, so it serves both for applying commands and for applying differences on workers.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::state::normalize::{lowercase, normalize_address};
 pub(super) struct Service {
     /// The name as it was first registered.
     pub(super) name: Arc<str>,
-    /// Index of the last change that reads of this service show.
+    /// Index of the last change that is visible in queries for this service.
     pub(super) index: u64,
     /// Node and id of each instance.
     pub(super) instances: OrdSet<(Arc<str>, Arc<str>)>,
@@ -69,7 +69,7 @@ impl Catalog {
             .insert(Arc::clone(&id), Arc::clone(&row));
         self.stored = self.stored.plus(of_service(&row));
         if let Some(before) = before {
-            // Not removed and added again: with its last instance, a service would lose its index.
+            // Keep the service if its name is unchanged. Removing its last instance would lose its index.
             if lowercase(&before.name) == lowercase(&row.name) {
                 self.unlink_address(&node, &id, &before);
             } else {

@@ -87,7 +87,7 @@ fn check_look_up_tables(catalog: &Catalog) {
 
 type Seen = (Vec<Arc<NodeRow>>, Vec<Arc<ServiceRow>>, Vec<Arc<CheckRow>>);
 
-/// What each blocking read of the catalog would return, with its index and what wakes it.
+/// Returns the index and the result of each blocking query on the catalog, by the topic that wakes the query.
 fn blocking_reads(catalog: &Catalog) -> BTreeMap<Topic, (u64, Seen)> {
     let nodes: Vec<_> = catalog.nodes().cloned().collect();
     let services: Vec<_> = catalog
@@ -130,7 +130,8 @@ fn blocking_reads(catalog: &Catalog) -> BTreeMap<Topic, (u64, Seen)> {
     readings
 }
 
-/// A node's topic wakes for its checks too, which its index does not count.
+/// Whether `topic` is a node whose checks changed. Such a change wakes the topic, but does not advance the node's
+/// index.
 fn only_checks_changed(before: &Catalog, after: &Catalog, topic: &Topic) -> bool {
     let Topic::Node(name) = topic else {
         return false;

@@ -24,7 +24,7 @@ fn a_wrong_length_is_an_error_and_takes_no_memory() {
     assert!(State::decode(&good).unwrap() == test.state);
     for at in 0..good.len() {
         let bad = [&good[..at], &HUGE, &good[at + 1..]].concat();
-        // Some of these bytes are no lengths: there any number is fine.
+        // Decoding may succeed: some of the replaced bytes are not lengths, and any number is valid there.
         let _ = State::decode(&bad);
     }
 }

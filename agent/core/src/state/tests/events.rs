@@ -1,4 +1,4 @@
-//! What `swarmer why` tells.
+//! The cluster events that `swarmer why` shows.
 
 use super::super::test_harness::{TestState, create, join, member, put, session};
 use crate::model::{
@@ -26,7 +26,7 @@ fn token(number: u8, role: Role, description: &str) -> Op {
     }))
 }
 
-/// From node 1.
+/// A request that node 1 received.
 fn request(seq: u64) -> Option<RequestId> {
     Some(RequestId {
         node: NodeId::from_u128(1),
@@ -41,14 +41,14 @@ impl TestState {
         self.state.events().iter().map(|event| &**event).collect()
     }
 
-    fn told(&self, about: &str) -> Vec<String> {
+    fn texts_about(&self, about: &str) -> Vec<String> {
         let events = self.state.events().about(about);
         events.iter().map(|event| event.summary().what).collect()
     }
 }
 
 #[test]
-fn a_silence_is_one_chain_until_the_node_is_back() {
+fn an_outage_is_one_chain_until_the_node_is_back() {
     let mut test = TestState::formed();
     assert!(test.events().is_empty(), "a new cluster has no history");
     test.does(create(session(1, "n3", &["serfHealth"])));
@@ -62,13 +62,13 @@ fn a_silence_is_one_chain_until_the_node_is_back() {
     }
     test.lease(2, 1, LeaseEvent::Lapsed);
     test.lease(3, 2, LeaseEvent::Held);
-    let told = [
+    let expected = [
         "n3 is unreachable",
         "n3 lost 1 of its sessions",
         "n3 is still unreachable",
         "n3 is back",
     ];
-    assert_eq!(test.told("N3"), told);
+    assert_eq!(test.texts_about("N3"), expected);
     let causes: Vec<_> = test.events().iter().map(|event| event.cause).collect();
     let steps = [None, Some(first), Some(first + 2), None, Some(first + 4)];
     assert_eq!(causes, steps);
@@ -147,7 +147,7 @@ fn events_are_bounded_in_number_and_size_and_none_crowds_out_the_others() {
         test.lease(2, number, LeaseEvent::Held);
     }
     assert_eq!(test.events().len(), 1001);
-    assert_eq!(test.told("n1"), ["the first"]);
+    assert_eq!(test.texts_about("n1"), ["the first"]);
     for number in 0..6000 {
         test.does(report(about(number), &"ä".repeat(1000)));
     }

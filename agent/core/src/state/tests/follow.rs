@@ -1,4 +1,4 @@
-//! Following: a worker's copy is the public part of the state, whatever happened in between.
+//! A worker that applies differences ends up with the public part of the state, after any sequence of commands.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use crate::model::Topic;
 use crate::state::State;
 use crate::state::follow::Row;
 
-/// Follows from `old` to `new` over the wire.
+/// Applies the differences between `old` and `new` to a worker's copy of `old`, after a round trip through postcard.
 fn followed(old: &State, new: &State) -> (State, Vec<Topic>) {
     let rows = State::delta(old, new);
     let wire = postcard::to_stdvec(&rows).unwrap();
@@ -77,7 +77,7 @@ proptest! {
         for ((topic, was), (_, is)) in seen(&old).into_iter().zip(seen(&test.state)) {
             prop_assert!(was == is || woken.contains(&topic), "{topic:?} slept");
         }
-        // After an older snapshot was installed, followers go back, too.
+        // After an older snapshot was installed, workers must roll back too.
         prop_assert_eq!(followed(&test.state, &old).0, old.public());
         prop_assert!(State::delta(&copy, &test.state).is_empty());
     }
@@ -109,8 +109,8 @@ fn followers_receive_no_secret() {
     let blank = State::default();
     let wire = postcard::to_stdvec(&State::delta(&blank, &test.state)).unwrap();
     for secret in [&b"hunter2"[..], b"sealed-ca-key", b"hush", b"lock"] {
-        let told = wire.windows(secret.len()).any(|window| window == secret);
-        assert!(!told, "{:?}", String::from_utf8_lossy(secret));
+        let is_sent = wire.windows(secret.len()).any(|window| window == secret);
+        assert!(!is_sent, "{:?}", String::from_utf8_lossy(secret));
     }
     let public = test.state.public();
     assert!(public.kv().is_empty() && public.ca().is_none());

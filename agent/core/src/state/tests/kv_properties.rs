@@ -19,7 +19,7 @@ fn id() -> impl Strategy<Value = SessionId> {
     (1..4_u128).prop_map(SessionId::from_u128)
 }
 
-/// `None`, a number that may fit, or 0.
+/// A check-and-set index: `None`, 0, or a number that may match a key's modify index.
 fn cas() -> impl Strategy<Value = Option<u64>> {
     prop_oneof![3 => Just(None), 1 => Just(Some(0)), 3 => (5..40_u64).prop_map(Some)]
 }

@@ -1,4 +1,4 @@
-//! What clients can't fill, and what always passes.
+//! Storage limits: which commands a full state refuses, and which it always accepts.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -126,7 +126,7 @@ fn a_deleted_key_counts_while_nobody_may_lock_it() {
     assert_eq!(test.does(put("b", "v")), Reply::Bool(true));
 }
 
-/// The same as [`State::stored`], from the rows.
+/// Computes the equivalent of [`State::stored`] by adding up the rows.
 fn counted(state: &State) -> Amounts {
     let sum =
         |amounts: &mut dyn Iterator<Item = Amount>| amounts.fold(Amount::default(), Amount::plus);
@@ -154,7 +154,7 @@ proptest! {
         let mut test = TestState::formed();
         for op in ops {
             test.does(op.clone());
-            // Until the lock-delays are over.
+            // Let the lock-delays expire, because `counted` does not include them.
             let mut later = test.clone();
             later.time += 60_000;
             later.does(Op::Tick);

@@ -246,7 +246,7 @@ fn t8_a_worker_never_gets_a_servers_address() {
     };
     let text = refused(&test.does(join(at(4, Role::Worker, 1))));
     assert!(text.contains("10.0.0.1 belongs to server n1"), "{text}");
-    // Machines that were given one another's addresses.
+    // A server may take a worker's address, as happens when machines are given each other's addresses.
     assert_eq!(test.does(join(at(4, Role::Worker, 4))), Reply::Done);
     assert_eq!(test.does(join(at(5, Role::Server, 4))), Reply::Done);
 }

@@ -1,4 +1,4 @@
-//! Random commands over a small test, so that they meet.
+//! Generates random commands. They use only a few names and IDs, so that they often affect the same rows.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -16,7 +16,7 @@ pub(super) const NODES: [&str; 6] = ["n1", "n2", "n4", "ext", "EXT", "far"];
 pub(super) const SERVICES: [&str; 4] = ["web", "Web", "db", "consul"];
 
 const CHECKS: [&str; 4] = ["up", "disk", "UP", "serfHealth"];
-/// The only one.
+/// The only token that the generated commands use.
 pub(super) const TOKEN: TokenId = TokenId([7; 8]);
 const EVENTS: [LeaseEvent; 5] = [
     LeaseEvent::Held,
@@ -153,7 +153,7 @@ pub(super) fn any_op() -> impl Strategy<Value = Op> {
     ]
 }
 
-/// So many cases; a test run writes nothing to the tree.
+/// A proptest configuration that runs `cases` cases, and writes no failure files into the source tree.
 pub(super) fn quiet(cases: u32) -> ProptestConfig {
     ProptestConfig {
         cases,
@@ -162,7 +162,7 @@ pub(super) fn quiet(cases: u32) -> ProptestConfig {
     }
 }
 
-/// A script of commands.
+/// A random sequence of fewer than `length` commands.
 pub(super) fn script(length: usize) -> impl Strategy<Value = Vec<Op>> {
     proptest::collection::vec(any_op(), 1..length)
 }

@@ -169,7 +169,7 @@ impl Reference {
         self.events.last().map_or(1, |(index, _)| *index)
     }
 
-    /// The last thing that ever happened under `prefix`, or around it.
+    /// Returns the index of the last change under `prefix`, including the deletion of a tree that contains `prefix`.
     pub(super) fn prefix_index(&self, prefix: &str) -> u64 {
         let seen = self.events.iter().rev().find(|(_, event)| match event {
             Event::Key(key) => key.starts_with(prefix),

@@ -1,4 +1,4 @@
-//! A request takes effect once, however often it comes (safety.md R8).
+//! A request takes effect only once, however often it is retried (safety.md R8).
 
 use super::super::test_harness::{TestState, create, init, put, put_if, session};
 use crate::model::{BootId, LeaseEvent, NodeId, Op, Refusal, RemovalReason, Reply, RequestId};
