@@ -1,9 +1,8 @@
-//! How fast the raft log takes entries: waiting writers with entries of about 300 bytes.
+//! Measures the Raft log's throughput, with concurrent writers that each wait for their entry of about 300 bytes.
 //! `cargo bench -p swarmer-cluster --bench log_storage [-- DIR]`; DIR must be on a real disk.
 //!
-//! Prints fsyncs and entries a second, bytes given to the disk for a byte of payload, and the
-//! time in which a log of 100,000 entries opens. `docs/internals/decisions/0001-log-storage.md` has the
-//! figures that the choice was made by.
+//! Prints fsyncs and entries per second, bytes written to disk per byte of payload, and the time to open a log of
+//! 100,000 entries. `docs/internals/decisions/0001-log-storage.md` has the figures behind the design.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods)]
 
 use std::path::{Path, PathBuf};
@@ -56,7 +55,7 @@ async fn append(log: &Mutex<(LogStore, u64)>) {
     flushed.await.unwrap().unwrap();
 }
 
-/// A line such as `VmRSS:  123 kB` of a file about this process.
+/// Reads the number from a line such as `VmRSS:  123 kB` in a file under `/proc/self`.
 fn of_this_process(file: &str, label: &str) -> u64 {
     let text = std::fs::read_to_string(Path::new("/proc/self").join(file)).unwrap();
     let line = text.lines().find_map(|line| line.strip_prefix(label));

@@ -1,5 +1,5 @@
-//! What a node knows of itself before it has joined a cluster: facts only, which never change while
-//! the agent runs.
+//! This node's identity and settings. They are known before the node joins a cluster, and never change while the agent
+//! runs.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -22,11 +22,11 @@ pub struct LocalNode {
     pub role: Role,
     pub stack: Name,
     pub dc: Name,
-    /// How many servers found the cluster.
+    /// The number of servers that bootstrap the cluster.
     pub expect: u32,
     pub address: IpAddr,
     pub ports: Ports,
-    /// Its metadata in the catalog.
+    /// The node's metadata in the catalog.
     pub meta: BTreeMap<String, String>,
     pub timing: Timing,
     /// The lifetime of certificates.
@@ -39,7 +39,7 @@ impl LocalNode {
         SocketAddr::new(self.address, self.ports.rpc)
     }
 
-    /// The member that it is or wants to be.
+    /// Builds this node's member record, also before the node has joined.
     #[must_use]
     pub fn member(&self) -> Member {
         Member {
@@ -56,7 +56,7 @@ impl LocalNode {
         }
     }
 
-    /// Its row in the catalog.
+    /// Builds this node's row in the catalog.
     #[must_use]
     pub fn catalog_row(&self) -> NodeRow {
         NodeRow {
@@ -75,7 +75,7 @@ impl LocalNode {
 #[cfg(any(test, feature = "test-support"))]
 #[allow(clippy::unwrap_used)]
 impl LocalNode {
-    /// The node of `member`, with the timing of a test.
+    /// Builds a node for `member`, with short timeouts for tests.
     pub fn of(member: &Member) -> std::sync::Arc<Self> {
         std::sync::Arc::new(Self {
             id: member.id,
@@ -100,7 +100,7 @@ impl LocalNode {
     }
 }
 
-/// The boot ID changes when the machine boots, but not when the agent restarts.
+/// Returns the kernel's boot ID, which changes when the machine boots, but not when the agent restarts.
 pub fn boot_id() -> String {
     let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id");
     id.map(|id| id.trim().to_owned()).unwrap_or_default()

@@ -22,7 +22,7 @@ pub enum UpgradeError {
     Record(#[from] RecordError),
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// These members could not read what is written afterwards.
+    /// These members have an older version, and could not read the new formats.
     #[error(
         "cannot finish the upgrade, because nodes with an older version would stop working: first upgrade or remove {}",
         .0.join(", ")
@@ -96,7 +96,7 @@ pub async fn finish(store: &Store, requester: Requester) -> Result<Readers, Upgr
     Ok(readers)
 }
 
-/// Stops admitting nodes that are older than `version`. Fails if a member is.
+/// Stops admitting nodes that are older than `version`. Fails if a current member is older.
 pub async fn admit_only(
     store: &Store,
     requester: Requester,
@@ -156,15 +156,15 @@ pub async fn keep_roll(
     store: &Store,
     requester: Requester,
     index: u64,
-    roll: &RollingUpgrade,
+    next: &RollingUpgrade,
 ) -> Result<u64, UpgradeError> {
     // An older CLI cannot see an in-place upgrade, and would take a second node down.
     let (in_place, _) = IN_PLACE.read(&store.state())?;
-    if !roll.in_place && in_place.is_some_and(|other| other.state != UpgradeState::Ended) {
+    if !next.in_place && in_place.is_some_and(|other| other.state != UpgradeState::Ended) {
         return Err(UpgradeError::InPlaceUnfinished);
     }
-    let record = if roll.in_place { IN_PLACE } else { ROLL };
-    let (value, op) = (record.encode(roll)?, record.put(Some(roll), Some(index))?);
+    let record = if next.in_place { IN_PLACE } else { ROLL };
+    let (value, op) = (record.encode(next)?, record.put(Some(next), Some(index))?);
     store.write_for(requester, op).await?;
     match store.state().internal(&record.key()) {
         Some((bytes, index)) if *bytes == value => Ok(index),
@@ -172,13 +172,13 @@ pub async fn keep_roll(
     }
 }
 
-/// The services' fields before the last upgrade.
+/// Returns which fields each service had before the last upgrade, without their values.
 pub async fn settings(store: &Store) -> Result<Option<Settings>, UpgradeError> {
     store.linearize().await?;
     Ok(SETTINGS.read(&store.state())?.0)
 }
 
-/// Replaces the services' fields. Only the command that starts an upgrade calls this.
+/// Replaces the record of the services' fields. Only the command that starts an upgrade calls this.
 pub async fn keep_settings(
     store: &Store,
     requester: Requester,
@@ -189,7 +189,7 @@ pub async fn keep_settings(
     Ok(())
 }
 
-/// Refuses a node whose program could not read what the others write.
+/// Refuses a node whose version could not read the formats that the other nodes write.
 pub fn admit(state: &State, member: &Member) -> Result<(), String> {
     let read = READERS.read_or_default(state);
     let (readers, _) = read.map_err(|error| error.to_string())?;

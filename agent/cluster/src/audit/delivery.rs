@@ -18,14 +18,14 @@ const FILE: &str = "audit-backlog.json";
 const FILE_VERSION: JsonVersion = JsonVersion::FIRST;
 /// How often key writes and refused requests are stored.
 const SUMMARY_INTERVAL: Duration = Duration::from_secs(30);
-/// The pause between writes, so that a burst of changes shares one.
+/// The pause between writes, so that a burst of changes is stored in one write.
 const REST: Duration = Duration::from_millis(500);
 const RETRY: Duration = Duration::from_secs(2);
 /// The pause after another node has written the same segment first.
 const CONFLICT_PAUSE: Duration = Duration::from_millis(50);
-/// For one batch.
+/// The timeout for storing one batch.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
-/// For the whole backlog, when the agent stops.
+/// The timeout for storing the whole backlog when the agent stops.
 const STOP_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Debug, thiserror::Error)]
@@ -43,7 +43,7 @@ pub enum DeliveryError {
 /// The content of [`FILE`].
 #[derive(Serialize, Deserialize)]
 struct Saved {
-    /// A node that has left may join another cluster with the same data directory, and a new ID.
+    /// The backlog's owner. A node that has left may join another cluster with the same data directory and a new ID.
     node: NodeId,
     backlog: Backlog,
 }
@@ -53,7 +53,7 @@ pub struct Delivery {
     recorder: Arc<Recorder>,
     disk: DataDir,
     next_summary: Instant,
-    /// What the file contains.
+    /// The backlog that is currently saved in [`FILE`].
     saved: Backlog,
 }
 
@@ -103,7 +103,7 @@ impl Delivery {
                 .for_each(|class| backlog.close(class));
         };
         let next_batch = || backlog.lock().next_batch();
-        // The first pass may only store what an earlier round has left.
+        // If an earlier round left entries behind, the first pass may store only those, so a second pass follows.
         for _ in 0..1 + usize::from(next_batch().is_some()) {
             close();
             while let Some((class, entries)) = next_batch() {
@@ -167,7 +167,7 @@ impl Round for Delivery {
     }
 }
 
-/// Whether there is a leader, and a worker can send its entries to any server.
+/// Whether entries can be stored now: there is a leader and, on a worker, every server accepts audit entries.
 fn is_possible(store: &Store) -> bool {
     store.contact().leader.is_some()
         && (store.is_replica() || servers_accept_entries(&store.state()))

@@ -32,8 +32,8 @@ pub struct Client {
     pub address: Option<IpAddr>,
 }
 
-/// A request in progress. It is recorded when this value is dropped, so also if the client disconnects.
-/// It is empty for reads, of which thousands may be waiting.
+/// A request in progress. Dropping this value records the request, so it is recorded even if the client disconnects.
+/// The value is empty for reads, because thousands of them may be waiting.
 pub struct Recording(Option<Box<(Arc<Recorder>, Entry)>>);
 
 impl Recorder {
@@ -111,7 +111,7 @@ impl Drop for Recording {
     }
 }
 
-/// The client that showed `certificate` in a TLS handshake, which has verified the CA's signature.
+/// Identifies the client that presented `certificate`. The TLS handshake has already verified the CA's signature.
 pub fn certificate_holder(certificate: Option<&[u8]>, address: IpAddr) -> Client {
     let certificate = certificate.map(CertificateDer::from);
     let identity = certificate.and_then(|der| PeerIdentity::from_der(&der).ok());

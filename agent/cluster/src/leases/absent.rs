@@ -26,7 +26,7 @@ pub(super) async fn remove(context: &LeaderContext, overdue: &[NodeId]) -> Resul
             .filter(|id| removed.iter().all(|one| one.id != **id)),
     );
     absent.prune(&state);
-    // A node that died while it was leaving was meant to go.
+    // A node that died while it was leaving is not recorded as absent, because its removal was intended.
     for member in removed
         .iter()
         .filter(|one| one.status == MemberStatus::Failed)

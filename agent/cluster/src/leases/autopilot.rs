@@ -16,7 +16,7 @@ use crate::raft::types::Peer;
 use crate::store::Watch;
 
 const TICK: Duration = Duration::from_millis(500);
-/// A membership change is given up after this long, and decided again.
+/// The timeout for a membership change. After a timeout, the next round decides again.
 const CHANGE: Duration = Duration::from_secs(10);
 
 struct Autopilot {

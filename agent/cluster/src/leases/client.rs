@@ -1,5 +1,5 @@
-//! Keeps this node's lease: renews it on a stream to the leader, or to a server that passes it on.
-//! If that server does not answer in time, the renewal goes through another one.
+//! Renews this node's lease on a stream to the leader, or to a server that forwards the renewals. If that server does
+//! not answer in time, the renewal goes through another server.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,14 +18,15 @@ use swarmer_core::model::{BootId, NodeId};
 use swarmer_runtime::rpc::FrameStream;
 use swarmer_runtime::task::{Backoff, Shutdown, clock};
 
-/// Renewals during one lease, and the longest time between two: a multiple of the time for which
-/// servers gather them.
+/// The number of renewals per lease period. `LONGEST_PAUSE` caps the time between two renewals, and is a multiple of
+/// the interval in which servers batch them.
 const RENEWALS: u32 = 3;
 const LONGEST_PAUSE: Duration = Duration::from_millis(650);
-/// A renewal is sent through another server if it takes twice as long as the previous one, and longer than this part
-/// of the lease.
+/// A renewal is sent through another server if it takes twice as long as the previous one, and longer than the lease
+/// divided by this number.
 const PATIENCE: u32 = 6;
-/// Without a leader each server that was tried leaves a stream, which it ends after a lease.
+/// The limit for `Attempts::replaced`. Without a leader, each attempt leaves a stream open, which its server closes
+/// after one lease period.
 const MOST_REPLACED: usize = 6;
 
 pub struct LeaseClient {
@@ -34,7 +35,7 @@ pub struct LeaseClient {
     pub lease: Duration,
     pub leader: Arc<LeaderClient>,
     pub peers: Arc<Peers>,
-    /// On a server: for when it leads itself.
+    /// Set on servers. The leader renews its own lease directly through this value.
     pub keeper: Option<Arc<LeaseKeeper>>,
     pub report: Arc<Report>,
     /// Begins when this machine shuts down.
@@ -48,14 +49,14 @@ enum Ended {
     DuplicateProcess(BootId),
 }
 
-/// Shared by successive streams.
+/// The retry state that successive streams share.
 struct Attempts {
     number: u64,
     backoff: Backoff,
     /// How long to wait for an answer, or for a connection, before trying the next server.
     patience: Duration,
-    /// Streams whose server did not answer in time. If they were closed before a newer one has
-    /// renewed the lease, that would look like a failure of this node (L3).
+    /// Streams whose server did not answer in time. They stay open until a newer stream has renewed the lease, because
+    /// the leader would take a closed stream for a failure of this node (L3).
     replaced: Vec<FrameStream>,
 }
 
@@ -72,14 +73,13 @@ impl Attempts {
 struct Path {
     server: NodeId,
     stream: FrameStream,
-    /// The version of the status report that was sent on it.
+    /// The version of the status report that was last sent on this stream.
     reported: u64,
 }
 
 impl LeaseClient {
-    /// Runs until the shutdown. At its end the leader is told that the agent restarts, so that the
-    /// node keeps its lease for a moment. If the machine shuts down, the lease ends as soon as that is
-    /// known (L2).
+    /// Renews the lease until the shutdown. Then the agent notifies the leader that it is restarting, so that the node
+    /// keeps its lease for a moment. If the machine shuts down, the lease ends as soon as the agent learns of it (L2).
     pub async fn run(self, shutdown: Shutdown) {
         let backoff = Backoff::new(Duration::from_millis(20), self.lease / 2);
         let mut attempts = Attempts {
@@ -91,7 +91,7 @@ impl LeaseClient {
         while !shutdown.is_begun() {
             attempts.number += 1;
             let over = match self.next_server(attempts.number, &[]) {
-                Target::ThisServer(keeper) => self.local(&keeper, &mut attempts, &shutdown).await,
+                Target::ThisServer(server) => self.local(&server, &mut attempts, &shutdown).await,
                 Target::Server(node, address) => {
                     let epoch_ended = self.leader.epoch_ended();
                     tokio::select! {
@@ -120,25 +120,25 @@ impl LeaseClient {
     fn is_suspended(&self) -> bool {
         self.keeper
             .as_ref()
-            .is_some_and(|keeper| keeper.raft.is_suspended())
+            .is_some_and(|server| server.raft.is_suspended())
     }
 
-    /// Where to renew now, besides the servers that were `tried`.
+    /// Chooses the server for the next renewal, skipping the servers in `tried`.
     fn next_server(&self, number: u64, tried: &[NodeId]) -> Target {
         if self.is_suspended() {
             return Target::None;
         }
-        // A survivor's old voters need not include the server that has recovered the cluster.
-        let keeper = self.keeper.as_ref();
-        if let Some(keeper) = keeper.filter(|keeper| !keeper.store.is_before_epoch()) {
-            let view = keeper.raft.view();
+        // After a recovery, a surviving server's old voters may not include the server that recovered the cluster.
+        let server = self.keeper.as_ref();
+        if let Some(server) = server.filter(|server| !server.store.is_before_epoch()) {
+            let view = server.raft.view();
             // Before a new cluster has started no founder can grant a lease, and every TLS
             // handshake delays the first election.
-            if view.voters.contains(&self.node) && keeper.store.state().cluster().is_none() {
+            if view.voters.contains(&self.node) && server.store.state().cluster().is_none() {
                 return Target::None;
             }
             if view.leader == Some(self.node) {
-                return Target::ThisServer(Arc::clone(keeper));
+                return Target::ThisServer(Arc::clone(server));
             }
             if !view.voters.is_empty() {
                 return self.leader_or_other(&view, number, tried);
@@ -151,8 +151,8 @@ impl LeaseClient {
         other.map_or(Target::None, |(node, at)| Target::Server(node, at))
     }
 
-    /// The leader itself, and every fourth time another server, in case the link to the leader is
-    /// cut. While there is no leader, another server waits for it.
+    /// Chooses the leader, but another server on every fourth attempt, in case the link to the leader is cut. While
+    /// there is no leader, chooses another server, which waits for the election.
     fn leader_or_other(&self, view: &RaftView, number: u64, tried: &[NodeId]) -> Target {
         let leader = view.leader.filter(|leader| !tried.contains(leader));
         let others = view.voters.iter().copied();
@@ -171,12 +171,12 @@ impl LeaseClient {
 
     async fn local(
         &self,
-        keeper: &LeaseKeeper,
+        server: &LeaseKeeper,
         attempts: &mut Attempts,
         shutdown: &Shutdown,
     ) -> Ended {
         let (mut sent, number) = (0, attempts.number);
-        while keeper.raft.is_leader() && !self.is_suspended() {
+        while server.raft.is_leader() && !self.is_suspended() {
             let begun = clock::now();
             let pause = self.pause();
             let (report, version) = self.report.since(sent);
@@ -187,7 +187,7 @@ impl LeaseClient {
                 number,
                 report,
             };
-            match keeper.handle(node, update).await {
+            match server.handle(node, update).await {
                 Some(LeaseReply::Renewed) => {
                     sent = version;
                     self.renewed(begun, attempts);
@@ -202,11 +202,11 @@ impl LeaseClient {
                 biased;
                 () = self.machine_stop.begun() => {
                     let closed = LeaseUpdate::Closed { node, boot, number };
-                    keeper.handle(node, closed).await;
+                    server.handle(node, closed).await;
                     return Ended::Stop;
                 }
                 () = shutdown.begun() => {
-                    self.announce_restart(keeper, number + 1).await;
+                    self.announce_restart(server, number + 1).await;
                     return Ended::Stop;
                 }
                 () = pause => {}
@@ -225,7 +225,7 @@ impl LeaseClient {
             self.leader.avoid(server.0);
             return Ended::TryNext;
         };
-        // A working stream is kept, whoever leads: the server finds the leader.
+        // Keep a working stream when the leader changes, because the server forwards to the current leader.
         loop {
             if self.is_suspended() {
                 return Ended::TryNext;
@@ -272,8 +272,8 @@ impl LeaseClient {
         }
     }
 
-    /// Renews the lease on `path`. If no answer comes in time, `path` becomes a stream to another
-    /// server, and the lease is renewed there. `None`: the stream has ended, or this server leads.
+    /// Renews the lease on `path`. If no answer comes in time, replaces `path` with a stream to another server and
+    /// renews there. Returns `None` if the stream has ended, or if this server is now the leader.
     async fn renew(&self, path: &mut Path, attempts: &mut Attempts) -> Option<LeaseReply> {
         loop {
             let begun = clock::now();
@@ -288,19 +288,19 @@ impl LeaseClient {
                 }
                 other = self.connect_to_another(path.server, attempts) => other?,
             };
-            let silent = std::mem::replace(path, other);
+            let stalled = std::mem::replace(path, other);
             tracing::debug!(
-                from = %silent.server, to = %path.server,
+                from = %stalled.server, to = %path.server,
                 "no answer to a lease renewal; renewing through another server"
             );
-            attempts.replace(silent.stream);
+            attempts.replace(stalled.stream);
         }
     }
 
-    /// Connects to another server if `silent` does not answer for a part of the lease, and to a
-    /// third if that takes long, too. `None`: this server leads.
-    async fn connect_to_another(&self, silent: NodeId, attempts: &mut Attempts) -> Option<Path> {
-        let mut tried = vec![silent];
+    /// Waits for `attempts.patience`, then connects to a server other than `stalled`. Tries further servers while
+    /// connecting is slow too. Returns `None` if this server is now the leader.
+    async fn connect_to_another(&self, stalled: NodeId, attempts: &mut Attempts) -> Option<Path> {
+        let mut tried = vec![stalled];
         let mut connecting = FuturesUnordered::new();
         loop {
             tokio::select! {
@@ -308,7 +308,7 @@ impl LeaseClient {
                 () = tokio::time::sleep(attempts.patience) => {}
             }
             attempts.patience = self.lease.min(attempts.patience * 2);
-            self.leader.avoid(silent);
+            self.leader.avoid(stalled);
             attempts.number += 1;
             match self.next_server(attempts.number, &tried) {
                 Target::ThisServer(_) => return None,
@@ -321,7 +321,7 @@ impl LeaseClient {
         }
     }
 
-    /// The leader has renewed the lease. `begun`: when it was asked to.
+    /// Records that the leader has renewed the lease. `begun` is when the renewal was requested.
     fn renewed(&self, begun: Instant, attempts: &mut Attempts) {
         attempts.backoff.reset();
         attempts.patience = (begun.elapsed() * 2).clamp(self.lease / PATIENCE, self.lease * 2 / 3);
@@ -329,17 +329,17 @@ impl LeaseClient {
         self.leader.confirmed(begun);
     }
 
-    /// Ends when the next renewal is due. It starts before this one is sent, so a slow answer delays nothing.
+    /// Returns a timer for the next renewal. Start it before sending a renewal, so that a slow answer adds no delay.
     fn pause(&self) -> tokio::time::Sleep {
         tokio::time::sleep(clock::until_beat(
             (self.lease / RENEWALS).min(LONGEST_PAUSE),
         ))
     }
 
-    /// A leader that stops has transferred its leadership and does not know the next leader yet.
-    /// Any other server passes the message on.
-    async fn announce_restart(&self, keeper: &LeaseKeeper, number: u64) {
-        let voters = keeper.raft.view().voters;
+    /// Announces this agent's restart through another server, which forwards the message. A stopping leader has
+    /// transferred its leadership, and does not know the next leader yet.
+    async fn announce_restart(&self, server: &LeaseKeeper, number: u64) {
+        let voters = server.raft.view().voters;
         for other in voters.into_iter().filter(|id| *id != self.node) {
             let Some(address) = self.leader.address_of(other) else {
                 continue;

@@ -26,8 +26,8 @@ struct Leases {
     context: LeaderContext,
     timing: Timing,
     view: ViewWatch,
-    /// The last term whose election has its event.
-    told: Option<u64>,
+    /// The last term for which an election event was recorded.
+    recorded: Option<u64>,
     next_reap: Instant,
 }
 
@@ -37,7 +37,7 @@ pub async fn run(context: LeaderContext, timing: Timing, shutdown: Shutdown) {
         context,
         timing,
         view,
-        told: None,
+        recorded: None,
         next_reap: clock::now(),
     };
     let tick = TICK.min(timing.lease / ROUNDS_IN_A_LEASE);
@@ -60,11 +60,11 @@ impl Round for Leases {
 }
 
 impl Leases {
-    /// Adds an event about this term's election, once. Returns the term that has one.
-    async fn tell_election(&self, state: &State) -> Option<u64> {
+    /// Records an event about this term's election, once. Returns the last term whose event is recorded.
+    async fn record_election(&self, state: &State) -> Option<u64> {
         let (context, term) = (&self.context, self.context.raft.leading());
-        if term == self.told || term.is_none() || state.cluster().is_none() {
-            return self.told;
+        if term == self.recorded || term.is_none() || state.cluster().is_none() {
+            return self.recorded;
         }
         let name = state.name_of(context.raft.id());
         let before = context.memory.led_before().map(|(node, silence)| {
@@ -78,7 +78,7 @@ impl Leases {
             cause: None,
         };
         match context.propose(Op::Event(event.into())).await {
-            Err(error) if error.is_known() => self.told,
+            Err(error) if error.is_known() => self.recorded,
             _ => term,
         }
     }
@@ -136,8 +136,8 @@ impl Leases {
                 .with_table(|table, now| table.settle(node, event, applied, now));
             done
         });
-        let (done, told) = tokio::join!(join_all(proposals), self.tell_election(state));
-        self.told = told;
+        let (done, recorded) = tokio::join!(join_all(proposals), self.record_election(state));
+        self.recorded = recorded;
         if self.next_reap <= clock::now() {
             self.next_reap = clock::now() + REAP_EVERY;
             absent::remove(context, &reap).await?;

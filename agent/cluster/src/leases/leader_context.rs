@@ -1,4 +1,4 @@
-//! What all loops that act for the leader share.
+//! The context and errors that the leader's background loops share.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ pub enum LeaderError {
     Record(#[from] RecordError),
 }
 
-/// A server's means to act as the leader.
+/// The handles that a server needs to act as the leader.
 #[derive(Clone)]
 pub struct LeaderContext {
     pub store: Arc<Store>,
@@ -29,8 +29,8 @@ pub struct LeaderContext {
     pub memory: Arc<LeaderMemory>,
 }
 
-/// Losing the leadership during a round is no error: another server leads now. `leader_log` reports
-/// the loss of the quorum.
+/// Ignores the errors of a round that lost the leadership or the quorum. Either another server leads now, or
+/// `leader_log` reports the lost quorum.
 pub(super) fn unless_deposed(round: Result<Next, LeaderError>) -> Result<Next, LeaderError> {
     match round {
         Err(LeaderError::Propose(ProposeError::NotLeader(_)) | LeaderError::NoQuorum) => {
@@ -40,7 +40,7 @@ pub(super) fn unless_deposed(round: Result<Next, LeaderError>) -> Result<Next, L
     }
 }
 
-/// A command is given up after this long, and decided again.
+/// The timeout for committing a command. After a timeout, the next round decides again.
 const DEADLINE: std::time::Duration = std::time::Duration::from_secs(3);
 
 impl LeaderError {
@@ -55,7 +55,7 @@ impl LeaderError {
 }
 
 impl LeaderContext {
-    /// Whether this server leads. If so, its memory is that of this term afterwards.
+    /// Returns whether this server leads. If it does, also initializes the leader's memory for the current term.
     pub(super) fn lead(&self) -> bool {
         let Some(term) = self.raft.leading() else {
             return false;
@@ -63,7 +63,7 @@ impl LeaderContext {
         let state = self.store.state();
         let members = state.members().map(|member| &**member);
         self.memory.lead(term, members, self.raft.id());
-        // The clock runs from the election on, not from the first command after it (R9).
+        // Start the cluster clock at the election, not at the first command after it (R9).
         let _ = self.raft.cluster_time();
         true
     }

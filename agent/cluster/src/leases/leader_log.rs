@@ -1,5 +1,5 @@
-//! Logs when this node has no leader: at once, then every minute, and when there is one again. What
-//! fails meanwhile for that reason is not logged.
+//! Logs that this node has no leader: at once, then every minute, and when there is a leader again. Operations that
+//! fail for lack of a leader are not logged individually.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use crate::store::Store;
 use swarmer_runtime::task::{Looper, Next, RepeatedLog, Round, Shutdown};
 
 const TICK: Duration = Duration::from_millis(500);
-/// A node that has just started has no leader yet.
+/// The delay before the first check, because a node that has just started has no leader yet.
 const START: Duration = Duration::from_secs(5);
 
 struct LeaderLog {

@@ -11,8 +11,8 @@ use swarmer_runtime::machine::own_architecture;
 use swarmer_runtime::task::{Shutdown, clock};
 
 const INTERVAL: Duration = Duration::from_secs(20);
-/// How soon a new leader gets all facts. A new leader starts without any, and cannot know until then whether
-/// this node is healthy.
+/// How often to check for a new leader, and resend all facts to it. A new leader starts without facts, and needs them
+/// to know whether this node is healthy.
 const LOOK: Duration = Duration::from_secs(1);
 
 pub async fn run(store: Arc<Store>, report: Arc<Report>, data_dir: PathBuf, shutdown: Shutdown) {
@@ -40,7 +40,7 @@ fn report_disk(report: &Report, data_dir: &Path) {
     }
 }
 
-/// Docker loads the module only when it first needs it, so an installed module counts too.
+/// Whether the kernel supports IPVS. Docker loads the module on first use, so an installed module counts too.
 fn has_ipvs() -> bool {
     let release = rustix::system::uname()
         .release()

@@ -16,10 +16,10 @@ use crate::raft::handle::Raft;
 use crate::raft::leader_memory::LeaderMemory;
 use crate::store::Store;
 
-/// Between two attempts to reach the leader.
+/// The pause between two attempts to reach the leader.
 const PAUSE: Duration = Duration::from_millis(30);
-/// Renewals wait for the next multiple of this, or of an 80th of a shorter lease. Nodes renew on a common beat,
-/// so theirs share one message to the leader and one confirmation by a quorum.
+/// The interval for batching renewals, or an 80th of the lease if that is shorter. Nodes renew at the same instants, so
+/// their renewals share one message to the leader and one confirmation by a quorum.
 const GATHER: Duration = Duration::from_millis(25);
 
 pub struct LeaseKeeper {
@@ -36,13 +36,13 @@ pub struct LeaseKeeper {
 pub struct Renewer {
     pub node: NodeId,
     pub boot: BootId,
-    /// Counts the node's streams since its start.
+    /// The stream's sequence number since the node's agent started.
     pub number: u64,
 }
 
 impl LeaseKeeper {
-    /// Serves one node's stream until it ends. The leader is told only if the node's side closed
-    /// it: that says something about the node.
+    /// Serves one node's stream until it ends. The leader is notified only if the node's side closed the stream,
+    /// because only that indicates a failure of the node.
     pub async fn serve(&self, who: Renewer, mut stream: FrameStream) {
         let served = self.renewals(who, &mut stream).await;
         let Renewer { node, boot, number } = who;
@@ -61,15 +61,15 @@ impl LeaseKeeper {
         let Renewer { node, boot, number } = who;
         let mut is_first = true;
         loop {
-            // A living node uses another stream by now. What a broken link still delivers of this one
-            // must not reach a new leader, which does not know the newer stream (L3).
+            // Close an idle stream: a live node uses another one by now. Late messages from a broken link must not
+            // reach a new leader, which does not know the newer stream (L3).
             let Ok(item) = tokio::time::timeout(self.lease, stream.source.next()).await else {
                 return Ok(());
             };
             let item = item?;
             let reply = match postcard::from_bytes(&item) {
                 Ok(LeaseRequest::Renew(report)) => {
-                    // The first one is urgent: the node has just started, or lost another server.
+                    // The first renewal is not batched: the node has just started, or has lost its previous server.
                     if !std::mem::take(&mut is_first) {
                         tokio::time::sleep(clock::until_beat(GATHER.min(self.lease / 80))).await;
                     }
@@ -120,7 +120,7 @@ impl LeaseKeeper {
         }
     }
 
-    /// What the leader does with it. `None`: this server does not lead, or has no quorum.
+    /// Handles a lease update on the leader. Returns `None` if this server does not lead, or has no quorum.
     pub async fn handle(&self, via: NodeId, news: LeaseUpdate) -> Option<LeaseReply> {
         self.lead()?;
         match news {
@@ -148,9 +148,9 @@ impl LeaseKeeper {
         }
     }
 
-    /// Begins this term's memory, if that has not happened yet. The previous leader is asked which
-    /// nodes were silent (L4): an election must not give those another full lease. If it does not
-    /// answer, all nodes get a new lease.
+    /// Initializes the leader's memory for this term, once. Asks the previous leader which nodes were unreachable,
+    /// because an election must not give them another full lease (L4). If the previous leader does not answer, all
+    /// nodes get a new lease.
     fn lead(&self) -> Option<()> {
         let term = self.raft.leading()?;
         let state = self.store.state();
@@ -173,7 +173,7 @@ impl LeaseKeeper {
         Some(())
     }
 
-    /// For the next leader: the nodes that were silent in `term`, and for how many milliseconds.
+    /// Returns, for the next leader, the nodes that were unreachable in `term`, and for how many milliseconds.
     #[must_use]
     pub fn unheard(&self, term: u64) -> Vec<(NodeId, u64)> {
         let unheard = self.memory.unheard(term).into_iter();

@@ -1,5 +1,5 @@
-//! Asks the clouds about silent members, and removes those whose machines are terminated, as
-//! `plan::silent_members` decides; while this server leads.
+//! While this server leads, asks the cloud providers about unreachable members, and removes the members whose machines
+//! are terminated. `plan::silent_members` decides.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,19 +15,19 @@ use super::leader_context::{LeaderContext, LeaderError, unless_deposed};
 use crate::store::Watch;
 
 const TICK: Duration = Duration::from_secs(1);
-/// A cloud that takes longer has not answered. Shorter than an agent may take to stop.
+/// The timeout for a call to a cloud provider. It is shorter than the time that an agent may take to stop.
 const ANSWER: Duration = Duration::from_secs(6);
 /// The longest pause after errors.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
-/// Between two listings of all machines.
+/// The interval between two listings of all machines.
 const LIST_EVERY: Duration = Duration::from_secs(60);
 
 struct CloudChecks {
     context: LeaderContext,
     lease: Duration,
     clouds: Vec<Cloud>,
-    /// The next listing. Every server lists: a machine counts as gone only if it was listed before,
-    /// also by the next leader.
+    /// When the next listing is due. A machine counts as gone only if it was listed before, so every server lists the
+    /// machines in case it becomes the leader.
     list_at: Instant,
     members: Watch,
     backoff: Backoff,
@@ -38,19 +38,19 @@ struct CloudChecks {
 
 struct Cloud {
     provider: Arc<dyn Provider>,
-    /// The members' machines that it has listed.
+    /// The members' machines that this cloud has listed.
     listed: BTreeSet<String>,
 }
 
-/// The machine's status by one cloud, and whether that cloud has listed the machine before.
+/// A machine's status according to one cloud, and whether that cloud has listed the machine before.
 type CloudAnswer = (Result<MachineStatus, ProviderError>, bool);
 
-/// What this leader knows in one term only.
+/// State that is reset when the leader's term changes.
 #[derive(Default)]
 struct Term {
     number: Option<u64>,
     asked: BTreeMap<NodeId, Duration>,
-    /// Their removal is proposed, with an unknown outcome.
+    /// Members whose removal was proposed, with an unknown outcome.
     removing: BTreeSet<NodeId>,
 }
 
@@ -128,7 +128,7 @@ impl CloudChecks {
         if self.is_terminated(&query, status) && self.begin_removal(&query, now) {
             self.remove(query.node).await?;
         }
-        // There may be more silent members.
+        // There may be more unreachable members.
         Ok(Next::After(Duration::ZERO))
     }
 
@@ -186,7 +186,7 @@ impl CloudChecks {
         }
     }
 
-    /// Asks all clouds of that kind: there may be one for each region.
+    /// Asks all clouds of the query's kind, because there may be one for each region.
     async fn ask(&self, query: &CloudQuery) -> Vec<CloudAnswer> {
         let of_kind = |cloud: &&Cloud| cloud.provider.kind() == query.kind;
         let asked = self.clouds.iter().filter(of_kind).map(|cloud| async {
@@ -204,7 +204,7 @@ impl CloudChecks {
         join_all(asked).await
     }
 
-    /// Whether the machine will never run again. An error leaves the member its grace period.
+    /// Whether the machine will never run again. After an error, the member keeps its grace period.
     fn is_terminated(
         &mut self,
         query: &CloudQuery,
@@ -237,7 +237,7 @@ impl CloudChecks {
         }
     }
 
-    /// Whether the member is to be removed. If so, it can no longer renew its lease.
+    /// Returns whether the member is to be removed. If so, the member can no longer renew its lease.
     fn begin_removal(&self, query: &CloudQuery, asked: Duration) -> bool {
         let now = self.context.memory.now();
         let name = self.with_others(|mut members| {
@@ -273,8 +273,8 @@ impl CloudChecks {
     }
 }
 
-/// One status from the answers of several clouds. Only a machine's own cloud says "terminated". But
-/// other clouds say "missing" too, so that counts only from one that has listed the machine before.
+/// Combines the answers of several clouds into one status. Only a machine's own cloud reports "terminated". Other
+/// clouds also report "missing", so that answer counts only from a cloud that has listed the machine before.
 fn combined(answers: Vec<CloudAnswer>) -> Result<MachineStatus, ProviderError> {
     let mut missing = false;
     let mut machine_status = Ok(MachineStatus::Unknown);
@@ -318,7 +318,7 @@ mod tests {
             (vec![(failed(), true), (terminated(), false)], terminated()),
             (vec![(unknown(), true)], unknown()),
             (vec![(missing(), true)], missing()),
-            // This cloud has never listed the machine: it is another project's.
+            // This cloud has never listed the machine, so the machine belongs to another project.
             (vec![(missing(), false)], unknown()),
             (vec![(missing(), true), (exists(), false)], exists()),
             (vec![(exists(), false), (missing(), true)], exists()),

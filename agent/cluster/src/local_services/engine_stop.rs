@@ -1,4 +1,4 @@
-//! What is known about the end of the Docker Engine before it ends.
+//! Tracks an announced stop of the Docker Engine, so that its containers' services leave DNS first.
 
 use std::time::{Duration, Instant};
 
@@ -8,24 +8,24 @@ use swarmer_runtime::task::clock;
 
 use super::LocalServices;
 
-/// An engine that still runs so long after the announcement was not stopped. systemd kills one that
-/// does not stop within 90 s.
+/// An announced stop expires after this long. systemd kills an engine that does not stop within 90 s, so an engine that
+/// still runs was not stopped.
 const STOP_TAKES: Duration = Duration::from_secs(120);
 
 #[derive(Default)]
 pub(super) struct EngineStop {
-    /// Its containers go on running without it (`live-restore`).
+    /// Whether containers keep running while the engine is stopped (`live-restore`).
     keeps_containers: bool,
     announced: Option<Instant>,
 }
 
 impl LocalServices {
-    /// The engine's unit is about to stop it: its containers' services leave DNS, but stay registered.
+    /// Called before systemd stops the engine. The containers' services leave DNS, but stay registered.
     pub async fn engine_stopping(&self) -> Result<(), DiskError> {
         if self.engine_keeps_containers() {
             return Ok(());
         }
-        // First, so that the registrator does not take back the rest.
+        // Set this first, so that the registrator does not undo the suspension below.
         self.engine_stop.lock().announced = Some(clock::now());
         let steps = self.read(suspend);
         self.apply_registrator(steps).await
@@ -37,7 +37,7 @@ impl LocalServices {
         since.is_some_and(|since| clock::now().saturating_duration_since(since) < STOP_TAKES)
     }
 
-    /// The engine has ended, or runs again. Returns whether its stop had been announced.
+    /// Called when the engine has stopped or runs again. Returns whether the stop had been announced.
     pub fn engine_stopped(&self) -> bool {
         self.engine_stop.lock().announced.take().is_some()
     }

@@ -1,8 +1,7 @@
 //! The services and checks that were registered through this agent, as Consul's agents keep them.
 //!
-//! They are the truth about this node, and [`LocalServices::sync`] makes the catalog match them.
-//! Definitions are stored on disk. Results of checks are not: after a restart they are taken from
-//! the catalog.
+//! These local rows are authoritative for this node, and [`LocalServices::sync`] makes the catalog match them.
+//! Definitions are stored on disk. Check results are not: after a restart they are taken from the catalog.
 
 mod engine_stop;
 mod registrator_rows;
@@ -27,10 +26,10 @@ use crate::store::{Store, StoreError};
 const FILE: &str = "services.json";
 const VERSION: JsonVersion = JsonVersion::FIRST;
 
-/// A check's new output without a new status is written to the catalog this much later: half of
-/// Consul's `check_update_interval`, plus up to all of it at random.
+/// The minimum delay before a check's new output is written to the catalog, if its status is unchanged. This is half of
+/// Consul's `check_update_interval`. A random delay of up to that whole interval is added.
 const OUTPUT_DELAY: Duration = Duration::from_secs(150);
-/// The same while the check fails: somebody may be looking for the reason.
+/// Replaces [`OUTPUT_DELAY`] while the check fails, because somebody may be looking for the reason.
 const FAILING_OUTPUT_DELAY: Duration = Duration::from_secs(10);
 
 #[derive(Debug, thiserror::Error)]
@@ -57,8 +56,8 @@ pub struct LocalServices {
 }
 
 impl LocalServices {
-    /// Loads what an earlier run has stored in `data`; without it nothing is stored. `node` is this
-    /// node's own row in the catalog.
+    /// Loads the rows that an earlier run stored in `data`. If `data` is `None`, nothing is stored on disk. `node` is
+    /// this node's own row in the catalog.
     pub fn open(node: NodeRow, data: Option<DataDir>) -> Result<Arc<Self>, DiskError> {
         let mut rows: LocalRows = match &data {
             Some(data) => data.read_versioned(FILE, VERSION)?.unwrap_or_default(),
@@ -93,7 +92,7 @@ impl LocalServices {
         &self.node
     }
 
-    /// Adds what the cloud says about this machine to the node's metadata in the catalog.
+    /// Adds the cloud provider's metadata about this machine to the node's metadata in the catalog.
     pub fn set_machine_metadata(&self, metadata: BTreeMap<String, String>) {
         *self.machine.lock() = metadata;
         self.changed.send_modify(|version| *version += 1);
@@ -111,12 +110,12 @@ impl LocalServices {
         self.rows.lock().clone()
     }
 
-    /// Reads the rows without a copy. Keep it short: writers wait.
+    /// Reads the rows without copying them. Keep `read` short, because it blocks writers.
     pub fn read<T>(&self, read: impl FnOnce(&LocalRows) -> T) -> T {
         read(&self.rows.lock())
     }
 
-    /// The clock of [`LocalCheck::beat`]: time since this was opened.
+    /// The time since [`Self::open`], which is the clock for [`LocalCheck::beat`].
     #[must_use]
     pub fn now(&self) -> Duration {
         clock::now().saturating_duration_since(self.origin)
@@ -128,8 +127,8 @@ impl LocalServices {
         self.changed.subscribe()
     }
 
-    /// Adds or replaces a service and its checks, together. Checks that were there before keep
-    /// their results; with `replace`, its checks that are not among `checks` go.
+    /// Adds or replaces a service together with its checks. Existing checks keep their results. With `replace`, the
+    /// service's checks that are not in `checks` are removed.
     pub async fn register(
         &self,
         service: ServiceRow,
@@ -159,7 +158,7 @@ impl LocalServices {
         self.save().await
     }
 
-    /// Removes a service with its checks; `false`: there is none with this id.
+    /// Removes a service with its checks. Returns `false` if no service has this ID.
     pub async fn deregister(&self, service: &str) -> Result<bool, DiskError> {
         let there = self.edit(|rows| {
             rows.checks.retain(|_, check| !is_of(check, service));
@@ -172,14 +171,14 @@ impl LocalServices {
         Ok(there)
     }
 
-    /// Adds or replaces a check. One that was there before keeps its result.
+    /// Adds or replaces a check. An existing check keeps its result.
     pub async fn add_check(&self, check: LocalCheck) -> Result<(), DiskError> {
         let now = self.now();
         self.edit(|rows| put_check(rows, check, now));
         self.save().await
     }
 
-    /// Removes a check; `false`: there is none with this id.
+    /// Removes a check. Returns `false` if no check has this ID.
     pub async fn remove_check(&self, check: &str) -> Result<bool, DiskError> {
         let there = self.edit(|rows| rows.checks.remove(&check.to_lowercase()).is_some());
         if there {
@@ -188,8 +187,8 @@ impl LocalServices {
         Ok(there)
     }
 
-    /// Stores a check's result and returns whether the status has changed; `None`: there is no such
-    /// check. Watchers are not woken for a new output alone, unless it is the first.
+    /// Stores a check's result, and returns whether the status has changed, or `None` if there is no such check. A
+    /// change of only the output does not wake watchers, unless it is the check's first output.
     pub fn report(&self, check: &str, status: CheckStatus, output: String) -> Option<bool> {
         let now = self.now();
         let mut rows = self.rows.lock();
@@ -234,7 +233,7 @@ impl LocalServices {
         if self.node.owner.is_none_or(|id| state.member(id).is_none()) {
             return Ok(0);
         }
-        // Read the catalog before our own rows: then it can't have anything newer than they do.
+        // Read the catalog before the local rows, so that the catalog's rows cannot be the newer ones.
         let catalog = state.catalog();
         let mut seen = CatalogRows {
             node: catalog.node(&self.node.name).cloned(),
@@ -317,7 +316,7 @@ impl LocalServices {
         let write = move || data.write_versioned(FILE, VERSION, &rows);
         match tokio::task::spawn_blocking(write).await {
             Ok(result) => result,
-            // Only while the runtime shuts down.
+            // The task is cancelled only while the runtime shuts down.
             Err(_) => Ok(()),
         }
     }

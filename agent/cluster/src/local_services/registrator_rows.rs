@@ -65,7 +65,7 @@ fn apply(rows: &mut LocalRows, steps: Vec<Step>, now: Duration) {
     }
 }
 
-/// No container outlives a boot of its machine. Its services are out of DNS until the engine answers.
+/// After a reboot, takes the containers' services out of DNS until the engine answers. No container survives a reboot.
 pub(super) fn suspend_after_boot(rows: &mut LocalRows, boot: &str) {
     if rows.boot != boot {
         let steps = suspend(rows);
@@ -91,8 +91,8 @@ fn release(rows: &mut LocalRows, service: &str) {
     }
 }
 
-/// A client registers a service that the registrator had registered. The client owns it from now on;
-/// the registrator's checks are removed, since nobody would update them.
+/// Transfers a service from the registrator to a client that registers the same ID. The registrator's checks are
+/// removed, because nothing would update them.
 pub(super) fn take_over(rows: &mut LocalRows, service: &str) {
     let id = service.to_lowercase();
     rows.checks.remove(&engine_check_id(&id));

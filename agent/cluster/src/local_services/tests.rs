@@ -139,7 +139,7 @@ async fn a_new_output_is_delayed_once_however_often_it_changes() {
 }
 
 #[tokio::test]
-async fn why_a_new_check_fails_is_told_at_once() {
+async fn why_a_new_check_fails_is_reported_at_once() {
     let local = LocalServices::open(node(NodeId::from_u128(1)), None).unwrap();
     local.add_check(check("c", "")).await.unwrap();
     local.report("c", CheckStatus::Critical, String::new());

@@ -48,7 +48,7 @@ pub enum AuthorityError {
     Refused(String),
 }
 
-/// The servers that vote now.
+/// A function that returns the current Raft voters.
 pub type Voters = Arc<dyn Fn() -> BTreeSet<NodeId> + Send + Sync>;
 
 #[derive(Clone)]
@@ -118,7 +118,7 @@ impl Authority {
         Ok(self.sign(&csr, member, clock::wall())?)
     }
 
-    /// Creates a token through raft. Its text is returned here and stored nowhere.
+    /// Creates a token through Raft. The token's text is returned here, and is stored nowhere.
     pub async fn create_token(
         &self,
         by: Operator,
@@ -128,7 +128,7 @@ impl Authority {
         let seed = open(&self.data_key(), JOIN_KEY, &self.ca_row().sealed_join_key)?;
         let join_key = JoinKey::from_seed(&seed)?;
         let token = Token::mint(role, &join_key.fingerprint());
-        // Only founding tokens have the time 0.
+        // The creation time 0 is reserved for the tokens that the cluster was founded with.
         let created = self.store.state().time().max(ClusterTime(1));
         let row = new_cluster::token_row(&token, &self.data_key(), description, created)?;
         let date = TOKEN_DATES.named(&row.id.to_string()).put(
@@ -160,7 +160,7 @@ impl Authority {
         known.is_ok_and(|key| key.same(&token.proof_key()))
     }
 
-    /// The role that a token grants, and its id; `None`: it is invalid.
+    /// Returns the role that a token grants and the token's ID, or `None` if the token is invalid.
     #[must_use]
     pub fn granted(&self, text: &str) -> Option<(Role, TokenId)> {
         let token: Token = text.parse().ok()?;
@@ -168,15 +168,15 @@ impl Authority {
         accepted.then(|| (token.role(), token.id()))
     }
 
-    /// Whether another node was shown a worker token of this cluster that is not revoked.
+    /// Whether `mac` proves that a client presented a valid, unrevoked worker token to another node.
     #[must_use]
     pub fn is_worker_token(&self, id: TokenId, mac: &[u8]) -> bool {
         let known = self.proof_key(id, Role::Worker);
         known.is_ok_and(|key| proof::is_shown_mac(&key, mac))
     }
 
-    /// The certificate will name the member's address, so it must answer there, with its own key
-    /// (safety.md T8).
+    /// Admits a node and signs its certificate. The certificate will name the node's address, so the node must answer
+    /// there with its own key (safety.md T8).
     async fn admit_member(self, joiner: Joiner, member: Member) -> Result<JoinReply, String> {
         let at = member.rpc();
         match new_address::key_at(at).await {
@@ -207,8 +207,8 @@ impl Authority {
             Ok(_) => {
                 tracing::info!(node = %member.name, id = %member.id, role = %member.role, "a node joined the cluster")
             }
-            // A present member gets its certificate without a quorum, so a cluster can start again
-            // after all its certificates have expired.
+            // An existing member gets its certificate without a quorum, so that a cluster can start again after all its
+            // certificates have expired.
             Err(error) if known => {
                 tracing::info!(node = %member.name, %error, "renewing a certificate without a quorum")
             }
@@ -236,7 +236,7 @@ impl Authority {
         Ok(JoinReply::Joined(Box::new(credentials)))
     }
 
-    /// Names the quorum that is missing (R10).
+    /// Builds the error message for a lost quorum, with the numbers of live and required voters (R10).
     fn no_quorum(&self, error: &StoreError) -> String {
         let state = self.store.state();
         let voters = (self.voters)();
@@ -256,7 +256,7 @@ impl Authority {
         )
     }
 
-    /// Returns an operator's certificate and the CA's, both in PEM. Revoking `token` ends the certificate.
+    /// Returns an operator's certificate and the CA's, both in PEM. Revoking `token` invalidates the operator's.
     pub fn sign_operator(&self, csr: &Csr, token: TokenId) -> Result<(String, String), PkiError> {
         let subject = Subject {
             cluster: self.cluster,
@@ -283,7 +283,7 @@ impl Authority {
 
     fn login(&self, joiner: &Joiner) -> Result<JoinReply, String> {
         let state = self.store.state();
-        // A bootstrap may still fail, and has no members to name.
+        // Until the cluster has started, the bootstrap may still fail, and there are no servers to list.
         if state.cluster().is_none() {
             return Err(STILL_FORMING.to_owned());
         }
@@ -325,7 +325,7 @@ impl Authority {
     }
 }
 
-/// Signs with this CA: also a server's own certificate, before its raft runs.
+/// Signs a member's certificate with `ca`. A server also uses this for its own certificate, before Raft runs.
 pub fn sign_with(
     ca: &Ca,
     signer: &LocalNode,

@@ -1,4 +1,4 @@
-//! Whose certificates are accepted, and until when. TLS has checked that the cluster's CA signed them.
+//! Decides which certificates are accepted, and until when. TLS has already checked that the cluster's CA signed them.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ pub struct Certificates {
 }
 
 impl Certificates {
-    /// Who shows `certificate`, or why it is not accepted.
+    /// Returns the identity in `certificate`, or the reason why the certificate is not accepted.
     pub fn identify(&self, certificate: &CertificateDer<'_>) -> Result<PeerIdentity, String> {
         let identity = PeerIdentity::from_der(certificate).map_err(|error| error.to_string())?;
         if self.store.is_former(identity.node) {

@@ -1,4 +1,4 @@
-//! The server side of a join. Both servers with and without a cluster answer here, as a [`Host`].
+//! The server side of the join protocol. A server answers through a [`Host`], whether or not it is in a cluster.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -20,9 +20,10 @@ use swarmer_runtime::rpc::{Incoming, Peer};
 use swarmer_runtime::task::PeerLog;
 use tokio::sync::Notify;
 
-/// Unauthenticated connections are closed after this, so that they cannot use up the limit.
+/// Unauthenticated connections are closed after this long, so that they cannot use up the connection limit.
 const PROOF: Duration = Duration::from_secs(10);
-/// Or after so many messages: the second one should be the proof, and each costs signatures.
+/// Unauthenticated connections are also closed after this many messages. The second message should be the proof, and
+/// each message costs signatures.
 const MAX_UNPROVEN: usize = 8;
 
 #[derive(Clone, Debug)]
@@ -37,9 +38,9 @@ pub struct Joiner {
 
 /// A server that others can ask to join: one without a cluster, or a member.
 pub trait Host: Send + Sync + 'static {
-    /// The key of a token's proof, or why it is not accepted.
+    /// Returns the key that verifies a token's proof, or the reason why the token is not accepted.
     fn proof_key(&self, token: TokenId, role: Role) -> Result<ProofKey, String>;
-    /// The key that only servers have: a thief of a worker's token cannot pose as one.
+    /// Returns the key that only servers have, so that a thief of a worker token cannot pose as a server.
     fn join_key(&self) -> Result<JoinKey, String>;
     fn announce(
         &self,
@@ -47,9 +48,9 @@ pub trait Host: Send + Sync + 'static {
         bundle: Option<FounderBundle>,
         joiner: &Joiner,
     ) -> Result<(ServerInfo, Option<FounderBundle>), String>;
-    /// Promises to found a cluster with this bootstrap only.
+    /// Promises to take part in this bootstrap and in no other.
     fn promise(&self, proposal: Proposal) -> Result<(), String>;
-    /// A node that called itself `name` was refused, for this reason.
+    /// Called when a node that gave its name as `name` was refused.
     fn refused(&self, _from: IpAddr, _name: &str, _why: &str) {}
     /// Answers [`JoinCall::Describe`].
     fn describe(&self) -> Result<JoinReply, String> {
@@ -60,7 +61,7 @@ pub trait Host: Send + Sync + 'static {
         std::future::ready(Readmission::Unknown).boxed()
     }
 
-    /// Lets a node join, or (`None`) gives an operator a certificate.
+    /// Admits `member` to the cluster. If `member` is `None`, issues an operator's certificate instead.
     fn admit(
         &self,
         joiner: Joiner,
@@ -182,7 +183,7 @@ async fn answer(
                 Stage::Proven(joiner) => (**joiner).clone(),
                 _ => return Err("authenticate with a join token first".into()),
             };
-            // It may have been revoked since.
+            // The token may have been revoked since the handshake.
             host.proof_key(joiner.token, joiner.role)?;
             serve_proven(host, joiner, proven).await
         }

@@ -16,7 +16,7 @@ use crate::membership::swarm_status::SwarmStatus;
 use crate::raft::handle::Raft;
 use crate::store::{Answer, Question, Store};
 
-/// After this long a step is given up, and the next one begins.
+/// The timeout for each step of leaving.
 const STEP: Duration = Duration::from_secs(25);
 const REMOVAL: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(200);
@@ -24,11 +24,11 @@ const POLL: Duration = Duration::from_millis(200);
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum LeaveReason {
     OperatorRequest {
-        /// Although the others then lack a quorum.
+        /// Leave even if the remaining servers then lack a quorum.
         force: bool,
     },
-    /// The machine will be terminated. If the cluster still needs this server's vote after this
-    /// long, the server goes on until the machine ends.
+    /// The machine will be terminated. If the cluster still needs this server's vote after this long, the server keeps
+    /// running until the termination.
     Termination(Duration),
 }
 
@@ -45,7 +45,7 @@ impl LeaveRequest {
         self.asked.notify_one();
     }
 
-    /// Returns with the next request.
+    /// Waits for the next request to leave.
     pub async fn asked(&self) -> LeaveReason {
         self.asked.notified().await;
         LeaveReason::OperatorRequest {
@@ -57,9 +57,9 @@ impl LeaveRequest {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum LeaveResult {
     Left,
-    /// It is out of DNS and of the Swarm, but still votes.
+    /// The server is still a Raft voter, although it may have left DNS and the Swarm.
     StillVoting,
-    /// Its volumes or images could not be moved, so it has not begun to leave.
+    /// The node's volumes or images could not be moved, so the node has not begun to leave.
     HasData,
 }
 
@@ -137,7 +137,7 @@ pub async fn leave(
     Ok(LeaveResult::Left)
 }
 
-/// Waits until this node's engine has left the Swarm. The leader leaves the server its vote for as long.
+/// Waits until this node's engine has left the Swarm. Until then, the leader keeps this server as a voter.
 async fn leave_swarm(mut status: watch::Receiver<SwarmStatus>) {
     let settled = |status: &SwarmStatus| {
         matches!(
@@ -157,8 +157,8 @@ async fn leave_swarm(mut status: watch::Receiver<SwarmStatus>) {
     }
 }
 
-/// Returns `true` once the leader says that this server neither votes nor learns, and `false` if
-/// there is no other server. Its own raft cannot tell: nothing is replicated to it any more.
+/// Returns `true` once the leader reports that this server is neither a voter nor a learner, and `false` if there is no
+/// other server. The local Raft cannot know, because the leader has stopped replicating to it.
 async fn removed_from_raft(store: &Store, node: NodeId) -> bool {
     while other_servers(store, node) {
         if let Ok(leader) = store.leader()

@@ -1,5 +1,5 @@
-//! A member that comes back at another address (safety.md R12). Before it takes part in anything, it
-//! makes sure that its disk is no copy of one in use; then it tells the cluster where it is.
+//! Handles a member that restarts at another address (safety.md R12). The member first makes sure that its data
+//! directory is not a copy of one that is still in use. Then it reports its new address to the cluster.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,9 +20,9 @@ use crate::peers::messages::{Call, CallReply, Moved};
 use crate::store::{Store, StoreError};
 
 const DIAL: Duration = Duration::from_millis(1500);
-/// A server asks at two addresses, and commits.
+/// The timeout for reporting an address. The server probes the old and the new address, and commits the change.
 const CALL: Duration = Duration::from_secs(8);
-/// How often a copy tells the cluster that it is there.
+/// How often an agent with a copied data directory reports itself to the cluster.
 const REPORT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, thiserror::Error)]
@@ -33,15 +33,15 @@ pub enum MoveError {
     Refused(String),
 }
 
-/// The key of whoever answers at an RPC port; `None`: nobody does. Agents show it to those who want
-/// to join, also while they wait to join themselves.
+/// Returns the key of the agent that answers at an RPC address, or `None` if none answers. An agent presents its key on
+/// every join connection, even before it has joined a cluster itself.
 pub(super) async fn key_at(address: SocketAddr) -> Option<KeyFingerprint> {
     let config = join_client_config().ok()?;
     let dialed = rpc::dial(address, config, clock::scaled(DIAL)).await.ok()?;
     key_of(dialed.certificates.first()?).ok()
 }
 
-/// On a server: writes into a member's row what its agent says now, if that is true.
+/// On a server: verifies what a member's agent reports about itself, and writes it into the member's row.
 pub async fn accept(store: &Store, now: &Member) -> Result<Moved, MoveError> {
     store.linearize().await?;
     let state = store.state();
@@ -83,8 +83,8 @@ pub async fn accept(store: &Store, now: &Member) -> Result<Moved, MoveError> {
     }
 }
 
-/// Tells the first server that answers.
-async fn tell(
+/// Reports this node's address to the first server that answers.
+async fn report_address(
     node: &LocalNode,
     peers: &Arc<Peers>,
     servers: impl IntoIterator<Item = (NodeId, SocketAddr)>,
@@ -102,10 +102,11 @@ async fn tell(
     Err(failure)
 }
 
-/// Returns `true` at once, unless the node has another address than in its certificate and its key
-/// still answers there. Then this disk is a copy: it lacks what the other one has acknowledged since,
-/// and two servers with one id could vote twice (R2). So it waits until the agent stops, also if the
-/// other one ends.
+/// Checks that this node's data directory is not a copy of one that is in use. It is a copy if the node's address
+/// differs from the one in its certificate, and its key still answers at the old address.
+///
+/// A copy lacks what the original has acknowledged since, and two servers with one ID could vote twice (R2). So for a
+/// copy, this function waits until the shutdown, even if the original stops, and returns `false`.
 pub async fn is_alone(
     node: &LocalNode,
     credentials: &NodeCredentials,
@@ -129,7 +130,7 @@ pub async fn is_alone(
     loop {
         let servers = credentials.servers.iter().map(|(id, at)| (*id, *at));
         let others = servers.filter(|(id, _)| *id != node.id);
-        if let Err(error) = tell(node, peers, others).await {
+        if let Err(error) = report_address(node, peers, others).await {
             tracing::debug!(
                 error,
                 "cannot report this node's new address to the cluster"
@@ -142,7 +143,7 @@ pub async fn is_alone(
     }
 }
 
-/// Keeps the member's row equal to what the agent knows of itself.
+/// Keeps this node's member row up to date with the agent's address, ports and version.
 pub struct Announcer {
     pub node: Arc<LocalNode>,
     pub store: Arc<Store>,
@@ -168,7 +169,7 @@ impl Announcer {
                     Ok(Moved::RunsTwice) => {
                         return Err("this node is also running at its old address, with a copy of the same data directory".into());
                     }
-                    // At first its lease may still be that of the agent before this one.
+                    // The first failures are expected: the previous agent process may still hold the lease.
                     Err(why) => {
                         failures += 1;
                         if failures > 5 && log.is_due(&why) {
@@ -189,7 +190,7 @@ impl Announcer {
         }
     }
 
-    /// Before the node has a copy of its row there is nothing to compare.
+    /// Whether this node's member row is up to date. Also true until the node has received its row.
     fn is_known(&self) -> bool {
         let (state, now) = (self.store.state(), self.node.member());
         let row = state.member(self.node.id);
@@ -203,6 +204,6 @@ impl Announcer {
         }
         let others = self.leader.candidates().into_iter();
         let others = others.filter(|(id, _)| *id != self.node.id);
-        tell(&self.node, &self.peers, others).await
+        report_address(&self.node, &self.peers, others).await
     }
 }

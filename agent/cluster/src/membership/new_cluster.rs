@@ -1,4 +1,4 @@
-//! Makes what a new cluster starts with: its CA, its tokens, its first secrets.
+//! Creates a new cluster's CA, tokens and first secrets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
@@ -13,11 +13,11 @@ use swarmer_runtime::pki::{Ca, Csr, DataKey, PkiError, ProofKey, Token, open, ra
 use super::authority::sign_with;
 use crate::local_node::LocalNode;
 
-/// What a secret was encrypted for: it cannot be decrypted as another kind.
+/// The purpose under which the CA's key is encrypted. A secret cannot be decrypted under another purpose.
 pub const CA_KEY: &str = "ca key";
 /// See [`CA_KEY`].
 pub const JOIN_KEY: &str = "join key";
-/// See [`CA_KEY`]; the token's id follows.
+/// See [`CA_KEY`]. The token's ID is appended.
 pub const PROOF_KEY: &str = "proof key ";
 
 #[derive(Debug, thiserror::Error)]
@@ -32,7 +32,7 @@ pub enum NewClusterError {
     BadFounder(NodeId),
 }
 
-/// A bootstrap of a new cluster, proposed by this node.
+/// Creates this node's proposal to bootstrap a new cluster.
 #[must_use]
 pub fn propose(node: &LocalNode, members: BTreeSet<NodeId>) -> Proposal {
     Proposal {
@@ -143,7 +143,7 @@ pub fn found(
     })
 }
 
-/// The row of the state for this token. The state never has the token itself.
+/// Builds the token's row for the replicated state, which never contains the token itself.
 pub fn token_row(
     token: &Token,
     data_key: &DataKey,
@@ -165,7 +165,7 @@ pub fn token_row(
     })
 }
 
-/// The credentials of the founder that announces itself, if it waits for them.
+/// Builds the credentials for `founder`, if that server is waiting for them.
 pub(super) fn bundle_for(
     bundle: &FounderBundle,
     founder: &ServerInfo,

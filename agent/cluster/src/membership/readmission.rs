@@ -1,6 +1,6 @@
 //! While a member cannot reach the leader, it asks the servers whether it was removed, and whether it may join again
-//! (safety.md, T14 and R13). The question uses the join protocol, which proves that the node's token is still valid before
-//! the node gives up its identity, and which works with an expired certificate.
+//! (safety.md, T14 and R13). The question uses the join protocol, which proves that the node's token is still valid
+//! before the node gives up its identity, and which works with an expired certificate.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -30,7 +30,7 @@ const TICK: Duration = Duration::from_secs(2);
 /// After this long without a leader, the node asks even if no server has reported its removal.
 const LEADERLESS: Duration = Duration::from_secs(15);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
-/// Each refusal is logged by the server, and rarely changes.
+/// The pause after a refusal. The server logs each refusal, and its answer rarely changes.
 const AFTER_A_REFUSAL: Duration = Duration::from_secs(300);
 const BARRED: &str = "An operator has removed the node, another node has replaced it, or a version before 0.4.0 has removed it.";
 
@@ -105,7 +105,7 @@ impl ReadmissionRequest {
         })
     }
 
-    /// A node that has never been a member, or has no token, asks nobody.
+    /// Asks the servers for readmission. A node that has never been a member, or has no token, asks none.
     async fn ask(&self) -> (BTreeSet<SocketAddr>, Vec<Result<Readmission, JoinError>>) {
         let (node, token) = (&self.node, self.token.borrow().clone());
         let (Some(token), Ok(Some(credentials)), Ok(csr)) = (
@@ -133,7 +133,7 @@ impl ReadmissionRequest {
     }
 }
 
-/// A server's answer. `None`: it has no quorum.
+/// Answers a readmission request on a server. Returns `None` if the server cannot decide now, e.g. without a quorum.
 pub(super) async fn answer(store: &Store, node: NodeId, epoch: Epoch) -> Option<Readmission> {
     let rollback = store.rollbacks.others().remove(&node);
     if rollback.is_some_and(|one| one.is_suspended && !one.has_diverged)
@@ -192,7 +192,7 @@ async fn answer_rolled_back(store: &Store, node: NodeId) -> Option<Readmission> 
     is_recorded.then_some(Readmission::Granted)
 }
 
-/// Lets the node's next Swarm node inherit its labels.
+/// Marks the node's settings, so that its Swarm node inherits the labels after the node rejoins.
 async fn keep_node_settings(store: &Store, node: NodeId) -> Option<()> {
     let record = NODE_SETTINGS.named(&node.to_string());
     if let Ok((Some(mut settings), _)) = record.read(&store.state()) {

@@ -1,5 +1,5 @@
-//! Which refused joins become events. Anybody who reaches a server can ask to join, and must not fill
-//! the raft log.
+//! Rate-limits the events about refused joins. Anybody who reaches a server can ask to join, and must not be able to
+//! fill the Raft log.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use swarmer_core::model::{Name, NewEvent, Subject};
 
-/// An address has one event in this time at most, and all addresses together have this many.
+/// In one period, each address causes at most one event, and all addresses together at most `ALL` events.
 const PERIOD: Duration = Duration::from_secs(60);
 const ALL: usize = 5;
 /// How many addresses are counted; more are ignored until the next period.
@@ -23,39 +23,39 @@ pub struct RefusedJoins {
 #[derive(Clone, Copy, Debug, Default)]
 struct Count {
     /// When the last event was added.
-    told: Option<Instant>,
-    /// Refusals since then.
+    reported: Option<Instant>,
+    /// The number of refusals since the last event.
     refused: u32,
 }
 
 impl Count {
-    fn told_lately(&self, now: Instant) -> bool {
-        let told = self.told.map(|told| now.saturating_duration_since(told));
-        told.is_some_and(|age| age < PERIOD)
+    fn is_throttled(&self, now: Instant) -> bool {
+        let age = self.reported.map(|at| now.saturating_duration_since(at));
+        age.is_some_and(|age| age < PERIOD)
     }
 }
 
 impl RefusedJoins {
-    /// Counts a refusal. Returns the event that tells it, and those before it, if one is due.
+    /// Counts a refusal. If an event is due, returns one that covers all refusals of this address since its last event.
     pub fn event(&self, from: IpAddr, name: &str, why: &str, now: Instant) -> Option<NewEvent> {
         let from = from.to_canonical();
         let mut counts = self.by_address.lock();
         if counts.len() >= ADDRESSES {
-            counts.retain(|_, count| count.told_lately(now));
+            counts.retain(|_, count| count.is_throttled(now));
         }
-        let told = counts.values().filter(|count| count.told_lately(now));
-        let is_full = told.count() >= ALL;
+        let throttled = counts.values().filter(|count| count.is_throttled(now));
+        let is_full = throttled.count() >= ALL;
         if counts.len() >= ADDRESSES && !counts.contains_key(&from) {
             return None;
         }
         let count = counts.entry(from).or_default();
         count.refused = count.refused.saturating_add(1);
-        if is_full || count.told_lately(now) {
+        if is_full || count.is_throttled(now) {
             return None;
         }
         let refused = std::mem::take(&mut count.refused);
-        count.told = Some(now);
-        // It may be any text.
+        count.reported = Some(now);
+        // The name comes from the client, and may be any text.
         let name = Name::new(name).map_or_else(|_| String::new(), |name| name.to_string());
         let who = if name.is_empty() { "a node" } else { &name };
         let what = match refused {
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_no_node_can_have_is_not_told() {
+    fn a_name_that_no_node_can_have_is_not_reported() {
         let event =
             RefusedJoins::default().event([10, 0, 0, 9].into(), "<b>\n", "no", clock::now());
         assert_eq!(event.unwrap().subject, Subject::Refused(String::new()));

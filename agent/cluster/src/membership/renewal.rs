@@ -21,11 +21,10 @@ use crate::peers::messages::{Call, CallReply, server_addresses};
 use crate::store::Store;
 
 const CALL: Duration = Duration::from_secs(5);
-/// The longest sleep: a suspended machine does not notice how much time has passed, and a clock that
-/// was wrong may have been set.
+/// The longest sleep between checks. Timers stop while a machine is suspended, and a wrong clock may be corrected.
 const LOOK: Duration = Duration::from_secs(10);
-/// How long a node keeps a new certificate that is old by its own clock: the clock is wrong, and
-/// another certificate would be as old.
+/// How long a node keeps a new certificate that its own clock already considers due for renewal. In that case a clock
+/// is wrong, and another certificate would be due too.
 const WRONG_CLOCK: Duration = Duration::from_secs(600);
 
 #[derive(Debug, thiserror::Error)]
@@ -46,11 +45,11 @@ pub struct Renewal {
     pub certificates: Arc<CertStore>,
     pub leader: Arc<LeaderClient>,
     pub peers: Arc<Peers>,
-    /// A worker whose certificate has expired joins again with it.
+    /// The join token, with which a worker joins again if its certificate has expired.
     pub token: watch::Receiver<Option<Token>>,
     pub sources: Sources,
     pub waits: WaitStatus,
-    /// Until then the certificate's age is no reason to renew it.
+    /// Before this time, the certificate is not renewed because of its age.
     pub age_counts_from: Instant,
     /// Called with every certificate that comes into use, the first included.
     pub in_use: Box<dyn Fn(&NodeCredentials) + Send + Sync>,
@@ -71,7 +70,7 @@ impl Renewal {
                 Ok(None) => match self.renew(&shutdown).await {
                     Ok(()) => {
                         backoff.reset();
-                        // Another certificate would be as useless until a clock is set.
+                        // If the new certificate is already due, renewing again is useless until a clock is corrected.
                         match self.due() {
                             Ok(None) => LOOK,
                             _ => Duration::ZERO,
@@ -95,7 +94,7 @@ impl Renewal {
         }
     }
 
-    /// The time until the renewal; `None`: it is due, also if the certificate is not valid yet.
+    /// Returns the time until the renewal, or `None` if it is due. A certificate that is not valid yet is due.
     fn due(&self) -> Result<Option<Duration>, PkiError> {
         let (state, address) = (self.store.state(), self.node.address);
         let row = state.member(self.node.id);
@@ -115,8 +114,7 @@ impl Renewal {
         Ok(Some(wait).filter(|wait| !wait.is_zero()))
     }
 
-    /// A node that starts again finds the servers where they were last, not where they were when it
-    /// joined.
+    /// Saves the servers' current addresses, so that a restarted node does not use those from the time when it joined.
     fn save_servers(&mut self) -> Result<(), DiskError> {
         let servers = server_addresses(&self.store.state());
         if servers.is_empty() || servers == self.credentials.servers {

@@ -27,8 +27,8 @@ pub enum RestrictedTokenError {
     Refused(String),
 }
 
-/// What a token grants, and its ID. A server that has lost its leader uses the state that it has, so that a viewer
-/// can read the status during an outage.
+/// Returns a token's grant and ID. A server that has lost its leader uses its local state, so that a viewer can read
+/// the status during an outage.
 pub fn check(store: &Store, text: &str) -> Result<(Grant, TokenId), TokenRefusal> {
     if !store.is_replica() {
         return Err(TokenRefusal::NotAServer);

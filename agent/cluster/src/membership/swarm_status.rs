@@ -1,4 +1,4 @@
-//! What this node last learned about its engine's part in the Swarm.
+//! The last known status of this node's Docker Engine in the Swarm.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ pub enum SwarmStatus {
     #[default]
     Unknown,
     Known(Status),
-    /// The engine does not run, for all that its socket tells.
+    /// The engine is not running, judging by its socket.
     Off(String),
     /// The last round failed, for this reason.
     Failed(String),

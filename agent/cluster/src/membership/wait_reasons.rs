@@ -1,4 +1,4 @@
-//! Why this node is not a member yet, as it is logged and shown to people.
+//! The reasons why this node is not a member yet, for the log and for users.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use tokio::sync::watch;
 
 use swarmer_runtime::task::RepeatedLog;
 
-/// What a node waits for before it is a member; empty: nothing, or nothing known.
+/// What a node is waiting for before it becomes a member. Empty if there is no known reason.
 pub type WaitStatus = watch::Sender<String>;
 
 /// Collects the reasons of one round of attempts.
@@ -35,7 +35,7 @@ impl WaitReasons {
         }
     }
 
-    /// Ends the round: its reasons are what the node waits for now.
+    /// Ends the round, and publishes its reasons as the node's [`WaitStatus`].
     pub fn publish(&mut self) {
         let reasons = std::mem::take(&mut self.round).join("; ");
         self.status.send_if_modified(|now| {

@@ -1,4 +1,5 @@
-//! How a worker joins, and a server that was removed while it was unreachable: it asks every server that it can find, until one lets it in.
+//! Joins a worker to the cluster, or a server that was removed while it was unreachable. The node asks every server
+//! that it can find, until one admits it.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -13,7 +14,7 @@ use swarmer_runtime::task::{Backoff, Shutdown};
 use super::wait_reasons::{WaitReasons, WaitStatus};
 use crate::local_node::LocalNode;
 
-/// Asks the `known` servers and those of the `sources`. Returns the node's credentials; `None`: the agent stops.
+/// Asks the `known` servers and those from `sources`. Returns the node's credentials, or `None` if the agent stops.
 pub async fn join(
     node: &LocalNode,
     token: &Token,

@@ -1,6 +1,5 @@
-//! How a worker answers nodes that want to join: it cannot let them in, and says so. It proves that
-//! it is a worker of the same cluster, so servers that wait for others to bootstrap do not count it
-//! (B1).
+//! Answers join requests on a worker, which cannot admit nodes. The worker proves that it is a worker of the same
+//! cluster, so that bootstrapping servers do not count it as a server (B1).
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -12,7 +11,7 @@ use swarmer_runtime::pki::{Csr, Token};
 use swarmer_runtime::rpc::{Incoming, Peer};
 
 const DEADLINE: Duration = Duration::from_secs(5);
-/// Messages that are answered in that time; one is enough.
+/// The most messages that are answered on one connection. A client needs only one.
 const MAX_ANSWERS: usize = 4;
 
 pub async fn serve(token: Token, peer: Peer, incoming: Incoming) {

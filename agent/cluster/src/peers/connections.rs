@@ -1,5 +1,5 @@
-//! Connections to other agents: one for calls to each, opened when it is first needed. The other
-//! side must show the certificate of the expected server.
+//! Connections to other agents. All calls to an agent share one connection, which is opened on first use. The other
+//! side must present the certificate of the expected server.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ use swarmer_runtime::pki::PeerIdentity;
 use swarmer_runtime::rpc::{self, Calls, Dialed, FrameStream, RpcError};
 use swarmer_runtime::task::{self, clock};
 
-/// A node that is not connected within this counts as unreachable.
+/// The connection timeout, after which a node counts as unreachable.
 const DIAL: Duration = Duration::from_millis(1500);
 
 #[derive(Debug, Clone, thiserror::Error)]
@@ -50,13 +50,13 @@ impl PeersError {
     }
 }
 
-/// Returns the TLS config for the next connection, with the present certificate.
+/// Returns the TLS configuration for the next connection, with the current certificate.
 pub type ClientTls = Arc<dyn Fn() -> Arc<ClientConfig> + Send + Sync>;
 
 pub struct Peers {
     cluster: ClusterId,
     tls: ClientTls,
-    /// Has this node's epoch.
+    /// The source of this node's epoch.
     store: OnceLock<Arc<Store>>,
     calls: Mutex<HashMap<SocketAddr, (NodeId, Calls)>>,
     /// Concurrent calls to an address share one handshake.
@@ -75,7 +75,7 @@ impl Peers {
         })
     }
 
-    /// From now on, connections state the store's epoch, and none goes to a server that a recovery has removed.
+    /// Makes new connections send the store's epoch, and refuses to connect to servers that a recovery has removed.
     pub fn use_epoch_of(&self, store: Arc<Store>) {
         let _ = self.store.set(store);
     }
@@ -105,7 +105,7 @@ impl Peers {
         address: SocketAddr,
         open: &Open,
     ) -> Result<FrameStream, PeersError> {
-        // Raft has no other server to turn to, whereas the callers of other streams try the next one.
+        // Raft needs this particular server, whereas the callers of other streams can try the next one.
         let is_lasting = matches!(open, Open::Append(_));
         let dialed = self.dial(node, address, is_lasting).await?;
         Ok(FrameStream::open(dialed, postcard::to_stdvec(open)?).await?)

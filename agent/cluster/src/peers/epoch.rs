@@ -10,7 +10,7 @@ use crate::store::Store;
 
 const PREFIX: &str = "swarmer-epoch/";
 
-/// The TLS configuration for one connection, with this node's present epoch.
+/// Returns the TLS configuration for one connection, with this node's current epoch.
 pub fn stating(config: &ClientConfig, store: &Store) -> Arc<ClientConfig> {
     let mut config = config.clone();
     let name = format!("{PREFIX}{}", store.epoch());

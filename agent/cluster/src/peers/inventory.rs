@@ -35,7 +35,7 @@ pub struct Inventory {
     /// The node's named volumes. They are listed only for a request without images, and if the engine answers.
     #[serde(default)]
     pub volumes: Option<Vec<NodeVolume>>,
-    /// The requested copies of outside images that the engine lacks and cannot pull, each with the reason.
+    /// The requested replicas of external images that the engine lacks and cannot pull, each with the reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unpullable: BTreeMap<String, String>,
 }
@@ -54,14 +54,14 @@ pub async fn collect_within(
     collect_from(store, images, timeout, |_| true).await
 }
 
-/// Asks the chosen members whether they can pull these copies of outside images, and returns the answers of those
-/// that cannot. Members before version 0.4.0 never object.
+/// Asks the chosen members whether they can pull these replicas of external images, and returns the answers of the
+/// members that cannot. Members before version 0.4.0 never report a failure.
 pub async fn probe(
     store: &Store,
-    copies: &[String],
+    replicas: &[String],
     is_asked: impl Fn(NodeId) -> bool,
 ) -> BTreeMap<NodeId, Inventory> {
-    let mut answers = collect_from(store, copies, PROBE_TIMEOUT, is_asked).await;
+    let mut answers = collect_from(store, replicas, PROBE_TIMEOUT, is_asked).await;
     answers.retain(|_, answer| !answer.unpullable.is_empty());
     answers
 }

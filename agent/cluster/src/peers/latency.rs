@@ -1,5 +1,6 @@
 //! Measures the round trips to the servers, and collects their fsync times, for the status and the metrics. A server
-//! does so all the time, which also keeps its connections open for an election. A worker does so without a leader.
+//! measures all the time, which also keeps its connections open for an election. A worker measures only while it has no
+//! leader.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

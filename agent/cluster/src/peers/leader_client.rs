@@ -1,5 +1,5 @@
-//! Reaches the leader for this node: directly if it leads, else over RPC; workers go through any
-//! server. Retries what is safe to retry.
+//! Sends this node's requests to the leader: directly if this node leads, otherwise over RPC. Workers go through any
+//! server. Requests are retried where that is safe.
 
 mod reads;
 mod servers;
@@ -26,13 +26,13 @@ use crate::store::{
     Answer, Contact, HOLD, HttpCall, HttpReply, Leader, Question, StatusReport, Store, StoreError,
 };
 
-/// Between two attempts.
+/// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(40);
-/// One attempt of a write. If it takes longer, the link is dead or the leader has no quorum.
+/// The timeout for one attempt. If an attempt takes longer, the link is dead or the leader has no quorum.
 const TRY: Duration = Duration::from_secs(3);
-/// A node whose lease no leader has renewed for this long has no leader. An election takes less.
+/// A node counts as having no leader if its lease was not renewed for this long. An election takes less time.
 const LOST: Duration = Duration::from_millis(2500);
-/// The longest blocking query (Consul's 10 minutes and a sixteenth), and a margin.
+/// The timeout for a forwarded HTTP read: the longest blocking query (Consul's 10 minutes plus 1/16), and a margin.
 const HTTP: Duration = Duration::from_secs(660);
 
 pub struct LeaderClient {
@@ -52,7 +52,7 @@ pub struct LeaderClient {
 enum Miss {
     /// Nothing was changed; try again.
     Nothing(String),
-    /// It may have taken effect; it is safe to try again with the same request id.
+    /// The request may have taken effect. It is safe to retry with the same request ID.
     Unknown(String),
     Final(StoreError),
 }
@@ -80,16 +80,16 @@ impl LeaderClient {
         })
     }
 
-    /// Where the servers are.
+    /// Replaces the list of servers and their addresses.
     pub fn set_servers(&self, mut list: ServerList) {
-        // A server is no way to the leader for itself; preferred, it would hide the others.
+        // A server cannot reach the leader through itself. If it were the preferred server, it would hide the others.
         if let Some(raft) = &self.raft {
             list.servers.remove(&raft.id());
         }
         self.servers.write().set(list);
     }
 
-    /// The servers in the state.
+    /// Replaces the servers' addresses, and keeps the known leader.
     pub fn learn(&self, servers: std::collections::BTreeMap<NodeId, SocketAddr>) {
         let leader = self.known_leader();
         self.set_servers(ServerList { leader, servers });
@@ -105,19 +105,19 @@ impl LeaderClient {
     pub fn heard_server(&self, from: NodeId, leader: Option<NodeId>, age: Duration) {
         let mut servers = self.servers.write();
         servers.preferred = Some(from);
-        // Other servers may have one.
+        // If this server has no leader, keep the known one: other servers may still reach it.
         servers.list.leader = leader.or(servers.list.leader);
         servers.heard = clock::now().checked_sub(age);
     }
 
-    /// A leader has renewed this node's lease, which it does only if a quorum answers it (R7).
-    /// `asked`: when this node asked for that.
+    /// Records that a leader has renewed this node's lease, which requires an answer from a quorum (R7). `asked` is
+    /// when this node requested the renewal.
     pub fn confirmed(&self, asked: Instant) {
         *self.confirmed.lock() = Some(asked);
     }
 
-    /// Whether a leader has renewed this node's lease so lately that a server without a leader must
-    /// be cut off from it.
+    /// Whether a leader has renewed this node's lease recently. If so, a server that reports no leader must be cut off
+    /// from the leader.
     #[must_use]
     pub fn is_led(&self) -> bool {
         let confirmed = *self.confirmed.lock();
@@ -135,7 +135,7 @@ impl LeaderClient {
         self.servers.read().candidates()
     }
 
-    /// Commits a request of this or (on a server) of another node.
+    /// Commits a request of this node or, on a server, a request that another node has forwarded.
     pub async fn write_as(
         &self,
         request: RequestId,
@@ -273,8 +273,8 @@ impl LeaderClient {
         self.servers.write().avoid(node);
     }
 
-    /// Answers from this leader's memory, once a quorum has confirmed the leader after the question
-    /// came (R7).
+    /// Makes one attempt to get the leader's answer. The leader answers only once a quorum has confirmed its leadership
+    /// after the question arrived (R7).
     async fn ask_once(&self, question: Question, deadline: Duration) -> Result<Answer, Miss> {
         let Some(raft) = self.raft.as_ref().filter(|raft| raft.is_leader()) else {
             return match self.send(&Call::Ask(question), deadline).await? {
@@ -299,7 +299,7 @@ impl LeaderClient {
                 Answer::Session(session)
             }
             Question::Status => Answer::Status(self.status(raft, index)),
-            // Servers read their own copy; the RPC server answers workers.
+            // Placeholders: servers read their own copy of the state, and the RPC server answers workers.
             Question::SwarmJoin => Answer::SwarmJoin(None),
             Question::SwarmServices => Answer::SwarmServices(Vec::new()),
             Question::WorkerToken(..) => Answer::WorkerToken(false),
@@ -433,8 +433,8 @@ impl Leader for LeaderClient {
                 (servers.list.leader, age)
             }
         };
-        // A leader that has lost its quorum does not step down, and a follower without a quorum
-        // goes on naming the dead leader.
+        // Raft alone cannot show that the leader is lost: a leader without a quorum does not step down, and a follower
+        // without a quorum keeps reporting the dead leader.
         let confirmed = since(confirmed.unwrap_or(self.started));
         match leader {
             Some(_) if confirmed < clock::scaled(LOST) => Contact { leader, age: heard },

@@ -49,18 +49,18 @@ pub enum Call {
     /// An index for a linearizable read. Servers only.
     ReadIndex,
     Ask(Question),
-    /// Answer an HTTP request that needs the whole state, which workers do not have.
+    /// Answers an HTTP request that needs the whole state, which workers do not have.
     Http(HttpCall),
     /// A lease update from a node that is connected to the calling server. To the leader, servers
     /// only.
     Lease(LeaseUpdate),
-    /// A new certificate for the caller's key (PKCS#10, DER).
+    /// Requests a new certificate for the caller's key (PKCS#10, DER).
     Renew(Vec<u8>),
     Servers,
-    /// To the leader of an earlier term: which nodes were silent then? Servers only.
+    /// Asks the leader of an earlier term which nodes were unreachable in that term. Servers only.
     #[serde(rename = "SilentNodes")]
     UnreachableNodes(u64),
-    /// The caller's address, a port or its version is not what its row says.
+    /// Reports that the caller's address, ports or version differ from its member row.
     Moved(Box<Member>),
     /// How long the fsyncs of a server's Raft log take. Versions before 0.6.0 answer with an error.
     Fsync,
@@ -85,7 +85,7 @@ pub enum CallReply {
     Certificate(String),
     /// To `Servers`.
     Servers(ServerList),
-    /// To `UnreachableNodes`: each node, and for how many milliseconds it had been silent.
+    /// To `UnreachableNodes`: each node, and for how many milliseconds it had been unreachable.
     #[serde(rename = "SilentNodes")]
     UnreachableNodes(Vec<(NodeId, u64)>),
     /// To `Moved`.
@@ -97,9 +97,9 @@ pub enum CallReply {
 /// The answer to a member that has another address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Moved {
-    /// Its row has the new address.
+    /// The member's row now has the new address.
     Accepted,
-    /// Its key still answers at the old address: its disk runs twice, and nothing was changed.
+    /// The member's key still answers at the old address, so its data directory was copied. Nothing was changed.
     RunsTwice,
 }
 
@@ -143,7 +143,7 @@ pub enum LeaseUpdate {
         node: NodeId,
         boot: BootId,
         number: u64,
-        /// Its status report, if that has changed.
+        /// The node's status report, if the report has changed.
         report: Option<BTreeMap<String, String>>,
     },
     Closed {
@@ -151,9 +151,9 @@ pub enum LeaseUpdate {
         boot: BootId,
         number: u64,
     },
-    /// It restarts and asks to keep its lease for a moment.
+    /// The node's agent is restarting, and asks to keep its lease for a moment.
     Restarting { node: NodeId },
-    /// An agent with the node's disk also runs at this address.
+    /// A second agent runs at this address, with a copy of the node's data directory.
     RunsTwice { node: NodeId, at: SocketAddr },
 }
 
@@ -173,17 +173,17 @@ pub enum LeaseReply {
 
 #[derive(Clone, Serialize, Deserialize)]
 pub enum Open {
-    /// AppendEntries, pipelined. Items: [`Append`](crate::raft::format::Append) there,
-    /// [`AppendAnswer`] back. Since 0.6.0, a `u64` follows each `Append`: a committed index that the leader has synced.
+    /// AppendEntries, pipelined. The caller sends [`Append`](crate::raft::format::Append) and receives
+    /// [`AppendAnswer`]. Since 0.6.0, a `u64` follows each `Append`: a committed index that the leader has synced.
     /// Older versions ignore those bytes.
     Append(Envelope),
-    /// A snapshot of so many bytes. Items: its bytes there, [`SnapshotAnswer`] back at the end.
+    /// A snapshot with this length in bytes. The caller sends the bytes, then receives a [`SnapshotAnswer`].
     Snapshot(Envelope, Vote, Box<SnapshotHeader>, u64),
-    /// A node's lease. Items: [`LeaseRequest`] there, [`LeaseReply`] back.
+    /// A node's lease. The caller sends [`LeaseRequest`] and receives [`LeaseReply`].
     Lease(BootId, u64),
-    /// The public part of the state. Items back: [`Followed`].
+    /// The public part of the state. The caller receives [`Followed`] items.
     Follow,
-    /// The copy of the Swarm's state with this digest. Items back: its bytes. Servers only.
+    /// Fetches the backup of the Swarm's state with this digest. The caller receives its bytes. Servers only.
     SwarmCopy(String),
     /// Commands about a volume, from a server to any member. Items: see `volumes/commands.rs`.
     Volume,
@@ -226,7 +226,7 @@ pub enum Followed {
         part: Vec<u8>,
         last: bool,
     },
-    /// What has changed since, also if that is nothing.
+    /// The changes since the previous item. Also sent if there are none, as a keepalive.
     Changes {
         index: u64,
         rows: Vec<Row>,

@@ -21,10 +21,10 @@ use crate::raft::snapshot::decode;
 use crate::raft::state_machine::SnapshotBytes;
 use crate::raft::types::TypeConfig;
 
-/// A stream without appends for this long is abandoned. A healthy leader can be silent for long,
-/// and TCP keepalive notices a dead one.
+/// A stream without appends for this long is closed. A healthy leader's stream can be idle for a long time, and TCP
+/// keepalive detects a dead leader.
 const IDLE: Duration = Duration::from_secs(3600);
-/// Between two parts of a snapshot.
+/// The timeout between two parts of a snapshot.
 const PART_DEADLINE: Duration = Duration::from_secs(30);
 /// Larger snapshots are refused, so that they cannot fill the memory.
 const SNAPSHOT_MAX: u64 = 4 * 1024 * 1024 * 1024;
@@ -134,8 +134,8 @@ impl RaftCalls {
         stream.sink.send(bytes).await
     }
 
-    /// Raft ends with the first snapshot that it can't install, and the agent with it. So a damaged
-    /// one never gets there.
+    /// Validates a snapshot, then installs it. A snapshot that Raft cannot install would stop Raft and the agent, so a
+    /// damaged one must never reach Raft.
     async fn install(
         &self,
         vote: Vote,
@@ -191,7 +191,7 @@ mod tests {
     use crate::raft::types::SnapshotMeta;
     use crate::store::Store;
 
-    /// Of node 1, whose files are in the directory.
+    /// Starts Raft as node 1, and returns its handler and the directory with its files.
     async fn calls() -> (RaftCalls, tempfile::TempDir) {
         let id = NodeId::from_u128(1);
         let directory = tempfile::tempdir().unwrap();
@@ -206,12 +206,12 @@ mod tests {
         (calls, directory)
     }
 
-    /// It announces 2^40 keys, and its checksum is right.
+    /// A snapshot that claims to have 2^40 keys, and has a valid checksum.
     fn hostile_snapshot() -> Vec<u8> {
         let mut bytes = encode(&SnapshotMeta::default(), &State::default()).unwrap();
         bytes.truncate(bytes.len() - 32);
         let state = postcard::to_stdvec(&State::default()).unwrap();
-        // After the index, the time and no cluster.
+        // The number of keys follows the index, the time and the cluster (`None`).
         let keys = bytes.len() - state.len() + 3;
         bytes.splice(keys..=keys, [0x80, 0x80, 0x80, 0x80, 0x80, 0x20]);
         let sum = ring::digest::digest(&ring::digest::SHA256, &bytes);

@@ -33,15 +33,15 @@ use crate::store::Store;
 
 /// Snapshots are sent in parts of this size, so that they do not block other messages.
 const SNAPSHOT_PART: usize = 1024 * 1024;
-/// A snapshot's part, or its answer, that takes longer than this means that the link is dead. The
-/// answer comes when the snapshot is installed and durable.
+/// The link counts as dead if sending one part of a snapshot takes longer than this. The answer has the longer
+/// `INSTALL_DEADLINE`, because it comes only when the snapshot is installed and durable.
 const PART_DEADLINE: Duration = Duration::from_secs(10);
 const INSTALL_DEADLINE: Duration = Duration::from_secs(120);
 
-/// openraft counts a vote for as long as its election runs, and a voter first has to sync the vote.
+/// The timeout for a vote. openraft counts a vote for as long as its election runs, and a voter must sync it first.
 const VOTE_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Between two attempts to connect.
+/// The first and the longest pause between two attempts to connect.
 const PAUSE_FIRST: Duration = Duration::from_millis(20);
 const PAUSE_LAST: Duration = Duration::from_millis(320);
 
@@ -95,7 +95,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
 pub struct Link {
     envelope: Envelope,
-    /// Its address when this was made: openraft keeps a link when the address changes.
+    /// The server's address when this link was created. openraft keeps a link when the address changes.
     rpc: SocketAddr,
     store: Arc<Store>,
     peers: Arc<Peers>,
@@ -109,7 +109,8 @@ fn unreachable(error: &PeersError) -> Failure {
     RPCError::Unreachable(Unreachable::from_string(error))
 }
 
-/// openraft neither repairs nor reports a follower that has lost entries which it had acknowledged (R13).
+/// Detects a follower that has lost entries which it had acknowledged, and treats it as unreachable (R13). openraft
+/// neither repairs nor reports such a follower.
 fn unless_rolled_back(store: &Store, follower: NodeId, answer: Answer) -> Answer {
     match &answer {
         Ok(Err(AppendError::Conflict { log_id, .. }))
@@ -127,7 +128,7 @@ fn unless_rolled_back(store: &Store, follower: NodeId, answer: Answer) -> Answer
 }
 
 impl Link {
-    /// Where the node is now, by its row.
+    /// The server's current address, from its member row if there is one.
     fn address(&self) -> SocketAddr {
         let state = self.store.state();
         let member = state.member(self.envelope.to);

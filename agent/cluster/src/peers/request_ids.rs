@@ -1,4 +1,4 @@
-//! Numbers for requests, so that a retry is known as one (rule R8).
+//! Assigns IDs to requests, so that a retry can be recognized (rule R8).
 
 use std::collections::BTreeSet;
 

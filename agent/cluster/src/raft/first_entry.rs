@@ -17,8 +17,8 @@ use super::log::LogStore;
 use super::types::{Entry, LeaderId, LogId, Peer, TypeConfig};
 use swarmer_core::model::NodeId;
 
-/// Writes it if the log has neither entries nor a vote, and returns whether it did. On disk when it
-/// returns.
+/// Writes the first entry if the log has neither entries nor a vote, and returns whether it did. The entry is on disk
+/// when this function returns.
 pub(super) async fn write(
     log: &mut LogStore,
     founders: BTreeMap<NodeId, Peer>,

@@ -27,7 +27,7 @@ pub struct LogId {
 pub struct Vote {
     term: u64,
     candidate: NodeId,
-    /// A quorum granted it: the candidate leads.
+    /// Whether a quorum has granted the vote, which makes the candidate the leader.
     committed: bool,
 }
 
@@ -45,7 +45,7 @@ pub enum Payload<'a> {
     Membership(#[serde(with = "membership")] Cow<'a, Membership>),
 }
 
-/// What a segment of the log begins with.
+/// The first record of each log segment.
 #[derive(Serialize, Deserialize)]
 pub struct Checkpoint {
     pub vote: Option<Vote>,
@@ -76,7 +76,7 @@ pub struct Append<'a> {
 pub enum AppendReply {
     /// The follower's log equals the leader's up to here.
     Matching(Option<LogId>),
-    /// It has another entry, or none, where the leader has this one.
+    /// The follower has a different entry, or none, where the leader has this one.
     Conflict(LogId),
     HigherVote(Vote),
 }
@@ -119,7 +119,7 @@ mod membership {
     #[derive(Serialize)]
     #[serde(rename = "Membership")]
     struct Written<'a> {
-        /// Two sets of voters while they change.
+        /// The voters. There are two sets during a membership change.
         voters: &'a [BTreeSet<NodeId>],
         nodes: BTreeMap<&'a NodeId, &'a Peer>,
     }

@@ -13,9 +13,9 @@ pub(super) struct LeaderClock {
 }
 
 impl LeaderClock {
-    /// The time in `term` (`None`: another server leads), and the clock for the next call. A new
-    /// leader may not have applied all committed entries at first. Its clock then restarts from
-    /// what it applies, or time would stand still until the clock has caught up.
+    /// Returns the clock for the next call, and the cluster time. `term` is `None` if this server does not lead. A new
+    /// leader may not have applied all committed entries yet. If it then applies a later time, the clock restarts from
+    /// that time; otherwise time would stand still until the clock had caught up.
     pub(super) fn read(
         present: Option<Self>,
         term: Option<u64>,

@@ -67,7 +67,7 @@ pub fn encode(meta: &SnapshotMeta, state: &State) -> Result<Vec<u8>, SnapshotErr
     Ok(bytes)
 }
 
-/// The description of a snapshot with which a new history begins. `me` is its only voter.
+/// Builds the metadata of a snapshot that starts a new Raft history, with `me` as the only voter.
 pub(super) fn of_single_voter(me: &Member, term: u64, state: &State) -> SnapshotMeta {
     let last = LogId::new(LeaderId::new(term, me.id).to_committed(), state.index());
     let voters = Membership::from(BTreeMap::from([(me.id, Peer::from(me))]));
@@ -117,8 +117,8 @@ pub fn decode(bytes: &[u8], what: &str) -> Result<(SnapshotMeta, State), Snapsho
 #[derive(Clone, Debug)]
 pub struct Snapshots {
     file: PathBuf,
-    /// The index of the latest one. A snapshot of this server and one from the leader may be
-    /// written at the same time, and raft deletes the log before the later one.
+    /// The index of the latest snapshot. This server's own snapshot and one from the leader may be written at the same
+    /// time. The later one must win, because Raft deletes the log up to it.
     latest: Arc<Mutex<Option<u64>>>,
 }
 

@@ -19,7 +19,7 @@ use swarmer_core::state::State;
 /// all replies in memory.
 const PUBLISH_EVERY: usize = 512;
 
-/// A snapshot on its way: the bytes of [`super::snapshot`].
+/// An encoded snapshot, in the format of [`super::snapshot`].
 pub type SnapshotBytes = Arc<Vec<u8>>;
 
 pub struct Machine {

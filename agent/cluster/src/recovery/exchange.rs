@@ -20,7 +20,7 @@ use crate::peers::messages::Open;
 
 /// A caller that has not sent its request within this time is disconnected.
 const REQUEST: Duration = Duration::from_secs(10);
-/// How many servers a node remembers that its own state does not list.
+/// The most servers that a node remembers besides those in its own state.
 const MOST_HEARD_OF: usize = 32;
 
 #[derive(Serialize, Deserialize)]
@@ -28,8 +28,8 @@ const MOST_HEARD_OF: usize = 32;
 pub(super) enum Request {
     /// The response is a [`Comparison`].
     Compare(Box<Knowledge>),
-    /// Passes `swarmer recover` on to the server with the most complete log. It has the lost servers that the
-    /// operator has confirmed, or none to ask for the plan. The response is the plan, or why it was refused.
+    /// Forwards `swarmer recover` to the server with the most complete log. Contains the lost servers that the operator
+    /// has confirmed, or `None` to ask only for the plan. The response is the plan, or the reason for a refusal.
     Recover(Option<BTreeSet<NodeId>>),
 }
 
@@ -39,7 +39,7 @@ struct Comparison {
     knowledge: Knowledge,
 }
 
-/// What two nodes tell each other.
+/// What two nodes send each other when they compare epochs.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Knowledge {
     newest: Option<Announcement>,
@@ -122,7 +122,7 @@ impl Recoveries {
         }
     }
 
-    /// Returns the epoch that the other node has proved.
+    /// Processes what another node has sent, and returns the epoch that the node has proved.
     async fn learn(&self, mut theirs: Knowledge, sender: NodeId, from: Role) -> Epoch {
         let evidence = std::mem::take(&mut theirs.logs);
         let epoch = self.learn_epoch(theirs, sender, from);
@@ -165,7 +165,7 @@ impl Recoveries {
         }
     }
 
-    /// Tells a node this node's epoch, and reacts to that node's.
+    /// Sends this node's epoch to `target`, and reacts to the target's epoch.
     pub(super) async fn compare(&self, target: Target, timeout: Duration) -> Contact {
         let request = Request::Compare(Box::new(self.knowledge()));
         let Comparison {
@@ -177,7 +177,7 @@ impl Recoveries {
         };
         let is_suspended = knowledge.logs.rollback.is_some();
         standing.epoch = self.learn(knowledge, target.node, target.role).await;
-        // Its vote is missing from the quorum, so a recovery must treat the server as lost.
+        // A suspended server does not vote, so a recovery must treat it as lost.
         if is_suspended {
             return Contact::Unreachable;
         }

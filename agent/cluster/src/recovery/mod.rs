@@ -30,10 +30,11 @@ use crate::store::Store;
 use crate::store::report::Report;
 
 const FILE: &str = "epoch.json";
-/// The servers of a recovery that this server has heard of but not followed. It asks them at its next start.
+/// The file with the servers of a recovery that this server has heard of but not followed. This server asks them at its
+/// next start.
 const ELSEWHERE: &str = "recovered-elsewhere.json";
 const VERSION: JsonVersion = JsonVersion::FIRST;
-/// What a recovery's proof is encrypted for.
+/// The purpose under which a recovery's proof is encrypted.
 const PROOF: &str = "recovery";
 /// A server that has seen no leader for this long is not just waiting for an election.
 const NO_ELECTION: Duration = Duration::from_secs(10);
@@ -61,7 +62,7 @@ pub struct Announcement {
     proof: String,
 }
 
-/// The parts of a member that a recovery involves.
+/// The agent's components that a recovery uses.
 pub struct Parts {
     pub node: Arc<LocalNode>,
     pub cluster: ClusterId,
@@ -85,7 +86,7 @@ pub struct Recoveries {
     heard_of: Mutex<BTreeMap<NodeId, Member>>,
     /// The content of [`ELSEWHERE`].
     elsewhere: Mutex<BTreeMap<NodeId, SocketAddr>>,
-    /// Set when this server goes on with its old quorum after a recovery elsewhere. It then admits no new node.
+    /// Set when this server continues with its old quorum after a recovery elsewhere. It then admits no new node.
     pub is_superseded: AtomicBool,
     /// Held during `swarmer recover`.
     recovering: tokio::sync::Mutex<()>,
@@ -124,8 +125,8 @@ impl Recoveries {
         self.parts.server.as_ref().map(|(raft, _)| raft)
     }
 
-    /// Follows the recovery in this node's state, and returns the state's epoch. A restored server, and one that
-    /// has joined with an older version, has the recovery only there.
+    /// Follows the recovery that is recorded in this node's state, and returns the state's epoch. A restored server, or
+    /// one that joined with an older version, has no other record of the recovery.
     fn follow_own_state(&self) -> Epoch {
         let store = &self.parts.store;
         let Ok((Some(recovery), _)) = RECOVERY.read(&store.state()) else {
@@ -247,7 +248,7 @@ impl Recoveries {
         if let Some(raft) = self.raft() {
             raft.allow_elections(false);
         } else if recovery.epoch.number == store.epoch().number {
-            // Two recoveries that did not know of each other use the same indexes.
+            // Reset the applied index, because two independent recoveries use the same Raft indexes.
             store.replace(store.state().as_ref().clone(), 0);
         }
         let servers = recovery.kept.clone().into_iter().chain(leader.candidates());
@@ -266,7 +267,7 @@ impl Recoveries {
         self.allow_elections_in(epoch_of(&self.parts.store.state()));
     }
 
-    /// A server whose log is still that of an earlier epoch must never lead.
+    /// Allows elections only if the log belongs to the current epoch. A server with an older log must never lead.
     fn allow_elections_in(&self, log_epoch: Epoch) {
         if let Some(raft) = self.raft() {
             raft.allow_elections(log_epoch == self.parts.store.epoch());

@@ -17,9 +17,10 @@ use crate::raft::handle::Raft;
 
 /// A member that has not answered within this time counts as unreachable.
 const SURVEY: Duration = Duration::from_secs(3);
-/// For a recovery on another server, which asks all members itself.
+/// The timeout for a recovery that is forwarded to another server, which asks all members again.
 const PASSED_ON: Duration = Duration::from_secs(30);
-/// The new epoch's terms begin this far above the survivors', which may rise until those have followed.
+/// The new epoch's terms begin this far above the survivors' terms, which may still rise until the survivors have
+/// followed the recovery.
 const TERM_GAP: u64 = 1_000_000;
 
 impl Recoveries {

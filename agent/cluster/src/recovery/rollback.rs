@@ -1,5 +1,5 @@
-//! Servers tell each other how much of the Raft log each has acknowledged. A server that has less was rolled back
-//! (safety.md, R13).
+//! Detects servers whose disks were rolled back (safety.md, R13). Servers exchange how much of the Raft log each has
+//! acknowledged. A server whose log is shorter than what it acknowledged was rolled back.
 
 use std::collections::BTreeMap;
 
@@ -19,14 +19,14 @@ pub(super) struct LogEvidence {
 }
 
 impl Recoveries {
-    /// Also brings this server's memory up to date.
+    /// Returns the index that each server has acknowledged, after updating `Store::rollbacks` from Raft and the state.
     pub(super) fn log_evidence(&self) -> LogEvidence {
         let Some(raft) = self.raft() else {
             return LogEvidence::default();
         };
         let (rollbacks, (state, applied)) =
             (&self.parts.store.rollbacks, self.parts.store.state_at());
-        // A later leader may remove the entries that are not committed.
+        // Count only committed entries, because a later leader may remove the others.
         let matched = raft
             .view()
             .matched
@@ -45,7 +45,8 @@ impl Recoveries {
         }
     }
 
-    /// `sender` is a server in this node's epoch.
+    /// Notes the sender's rollback, or suspends this server if its own log lacks entries that it acknowledged. `sender`
+    /// must be a server in this node's epoch.
     pub(super) async fn check_log(&self, sender: NodeId, evidence: LogEvidence) {
         let Some(raft) = self.raft() else { return };
         if let Some(rollback) = evidence.rollback {

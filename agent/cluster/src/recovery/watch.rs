@@ -17,7 +17,7 @@ use super::Recoveries;
 use super::exchange::Target;
 
 const TICK: Duration = Duration::from_secs(2);
-/// Also the longest delay of a server's start.
+/// The timeout for one comparison, and so also the longest delay of a server's start.
 const TIMEOUT: Duration = Duration::from_millis(1500);
 /// A starting server asks all servers, and this many workers.
 const WORKERS: usize = 16;
@@ -30,8 +30,8 @@ const SEARCH_EVERY: Duration = Duration::from_secs(10);
 const SEARCH_FOR: u64 = 30 * 24 * 3600 * 1000;
 
 impl Recoveries {
-    /// Asks the members that this server can reach for a newer epoch, and whether it was rolled back.
-    /// Until then, it must not vote.
+    /// Asks the reachable members whether there is a newer epoch, and whether this server was rolled back. The server
+    /// must not vote before this call returns.
     pub async fn ask_before_voting(&self) {
         if self.raft().is_some_and(|raft| !raft.is_new()) {
             let state = self.parts.store.state();
@@ -83,8 +83,8 @@ impl Recoveries {
         join_all(comparisons.collect::<Vec<_>>()).await
     }
 
-    /// Tells the former servers and the members without a lease, or `everybody`, of the recovery. Reports the
-    /// former servers that still answer.
+    /// Announces the recovery to the former servers and to the members without a lease, or to all members if
+    /// `everybody` is set. Reports the former servers that still answer.
     async fn search(&self, recovery: &Recovery, everybody: bool) {
         let state = self.parts.store.state();
         let others = state
@@ -123,7 +123,7 @@ fn target(member: &Member) -> Target {
 
 struct Watcher {
     recoveries: Arc<Recoveries>,
-    /// When this server last searched, if it has led since.
+    /// When this server last ran `search`. Reset when it loses the leadership.
     searched: Option<Instant>,
     paused_since: Option<Instant>,
 }
@@ -151,13 +151,13 @@ impl Round for Watcher {
         if leader == Some(this.parts.node.id) {
             this.record_log_evidence().await;
         }
-        // A server that was cut off at its start, or was restored with its memory, has not asked.
-        let must_tell = store
+        // A rolled-back server may be unaware of it: it was cut off at its start, or was restored with its memory.
+        let must_notify = store
             .rollbacks
             .others()
             .values()
             .any(|one| !one.is_suspended);
-        if is_due && (leader.is_none() && has_started || is_behind || must_tell) {
+        if is_due && (leader.is_none() && has_started || is_behind || must_notify) {
             let contacts = this.compare_all(&this.servers()).await;
             let slow = store.latencies.lock().slow_servers.clone();
             let is_slow = slow.is_some_and(|servers| servers.has_quorum);

@@ -13,7 +13,7 @@ use swarmer_core::model::{
 use swarmer_plan::spec::swarm::SwarmService;
 use swarmer_plan::swarm::JoinOffer;
 
-/// Why the leader did not do what was asked.
+/// Why a request to the leader failed.
 #[derive(Debug, Clone, thiserror::Error, Serialize, Deserialize)]
 pub enum StoreError {
     #[error("{}", swarmer_api::responses::NO_LEADER)]
@@ -26,7 +26,7 @@ pub enum StoreError {
         "Not ready to serve consistent reads: this node has applied the Raft log up to index {have}, but needs index {wanted}"
     )]
     Behind { wanted: u64, have: u64 },
-    /// What is not allowed, as a sentence.
+    /// The request is not allowed. Contains the reason as a sentence.
     #[error("Permission denied: {0}")]
     Denied(String),
 }
@@ -43,11 +43,11 @@ pub enum Question {
     /// Whether this is a worker token, as [`shown_mac`](swarmer_runtime::pki::proof::shown_mac) proves. Any
     /// server answers.
     WorkerToken(TokenId, [u8; 32]),
-    /// What the way in from outside needs on the calling node: an [`Ask`](swarmer_plan::proxy::Ask)
-    /// in JSON. Any server answers.
+    /// Asks for what the proxy needs on the calling node: an [`Ask`](swarmer_plan::proxy::Ask) in JSON. Any server
+    /// answers.
     #[serde(rename = "Entry")]
     Proxy(String),
-    /// Which volumes keep the calling node from leaving; `true`: they are to move. Any server answers.
+    /// Which volumes prevent the calling node from leaving. `true` also requests their move. Any server answers.
     Leaving(bool),
     /// Whether tasks may use volume directories on the calling node: a
     /// [`DirectoryRequest`](swarmer_plan::volumes::DirectoryRequest) in JSON. Any server newer than 0.2.0
@@ -77,7 +77,7 @@ pub enum Answer {
     /// To [`Question::Proxy`]: [`News`](swarmer_plan::proxy::News) in JSON.
     #[serde(rename = "Entry")]
     Proxy(String),
-    /// To [`Question::Leaving`]: each one's [`Summary`](swarmer_plan::volumes::Summary) in JSON.
+    /// To [`Question::Leaving`]: each volume's [`Summary`](swarmer_plan::volumes::Summary) in JSON.
     /// To [`Question::Directories`]: the [`Verdict`](swarmer_plan::volumes::Verdict)s in JSON.
     /// To [`Question::Replicas`]: the answer in JSON.
     Volumes(String),
@@ -97,11 +97,11 @@ pub struct StatusReport {
     pub time: ClusterTime,
     pub voters: Vec<NodeId>,
     pub learners: Vec<NodeId>,
-    /// One row a member that holds or held a lease.
+    /// One row for each member that holds or held a lease.
     pub leases: Vec<LeaseView>,
-    /// What the leader's state has; workers don't have it.
+    /// The Swarm's summary from the leader's state. Workers do not have this part of the state.
     pub swarm: SwarmSummary,
-    /// Workers don't have the keys and sessions.
+    /// How much the state stores. Workers cannot compute this, because they lack the keys and sessions.
     pub stored: Amounts,
     /// The last entry in the log of each server.
     pub logs: BTreeMap<NodeId, u64>,
@@ -111,11 +111,11 @@ pub struct StatusReport {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseView {
     pub node: NodeId,
-    /// Milliseconds since its last renewal.
+    /// Milliseconds since the lease was last renewed.
     pub age: u64,
     /// Milliseconds that a flapping node still has to keep its lease before it counts as alive.
     pub proving: Option<u64>,
-    /// Its agent has said that it restarts, and has not come back yet.
+    /// Whether the node's agent has announced a restart, and has not come back yet.
     pub restarting: bool,
     /// The node's last status report: Swarm, registry, certificate, …
     pub report: BTreeMap<String, String>,
@@ -143,21 +143,20 @@ pub const NO_LEADER: &str =
 /// Who leads, as far as this node knows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Contact {
-    /// The leader that a quorum answers. A short election changes nothing; after 2.5 s without one
-    /// it is `None`.
+    /// The leader, if a quorum answers it. A short election does not clear this field, but 2.5 s without a leader do.
     pub leader: Option<NodeId>,
-    /// How long ago the leader was last heard from. Without one: for how long there has been none.
+    /// How long ago the leader was last heard from. If there is no leader: how long there has been none.
     pub age: Duration,
 }
 
 impl Contact {
-    /// The age for programs and people, see [`duration::NEVER`].
+    /// The age in milliseconds, as it is reported to clients. See [`duration::NEVER`].
     #[must_use]
     pub fn millis(&self) -> u64 {
         duration::millis(self.age)
     }
 
-    /// For users: that there is no leader, since when, and why. `None` while there is one.
+    /// Returns a message for users about since when and why there is no leader, or `None` if there is a leader.
     #[must_use]
     pub fn problem(&self) -> Option<String> {
         let since = match self.age {
@@ -169,7 +168,7 @@ impl Contact {
     }
 }
 
-/// All calls wait up to [`super::HOLD`] for a leader.
+/// A client for the leader. All calls wait up to [`super::HOLD`] for a leader.
 pub trait Leader: Send + Sync + 'static {
     /// Commits `op` and returns its reply and its raft index. Retries keep the request id, so
     /// that `op` takes effect once.
@@ -180,10 +179,10 @@ pub trait Leader: Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<(Reply, u64), StoreError>>;
     /// An index that covers every write acknowledged before the call.
     fn read_index(&self) -> BoxFuture<'_, Result<u64, StoreError>>;
-    /// Asks for what only the leader knows. It answers only after a quorum has confirmed it.
+    /// Asks for what only the leader knows. The leader answers only after a quorum has confirmed its leadership.
     fn ask(&self, question: Question) -> BoxFuture<'_, Result<Answer, StoreError>>;
     /// Workers: lets a server answer an HTTP read.
     fn http(&self, call: HttpCall) -> BoxFuture<'_, Result<HttpReply, StoreError>>;
-    /// Returns at once.
+    /// Returns this node's last contact with the leader, without waiting.
     fn contact(&self) -> Contact;
 }

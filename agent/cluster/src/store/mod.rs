@@ -1,8 +1,8 @@
 //! This node's copy of the replicated state. Everything on the node reads it here, waits for its
 //! changes here, and writes through it to the leader.
 //!
-//! On a server raft publishes the copy. On a worker it comes from a server, and has only cluster,
-//! members, elected roles and catalog. Subscribe before you read, and you miss no change.
+//! On a server, Raft publishes the copy. A worker receives its copy from a server, with only the cluster, the members,
+//! the elected roles and the catalog. To miss no change, subscribe before you read.
 
 #[cfg(any(test, feature = "test-support"))]
 pub mod test_leader;
@@ -55,7 +55,7 @@ pub struct Store {
 /// What this node has last measured.
 #[derive(Clone, Debug, Default)]
 pub struct Latencies {
-    /// To each other server that answers, by name.
+    /// The round-trip time to each other server that answers, by name.
     pub round_trips: BTreeMap<String, Duration>,
     /// On a server: the number of the Raft log's fsyncs, and their total duration.
     pub fsyncs: Option<(u64, Duration)>,
@@ -125,14 +125,14 @@ impl Store {
             .is_some_and(|one| one.former.contains_key(&node))
     }
 
-    /// Once a server has reported that this node was removed: why the node does not join again. The reason is empty
-    /// while it is unknown. A removed node's copy of the state never shows the removal.
+    /// Returns `Some` once a server has reported this node's removal, with the reason why the node does not join again.
+    /// The reason is empty while it is unknown. A removed node's copy of the state never shows the removal.
     #[must_use]
     pub fn removal(&self) -> Option<String> {
         self.removal.read().clone()
     }
 
-    /// An empty reason does not replace a known one.
+    /// Records that this node was removed. An empty reason does not replace a known one.
     pub(crate) fn note_removal(&self, reason: &str) {
         let mut removal = self.removal.write();
         if removal.is_none() || !reason.is_empty() {
@@ -160,7 +160,7 @@ impl Store {
         self.replica
     }
 
-    /// The present copy. It never changes; later ones replace it.
+    /// The current copy of the state. The returned value never changes; later copies replace it.
     #[must_use]
     pub fn state(&self) -> Arc<State> {
         Arc::clone(&self.published.read())
@@ -179,7 +179,7 @@ impl Store {
         (Arc::clone(&published), *self.applied.borrow())
     }
 
-    /// Nothing in this copy has changed up to `index`.
+    /// Advances the applied index to `index`, when no entry up to there has changed this copy.
     pub fn advance(&self, index: u64) {
         self.applied.send_if_modified(|now| {
             let later = index > *now;
@@ -271,7 +271,7 @@ impl Store {
         }
     }
 
-    /// Adds an event about something that has happened, so a failure is only logged.
+    /// Records an event. A failure is only logged, because the event describes something that has already happened.
     pub async fn add_event(&self, requester: Requester, event: NewEvent) {
         let what = event.what.clone();
         if let Err(error) = self.write_for(requester, Op::Event(event.into())).await {
@@ -305,7 +305,7 @@ impl Store {
     }
 }
 
-/// Workers have no keys and sessions, so there is nothing to wait for in their copy.
+/// Whether `op` changes only data that workers lack, such as keys and sessions. A worker need not wait for it.
 fn is_hidden_from_workers(op: &Op) -> bool {
     match op {
         Op::Kv(_) | Op::SessionCreate(_) | Op::SessionDestroy(_) | Op::SessionsExpire(_) => true,

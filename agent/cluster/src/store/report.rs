@@ -23,13 +23,13 @@ impl Report {
         }
     }
 
-    /// Has the facts sent again although they are the same, for the sake of the clock.
+    /// Causes the facts to be sent again even if they are unchanged, so that the leader gets a fresh clock reading.
     pub fn send_again(&self) {
         let mut inner = self.inner.lock();
         inner.1 += 1;
     }
 
-    /// All facts and the time, if they changed since `version`, and their version now.
+    /// Returns all facts with the current time if they have changed since `version`, and the current version.
     pub fn since(&self, version: u64) -> (Option<BTreeMap<String, String>>, u64) {
         let inner = self.inner.lock();
         let changed = (inner.1 != version).then(|| {

@@ -9,16 +9,17 @@ use swarmer_core::model::NodeId;
 use swarmer_core::model::cluster_status::ServerRollback;
 use swarmer_runtime::task::clock;
 
-/// A rolled-back server shows itself every few seconds, and is forgotten after this long.
+/// A rolled-back server is seen again every few seconds. It is forgotten after this long without being seen.
 const REMEMBERED: Duration = Duration::from_secs(10);
-/// Followers can commit an entry before the leader has synced it. Unless its disk stalls, it has done so by then.
+/// The time within which a leader syncs a committed entry, unless its disk stalls. Followers can commit an entry before
+/// the leader has synced it.
 const LEADER_SYNCS_WITHIN: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub struct Rollbacks {
     /// A committed Raft index that each server has had on its disk.
     acknowledged: Mutex<BTreeMap<NodeId, u64>>,
-    /// A commit index that does not count for its leader yet, and when it arrived.
+    /// A leader's commit index that is too recent to count as synced by that leader, and when the index arrived.
     recent_commit: Mutex<Option<(NodeId, u64, Instant)>>,
     own: Mutex<Option<ServerRollback>>,
     others: Mutex<BTreeMap<NodeId, (ServerRollback, Instant)>>,
@@ -35,7 +36,8 @@ impl Rollbacks {
         self.acknowledged.lock().get(&node).copied().unwrap_or(0)
     }
 
-    /// A leader before 0.6.0 does not report what it has synced, so its commit index is the only evidence about its log.
+    /// Notes the commit index of a leader before 0.6.0. Such a leader does not report what it has synced, so this index
+    /// is the only evidence about its log.
     pub(crate) fn note_commit(&self, leader: NodeId, index: u64) {
         let mut recent = self.recent_commit.lock();
         recent.take_if(|(node, ..)| *node != leader);
@@ -48,7 +50,7 @@ impl Rollbacks {
         }
     }
 
-    /// While this is set, the server neither votes nor stores entries, and holds no lease.
+    /// This server's own rollback. While there is one, the server neither votes nor stores entries, and holds no lease.
     pub fn own(&self) -> Option<ServerRollback> {
         self.own.lock().clone()
     }

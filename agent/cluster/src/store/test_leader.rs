@@ -27,7 +27,7 @@ pub struct Cluster {
 struct TestLeader(Arc<Cluster>);
 
 impl Cluster {
-    /// A cluster of these members, each alive in process [`BOOT`].
+    /// Creates a cluster of these members, each alive with the boot ID [`BOOT`].
     pub fn of(members: Vec<Member>) -> Arc<Self> {
         let this = Arc::new(Self::default());
         this.apply(Op::InitCluster(Box::new(test_harness::genesis(

@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use super::watched_prefixes::WatchedPrefixes;
 use swarmer_core::model::Topic;
 
-/// All waiters by topic, so that a change costs only those that it wakes.
+/// All waiters, indexed by topic, so that a change visits only the waiters that it wakes.
 #[derive(Clone, Default)]
 pub struct Watches {
     inner: Arc<Mutex<Inner>>,
@@ -33,7 +33,6 @@ pub struct Watch {
 }
 
 impl Watches {
-    /// Subscribes to `topics`.
     #[must_use]
     pub fn subscribe(&self, topics: Vec<Topic>) -> Watch {
         let id = NEXT.fetch_add(1, Ordering::Relaxed);
@@ -191,7 +190,7 @@ mod tests {
     fn a_dropped_watch_leaves_nothing_behind() {
         let watches = Watches::default();
         let prefix = Topic::Prefix("k".into());
-        // A topic that comes twice is one.
+        // A duplicate topic counts once.
         let topics = vec![Topic::Sessions, prefix.clone(), prefix];
         drop(watches.subscribe(topics));
         let inner = watches.inner.lock();
@@ -206,8 +205,8 @@ mod tests {
         Duration::from_millis(10) * ticks.parse::<u32>().unwrap()
     }
 
-    /// The lock is held meanwhile, and every write needs it. Looking up each prefix of these keys takes more than a
-    /// minute of CPU time. The test measures CPU time, which a busy machine does not stretch.
+    /// Waking holds the lock that every write needs. Looking up each prefix of these keys would take more than a minute
+    /// of CPU time. The test measures CPU time, so that a busy machine does not affect the result.
     #[test]
     fn waking_takes_no_longer_than_reading_the_key() {
         let watches = Watches::default();

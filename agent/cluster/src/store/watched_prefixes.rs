@@ -1,9 +1,9 @@
-//! The prefixes that somebody waits for. Those that a key begins with are found in one pass over the
-//! key: its length counts once, not squared.
+//! The set of watched key prefixes. One pass over a key finds its watched prefixes, so the cost is linear in the key's
+//! length, not quadratic.
 
 use std::collections::{BTreeMap, HashMap};
 
-/// By length and hash. Two prefixes with the same hash count as one, so a match may be wrong.
+/// Counts the prefixes by length and hash. A hash collision can cause a false match.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct WatchedPrefixes {
     counts: BTreeMap<usize, HashMap<u64, usize>>,
@@ -28,7 +28,7 @@ impl WatchedPrefixes {
         }
     }
 
-    /// The prefixes of `key` that are watched, and perhaps others of its prefixes.
+    /// Returns the watched prefixes of `key`. After a hash collision, the result may include an unwatched prefix.
     pub(super) fn of<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a str> {
         let (mut sum, mut from) = (START, 0);
         let lengths = self.counts.range(..=key.len());
@@ -42,7 +42,7 @@ impl WatchedPrefixes {
 
 const START: u64 = 0xcbf2_9ce4_8422_2325;
 
-/// FNV-1a, which can go on where it stopped.
+/// FNV-1a, which can continue from the hash of the preceding bytes.
 fn hash(start: u64, bytes: &[u8]) -> u64 {
     let next = |sum: u64, byte: &u8| (sum ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
     bytes.iter().fold(start, next)

@@ -1,5 +1,5 @@
-//! What founders do: one makes the new cluster's credentials, all hand them on until the cluster
-//! starts.
+//! The steps of the founders, the servers that bootstrap a cluster. One founder creates the cluster's credentials, and
+//! every founder passes them on until the cluster starts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -16,8 +16,8 @@ use super::{Bootstrap, BootstrapError, Inner, Outcome};
 use crate::membership::new_cluster::{self, bundle_for};
 
 impl Bootstrap {
-    /// Makes the cluster's credentials, once all founders have promised. They are on disk before
-    /// any other founder gets its own, so this server can hand out the rest at any time.
+    /// Creates the cluster's credentials, once all founders have promised. They are saved to disk before any other
+    /// founder receives its own, so this server can hand out the remaining ones at any time.
     pub(super) fn found(&self, answers: &Answers) -> Result<(), BootstrapError> {
         let mut founders = BTreeMap::from([(self.node.id, self.server_info())]);
         let others = answers.values().flatten();
@@ -36,7 +36,7 @@ impl Bootstrap {
         Ok(())
     }
 
-    /// First the credentials, then the record that says that they are there.
+    /// Saves the credentials first, and then the record that refers to them.
     fn save_bundle(
         &self,
         inner: &mut Inner,
@@ -95,8 +95,7 @@ impl Bootstrap {
         })
     }
 
-    /// A majority of the founders has credentials: the cluster starts, and this founder is a
-    /// member.
+    /// Starts the cluster with this founder as a member. Called once a majority of the founders has credentials.
     pub(super) fn begin(&self) -> Result<NodeCredentials, BootstrapError> {
         let mut inner = self.inner.lock();
         let bundle = inner.bundle.clone().ok_or(BootstrapError::Stopped)?;
@@ -106,8 +105,7 @@ impl Bootstrap {
         Ok(credentials)
     }
 
-    /// Accepts this founder's credentials if it has promised itself to that bootstrap and has not
-    /// given it up meanwhile.
+    /// Accepts this founder's credentials, if it has promised to take part in their bootstrap and has not abandoned it.
     pub(super) fn accept_bundle(&self, bundle: FounderBundle) -> Result<(), String> {
         let cluster = bundle.genesis.cluster;
         let mut inner = self.inner.lock();

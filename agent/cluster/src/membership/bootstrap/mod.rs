@@ -1,6 +1,6 @@
-//! How a server without a cluster becomes a member: it asks the other servers, and founds a cluster
-//! with them or joins theirs. `plan::bootstrap` decides; this carries the steps out. Whatever
-//! another server relies on is on disk before it is sent.
+//! Makes a server without a cluster a member: the server contacts the other servers, and founds a cluster with them or
+//! joins theirs. `plan::bootstrap` decides, and this module carries out the steps. Anything that another server relies
+//! on is saved to disk before it is sent.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,7 +52,7 @@ struct Inner {
     record: Record,
     former_ids: BTreeSet<NodeId>,
     known: BTreeSet<SocketAddr>,
-    /// Addresses that proved to be workers' in the last round: they do not count as servers (B1).
+    /// Addresses that proved to be workers in the last round. They do not count as servers (B1).
     workers: BTreeSet<SocketAddr>,
     /// The answers of the last round.
     answers: Answers,
@@ -61,16 +61,16 @@ struct Inner {
     callers: BTreeMap<NodeId, (ServerInfo, Instant)>,
     /// This server's credentials as a founder, while its state is `Founder`.
     bundle: Option<FounderBundle>,
-    /// The end of the last round.
+    /// When the last round ended.
     asked: Instant,
-    /// When the bootstrap that this server has promised itself to last made progress.
+    /// When the bootstrap that this server has agreed to last made progress.
     alive: Instant,
     /// The address through which this server last tried to join.
     last_join: Option<SocketAddr>,
 }
 
 impl Bootstrap {
-    /// Continues where the files on disk say that this server was.
+    /// Resumes the bootstrap from the state that is saved on disk.
     pub fn open(
         node: Arc<LocalNode>,
         disk: DataDir,
@@ -82,7 +82,7 @@ impl Bootstrap {
             BootstrapState::Founder(_) => credentials::load_founder_bundle(&disk)?,
             _ => None,
         };
-        // The bundle is written before the record. Without it the promise still holds.
+        // The bundle is written before the record. If the bundle is missing, the promise still holds.
         if let (BootstrapState::Founder(proposal), None) = (&record.state, &bundle) {
             record.state = BootstrapState::Promised(proposal.clone());
         }
@@ -121,7 +121,7 @@ impl Bootstrap {
         let mut pace = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         let mut reasons = WaitReasons::new(self.waits.clone());
         loop {
-            // Another founder's call may be all that this one waits for.
+            // A call from another founder may have supplied all that this server needs to start.
             if self.with_view(plan) == Step::Start {
                 return self.begin();
             }
@@ -212,7 +212,7 @@ impl Bootstrap {
                         JoinError::Rpc(_) => {
                             tracing::debug!(%address, %error, "join address unreachable")
                         }
-                        // A server answers, but this will not go away by itself.
+                        // The server is reachable, so this error will not go away by itself. Show it to the user.
                         _ => reasons.add(&error.to_string()),
                     }
                     answers.insert(address, None);
@@ -282,7 +282,7 @@ impl Bootstrap {
         })
     }
 
-    /// Never takes part in this bootstrap again, unless its credentials have arrived meanwhile.
+    /// Abandons this bootstrap permanently, unless its credentials have arrived meanwhile.
     fn give_up(&self, cluster: ClusterId, dead: bool) -> Result<(), DiskError> {
         self.change(|record| {
             if record.has_credentials(cluster) {
@@ -326,7 +326,7 @@ impl Bootstrap {
             Step::CreateCluster => match self.found(answers) {
                 Ok(()) => return self.send_credentials(answers, channels).await,
                 Err(error @ BootstrapError::Disk(_)) => return Err(error),
-                // Another server announced something unusable: that must not end this one.
+                // Invalid data from another server must not stop this server.
                 Err(error) => {
                     reasons.add(&error.to_string());
                     return Ok(Outcome::Waiting);
@@ -395,8 +395,8 @@ impl Bootstrap {
         self.news.notify_one();
     }
 
-    /// Promises to found a cluster with `proposal`, unless there is another promise. Check and promise
-    /// are one step, since two proposers may ask at the same time.
+    /// Promises to found the cluster of `proposal`, unless this server has made another promise. The check and the
+    /// promise are atomic, because two proposers may ask at the same time.
     fn promise_to(&self, proposal: &Proposal) -> Result<(), String> {
         let mut inner = self.inner.lock();
         if inner.record.abandoned.contains(&proposal.cluster) {

@@ -1,5 +1,5 @@
-//! How workers follow the state: one stream from any server, which begins with a copy of the public
-//! part and goes on with changes.
+//! Replicates the state to workers. A worker reads one stream from any server: first a snapshot of the public part of
+//! the state, then the changes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,10 +13,10 @@ use swarmer_core::state::State;
 use swarmer_runtime::rpc::{FrameStream, RpcError};
 use swarmer_runtime::task::{Backoff, Shutdown, clock};
 
-/// A new index or leader is sent this often. Without any news, every second message is left out.
+/// How often a new index or leader is sent. If nothing has changed, every second message is skipped.
 const KEEPALIVE: Duration = Duration::from_millis(500);
-/// A stream that is silent for longer is dead.
-const SILENCE: Duration = Duration::from_secs(2);
+/// A stream that is idle for longer than this counts as dead.
+const MAX_IDLE: Duration = Duration::from_secs(2);
 /// A snapshot is sent in parts of this size.
 const PART: usize = 1024 * 1024;
 
@@ -24,7 +24,7 @@ fn public_topics() -> Vec<Topic> {
     vec![Topic::Nodes, Topic::Services, Topic::Checks, Topic::Members]
 }
 
-/// The server's side: sends everything, then what changes.
+/// The server's side: sends a snapshot of the public state, then the changes.
 pub async fn serve(store: &Store, mut stream: FrameStream) -> Result<(), RpcError> {
     let watch = store.watch(public_topics());
     let (mut sent, index) = store.state_at();
@@ -73,14 +73,13 @@ async fn send(stream: &mut FrameStream, item: &Followed) -> Result<(), RpcError>
 
 pub struct Follower {
     pub store: Arc<Store>,
-    /// Learns from the stream where the servers are.
+    /// Receives the servers' addresses from the stream.
     pub leader: Arc<LeaderClient>,
     pub peers: Arc<Peers>,
 }
 
 impl Follower {
-    /// Follows one server after another until the shutdown. Reads use the copy also while there is
-    /// no server.
+    /// Follows one server after another until the shutdown. Reads use the local copy even while no server is reachable.
     pub async fn run(self, shutdown: Shutdown) {
         let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
         while !shutdown.is_begun() {
@@ -115,14 +114,14 @@ impl Follower {
     ) -> Result<(), String> {
         let mut feed = Feed::new(&self.store);
         loop {
-            let item = tokio::time::timeout(clock::scaled(SILENCE), stream.source.next()).await;
+            let item = tokio::time::timeout(clock::scaled(MAX_IDLE), stream.source.next()).await;
             let item = item
                 .map_err(|_| "timed out waiting for a state update")?
                 .map_err(|e| e.to_string())?;
             let item = postcard::from_bytes(&item).map_err(|error| error.to_string())?;
             if let Followed::Changes { leader, age, .. } = &item {
-                // It may be cut off from the others, and its copy out of date. If there is no leader
-                // at all, no server is better.
+                // This server may be cut off from the others, with an outdated state, so switch to another. If the
+                // whole cluster has no leader, switching does not help.
                 if leader.is_none() && self.leader.is_led() {
                     return Err(
                         "the server has lost contact with the leader, but other servers have not"

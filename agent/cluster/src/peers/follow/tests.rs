@@ -32,7 +32,7 @@ fn news(index: u64, rows: Vec<Row>) -> Followed {
     }
 }
 
-/// Which state this copy has, and how far it is.
+/// Returns the index of the store's state, and the Raft index that the store has reached.
 fn seen(store: &Store) -> (u64, u64) {
     let (state, index) = store.state_at();
     (state.index(), index)

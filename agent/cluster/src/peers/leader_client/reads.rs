@@ -1,4 +1,4 @@
-//! The index for a linearizable read. A follower's readers share their calls to the leader.
+//! Gets the index for a linearizable read. Concurrent reads on a follower share one call to the leader.
 
 use std::sync::Weak;
 use std::time::Duration;

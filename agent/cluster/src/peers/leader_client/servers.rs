@@ -1,4 +1,4 @@
-//! What a node without raft knows of the servers, and which of them it uses.
+//! The list of servers on a node without Raft, and the order in which the node tries them.
 
 use std::net::SocketAddr;
 use std::time::Instant;
@@ -28,8 +28,8 @@ impl Servers {
         self.list = list;
     }
 
-    /// The preferred one first. Each node has its own order (rendezvous hashing), so workers spread over all
-    /// servers, and those of a lost one over all that are left.
+    /// Returns the servers, the preferred one first. Each node has its own order (rendezvous hashing), so workers
+    /// spread over all servers, and the workers of a lost server spread over the remaining ones.
     pub(super) fn candidates(&self) -> Vec<(NodeId, SocketAddr)> {
         let mut all: Vec<_> = self.list.servers.clone().into_iter().collect();
         all.sort_by_key(|(id, _)| (Some(*id) != self.preferred, self.rank(*id)));
@@ -102,7 +102,7 @@ mod tests {
             assert_eq!((tried.len(), used(&worker)), (3, first));
             worker.avoid(first);
             let second = used(&worker);
-            // Its lease and its copy of the state have a stream each, and both fail.
+            // The worker has one stream for its lease and one for the state, and both report the failure.
             worker.avoid(first);
             assert_eq!(used(&worker), second);
         }

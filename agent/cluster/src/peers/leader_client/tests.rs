@@ -23,7 +23,7 @@ async fn r7_a_node_has_a_leader_while_that_renews_its_lease() {
     assert_eq!(worker.contact().leader, Some(OTHER));
     assert_eq!(worker.contact().problem(), None);
 
-    // One server without a leader says nothing about the others.
+    // If one server has no leader, the others may still have one.
     worker.heard_server(SERVER, None, Duration::from_secs(60));
     assert_eq!(worker.contact().leader, Some(OTHER));
     assert!(worker.is_led());

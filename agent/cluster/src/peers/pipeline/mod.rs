@@ -14,9 +14,9 @@ use crate::raft::types::TypeConfig;
 use swarmer_runtime::rpc::FrameStream;
 use swarmer_runtime::task::clock;
 
-/// Appends on their way to one follower: enough to keep a link busy, few enough to stop soon.
+/// The most unanswered appends to one follower: enough to keep a link busy, few enough to stop soon.
 const PIPELINE: usize = 64;
-/// The limit for a follower that is reachable but does not answer. TCP notices a lost host much sooner.
+/// The timeout for a follower that is reachable but does not answer. TCP notices a lost host much sooner.
 const DEADLINE: Duration = Duration::from_secs(30);
 
 pub(super) type Failure = RPCError<TypeConfig>;
@@ -31,11 +31,11 @@ pub(super) fn broken(why: impl ToString) -> Failure {
 /// too much.
 pub(super) struct Line {
     stream: FrameStream,
-    /// A committed index that the leader has synced. It follows each request (R13).
+    /// A committed index that the leader has synced. It is sent after each request (R13).
     pub(super) synced: u64,
     /// Requests without an answer.
     unanswered: usize,
-    /// Since when the next answer is due.
+    /// When the wait for the next answer began.
     since: Instant,
     /// A request may have been sent in part.
     partly_sent: bool,
@@ -52,7 +52,7 @@ impl Line {
         }
     }
 
-    /// After a call that was abandoned, the next call would get its answers.
+    /// Whether the stream can be reused. After an abandoned call, the next call would receive that call's answers.
     pub(super) fn is_usable(&self) -> bool {
         !self.partly_sent && self.unanswered == 0
     }
@@ -71,7 +71,7 @@ impl Line {
         Ok(())
     }
 
-    /// The next answer; cancel safe. While none is due, it returns only when the stream ends.
+    /// Receives the next answer. Cancel safe. While no request is unanswered, returns only when the stream ends.
     async fn receive(&mut self) -> Answer {
         let next = self.stream.source.next();
         let bytes = if self.unanswered == 0 {
@@ -143,7 +143,7 @@ where
                     }
                 }
                 Err(answer) => {
-                    // After any other answer the follower closes the stream.
+                    // The follower closes the stream after any answer other than a success.
                     if !matches!(answer, Ok(Ok(_))) {
                         *self.line = None;
                     }

@@ -1,4 +1,4 @@
-//! Over a real port.
+//! Tests the pipeline over a real TCP connection.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -100,7 +100,7 @@ async fn r4_heartbeats_share_a_connection() {
     assert_eq!(follower.connections.load(Ordering::SeqCst), 1);
 }
 
-/// The next call must not get the answer.
+/// The next call must not receive the answer to the abandoned append.
 #[tokio::test]
 async fn r4_a_stream_with_an_abandoned_append_is_not_used_again() {
     let (_, line) = follower(2).await;

@@ -14,18 +14,19 @@ use swarmer_runtime::task::{Backoff, clock};
 /// A follower votes for nobody else for this long after it has heard from its leader. The leader accepts writes for
 /// this long after it has sent a heartbeat that a quorum has answered, so this must exceed two round trips.
 pub(super) const LEADER_LEASE: Duration = Duration::from_millis(800);
-/// A follower starts an election between half of this time and all of it after the lease has ended.
+/// After the leader's lease has ended, a follower waits between half and all of this time, then starts an election.
 const JITTER: Duration = Duration::from_millis(200);
-/// The pauses between PreVote requests that find no quorum. Those change nothing, and need no disk.
+/// The first and the longest pause between PreVote requests that find no quorum. PreVote requests change nothing, and
+/// need no disk write.
 const FIRST_RETRY: Duration = Duration::from_millis(40);
 const LAST_RETRY: Duration = Duration::from_secs(1);
-/// The time for an election that has begun. It doubles with each one that ends without a leader.
+/// The timeout for an election that has begun. It doubles after each election that ends without a leader.
 const FIRST_ELECTION: Duration = Duration::from_secs(2);
 const LAST_ELECTION: Duration = Duration::from_secs(8);
 /// The timer runs in steps, so a pause of this server counts as one step at most.
 const STEP: Duration = Duration::from_millis(200);
 
-/// Ends with raft. No election starts while `allowed` is false (E3, R13).
+/// Runs the election timer until Raft stops. No election starts while `allowed` is false (E3, R13).
 pub(super) async fn run(raft: Inner, mut allowed: watch::Receiver<bool>) {
     let mut timer = Timer::new();
     let mut listened = Duration::ZERO;
@@ -52,15 +53,15 @@ pub(super) async fn run(raft: Inner, mut allowed: watch::Receiver<bool>) {
 
 #[derive(Clone, Copy)]
 struct Observation {
-    /// It is committed if its candidate has become the leader.
+    /// The vote is committed if its candidate has become the leader.
     vote: Vote,
     leads: bool,
     /// When the leader's last message arrived, and how long ago that was.
     heard: Option<InstantOf<TypeConfig>>,
-    silence: Duration,
+    idle: Duration,
 }
 
-/// Raft answers after it has synced its vote and handled the messages that were waiting.
+/// Reads Raft's state. Raft answers only after it has synced its vote and handled the messages that were waiting.
 async fn observe(raft: &Inner) -> Option<Observation> {
     let seen = raft.with_raft_state(|state| {
         let heard = state.vote_last_modified();
@@ -68,7 +69,7 @@ async fn observe(raft: &Inner) -> Option<Observation> {
             vote: *state.vote_ref(),
             leads: state.server_state.is_leader(),
             heard,
-            silence: heard.map_or(Duration::ZERO, |at| at.elapsed()),
+            idle: heard.map_or(Duration::ZERO, |at| at.elapsed()),
         }
     });
     seen.await.ok()
@@ -100,13 +101,13 @@ impl Timer {
         let is_new_vote = last.is_none_or(|last| last.vote != seen.vote);
         let is_heard = seen.leads || last.is_some_and(|last| last.heard != seen.heard);
         if seen.vote.committed && (is_new_vote || is_heard) {
-            // The time for syncing a new vote is not the leader's silence.
-            let silence = if is_new_vote {
+            // The time spent syncing a new vote does not count as time without a message from the leader.
+            let idle = if is_new_vote {
                 Duration::ZERO
             } else {
-                seen.silence.min(listened)
+                seen.idle.min(listened)
             };
-            self.remaining = clock::scaled(LEADER_LEASE) + self.jitter.next_delay() - silence;
+            self.remaining = clock::scaled(LEADER_LEASE) + self.jitter.next_delay() - idle;
             self.retries.reset();
             self.elections.reset();
         } else if is_new_vote && last.is_some() {
@@ -125,7 +126,8 @@ impl Timer {
         is_due
     }
 
-    /// The last step is exact, so that the servers' timers do not expire on the same beat.
+    /// Returns the next sleep. The last step is not aligned to the common beat, so that the servers' timers do not
+    /// expire together.
     fn next_step(&self) -> Duration {
         if self.remaining.is_zero() || self.remaining > STEP {
             clock::on_beat(STEP)
@@ -148,7 +150,7 @@ mod tests {
             vote: Vote::new(term, NodeId::from_u128(1)),
             leads: false,
             heard: None,
-            silence: Duration::ZERO,
+            idle: Duration::ZERO,
         }
     }
 
@@ -199,7 +201,7 @@ mod tests {
         timer.advance(leader(1), TICK);
         let after_pause = Observation {
             heard: Some(InstantOf::<TypeConfig>::now()),
-            silence: Duration::from_secs(5),
+            idle: Duration::from_secs(5),
             ..leader(1)
         };
         assert!(expiry(&mut timer, after_pause) >= 890);

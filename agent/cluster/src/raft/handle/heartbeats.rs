@@ -1,5 +1,4 @@
-//! The leader's heartbeats. Unlike those of openraft's own timer, they fall on the beat on which the agents wake up
-//! anyway.
+//! The leader's heartbeats. Unlike openraft's own, they are aligned to `clock::BEAT`, when the agents wake up anyway.
 
 use std::sync::Arc;
 
@@ -9,7 +8,7 @@ use super::Inner;
 use crate::store::Store;
 use swarmer_runtime::task::clock;
 
-/// Ends with raft.
+/// Sends heartbeats while this server leads, until Raft stops.
 pub(super) async fn send(raft: Inner, store: Arc<Store>) {
     let mut server = raft.server_metrics();
     loop {

@@ -35,7 +35,7 @@ use swarmer_core::model::duration::millis;
 use swarmer_core::model::{ClusterTime, Command, NodeId, Op, Reply, RequestId, Requester};
 use swarmer_runtime::task::{self, AbortOnDrop, SharedCall, clock};
 
-/// For a whole snapshot, not a chunk of it.
+/// The timeout in milliseconds for a whole snapshot, not for one chunk.
 const SNAPSHOT_DEADLINE: u64 = 120_000;
 /// Entries between two snapshots, and entries kept before a snapshot for followers that are
 /// slightly behind.
@@ -64,7 +64,7 @@ pub enum StartError {
     Raft(String),
 }
 
-/// Why raft did not do what was asked.
+/// Why a Raft operation failed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ProposeError {
     #[error("this server is not the leader")]
@@ -167,7 +167,7 @@ impl Raft {
     }
 
     #[must_use]
-    /// For raft's own messages.
+    /// The openraft instance, for handling Raft's protocol messages.
     pub fn protocol(&self) -> &Inner {
         &self.inner
     }
@@ -197,7 +197,8 @@ impl Raft {
         metrics.state.is_leader().then_some(metrics.current_term)
     }
 
-    /// Commits `op`; only on the leader. `asked`: by whom; `None`: the leader itself decided it.
+    /// Commits `op`. Works only on the leader. `asked` identifies the request and who made it, and is `None` for the
+    /// leader's own decisions.
     pub async fn propose(
         &self,
         asked: Option<(RequestId, Requester)>,
@@ -223,8 +224,8 @@ impl Raft {
         answer.await.map_err(|_| stopped())?
     }
 
-    /// An index that covers everything acknowledged before the call: a quorum has confirmed this
-    /// leader since (ReadIndex). Concurrent calls share a confirmation.
+    /// Returns an index that covers every write acknowledged before the call, once a quorum has confirmed this leader
+    /// (ReadIndex). Concurrent calls share a confirmation.
     pub async fn read_index(&self) -> Result<u64, ProposeError> {
         self.reads.ask().await.ok_or_else(stopped)?
     }
@@ -310,7 +311,7 @@ impl Raft {
         }
     }
 
-    /// For [`Self::changed`].
+    /// Returns a subscription for [`Self::changed`].
     #[must_use]
     pub fn watch(&self) -> ViewWatch {
         ViewWatch(self.inner.server_metrics())
@@ -353,13 +354,13 @@ impl Raft {
         let _ = self.inner.trigger().elect(false).await;
     }
 
-    /// Whether a missing leader makes this server start an election.
+    /// Sets whether this server starts an election when it has no leader.
     pub fn allow_elections(&self, may: bool) {
         self.elections.send_replace(may && !self.is_suspended());
     }
 
-    /// Returns when raft has ended, and why. After an error of its log or state machine it neither
-    /// votes nor applies entries, so the process has to restart.
+    /// Waits until Raft has stopped, and returns the reason. After an error in the log or the state machine, Raft
+    /// neither votes nor applies entries, so the process has to restart.
     pub async fn ended(&self) -> String {
         // This channel closes when raft ends, and changes far less often than the full metrics.
         let mut seldom = self.inner.server_metrics();
@@ -370,7 +371,7 @@ impl Raft {
         }
     }
 
-    /// Stops; a leader steps down first.
+    /// Stops Raft. A leader steps down first.
     pub async fn stop(&self) {
         self.step_down().await;
         if let Err(error) = self.inner.shutdown().await {
@@ -378,7 +379,7 @@ impl Raft {
         }
     }
 
-    /// Cluster time now, if this server leads; otherwise the last applied.
+    /// Returns the current cluster time on the leader, and the last applied time on other servers.
     #[must_use]
     pub fn cluster_time(&self) -> ClusterTime {
         let term = self.leading();
@@ -411,8 +412,8 @@ fn config() -> Config {
     let lease = millis(clock::scaled(elections::LEADER_LEASE));
     Config {
         cluster_name: "swarmer".into(),
-        // Our own timers send the heartbeats and start the elections. openraft takes the leader's lease from the
-        // maximum, and the time for a leadership transfer from both limits.
+        // Our own timers send the heartbeats and start the elections. openraft derives the leader's lease from
+        // `election_timeout_max`, and the time for a leadership transfer from both election timeouts.
         enable_tick: false,
         enable_elect: false,
         heartbeat_interval: millis(clock::BEAT),

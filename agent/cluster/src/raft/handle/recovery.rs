@@ -1,4 +1,4 @@
-//! What `swarmer recover` needs from Raft: the whole log, and a new beginning as the only voter.
+//! The Raft operations of `swarmer recover`: reading the whole log, and restarting as the only voter.
 
 use std::collections::BTreeSet;
 use std::io;

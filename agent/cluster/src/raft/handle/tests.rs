@@ -1,4 +1,4 @@
-//! Three servers' raft in one process: real logs in temporary directories, links that can be cut.
+//! Runs three Raft servers in one process, with real logs in temporary directories and links that can be cut.
 
 use super::test_network::Hub;
 use super::*;
@@ -101,12 +101,12 @@ impl Trio {
         }
     }
 
-    /// A leader of which another knows, too.
+    /// Waits for a leader that at least one other server follows.
     async fn leader(&self) -> Raft {
         self.leader_among(&self.rafts).await
     }
 
-    /// One that has a quorum. On a busy machine another may be elected at any time.
+    /// Waits for a leader that has committed a write. On a busy machine, another may be elected at any time.
     async fn proven_leader(&self) -> Raft {
         let begun = clock::now();
         loop {
@@ -140,7 +140,7 @@ impl Trio {
     }
 }
 
-/// Tries again while a new leader has no quorum yet; nothing is appended then.
+/// Proposes `op`, and retries while a new leader has no quorum yet. The failed attempts append nothing.
 async fn propose(raft: &Raft, op: Op) -> (Reply, u64) {
     let begun = clock::now();
     loop {
@@ -271,7 +271,7 @@ async fn r4_a_follower_that_reconnects_does_not_depose_the_leader() {
     let term = leader.view_term();
     let lonely = trio.others(&leader).pop().unwrap();
     trio.hub.isolate(lonely.id());
-    // Several elections' time.
+    // Long enough for several elections.
     tokio::time::sleep(elections::LEADER_LEASE * 3).await;
     assert_eq!(lonely.view_term(), term, "alone it can't raise the term");
     let index = write(&leader, "meanwhile").await;

@@ -1,5 +1,5 @@
-//! Group commit: commands that come while a batch is on its way wait for it, and are the next batch. Each
-//! batch costs all servers messages, an fsync and a copy of the state, however few commands it has.
+//! Group commit: commands that arrive while a batch is being committed form the next batch. However few commands a
+//! batch has, it costs every server messages, an fsync and a copy of the state.
 
 use std::time::Duration;
 
@@ -12,14 +12,14 @@ use super::{Inner, ProposeError, write_error};
 use swarmer_core::model::{Command, Reply};
 use swarmer_runtime::task::{self, Batches};
 
-/// Behind a slow disk or link batches overlap.
+/// The longest wait for the previous batch. With a slow disk or link, batches therefore overlap.
 const LONGEST_WAIT: Duration = Duration::from_millis(5);
 /// openraft sends up to 300 entries in one message.
 pub(super) const BATCH: usize = 256;
 
 pub(super) type Proposal = (Command, oneshot::Sender<Result<(Reply, u64), ProposeError>>);
 
-/// A caller whose channel is dropped can't tell whether its command was committed.
+/// Commits the waiting proposals in batches. If a caller's channel is dropped, the command's outcome is unknown.
 pub(super) async fn commit(raft: Inner, waiting: mpsc::Receiver<Proposal>) {
     let mut batches = Batches::new(waiting, BATCH);
     while let Some(batch) = batches.next().await {

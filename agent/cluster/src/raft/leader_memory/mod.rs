@@ -1,4 +1,4 @@
-//! What only the leader knows, and is not replicated: leases, sessions' renewals, status reports.
+//! The leader's state that is not replicated: leases, session renewals and status reports.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 
 use crate::store::LeaseView;
 
-/// For how long status names a second agent with a node's disk, which reports every minute.
+/// How long the status shows a second agent with a copy of a node's data directory. That agent reports every minute.
 const SECOND_SEEN: Duration = Duration::from_secs(90);
 
 /// Every server has one. Only the leader's is used, and it starts empty in each term.
@@ -36,15 +36,15 @@ pub struct LeaderContact {
 #[derive(Default)]
 struct Inner {
     term: Option<u64>,
-    /// The previous leader, which knows what nodes were silent.
+    /// The previous leader, which knows which nodes were unreachable.
     predecessor: Option<LeaderContact>,
-    /// The same for people: who led before, and for how long it was silent at the election.
+    /// For the election event: the previous leader, and how long it had been unreachable at the election.
     led_before: Option<(NodeId, Duration)>,
     table: LeaseTable,
     reports: HashMap<NodeId, BTreeMap<String, String>>,
     /// When each node last renewed its lease here. Elections and pauses extend the leases, but not these times (L6).
     renewed: HashMap<NodeId, Duration>,
-    /// Where else an agent with a node's disk runs, and when it last said so.
+    /// The address of a second agent with a copy of a node's data directory, and when that agent last reported.
     second: HashMap<NodeId, (SocketAddr, Duration)>,
     renewals: HashMap<SessionId, Duration>,
     /// Sessions whose end is proposed (R7). They cannot be renewed.
@@ -68,15 +68,15 @@ impl LeaderMemory {
         clock::now().saturating_duration_since(self.origin)
     }
 
-    /// Must be called before the memory is used as the leader of `term`. The first call in a term
-    /// empties it (L4), so nobody acts on what an earlier term knew.
+    /// Must be called before this server uses the memory as the leader of `term`. The first call in a term resets the
+    /// memory (L4), so that no decision relies on data from an earlier term.
     pub fn lead<'a>(&self, term: u64, members: impl Iterator<Item = &'a Member>, me: NodeId) {
         let now = self.now();
         let mut inner = self.inner.lock();
         if inner.term == Some(term) {
             return;
         }
-        // Taken, so that a later election does not ask this leader again.
+        // Take the value, so that a later election does not ask the same previous leader again.
         let before = self.heard_leader.lock().take();
         let before = before.filter(|heard| heard.leader != me);
         let deposed = before.map(|heard| {
@@ -91,18 +91,18 @@ impl LeaderMemory {
         inner.ending.clear();
     }
 
-    /// The previous leader, to be asked once which nodes were silent (L4).
+    /// Returns the previous leader once, so that the caller can ask it which nodes were unreachable (L4).
     pub fn take_predecessor(&self) -> Option<LeaderContact> {
         self.inner.lock().predecessor.take()
     }
 
-    /// Who led before this term, and for how long it was silent then.
+    /// The previous leader, and how long it had been unreachable at the election.
     #[must_use]
     pub fn led_before(&self) -> Option<(NodeId, Duration)> {
         self.inner.lock().led_before
     }
 
-    /// The nodes that were silent while this server led in `term`, and for how long.
+    /// The nodes that were unreachable while this server led in `term`, and for how long.
     #[must_use]
     pub fn unheard(&self, term: u64) -> Vec<(NodeId, Duration)> {
         let now = self.now();
@@ -113,7 +113,7 @@ impl LeaderMemory {
         inner.table.unheard(now).collect()
     }
 
-    /// The previous leader reports how long these nodes were silent.
+    /// Applies the previous leader's report of how long these nodes were unreachable.
     pub fn inherit(&self, term: u64, unheard: impl Iterator<Item = (NodeId, Duration)>) {
         let now = self.now();
         let mut inner = self.inner.lock();
@@ -136,8 +136,8 @@ impl LeaderMemory {
         *self.heard_leader.lock()
     }
 
-    /// When this server last had a leader. If that was the server itself, it has no message from
-    /// one, and the answer is `confirmed`: the time at which a quorum last renewed its lease.
+    /// When this server last had contact with a leader. If this server was the last leader itself, returns `confirmed`,
+    /// the time at which a quorum last renewed its lease.
     #[must_use]
     pub fn last_contact(&self, confirmed: Option<Instant>) -> Option<Instant> {
         let heard = self.heard().map(|heard| heard.at);
@@ -172,7 +172,7 @@ impl LeaderMemory {
         self.inner.lock().table.restarting(node, now);
     }
 
-    /// An agent with the disk of `node` also runs at this address, and waits there.
+    /// Records that a second agent, with a copy of the data directory of `node`, is waiting at this address.
     pub fn runs_twice(&self, node: NodeId, at: SocketAddr) {
         let now = self.now();
         self.inner.lock().second.insert(node, (at, now));
@@ -183,7 +183,7 @@ impl LeaderMemory {
         work(&mut self.inner.lock().table, now)
     }
 
-    /// Renews a session. `false`: its end is proposed already.
+    /// Renews a session. Returns `false` if its expiry has already been proposed.
     pub fn renew_session(&self, id: SessionId) -> bool {
         let now = self.now();
         let mut inner = self.inner.lock();
@@ -246,7 +246,7 @@ impl LeaderMemory {
     }
 }
 
-/// Replaces the time that a node has reported by its distance from this server's.
+/// Replaces the time that a node has reported with its offset from this server's clock.
 fn compare_clocks(report: &mut BTreeMap<String, String>, here: u64) {
     let there = report.remove(facts::CLOCK);
     let there: Option<u64> = there.and_then(|at| at.parse().ok());

@@ -1,4 +1,4 @@
-//! What a leader's memory keeps of a term, and what it must not.
+//! Tests what the leader's memory keeps within a term, and forgets in the next.
 
 use super::*;
 
@@ -22,7 +22,7 @@ fn r7_renewals_of_an_earlier_term_do_not_end_a_session() {
     });
     assert!(first.is_empty());
     std::thread::sleep(Duration::from_millis(20));
-    // Another led meanwhile, and took its renewals; this one leads again.
+    // Another server led in term 4 and received the renewals. Now this server leads again.
     memory.lead(5, [].into_iter(), id(1));
     memory.expire_sessions(&alive, |renewed, now| {
         assert_eq!(renewed[&session(1)], now, "it counts from now");
@@ -72,7 +72,7 @@ fn a_leader_that_steps_down_had_a_leader_until_its_last_quorum() {
 }
 
 #[test]
-fn l4_silent_nodes_are_reported_only_for_the_requested_term() {
+fn l4_unreachable_nodes_are_reported_only_for_the_requested_term() {
     let memory = LeaderMemory::default();
     memory.lead(4, [].into_iter(), id(1));
     memory.with_table(|table, now| {

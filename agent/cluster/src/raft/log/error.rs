@@ -30,7 +30,7 @@ pub enum LogError {
     Newer {
         path: PathBuf,
         offset: u64,
-        /// Its version, or the version and kind of the record.
+        /// The segment's version, or the record's version and kind.
         found: String,
         known: String,
     },
@@ -53,7 +53,7 @@ pub enum LogError {
 }
 
 impl LogError {
-    /// For `map_err`: names the act and the file.
+    /// Returns a function for `map_err` that adds the failed operation and the file to an IO error.
     pub(super) fn io(act: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         move |source| Self::Io {
             act,

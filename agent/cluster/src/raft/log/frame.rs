@@ -54,7 +54,7 @@ pub(super) fn seal(buffer: &mut [u8], salt: u64, number: u64) {
     }
 }
 
-/// The length and the number in a frame's header, if it is one.
+/// Returns the length and the number from a frame's header, or `None` if the header is invalid.
 pub(super) fn header(bytes: &[u8], salt: u64) -> Option<(usize, u64)> {
     let header = bytes.first_chunk::<FRAME_HEADER>()?;
     let length = u32_at(header, 0)?;
@@ -85,7 +85,7 @@ pub(super) fn bodies(payload: &[u8], salt: u64) -> Option<Vec<Range<usize>>> {
     Some(found)
 }
 
-/// Checks a single record: header and body.
+/// Returns the body of a single record, or `None` if its length or checksum is wrong.
 pub(super) fn body_of(record: &[u8], salt: u64) -> Option<&[u8]> {
     let length = u32_at(record, 0)? as usize;
     let crc = u32_at(record, 4)?;

@@ -51,8 +51,8 @@ impl Index {
         (!self.places.is_empty()).then_some(self.first)
     }
 
-    /// Whether an entry with this index can be appended without a gap. An empty log accepts all but
-    /// purged ones.
+    /// Whether an entry with this index can be appended without a gap. An empty log accepts any index that is not
+    /// purged.
     pub(super) fn continues(&self, index: u64) -> bool {
         if self.places.is_empty() {
             self.purged.is_none_or(|purged| index > purged.index)
@@ -61,7 +61,7 @@ impl Index {
         }
     }
 
-    /// Adds an entry that is in memory only. `bytes`: how long it is when encoded.
+    /// Adds an entry that is in memory only. `bytes` is its encoded size.
     pub(super) fn append(&mut self, entry: Arc<Entry>, bytes: usize) {
         self.grow(entry.log_id, None);
         self.recent.push_back(Recent { entry, bytes });
@@ -116,7 +116,7 @@ impl Index {
         }
     }
 
-    /// `entry` is on disk now. Does nothing if it was truncated meanwhile.
+    /// Records that `entry` is now on disk. Does nothing if the entry was truncated meanwhile.
     pub(super) fn settle(&mut self, entry: &Arc<Entry>, place: Place) {
         let index = entry.log_id.index;
         let Some(from_end) = self.end().checked_sub(index + 1) else {
@@ -149,7 +149,7 @@ impl Index {
         }
     }
 
-    /// Up to about `limit` bytes of `range`, at least one entry.
+    /// Locates the entries of `range`, up to about `limit` bytes, but at least one entry.
     pub(super) fn plan(&self, range: Range<u64>, limit: usize) -> Plan {
         let mut plan = Plan {
             stored: Vec::new(),

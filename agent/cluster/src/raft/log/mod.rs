@@ -42,12 +42,12 @@ struct Open {
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// Counted since the log was opened.
+/// Counters since the log was opened.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LogStats {
-    /// How often the disk was asked to make data durable.
+    /// The number of fsyncs.
     pub syncs: u64,
-    /// How long that has taken in total.
+    /// The total duration of the fsyncs.
     pub sync_time: Duration,
     /// How many entries were made durable.
     pub entries: u64,

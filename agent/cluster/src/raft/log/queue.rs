@@ -24,7 +24,7 @@ struct Pending {
     ops: VecDeque<Op>,
     committed: Option<LogId>,
     closed: bool,
-    /// The writer waits without a time-out. While it has one, a commit mark need not wake it.
+    /// Whether the writer is waiting without a timeout. Only then does a commit mark have to wake it.
     asleep: bool,
 }
 

@@ -110,7 +110,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             .map_err(|_| io::Error::other("the Raft log is closed"))
     }
 
-    /// Written soon after it returns, and never before the entries that it covers.
+    /// The mark is written soon after this call returns, and never before the entries that it covers.
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         if let Some(id) = committed {
             self.shared().save_committed(id);
@@ -131,7 +131,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             .append(entries.into_iter().collect(), callback)
     }
 
-    /// Takes effect at once; on disk before whatever is appended afterwards.
+    /// Takes effect at once. The truncation reaches the disk before any later append.
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         self.shared().truncate(last);
         Ok(())

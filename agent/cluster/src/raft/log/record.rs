@@ -23,7 +23,7 @@ pub(super) enum Record {
     Vote(Vote),
     /// Entries up to this one are known to be committed.
     Committed(Option<LogId>),
-    /// All entries after this one went; `None`: all.
+    /// All entries after this one were removed. `None` means all entries.
     Truncate(Option<LogId>),
     Purge(LogId),
     /// Replaces the vote and marks of earlier segments, so that those can be deleted.
@@ -66,7 +66,7 @@ pub(super) enum DecodeError {
         kind: u8,
         version: u8,
     },
-    /// The checksum is valid, so a later release wrote it.
+    /// The content cannot be decoded. The checksum is valid, so a later release wrote the record.
     Unreadable {
         kind: u8,
         version: u8,

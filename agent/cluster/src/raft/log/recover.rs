@@ -16,7 +16,7 @@ use swarmer_runtime::disk;
 const WINDOW: usize = 256 * 1024;
 
 pub(super) struct Recovered {
-    /// All segments, oldest first, never none.
+    /// All segments, oldest first. There is always at least one.
     pub(super) segments: VecDeque<Kept>,
     /// Where the next frame goes in the newest segment.
     pub(super) end: u64,
@@ -127,7 +127,8 @@ impl Recovered {
         ))
     }
 
-    /// An incomplete frame was never acknowledged, and nothing was written after it.
+    /// Truncates an incomplete frame at the end of the log. Such a frame was never acknowledged. Fails if anything was
+    /// written after it, because that is corruption.
     fn cut_tail(
         &self,
         file: &Segment,
@@ -197,7 +198,7 @@ impl Recovered {
         self.facts.purged = self.index.purged();
     }
 
-    /// No entry is missing after the purged ones, and nothing beyond the log is committed.
+    /// Checks that no entry is missing after the purged ones, and limits the commit mark to the end of the log.
     fn check(&mut self, dir: &Path, first_segment: u32) -> Result<(), LogError> {
         let purged = self.index.purged();
         if first_segment > 1 && purged.is_none() {
@@ -240,7 +241,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The frame at `at`; `None` if there is none or it is not whole.
+    /// Returns the frame at `at`, or `None` if it is missing, incomplete or damaged.
     fn frame(&mut self, at: u64) -> Result<Option<Frame>, LogError> {
         let salt = self.file.salt;
         let Some((length, number)) = self

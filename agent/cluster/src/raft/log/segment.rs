@@ -16,15 +16,15 @@ use crate::raft::types::Entry;
 const MAGIC: &[u8; 8] = b"swrmlog\0";
 /// The version of headers and frames. Records have their own.
 const VERSION: u32 = 1;
-/// Magic 8, version 4, number 4, salt 8, crc 4.
+/// The header's size in bytes: magic 8, version 4, number 4, salt 8, CRC 4.
 const HEADER: usize = 28;
 const SUFFIX: &str = ".raftlog";
-/// A segment that is being created, until it is renamed.
+/// The file name of a new segment until it is complete and renamed.
 const UNFINISHED: &str = "segment.new";
 
 #[derive(Debug)]
 pub(super) struct Segment {
-    /// 1, 2, 3, …
+    /// Segments are numbered consecutively from 1.
     pub(super) number: u32,
     /// Part of every checksum in the file.
     pub(super) salt: u64,
@@ -44,7 +44,7 @@ pub(super) struct Place {
 }
 
 impl Place {
-    /// Files stay far below 4 GiB: see the writer's limits.
+    /// The offset and the length fit into `u32`, because the writer's limits keep files far below 4 GiB.
     pub(super) fn new(segment: u32, offset: u64, length: usize) -> Self {
         Self {
             segment,
@@ -170,7 +170,6 @@ impl Segment {
             .len())
     }
 
-    /// Reads `length` bytes.
     pub(super) fn read(&self, offset: u64, length: usize) -> Result<Vec<u8>, LogError> {
         let mut bytes = vec![0; length];
         self.file
@@ -243,7 +242,7 @@ impl Segment {
             .map_err(LogError::io("cut", &self.path))
     }
 
-    /// Deletes the file. Open readers can go on.
+    /// Deletes the file. Readers that have it open can continue.
     pub(super) fn delete(&self) -> std::io::Result<()> {
         fs::remove_file(&self.path)
     }
@@ -270,7 +269,7 @@ fn first_bytes(number: u32, salt: u64, frame_number: u64, facts: &Checkpoint) ->
     bytes.extend_from_slice(&crc.to_le_bytes());
     let mut first = Vec::new();
     frame::begin(&mut first);
-    // Postcard can't fail on these plain facts; an empty body would be refused on reading.
+    // Encoding a checkpoint cannot fail. If it did, the empty body would be refused on reading.
     let body = Record::Checkpoint(facts.clone())
         .encode()
         .unwrap_or_default();

@@ -97,7 +97,7 @@ impl Shared {
             let body = record::encode_entry(&entry).map_err(std::io::Error::other)?;
             encoded.push((Arc::new(entry), body));
         }
-        // Queued under the index's lock, so that both see all changes in the same order.
+        // Queue under the index's lock, so that the index and the queue see all changes in the same order.
         let mut state = self.lock();
         let Some((first, _)) = encoded.first() else {
             done.io_completed(Ok(()));

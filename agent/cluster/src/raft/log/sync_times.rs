@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use swarmer_plan::health::slow_servers::{Latency, Samples};
 
-/// An idle log does not sync, so older samples say nothing about the disk.
+/// Samples expire after this long without an fsync, because they no longer describe the disk.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(30);
 /// A single fsync that has been running for this long counts as a lasting delay.
 const STALL: Duration = Duration::from_secs(5);

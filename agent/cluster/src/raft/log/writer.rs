@@ -1,5 +1,5 @@
-//! The writing thread. Everything that waits becomes one frame, one write and one fsync; then all
-//! waiters are notified.
+//! The writer thread. It combines the queued operations into one frame, one write and one fsync, and then notifies all
+//! waiters.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -34,13 +34,13 @@ pub(super) enum Op {
         vote: Vote,
         done: oneshot::Sender<()>,
     },
-    /// Entries after this one go; `None`: all.
+    /// Removes the entries after this one. `None` means all entries.
     Truncate(Option<LogId>),
     Purge(LogId),
 }
 
 impl Op {
-    /// About how much it will add to a frame.
+    /// About how many bytes this operation adds to a frame.
     fn bytes(&self) -> usize {
         match self {
             Self::Append { entries, .. } => entries.iter().map(|(_, body)| body.len() + 8).sum(),
@@ -98,8 +98,8 @@ impl Writer {
         }
     }
 
-    /// `die` is called while the waiters are still held: dropping one would tell it that the log is
-    /// closed, and raft would go on for a moment.
+    /// Writes and syncs one frame. On failure, `die` is called while the waiters are still held: a dropped waiter would
+    /// report that the log is closed, and Raft would keep running for a moment.
     fn write(&mut self, group: Vec<Op>, committed: Option<LogId>) {
         let segment = self.segment().unwrap_or_else(|error| die(&error));
         frame::begin(&mut self.buffer);

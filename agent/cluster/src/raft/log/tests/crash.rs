@@ -1,4 +1,4 @@
-//! `kill -9` of a process in mid-write: the test program starts itself as the victim.
+//! Kills a process with `kill -9` while it writes. The test program starts itself as that process, the victim.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -9,7 +9,7 @@ use openraft::storage::{RaftLogReader, RaftLogStorage};
 use super::super::LogStore;
 use super::{all, entry, start_append, vote};
 
-/// Tells the test program that it is the victim, and where its log is.
+/// The environment variable that makes the test program the victim, and names the log's directory.
 const DIR: &str = "SWARMER_TEST_LOG_DIR";
 /// How many appends the victim has under way.
 const UNDER_WAY: u64 = 64;
@@ -36,7 +36,7 @@ fn size(index: u64) -> usize {
     }
 }
 
-/// Not a test of its own: what the victim does.
+/// The victim's code. It does nothing when it runs as an ordinary test.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_until_it_is_killed() {
     let Some(dir) = std::env::var_os(DIR) else {
@@ -54,16 +54,16 @@ async fn writes_until_it_is_killed() {
         }
         if index % 500 == 0 {
             log.save_vote(&vote(index)).await.unwrap();
-            tell("voted", index);
+            report("voted", index);
         }
         if let Some((index, flushed)) = under_way.pop_front() {
             flushed.await.unwrap();
-            tell("acked", index);
+            report("acked", index);
         }
     }
 }
 
-fn tell(what: &str, number: u64) {
+fn report(what: &str, number: u64) {
     let mut out = std::io::stdout().lock();
     writeln!(out, "\n{what} {number}").unwrap();
     out.flush().unwrap();
@@ -87,7 +87,7 @@ async fn r3_kill_9_during_a_write_loses_nothing_acknowledged() {
         }
         child.kill().unwrap();
         child.wait().unwrap();
-        // What it printed before it died counts as well; the last line may be incomplete.
+        // Count the lines that the victim printed before it died, too. The last line may be incomplete.
         let mut rest: Vec<_> = output.map_while(Result::ok).collect();
         rest.pop();
         rest.into_iter().for_each(&mut note);

@@ -11,7 +11,7 @@ use super::super::error::LogError;
 use super::super::{LogStore, frame};
 use super::{all, append, entry, files, id, vote, written};
 
-/// The whole text that a person would see.
+/// Returns the error message with which opening the log fails.
 fn refusal(dir: &Path) -> String {
     match LogStore::open(dir) {
         Ok(_) => panic!("the log must be refused"),

@@ -12,7 +12,7 @@ const DIR: &str = "SWARMER_TEST_FULL_DIR";
 const CHECK: &str = "SWARMER_TEST_FULL_CHECK";
 const VICTIM: &str = "raft::log::tests::full_disk::writes_until_the_disk_is_full";
 
-/// First the victim fills the disk, then there is room, and it looks at what it finds.
+/// Runs the victim until the disk is full, frees space, and runs the victim again to check the log.
 const SCRIPT: &str = r#"
 mount -t tmpfs -o size=4352k tmpfs "$SWARMER_TEST_FULL_DIR" || exit 99
 head -c 4096k /dev/zero >"$SWARMER_TEST_FULL_DIR/filler"
@@ -21,7 +21,7 @@ rm "$SWARMER_TEST_FULL_DIR/filler"
 SWARMER_TEST_FULL_CHECK=1 "$1" --exact --nocapture "$2"
 "#;
 
-/// Not a test of its own: what the victim does.
+/// The code of the victim, the child process. It does nothing when it runs as an ordinary test.
 #[tokio::test]
 async fn writes_until_the_disk_is_full() {
     let Some(dir) = std::env::var_os(DIR) else {
@@ -44,7 +44,7 @@ async fn writes_until_the_disk_is_full() {
         append(&mut log, vec![entry(1, last.unwrap().index + 1, 1_000)]).await;
         return;
     }
-    // Written over in place, so that it needs no room of its own.
+    // This file is overwritten in place, so that it needs no further disk space.
     std::fs::write(dir.join("acked"), "0........").unwrap();
     for index in 1.. {
         append(&mut log, vec![entry(1, index, 1_000)]).await;

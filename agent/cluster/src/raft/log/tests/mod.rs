@@ -31,7 +31,7 @@ fn vote(term: u64) -> Vote {
     Vote::new(term, node())
 }
 
-/// An entry whose value tells its term and index.
+/// An entry whose value contains its term and index.
 pub(super) fn entry(term: u64, index: u64, size: usize) -> Entry {
     let mut value = format!("{term}/{index}/").into_bytes();
     value.resize(size.max(value.len()), b'.');
@@ -69,7 +69,7 @@ async fn all(log: &mut LogStore) -> Vec<Entry> {
     log.try_get_log_entries(..).await.unwrap()
 }
 
-/// A log of entries 1 to `count` in one directory, closed.
+/// Writes a log with entries 1 to `count` in `dir`, closes it, and returns the entries.
 async fn written(dir: &Path, count: u64) -> Vec<Entry> {
     let mut log = LogStore::open(dir).unwrap();
     for index in 1..=count {
@@ -78,7 +78,7 @@ async fn written(dir: &Path, count: u64) -> Vec<Entry> {
     all(&mut log).await
 }
 
-/// What a power cut at this moment would leave, as far as the page cache tells.
+/// Copies the log's files to simulate a power cut. The copy also has data that is only in the page cache.
 fn copy_of(dir: &Path) -> tempfile::TempDir {
     let copy = tempfile::tempdir().unwrap();
     for file in files(dir) {

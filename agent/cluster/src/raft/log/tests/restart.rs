@@ -1,4 +1,4 @@
-//! What a restart finds, and what an fsync is spent on.
+//! Tests what the log contains after a restart, and how many fsyncs it uses.
 
 use std::fs;
 
@@ -45,7 +45,7 @@ async fn r3_writes_reach_the_disk_in_order() {
     let second = start_append(&mut log, vec![entry(2, 5, 10)]).await;
     log.save_vote(&vote(2)).await.unwrap();
 
-    // The vote came last, so all that was asked for before it is there too.
+    // The vote was written last, so all earlier writes are on disk too.
     let cut_off = copy_of(dir.path());
     first.await.unwrap();
     second.await.unwrap();
@@ -67,7 +67,7 @@ async fn a_commit_mark_survives_and_never_exceeds_the_entries() {
 
     let mut log = LogStore::open(dir.path()).unwrap();
     assert_eq!(log.read_committed().await.unwrap(), Some(id(1, 3)));
-    // A leader knows of a commit by the others' disks before its own has the entry.
+    // The followers can commit an entry before it is on the leader's disk.
     let flushed = start_append(&mut log, vec![entry(1, 6, 10)]).await;
     log.save_committed(Some(id(1, 6))).await.unwrap();
     drop(log);

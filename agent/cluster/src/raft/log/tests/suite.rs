@@ -1,4 +1,4 @@
-//! openraft's own suite, with a state machine that remembers only how far it is.
+//! Runs openraft's storage test suite, with a state machine that stores no application data.
 
 use std::io;
 use std::sync::{Arc, Mutex};
