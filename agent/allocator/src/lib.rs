@@ -1,4 +1,4 @@
-//! Returns the allocator's free memory to the system.
+//! Returns the allocator's free memory to the system, through [`release_free_memory`].
 //!
 //! On its own, glibc returns only the free memory at the end of each of its heaps. It keeps the gaps between the blocks
 //! that are in use, so a process stays as large as each of its heaps has ever been.

@@ -1,5 +1,9 @@
-//! What agents exchange with the command line and with joining nodes: responses, the join and login protocol, and
-//! the snapshot archive.
+//! The types and protocols that agents share with the command line and with joining nodes.
+//!
+//! * [`responses`] and [`swarm`]: the response types of the HTTP API.
+//! * [`join_messages`] and [`join_client`]: the join and login protocol.
+//! * [`credentials`]: the files that record which cluster a node belongs to.
+//! * [`archive`]: the snapshot archive.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 pub mod archive;

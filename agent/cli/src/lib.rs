@@ -1,4 +1,8 @@
-//! The operator's commands, their API client, the setup of hosts over SSH, and rolling upgrades.
+//! The operator's side of the `swarmer` command line.
+//!
+//! [`commands`] implements the commands, [`client`] calls the cluster's API, and [`terminal`] prints the output.
+//! [`hosts`] decides how to set up hosts, and `setup` changes them, locally or over SSH. `upgrade` runs rolling
+//! upgrades.
 //!
 //! This crate builds without the agent.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]

@@ -1,8 +1,9 @@
 //! Discovery of servers through the `join` list, the state of machines in their cloud, and notices
 //! that this machine will be terminated.
 //!
-//! Each cloud is a [`Provider`] in a module of its own. An error of one source never hides what
-//! another finds, and nobody waits for a cloud that does not answer.
+//! Each cloud is a [`Provider`] in its own module: [`aws`], `azure`, `gce` and `vsphere`. [`termination`] handles the
+//! notices. An error from one source never hides the results of another, and callers never wait for a cloud that does
+//! not respond.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,6 +1,10 @@
-//! Reads Compose files into the specifications of Docker's API, in two dialects: that of `docker stack deploy`,
-//! and that of `docker compose up` (see `project` and `translate`). What a Swarm cannot do is refused with its line,
+//! Converts Compose files into the specifications of Docker's API. It reads two dialects: that of `docker stack
+//! deploy`, and that of `docker compose up`. A setting that a Swarm does not support is refused with its line number,
 //! or ignored with a note.
+//!
+//! `project` loads the files of a Compose project, and `translate` adapts the project to a Swarm. `container`, `deploy`
+//! and `sections` build the specifications. [`builds`] plans image builds, and [`export`] writes a running service as a
+//! Compose file.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 #[cfg(test)]

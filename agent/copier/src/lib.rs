@@ -2,6 +2,9 @@
 //! a hash of each block that it has sent, so a later pass reads only the files that have changed, and reads
 //! nothing from the mirror. All functions block.
 //!
+//! `sender` and `mirror` are the two sides, `scan` finds the changed paths, `change` defines the messages, and `tree`
+//! resolves paths safely.
+//!
 //! Invariant: no path leads through a symbolic link or out of the directory, because containers control the
 //! directory that is read, and another node controls what is written.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]

@@ -1,4 +1,4 @@
-//! From a question to its answer: reads one snapshot of the catalog, never waits.
+//! Builds the answer to a DNS question from one snapshot of the catalog, without waiting.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -13,7 +13,7 @@ use super::shuffler::Shuffler;
 use super::view::{DnsCatalog, Place};
 use swarmer_core::model::REGISTRY_SERVICE;
 
-/// How many aliases to names of ours are followed.
+/// The most aliases (CNAMEs) that are followed within the cluster's zones.
 const MAX_ALIASES: usize = 3;
 /// How many name servers an answer lists.
 const NAME_SERVERS: usize = 3;
@@ -21,11 +21,11 @@ const NAME_SERVERS: usize = 3;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum LookupResult {
     Answer(Answer),
-    /// The answer so far. Its last record is an alias to this name, which is not ours.
+    /// A partial answer. Its last record is an alias to this name, which is outside the cluster's zones.
     FollowCname(Answer, WireName),
-    /// The name is not ours.
+    /// The name is outside the cluster's zones.
     Foreign,
-    /// An address that is not in the catalog.
+    /// A reverse lookup of an address that is not in the catalog.
     UnknownAddress,
 }
 
@@ -33,7 +33,7 @@ pub(super) struct ZoneLookup<'s> {
     pub(super) view: DnsCatalog<'s>,
     /// TTL of positive answers, in seconds.
     pub(super) ttl: u32,
-    /// Comes first among the registry's addresses.
+    /// This node's registry address, which is listed first in answers for the registry.
     pub(super) own_registry: Option<IpAddr>,
     pub(super) shuffler: &'s mut Shuffler,
 }
@@ -104,7 +104,7 @@ impl ZoneLookup<'_> {
     ) {
         let own = self.own_registry.and_then(|own| address_data(own, qtype));
         let asked = matches!(subject, Subject::Service { name, tag: None } if name.eq_ignore_ascii_case(REGISTRY_SERVICE));
-        // Without a server it can't answer either.
+        // If no server offers the registry, this node's registry port cannot answer either.
         if let Some(own) = own.filter(|_| asked && !answer.answers.is_empty()) {
             answer.answers.retain(|record| record.data != own);
             answer.answers.insert(0, self.record(Owner::Asked, own));
@@ -218,7 +218,7 @@ impl ZoneLookup<'_> {
         answer.answers.extend(records);
     }
 
-    /// No such name (`NXDomain`), or none of the type asked for (`NoError`).
+    /// Builds a negative answer: the name does not exist (`NXDomain`), or has no records of this type (`NoError`).
     fn negative(&self, zone: Zone, code: ResponseCode) -> Answer {
         Answer {
             code,
@@ -288,8 +288,8 @@ pub(super) fn positive() -> Answer {
     }
 }
 
-/// Where the zone begins, counted in labels of the question: we are the authority for
-/// `dc.stack` and `consul`, but under a bare `dc` only from `service.dc` on.
+/// The zone's apex, as a number of trailing labels of the question. The server is authoritative for `dc.stack` and
+/// `consul`, but under a bare `dc` only for subdomains such as `service.dc`.
 fn apex(zone: Zone) -> Owner {
     Owner::Tail(match zone {
         Zone::Consul => 1,
@@ -315,12 +315,12 @@ fn owned(answer: &Answer, owner: &Owner) -> usize {
 }
 
 fn hosts_only(places: Vec<Place>) -> Vec<Place> {
-    // A name with an address of its own is nobody's alias.
+    // A name that has an address cannot also be an alias.
     let has_address = places.iter().any(|place| matches!(place, Place::Ip(_)));
     if has_address { Vec::new() } else { places }
 }
 
-/// The address in a name like `0a000002.addr` is also returned for other types, as an extra.
+/// For a name like `0a000002.addr`, adds the encoded address as an additional record if the query is for another type.
 fn add_spelled(answer: &mut Answer, subject: &Subject<'_>, ttl: u32) {
     let Subject::Address(address) = subject else {
         return;
@@ -336,7 +336,7 @@ fn add_spelled(answer: &mut Answer, subject: &Subject<'_>, ttl: u32) {
     }
 }
 
-/// A pair of metadata as RFC 1464 writes it.
+/// Encodes a metadata pair for a TXT record, as in RFC 1464.
 fn text(key: &str, value: &str) -> Vec<u8> {
     if key.starts_with("rfc1035-") {
         return value.as_bytes().to_vec();

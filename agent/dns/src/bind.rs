@@ -9,10 +9,10 @@ use tokio::net::{TcpListener, UdpSocket};
 
 /// Connections that wait to be accepted.
 const BACKLOG: i32 = 1024;
-/// Queries that wait while we are busy, in bytes; the kernel gives what it allows.
+/// The size of the UDP receive buffer, in bytes. The kernel may reduce it.
 const RECEIVE_BUFFER: usize = 4 << 20;
-/// UDP sockets for each address: one for two cores, up to this. The kernel spreads clients over them; with more
-/// sockets each wakes for fewer queries.
+/// The most UDP sockets per address. Up to this limit, there is one for every two cores. The kernel spreads clients
+/// over the sockets, so with more sockets each wake-up handles fewer queries.
 const MAX_SOCKETS: usize = 4;
 
 #[derive(Debug, thiserror::Error)]
@@ -68,14 +68,14 @@ impl fmt::Display for Protocols {
 
 #[derive(Debug)]
 pub(super) struct Listener {
-    /// With the real port, if 0 was asked for.
+    /// The bound address. If port 0 was requested, it has the port that the kernel chose.
     pub(super) address: SocketAddr,
     pub(super) tcp: TcpListener,
     pub(super) udp: Vec<UdpSocket>,
 }
 
 impl Listener {
-    /// `later`: the address may appear only later (Docker's bridge).
+    /// Binds TCP and UDP. `later` allows an address that does not exist yet, such as that of Docker's bridge.
     pub(super) fn open(address: IpAddr, port: u16, later: bool) -> Result<Self, DnsError> {
         let wanted = SocketAddr::new(address, port);
         // TCP first: UDP sockets share their port with any other process of this user that also
@@ -98,7 +98,7 @@ impl Listener {
 
 fn bind_tcp(address: SocketAddr, later: bool) -> io::Result<TcpListener> {
     let socket = socket(address, Type::STREAM, Protocol::TCP, later)?;
-    // A restart must not wait for old connections to be forgotten.
+    // A restart must not wait for old connections to leave `TIME_WAIT`.
     socket.set_reuse_address(true)?;
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;

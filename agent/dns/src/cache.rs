@@ -1,4 +1,4 @@
-//! The addresses of services, by question. They hold until anything in the catalog changes.
+//! Caches the address answers for services, by question. Any change of the catalog invalidates the cache.
 
 use std::collections::HashMap;
 
@@ -7,7 +7,7 @@ use parking_lot::RwLock;
 use super::record::{Answer, Data};
 use swarmer_core::state::Catalog;
 
-/// Clients can make up questions without end, by the case of their letters.
+/// The cache is bounded, because clients can create any number of distinct questions by varying the letter case.
 const MOST_RECORDS: usize = 8192;
 
 #[derive(Default)]
@@ -21,14 +21,14 @@ struct Answers {
 }
 
 impl Cache {
-    /// `question`: name, type and class as they came.
+    /// `question` is the name, type and class exactly as received.
     pub(super) fn get(&self, catalog: &Catalog, question: &[u8]) -> Option<Answer> {
         let known = self.0.read();
         let answer = known.by_question.get(question);
         answer.filter(|_| known.catalog.is_same(catalog)).cloned()
     }
 
-    /// Keeps an answer of addresses alone, which may come in any order.
+    /// Caches the answer if it has only address records, whose order does not matter.
     pub(super) fn offer(&self, catalog: &Catalog, question: &[u8], answer: &Answer) {
         let mut records = answer.answers.iter();
         if records.len() == 0 || !records.all(|one| matches!(one.data, Data::A(_) | Data::Aaaa(_)))

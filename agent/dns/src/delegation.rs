@@ -42,7 +42,7 @@ fn name_servers(message: &Message, zone: &str) -> BTreeSet<String> {
 }
 
 impl PublicDns {
-    /// Asks one server without recursion, or else this node's recursors.
+    /// Queries `server` without recursion. If `server` is `None`, queries this node's recursors.
     async fn ask(&self, server: Option<IpAddr>, name: &str, qtype: RecordType) -> Option<Message> {
         let query = recurse::query(&WireName::parse(name)?, qtype, server.is_none());
         let answer = match server {
@@ -59,7 +59,7 @@ impl PublicDns {
         Message::from_vec(&answer?).ok()
     }
 
-    /// The records in the answers for a name's addresses.
+    /// Returns the answer records of the A and AAAA queries for `name`.
     async fn resolve(&self, name: &str) -> Option<Vec<Record>> {
         let (four, six) = tokio::join!(
             self.ask(None, name, RecordType::A),
@@ -68,7 +68,7 @@ impl PublicDns {
         Some([four?.answers, six?.answers].concat())
     }
 
-    /// Whether a server, or else a recursor, has this cluster's SOA record for the zone.
+    /// Whether `server`, or a recursor if it is `None`, returns this cluster's SOA record for the zone.
     pub async fn answers_for(&self, server: Option<IpAddr>, zone: &PublicZone) -> bool {
         let answers = self
             .ask(server, &zone.name, RecordType::SOA)
@@ -142,7 +142,7 @@ impl PublicDns {
             join_all(Vec::from_iter(lookups)),
             self.delegation(&zone.name)
         );
-        // A resolver remembers servers that have refused a zone.
+        // Do not query before the zone is served, because a resolver remembers servers that have refused a zone.
         let resolves = !zone.addresses().is_empty() && self.answers_for(None, zone).await;
         let mut lookups = ZoneLookups {
             delegation,

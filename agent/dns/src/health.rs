@@ -22,8 +22,8 @@ pub(super) fn health(instance: &Instance) -> Health {
     }
 }
 
-/// Whether the node itself is left in answers: its lease has not expired, or it renews it again. Its other checks don't
-/// count; a full disk does not make it unreachable.
+/// Whether the node stays in answers: its lease has not expired, or it is marked as flapping and renews the lease
+/// again. The node's other checks do not count, because a full disk does not make it unreachable.
 pub(super) fn alive(state: &State, node: &NodeRow) -> bool {
     let lease = state.catalog().check(&node.name, SERF_HEALTH);
     lease.is_none_or(|check| check.status != CheckStatus::Critical)

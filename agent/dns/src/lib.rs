@@ -1,9 +1,10 @@
-//! The DNS server of every node. It answers the cluster's names from the node's own copy of the
-//! catalog, and forwards all others to upstream servers.
+//! The DNS server of every node. It answers queries for the cluster's names from the node's own copy of the catalog,
+//! and forwards all other queries to upstream servers.
 //!
-//! A packet goes through `udp`/`tcp`, `request` (parse), `names` (which name is it), `view` and
-//! `answer` (what the catalog says), `packet` (encode). Only `recurse` ever waits. On an operator's
-//! machine there is no catalog: there `nodes` forwards the cluster's names to the cluster.
+//! `udp` and `tcp` receive a query and pass it to `responder`. There, `request` parses the query, `names` classifies
+//! its name, `view` and `answer` look the name up in the catalog, and `packet` encodes the response. Only forwarding
+//! (`recurse`) has to wait. An operator's machine has no catalog, so there `nodes` forwards queries for the cluster's
+//! names to the cluster. `public` answers for the cluster's public zone.
 //!
 //! Invariants: an answer never contains a node or an instance that the local catalog knows to be dead. No packet can
 //! cause a panic. Queries are forwarded only for the configured networks and this host's containers. Truncated answers
@@ -66,8 +67,8 @@ pub struct DnsConfig {
     /// Addresses that may appear later (Docker's bridges).
     pub listen_later: Vec<IpAddr>,
     pub port: u16,
-    /// Servers for names that are not ours, in the order in which they are asked. Our own addresses
-    /// are left out.
+    /// The upstream servers for names outside the cluster, in the order in which they are queried. This server's own
+    /// addresses are ignored.
     pub recursors: Vec<SocketAddr>,
     /// The servers that are asked for this host's containers, if they differ from `recursors`.
     pub container_recursors: Option<Vec<SocketAddr>>,
@@ -78,7 +79,7 @@ pub struct DnsConfig {
     pub recurse_for_later: Vec<IpNet>,
     /// Lists the networks of this host's containers. Their queries are forwarded at every address.
     pub bridge_networks: fn() -> Vec<Ipv4Net>,
-    /// This node's registry port. Programs on this host find the registry there first.
+    /// The address of this node's registry port. It comes first when programs on this host look up the registry.
     pub registry: Option<IpAddr>,
     /// TTL of answers, in seconds; 0 keeps clients from caching the addresses of dead nodes.
     pub ttl: u32,
@@ -105,7 +106,8 @@ pub struct PublicDns {
 }
 
 impl PublicDns {
-    /// Without `addresses`, the zone's names are refused. With `insiders`, all other clients get only the zone.
+    /// Sets the public zone. If `addresses` is empty, queries for the zone are refused. If `insiders` is given, clients
+    /// outside those networks get answers for the public zone only.
     pub fn set(
         &self,
         zone: Option<&PublicZone>,
@@ -126,7 +128,7 @@ impl PublicDns {
             .is_some_and(|view| view.apex.is_some())
     }
 
-    /// Binds a further address, at which every client is a stranger.
+    /// Binds an additional address, which serves only the public zone to every client.
     pub fn bind(&self, address: IpAddr) -> Result<Dns, DnsError> {
         Ok(Dns {
             listeners: vec![(
@@ -139,7 +141,7 @@ impl PublicDns {
 }
 
 impl Dns {
-    /// Binds the ports. From here on clients wait instead of being refused.
+    /// Binds the ports. Queries then wait for [`Self::serve`] instead of being refused.
     pub fn bind(
         config: DnsConfig,
         state: StateSource,
@@ -220,8 +222,9 @@ impl Dns {
             .collect()
     }
 
+    /// Answers queries until the shutdown begins.
     ///
-    /// The box keeps the server's code in this crate, so that it is compiled once and for speed.
+    /// The future is boxed so that the server's code is compiled once, in this crate, and optimized for speed.
     #[must_use]
     pub fn serve(self, shutdown: Shutdown) -> BoxFuture<'static, Result<(), DnsError>> {
         Box::pin(self.serve_all(shutdown))

@@ -11,7 +11,7 @@ const MAX_LABEL: usize = 63;
 pub(super) struct WireName(Vec<u8>);
 
 impl WireName {
-    /// Joins `labels`, leftmost first. `None`: a label is empty or too long, or the whole name is.
+    /// Joins `labels`, leftmost first. Returns `None` if a label is empty or too long, or if the name is too long.
     pub(super) fn of<'l>(labels: impl IntoIterator<Item = &'l [u8]>) -> Option<Self> {
         let mut bytes = Vec::with_capacity(48);
         for label in labels {

@@ -1,4 +1,4 @@
-//! From a domain name to what it asks for. Knows only the cluster's stack and data center.
+//! Classifies the domain name of a query. This module knows only the cluster name and the data center, not the catalog.
 
 use std::borrow::Cow;
 use std::net::IpAddr;
@@ -12,9 +12,9 @@ const KINDS: [&[u8]; 4] = [b"service", b"node", b"addr", b"query"];
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Question<'q> {
-    /// A name of ours, and the zone that it is in.
+    /// A name in one of the cluster's zones.
     Ours(Zone, Subject<'q>),
-    /// The name of an address; ours only if the catalog has the address.
+    /// A reverse lookup. The cluster answers it only if the catalog has the address.
     Pointer(IpAddr),
     Foreign,
 }
@@ -40,7 +40,7 @@ pub enum Subject<'q> {
         /// Only those with this tag; a tag may contain dots.
         tag: Option<Cow<'q, str>>,
     },
-    /// What a prepared query finds; its name may contain dots.
+    /// The results of a prepared query, whose name may contain dots.
     Query(Cow<'q, str>),
     /// A node; its name may contain dots.
     Node(Cow<'q, str>),
@@ -145,7 +145,7 @@ impl Zones {
         if is_kind(last) {
             return Some(in_kind(head));
         }
-        // A resolver that sends one label after the other (RFC 9156) asks for this first.
+        // A resolver with QNAME minimisation (RFC 9156) asks for `<dc>.consul` first.
         if before.is_empty() && same(last, self.dc.as_str()) {
             return Some(Subject::Branch);
         }
@@ -160,7 +160,7 @@ impl Zones {
     }
 }
 
-/// Under `<dc>.<stack>`.
+/// Classifies the labels before `<dc>.<stack>`.
 fn in_main<'q>(head: &[&'q [u8]], srv: bool) -> Subject<'q> {
     match head {
         [] => Subject::Apex,
@@ -190,8 +190,7 @@ fn in_kind<'q>(labels: &[&'q [u8]]) -> Subject<'q> {
 /// `[tag.]service`, or RFC 2782's `_service._tag`.
 fn in_service<'q>(parts: &[&'q [u8]]) -> Subject<'q> {
     let (name, tag) = match parts {
-        // A resolver that sends one label after the other (RFC 9156) asks for this before
-        // _service._tag.
+        // A resolver with QNAME minimisation (RFC 9156) asks for `_tag` before `_service._tag`.
         [proto] if hidden(proto) => return Subject::Branch,
         [service, proto] if hidden(service) && hidden(proto) => {
             let tag = proto.get(1..).filter(|tag| !same(tag, "tcp"));

@@ -16,7 +16,7 @@ use super::stats::Transport;
 /// a slow one is probably dead or far away.
 const STAGGER: Duration = Duration::from_millis(400);
 
-/// Concurrent queries: each needs at least one socket.
+/// The limit on concurrent queries. Each query needs at least one socket.
 const MAX_IN_FLIGHT: usize = 200;
 
 /// The nodes' DNS addresses. The node that answered last is asked first.

@@ -1,8 +1,8 @@
 //! Encodes answers.
 //!
-//! By hand: hickory's encoder stops compressing owner names after the 120th and allocates for every
-//! name. Our owners are the question's name, the last labels of it, or the target of an earlier
-//! record. So each is a pointer of two bytes, and the size of an answer is known before it is written.
+//! The encoder is hand-written, because hickory's stops compressing owner names after the 120th and allocates for every
+//! name. Here, a record's owner is always the question's name, a suffix of that name, or the target of an earlier
+//! record. Each owner is therefore a two-byte pointer, and the size of an answer is known before it is written.
 
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::rdata::opt::ClientSubnet;
@@ -12,9 +12,9 @@ use super::request::{Extension, HEADER, Head, Request};
 
 /// The highest offset that a compressed name can point to: 14 bits (RFC 1035 section 4.1.4).
 const MAX_POINTER: usize = 0x3fff;
-/// A record's type, class, TTL and data length.
+/// The size of a record's type, class, TTL and data length.
 const FIXED: usize = 10;
-/// An OPT record without options.
+/// The size of an OPT record without options.
 const OPT: usize = 11;
 
 /// Writes the answer to `request` into `out`, at most `limit` bytes. Records that don't fit are left

@@ -1,4 +1,4 @@
-//! Answers for the cluster's public zone, which is all that strangers get (safety.md, Z2 and Z3).
+//! Answers for the cluster's public zone. Untrusted clients ("strangers") get no other answers (safety.md, Z2 and Z3).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -19,18 +19,19 @@ use super::request::Request;
 use super::shuffler::Shuffler;
 use super::stats::Transport;
 
-/// For the records that do not depend on health, and for their absence, in seconds.
+/// The TTL of records that do not depend on health, and of their negative answers, in seconds.
 const LONG_TTL: u32 = 300;
 /// The expiry in the SOA record, in seconds. RFC 1912 asks for at least a week.
 const EXPIRE: u32 = 7 * 86_400;
-/// The queries that are answered in a second over each transport: for one network of strangers, and for all.
+/// The rate limits for untrusted clients, in queries per second and transport: per client network, and in total.
 const LIMITS: (u32, u32) = (200, 5000);
-/// One of so many queries over the limit is told to use TCP, so that forged queries cannot lock a resolver out.
+/// One in this many queries over the limit gets a truncated answer, which makes the client retry over TCP. Forged
+/// queries therefore cannot lock a resolver out.
 const SLIP: u32 = 3;
 
 #[derive(Default)]
 pub(super) struct Public {
-    /// `None`: nobody is a stranger.
+    /// With `None`, no client is restricted to the public zone.
     pub(super) view: RwLock<Option<Arc<View>>>,
     windows: [Mutex<Window>; 2],
 }
@@ -60,7 +61,7 @@ pub(super) enum Admission {
 }
 
 impl Public {
-    /// Counts a stranger's query.
+    /// Applies the rate limits to a query from an untrusted client.
     pub(super) fn admit(&self, client: IpAddr, transport: Transport, now: Instant) -> Admission {
         let is_tcp = matches!(transport, Transport::Tcp);
         let mut window = self.windows[usize::from(is_tcp)].lock();
@@ -110,7 +111,7 @@ impl View {
         }
     }
 
-    /// `None`: the name is outside the zone.
+    /// Answers a query for the public zone. Returns `None` if the name is outside the zone.
     pub(super) fn answer(
         &self,
         request: &Request<'_>,
@@ -152,7 +153,7 @@ impl View {
                     .internal_under(DNS_CHALLENGES)
                     .map(|(_, value, _)| Data::Txt(value.to_vec()));
                 match Vec::from_iter(pending) {
-                    // This server's state may be outdated, and the resolver then asks another server.
+                    // This server's state may be outdated. SERVFAIL makes the resolver ask another server.
                     none if none.is_empty() => return Some(Answer::bare(ResponseCode::ServFail)),
                     pending => (0, pending),
                 }

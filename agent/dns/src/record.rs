@@ -10,9 +10,9 @@ use super::name::WireName;
 pub(super) enum Owner {
     /// The name in the question, with the client's upper and lower case.
     Asked,
-    /// So many of its last labels.
+    /// This many trailing labels of the question's name.
     Tail(usize),
-    /// The name that this answer's record points to, by the answer's number.
+    /// The target name of the answer record with this index.
     Target(usize),
 }
 
@@ -24,7 +24,7 @@ pub(super) enum Data {
     Srv {
         weight: u16,
         port: u16,
-        /// Host; never compressed.
+        /// The host name, which is never compressed.
         target: WireName,
     },
     Cname(WireName),
@@ -37,7 +37,7 @@ pub(super) enum Data {
         expire: u32,
         negative_ttl: u32,
     },
-    /// Any length: it is split into strings of 255 bytes.
+    /// A text of any length. The encoder splits it into strings of 255 bytes.
     Txt(Vec<u8>),
 }
 

@@ -19,9 +19,9 @@ use super::request::HEADER;
 use super::shuffler::random_id;
 use super::stats::{DnsStats, Transport};
 
-/// Per upstream (Consul's `recursor_timeout`).
+/// The timeout for each upstream server (Consul's `recursor_timeout`).
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// Concurrent queries: each holds a socket.
+/// The limit on concurrent queries. Each query holds a socket.
 const MAX_IN_FLIGHT: usize = 1024;
 const MAX_UDP: usize = 65_535;
 /// How many addresses are taken when an alias is followed.
@@ -123,7 +123,7 @@ pub(super) fn query(name: &WireName, qtype: RecordType, is_recursive: bool) -> V
     .concat()
 }
 
-/// Asks one server. The answer has an id of its own.
+/// Queries one server under a new random id. The returned answer has that id, not the client's.
 pub(super) async fn ask(
     server: SocketAddr,
     query: &[u8],

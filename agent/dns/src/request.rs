@@ -9,7 +9,7 @@ use hickory_proto::serialize::binary::BinDecoder;
 pub(super) const HEADER: usize = 12;
 /// The largest UDP answer for clients that don't ask for more (RFC 1035 section 2.3.4).
 pub(super) const PLAIN_UDP: usize = 512;
-/// With the root's zero.
+/// The maximum length of a name in bytes, including the root's zero byte.
 const MAX_NAME: usize = 255;
 
 /// The fields of a header that the answer repeats.
@@ -25,13 +25,13 @@ pub(super) struct Head {
 #[derive(Debug)]
 pub(super) struct Request<'p> {
     pub(super) head: Head,
-    /// Name, type and class as they came: clients check the case of the name in the answer (0x20).
+    /// The name, type and class exactly as received, because clients check the name's case in the answer (DNS 0x20).
     pub(super) question: &'p [u8],
     /// The name's labels, leftmost first.
     pub(super) labels: Vec<&'p [u8]>,
     pub(super) qtype: RecordType,
     pub(super) class: DNSClass,
-    /// What the client's OPT record says (RFC 6891).
+    /// The content of the client's OPT record (RFC 6891).
     pub(super) edns: Option<Extension>,
 }
 
@@ -39,7 +39,7 @@ pub(super) struct Request<'p> {
 pub(super) struct Extension {
     /// The largest UDP answer that the client accepts, in bytes, at least 512.
     pub(super) size: u16,
-    /// 0 is the only version there is.
+    /// The EDNS version. Only version 0 is defined.
     pub(super) version: u8,
     pub(super) dnssec_ok: bool,
     /// The subnet for which the client asks (RFC 7871).
@@ -49,7 +49,7 @@ pub(super) struct Extension {
 /// Why a packet is not a query that we answer.
 #[derive(Debug)]
 pub(super) enum Unreadable<'p> {
-    /// Not even a header, or a response. It gets no answer, since that could cause a loop.
+    /// The packet is shorter than a header, or is a response. It gets no answer, because that could cause a loop.
     Ignored,
     /// Answered with this code and, if it could be parsed, the question.
     Refused(Head, ResponseCode, &'p [u8]),

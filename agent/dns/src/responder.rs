@@ -42,7 +42,7 @@ pub(super) struct Responder {
     pub(super) nodes: Option<Arc<Nodes>>,
     /// Answers names that are not ours.
     pub(super) upstreams: Arc<Upstreams>,
-    /// Answers them for this host's containers instead, if they have upstreams of their own.
+    /// Replaces `upstreams` for this host's containers, if separate servers are configured for them.
     pub(super) container_upstreams: Option<Arc<Upstreams>>,
     /// Clients in these networks may use the upstreams.
     pub(super) recurse_for: Vec<IpNet>,
@@ -80,9 +80,9 @@ pub(super) struct PendingQuery {
 enum Kind {
     /// Forward the query to the upstreams.
     Forward,
-    /// Forward it to a node, and return whatever that answers.
+    /// Forward the query to a node, and return whatever the node answers.
     Nodes,
-    /// Forward it to a node, and to the upstreams if the node does not know.
+    /// Forward the query to a node, and then to the upstreams if the node has no records for it.
     NodesFirst,
     /// Add the addresses of the answer's last alias.
     FollowCname(Answer, WireName),
@@ -304,8 +304,8 @@ impl Responder {
         answer
     }
 
-    /// The engine on this host asks the registry's port beside it, which hides the loss of a server.
-    /// Containers and other machines do not know a worker's certificate.
+    /// Returns this node's registry address if the client is on this host. The local Docker Engine uses that port,
+    /// which hides the loss of a server. Containers and other machines do not trust a worker's registry certificate.
     fn own_registry(&self, client: IpAddr) -> Option<IpAddr> {
         let client = client.to_canonical();
         let is_here = |own: &IpAddr| client.is_loopback() || client == *own;
@@ -321,13 +321,13 @@ impl Responder {
             })
     }
 
-    /// Whether the client may use the TCP connections that strangers cannot exhaust.
+    /// Whether the client's TCP connections count against the trusted limit, which untrusted clients cannot exhaust.
     pub(super) fn is_privileged(&self, client: IpAddr) -> bool {
         let view = self.public.view.read().clone();
         !self.is_stranger(view.as_deref(), client) && (view.is_some() || self.may_recurse(client))
     }
 
-    /// Whether `client` may use the upstreams, unless it is a stranger.
+    /// Whether `client` may use the upstreams. This does not check whether the client is restricted to the public zone.
     pub(super) fn may_recurse(&self, client: IpAddr) -> bool {
         let client = client.to_canonical();
         self.recurse_for

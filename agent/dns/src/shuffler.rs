@@ -8,13 +8,13 @@ pub(super) struct Shuffler(u64);
 impl Shuffler {
     pub(super) fn new() -> Self {
         let mut seed = [0; 8];
-        // Without random numbers from the kernel the order is only less fair.
+        // If the kernel provides no random seed, the order of answers is merely less fair.
         let _ = SystemRandom::new().fill(&mut seed);
         Self::seeded(u64::from_le_bytes(seed))
     }
 
     pub(super) fn seeded(seed: u64) -> Self {
-        // The generator can't leave zero.
+        // The seed must not be zero, because xorshift would then stay at zero.
         Self(seed | 1)
     }
 
@@ -27,7 +27,7 @@ impl Shuffler {
         usize::try_from(high % limit).unwrap_or(0)
     }
 
-    /// Fisher and Yates.
+    /// The Fisher-Yates shuffle.
     pub(super) fn shuffle<T>(&mut self, items: &mut [T]) {
         for last in (1..items.len()).rev() {
             items.swap(last, self.below(last + 1));

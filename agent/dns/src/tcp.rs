@@ -18,9 +18,9 @@ use super::responder::{Responder, Response};
 use super::shuffler::Shuffler;
 use super::stats::Transport;
 
-/// Connections of clients that may use the upstreams: of all, and of one address.
+/// The connection limits for trusted clients: in total, and per address.
 const MAX_TRUSTED: (usize, usize) = (1024, 128);
-/// Those of all other clients: a limit of their own, so that they can't block the former.
+/// The connection limits for all other clients. They are separate, so that these clients cannot block trusted ones.
 const MAX_OTHER: (usize, usize) = (256, 32);
 /// A connection is closed after so long without a query (RFC 7766 section 6.2.3 recommends seconds).
 const IDLE: Duration = Duration::from_secs(10);
@@ -28,7 +28,7 @@ const IDLE: Duration = Duration::from_secs(10);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Queries of one connection that may wait for an upstream at once.
 const MAX_PENDING: usize = 16;
-/// In bytes.
+/// The maximum size of a query, in bytes.
 const MAX_QUERY: usize = 4096;
 /// The pause after a failed accept, for example with too many open files.
 const ERROR_PAUSE: Duration = Duration::from_millis(50);
@@ -180,7 +180,7 @@ impl Connection {
     }
 }
 
-/// Length and answer in one write (RFC 7766 section 8).
+/// Writes the length prefix and the answer in one call (RFC 7766 section 8).
 async fn write(stream: &mut TcpStream, answer: &[u8]) -> io::Result<()> {
     let length = u16::try_from(answer.len()).map_err(io::Error::other)?;
     let framed = [&length.to_be_bytes(), answer].concat();

@@ -14,9 +14,9 @@ use super::responder::{PendingQuery, Responder, Response};
 use super::shuffler::Shuffler;
 use super::stats::Transport;
 
-/// Longer packets are cut by the kernel, and then malformed.
+/// The receive buffer's size. The kernel truncates longer packets, which makes them malformed.
 const MAX_QUERY: usize = 4096;
-/// So many packets are answered before other tasks get their turn.
+/// The most packets that are answered before the task yields.
 const BURST: usize = 64;
 /// The pause after an error of the socket, for example no memory.
 const ERROR_PAUSE: Duration = Duration::from_millis(50);
@@ -72,7 +72,7 @@ impl Worker {
     }
 
     fn answer(&mut self, length: usize, client: SocketAddr) {
-        // Can't be answered; only forged packets have it.
+        // Source port 0 cannot be answered, and only occurs in forged packets.
         if client.port() == 0 {
             return;
         }
@@ -127,7 +127,8 @@ impl Answers {
         self.bytes.clear();
     }
 
-    /// In one system call, which stops at a packet that fails or would wait. Returns how many were sent.
+    /// Sends the answers in one system call, which stops at a packet that fails or would block. Returns how many were
+    /// sent.
     #[cfg(target_os = "linux")]
     fn send_together(&self, socket: &UdpSocket) -> usize {
         use rustix::net::{MMsgHdr, SendAncillaryBuffer, SendFlags, SocketAddrAny, sendmmsg};

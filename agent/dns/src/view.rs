@@ -1,4 +1,4 @@
-//! What the catalog says about a name. Reads one snapshot, never waits.
+//! Looks up names in one snapshot of the catalog, without waiting.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use super::health::{Health, alive, health};
 use super::name::WireName;
 use super::names::{Question, Subject, ZoneNames, Zones};
 
-/// In a service's metadata. A container sets it with `SERVICE_DNS_TTL`.
+/// The key of a service's metadata that holds its DNS TTL. A container sets it with `SERVICE_DNS_TTL`.
 const TTL: &str = "dns_ttl";
 
 #[derive(Clone, Copy)]
@@ -31,7 +31,7 @@ pub(super) enum Place {
 }
 
 impl Place {
-    /// `None`: the text is neither.
+    /// Returns `None` if the text is neither an IP address nor a valid host name.
     pub(super) fn read(text: &str) -> Option<Self> {
         match text.parse() {
             Ok(address) => Some(Self::Ip(address)),
@@ -51,7 +51,7 @@ pub(super) struct SrvTarget {
 }
 
 impl DnsCatalog<'_> {
-    /// Whether this node has a catalog at all. Before that, NXDOMAIN would be wrong.
+    /// Whether this node has loaded a catalog. Until then, NXDOMAIN would be a wrong answer.
     pub(super) fn is_loaded(&self) -> bool {
         self.state.cluster().is_some()
     }
@@ -84,8 +84,8 @@ impl DnsCatalog<'_> {
         }
     }
 
-    /// Whether a longer name ends in this one: nodes, tags and queries may have dots in theirs. NXDOMAIN
-    /// would deny those names, too (RFC 8020).
+    /// Whether a longer name exists below this one, since the names of nodes, tags and queries may contain dots.
+    /// NXDOMAIN would deny that those longer names exist too (RFC 8020).
     pub(super) fn has_names_below(&self, subject: &Subject<'_>) -> bool {
         match subject {
             Subject::Node(end) => {
@@ -135,8 +135,8 @@ impl DnsCatalog<'_> {
         found.into_iter().map(with_health).collect()
     }
 
-    /// How long an answer is valid, in seconds, if a prepared query or the service's metadata says
-    /// that: the shortest time of all its instances.
+    /// The TTL in seconds that a prepared query or the service's metadata sets. For a service, this is the shortest TTL
+    /// of all its instances.
     pub(super) fn ttl_of(&self, subject: &Subject<'_>) -> Option<u32> {
         let seconds = |text: &str| u32::try_from(duration::parse(text).ok()?.as_secs()).ok();
         match subject {

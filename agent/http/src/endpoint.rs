@@ -1,5 +1,5 @@
-//! What the table of endpoints is made of, and what every request passes on its way to a handler: the
-//! methods, who may, the body's limit, and whether a server must answer instead.
+//! The builder for the table of endpoints, and the checks that every request passes before its handler: the method, the
+//! caller's access, the size of the body, and whether the request must be forwarded to a server.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -20,9 +20,9 @@ use tower_service::Service;
 use super::base::body::{self, BodyError};
 use super::base::{Access, Api, Caller, Problem, Reply, Request, Via, restricted};
 
-/// A service with all its checks is far smaller.
+/// The default size limit of a request body. A service with all its checks is far smaller.
 const JSON_LIMIT: usize = 128 * 1024;
-/// Consul's error text contains it.
+/// The link in Consul's error text for an oversized body.
 const LIMIT_URL: &str = "https://developer.hashicorp.com/consul/docs/install/performance#kv-store";
 
 pub const STALE: &[(&str, &str)] = &[(
@@ -35,40 +35,40 @@ pub const STALE: &[(&str, &str)] = &[(
 enum Relay {
     Never,
     Always,
-    /// Writes are proposed from here, with a request id, so that a retry takes effect once.
+    /// Only reads are forwarded. This node proposes writes itself, with a request id so that a retry takes effect once.
     Reads,
     UnlessStale,
 }
 
 type Answer = Box<dyn Fn(HttpRequest, Api) -> BoxFuture<'static, Response> + Send + Sync>;
 
-/// What a method does, for the description of the API.
+/// Describes one method of an endpoint, for the API's documentation.
 #[derive(Clone, Copy, Debug)]
 pub struct Act {
     pub method: &'static str,
     pub what: &'static str,
     /// The parameters of its query, and what each means.
     pub query: &'static [(&'static str, &'static str)],
-    /// An example.
+    /// An example of a request body.
     pub body: &'static str,
     /// The restricted roles that may use it, in addition to the endpoint's `access`.
     pub roles: &'static [RestrictedRole],
 }
 
 pub struct Endpoint {
-    /// `{name}` is its argument: the rest of the path with its slashes, or nothing.
+    /// The route. A trailing `{name}` is the argument: the rest of the path including slashes, which may be empty.
     pub path: &'static str,
     pub access: Access,
     pub acts: Vec<Act>,
-    /// What GET answers if the argument is missing; empty: an error.
+    /// Describes what GET returns without the argument. Empty if such a request is an error.
     pub list: &'static str,
     relay: Relay,
     limit: usize,
-    /// One for each of `acts`.
+    /// The handlers, one for each element of `acts`.
     answers: Vec<Answer>,
 }
 
-/// Programs on this host, containers as configured, members and operators may use it.
+/// An endpoint for programs on this host, containers as configured, members and operators.
 pub fn api(path: &'static str) -> Endpoint {
     Endpoint {
         path,
@@ -81,7 +81,7 @@ pub fn api(path: &'static str) -> Endpoint {
     }
 }
 
-/// For all but other nodes: it changes what is this agent's own.
+/// Like [`api`], but closed to other nodes, because the endpoint changes this agent's own services or state.
 pub fn here(path: &'static str) -> Endpoint {
     let access = Access::ThisAgent;
     Endpoint {
@@ -98,7 +98,7 @@ pub fn operator(path: &'static str) -> Endpoint {
     }
 }
 
-/// For operators, and for servers that collect an answer from several nodes.
+/// An endpoint for operators, and for servers that collect a response from several nodes.
 pub fn servers(path: &'static str) -> Endpoint {
     let access = Access::Server;
     Endpoint {
@@ -107,7 +107,7 @@ pub fn servers(path: &'static str) -> Endpoint {
     }
 }
 
-/// For everybody: it reveals nothing about the cluster.
+/// An endpoint for everybody. It must reveal nothing about the cluster.
 pub fn open(path: &'static str) -> Endpoint {
     let access = Access::Anyone;
     Endpoint {
@@ -155,7 +155,7 @@ impl Endpoint {
         self
     }
 
-    /// What the last method does.
+    /// Sets the description of the method that was added last.
     pub fn says(self, what: &'static str) -> Self {
         self.last(|act| act.what = what)
     }
@@ -239,13 +239,13 @@ impl Endpoint {
         self.path.split('{').next().unwrap_or_default()
     }
 
-    /// As in the header `Allow`.
+    /// The endpoint's methods, formatted for the `Allow` header.
     pub fn methods(&self) -> String {
         let methods: Vec<&str> = self.acts.iter().map(|act| act.method).collect();
         methods.join(",")
     }
 
-    /// Adds it to `router`. An argument may be missing, with the slash before it.
+    /// Adds the endpoint to `router`. A path with an argument also matches without the argument and its leading slash.
     pub fn add_to(self, router: Router, api: &Api) -> Router {
         let begin = self.begin();
         let has_argument = self.path != begin;
@@ -259,14 +259,14 @@ impl Endpoint {
         }
         let router = router.route_service(&format!("{begin}{{*argument}}"), gate.clone());
         match begin.trim_end_matches('/') {
-            // Consul has this path without an argument, too.
+            // The bare path is a separate endpoint in Consul.
             "/v1/config" => router,
             bare => router.route_service(bare, gate),
         }
     }
 }
 
-/// The way to every handler of one endpoint.
+/// The service that checks each request to one endpoint, and then calls its handler.
 #[derive(Clone)]
 struct Gate(Arc<Inner>);
 
@@ -292,7 +292,8 @@ impl Service<HttpRequest> for Gate {
 }
 
 impl Inner {
-    /// Thousands of reads may wait at the same time, so nothing of this waits with them.
+    /// Checks the request and returns the future that answers it. This function is not async, so that its locals do not
+    /// stay in memory for each of thousands of blocking queries.
     fn pass(
         gate: &Arc<Self>,
         mut http: HttpRequest,
@@ -333,7 +334,7 @@ impl Inner {
         Ok(answer.boxed())
     }
 
-    /// Reads the body, and answers or asks a server to.
+    /// Reads the body, and then runs the handler or forwards the request to a server.
     async fn take(&self, number: usize, mut http: HttpRequest) -> Result<Response, Problem> {
         let limit = self.endpoint.limit;
         let body = std::mem::take(http.body_mut());

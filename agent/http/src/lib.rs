@@ -1,9 +1,14 @@
-//! The agent's HTTP server, and Consul's API with its texts (<https://developer.hashicorp.com/consul/api-docs>).
-//! This crate is optimized for speed. `swarmer_node::http` adds the endpoints of the agent's features.
+//! The agent's HTTP server, and Consul's API (<https://developer.hashicorp.com/consul/api-docs>). This crate is
+//! optimized for speed. `swarmer_node::http` adds the endpoints of the agent's features.
 //!
-//! Default and consistent reads are linearizable, and only `?stale` and `?cached` are answered from this node's
-//! copy (R6). A worker forwards to a server what it cannot answer itself. Operators' endpoints are never served on
-//! plain HTTP or to another node (T6). No request can cause a panic.
+//! * [`server`]: the listeners, which identify each caller.
+//! * [`router`] and [`endpoint`]: the routes, and the checks that a request passes before its handler.
+//! * [`consul`]: the handlers of Consul's API.
+//! * [`base`]: what all handlers use, such as requests, replies and blocking queries.
+//!
+//! Default and consistent reads are linearizable. Only `?stale` and `?cached` are answered from this node's copy of the
+//! state without that guarantee (R6). A worker forwards the requests that it cannot answer to a server. Operators'
+//! endpoints are never served on plain HTTP or to another node (T6). No request can cause a panic.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 pub mod base;

@@ -1,5 +1,9 @@
-//! Decisions as pure functions: the present state, observations and the time go in, steps come out.
-//! The crates `swarmer-node` and `swarmer-cluster` observe and carry out the steps, in the module of the same name.
+//! The decisions of each feature, as pure functions. They take the current state, observations and the time, and return
+//! the steps to perform. The crates `swarmer-node` and `swarmer-cluster` make the observations and carry out the steps,
+//! usually in a module of the same name.
+//!
+//! Most modules cover one feature, such as [`membership`], [`leases`], [`deploys`], [`volumes`], [`swarm`] and
+//! [`proxy`]. They build on [`spec`], which reads Swarm's objects and Swarmer's labels.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 #[cfg(test)]

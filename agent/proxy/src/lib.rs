@@ -5,6 +5,9 @@
 //! 1024. The agent on the same node sends it host names, tasks and certificates over a Unix socket. While the
 //! agent is down, the reverse proxy keeps serving with the last configuration that it received.
 //!
+//! [`run`] starts the process, `agent` receives the configuration, `web` routes each request and checks its access, and
+//! `forward` sends the request to a task.
+//!
 //! ```text
 //! browser ──► listeners ──► web ──► upstream ──► a task on this node's bridge
 //!                                         └────► peers ──TLS──► peer_server of another node ──► its task

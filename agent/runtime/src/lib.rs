@@ -1,5 +1,11 @@
-//! What every part of the agent runs on: tasks and the clock, the data directory, keys and TLS, RPC,
-//! the HTTP client, metrics, and the service manager's socket.
+//! The infrastructure that the agent, the reverse proxy and the command line share.
+//!
+//! * [`task`]: named tasks, background loops, shutdown and the clock.
+//! * [`disk`]: the data directory and atomic file writes.
+//! * [`pki`]: tokens, keys, certificates and TLS configurations.
+//! * [`rpc`]: calls and streams between agents.
+//! * [`http_client`]: the HTTP client.
+//! * [`metrics`] and [`notify`]: Prometheus metrics and systemd notifications.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 #[cfg(any(test, feature = "test-support"))]

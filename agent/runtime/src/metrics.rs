@@ -9,7 +9,7 @@ pub struct Metric {
     pub name: String,
     pub is_counter: bool,
     pub samples: Vec<Sample>,
-    /// An empty text is left out.
+    /// The `HELP` line is omitted if this is empty.
     help: String,
 }
 

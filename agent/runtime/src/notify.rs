@@ -1,4 +1,4 @@
-//! The service manager's socket
+//! Notifications to the service manager (systemd)
 //! (<https://www.freedesktop.org/software/systemd/man/latest/sd_notify.html>).
 
 use std::ffi::{OsStr, OsString};
@@ -13,7 +13,7 @@ use std::time::Duration;
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
 
 const NAME: &str = "NOTIFY_SOCKET";
-/// A busy service manager must not block the process for longer.
+/// The longest time for which a busy service manager may block this process.
 const SEND_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -23,13 +23,13 @@ pub struct NotifySocket {
 }
 
 impl NotifySocket {
-    /// `None`: nobody wants to be notified.
+    /// Returns `None` if `NOTIFY_SOCKET` is unset or unusable.
     #[must_use]
     pub fn from_environment() -> Option<Self> {
         Self::of(std::env::var_os(NAME))
     }
 
-    /// `wanted`: the variable `NOTIFY_SOCKET`.
+    /// Opens the socket that `wanted`, the value of `NOTIFY_SOCKET`, names.
     #[must_use]
     pub fn of(wanted: Option<OsString>) -> Option<Self> {
         let wanted = wanted.filter(|text| !text.is_empty())?;
@@ -48,7 +48,7 @@ impl NotifySocket {
         }
     }
 
-    /// Also hands over a copy of an open file.
+    /// Sends `text` together with a duplicate of the file descriptor `file`.
     pub fn send_with(&self, text: &str, file: BorrowedFd<'_>) -> io::Result<()> {
         let socket = UnixDatagram::unbound()?;
         socket.set_write_timeout(Some(SEND_TIMEOUT))?;

@@ -1,8 +1,7 @@
-//! Feeds a decoder that strangers reach with damaged inputs.
+//! Fuzzes decoders that receive untrusted input.
 //!
-//! Each run of the tests tries the same few thousand, and all in `tests/corpus`. With
-//! `SWARMER_FUZZ=600` each test tries others for 600 seconds; what makes one panic is added to the
-//! corpus.
+//! Each test run tries the same few thousand mutated inputs, and all inputs in `tests/corpus`. With `SWARMER_FUZZ=600`,
+//! each test tries random inputs for 600 seconds. An input that causes a panic is added to the corpus.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -13,7 +12,7 @@ use std::{env, fs};
 use crate::task::clock;
 
 const INPUTS: u64 = 5_000;
-/// A stranger must not keep a node busy with one input.
+/// The time limit for one input. An untrusted client must not be able to keep a node busy with a single input.
 const SLOW: Duration = Duration::from_secs(5);
 /// Values at which decoders go wrong; the last is 2^40, as postcard writes it.
 const ODD: [&[u8]; 7] = [
@@ -26,7 +25,7 @@ const ODD: [&[u8]; 7] = [
     b"\x80\x80\x80\x80\x80\x20",
 ];
 
-/// `seeds`: good inputs of each kind.
+/// Fuzzes `decode`. `seeds` must contain a valid input of each kind.
 pub fn run(target: &str, seeds: Vec<Vec<u8>>, decode: impl Fn(&[u8])) {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/corpus");
     let directory = directory.join(target);
@@ -69,7 +68,7 @@ fn attempt(directory: &PathBuf, input: &[u8], decode: &impl Fn(&[u8])) {
     panic!("it took {took:?}");
 }
 
-/// One of the corpus with a few changes.
+/// Returns a random input from the corpus, with a few mutations.
 fn damaged(corpus: &[Vec<u8>], random: &mut Random) -> Vec<u8> {
     let mut input = random.pick(corpus).clone();
     for _ in 0..=random.below(4) {

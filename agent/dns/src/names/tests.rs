@@ -33,7 +33,7 @@ fn described(subject: &Subject<'_>) -> String {
 
 /// Names, and what they ask about.
 const FORMS: &[(&str, &str)] = &[
-    // Under <dc>.<stack> all is ours.
+    // Every name under <dc>.<stack> belongs to the cluster.
     ("web.service.dev.vagrant", "Main service web"),
     ("Web.SERVICE.Dev.VAGRANT", "Main service Web"),
     ("blue.web.service.dev.vagrant", "Main service web tag blue"),
@@ -69,7 +69,7 @@ const FORMS: &[(&str, &str)] = &[
     ("_.service.dev.vagrant", "Main Branch"),
     ("_._tcp.service.dev.vagrant", "Main Missing"),
     ("_web._tcp.dev.vagrant", "Main Missing"),
-    // Under <stack>, <dc> and consul only three labels are.
+    // Under <stack>, <dc> and consul, only labels such as service, node and addr belong to the cluster.
     ("web.service.vagrant", "Stack service web"),
     ("n1.node.vagrant", "Stack node n1"),
     ("7f000002.addr.vagrant", "Stack addr 127.0.0.2"),
@@ -98,7 +98,7 @@ const FORMS: &[(&str, &str)] = &[
     ("dev.consul", "Consul Branch"),
     ("other.consul", "foreign"),
     ("consul", "foreign"),
-    // Addresses backwards.
+    // Reverse lookups.
     ("2.0.0.127.in-addr.arpa", "pointer 127.0.0.2"),
     ("2.0.0.127.IN-ADDR.ARPA", "pointer 127.0.0.2"),
     ("0.0.127.in-addr.arpa", "foreign"),
@@ -109,7 +109,7 @@ const FORMS: &[(&str, &str)] = &[
     ),
     ("1.0.0.2.ip6.arpa", "foreign"),
     ("home.arpa", "foreign"),
-    // The rest of the world.
+    // Names outside the cluster.
     ("example.com", "foreign"),
     ("", "foreign"),
 ];

@@ -178,7 +178,7 @@ fn unknown_names_are_nxdomain_and_missing_types_are_nodata() {
     check(&world, "w1.node.dev.vagrant.", SRV, &["NoError", SOA_MAIN]);
     check(&world, "dev.vagrant.", A, &["NoError", SOA_MAIN]);
     check(&world, "service.dev.vagrant.", A, &["NoError", SOA_MAIN]);
-    // The authority begins where our part of a shared name begins.
+    // In a domain that the cluster shares with others, the SOA's owner is the cluster's own subdomain.
     let soa = "authority service.dev. SOA ns.dev.vagrant. hostmaster.dev.vagrant.";
     check(&world, "nope.service.dev.", A, &["NXDomain", soa]);
     let soa = "authority consul. SOA ns.consul. hostmaster.consul.";
@@ -186,7 +186,7 @@ fn unknown_names_are_nxdomain_and_missing_types_are_nodata() {
     check(&world, "web.service.other.consul.", A, &["NXDomain", soa]);
 }
 
-/// Some resolvers send one label after the other, and end at NXDOMAIN.
+/// Resolvers with QNAME minimisation query one more label at a time, and stop at NXDOMAIN.
 #[test]
 fn names_on_the_way_to_others_exist() {
     let mut world = world();

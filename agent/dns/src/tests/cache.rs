@@ -1,4 +1,4 @@
-//! An answer that was given before is not given again once it is wrong.
+//! The cache never returns an outdated answer.
 
 use hickory_proto::op::Message;
 use hickory_proto::rr::RecordType;

@@ -193,7 +193,7 @@ fn the_answer_repeats_the_edns_options() {
         edns.set_version(1);
     }
     let (answer, _) = udp(&world, &message.to_vec().unwrap(), "127.0.0.1");
-    // 16 is BADVERS here and BADSIG elsewhere.
+    // Compare the number, because code 16 means both BADVERS and BADSIG.
     assert_eq!(u16::from(answer.metadata.response_code), 16);
 }
 

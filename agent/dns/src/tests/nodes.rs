@@ -54,15 +54,15 @@ async fn our_names_are_forwarded_to_the_nodes_and_others_to_the_upstreams() {
 #[tokio::test]
 async fn a_node_that_does_not_answer_delays_only_the_first_query() {
     let good = Server::start(&World::new(), config("127.0.0.1", Vec::new()));
-    let silent = Upstream::start(Manner::Silent).await;
+    let unreachable = Upstream::start(Manner::Silent).await;
     let blank = Upstream::start(Manner::ServFail).await;
-    let places = vec![silent.address, blank.address, good.address];
+    let places = vec![unreachable.address, blank.address, good.address];
     let nodes = Arc::new(Nodes::new(places));
     let forwarder = Server::forwarder(config("127.0.0.1", Vec::new()), &nodes);
     let begun = clock::now();
     for _ in 0..5 {
-        let said = ask(&forwarder, "s1.node.dev.vagrant.", RecordType::A).await;
-        assert_eq!(said, "NoError\ns1.node.dev.vagrant. A 10.0.0.1");
+        let answer = ask(&forwarder, "s1.node.dev.vagrant.", RecordType::A).await;
+        assert_eq!(answer, "NoError\ns1.node.dev.vagrant. A 10.0.0.1");
     }
     assert!(
         begun.elapsed() < Duration::from_millis(1500),
@@ -70,7 +70,7 @@ async fn a_node_that_does_not_answer_delays_only_the_first_query() {
         begun.elapsed()
     );
     assert_eq!(
-        silent.times(),
+        unreachable.times(),
         1,
         "the node that answered is asked first from then on"
     );

@@ -160,7 +160,7 @@ async fn forged_answers_are_ignored() {
 }
 
 #[tokio::test]
-async fn the_next_upstream_is_asked_when_one_is_silent_or_fails() {
+async fn the_next_upstream_is_asked_when_one_is_unreachable_or_fails() {
     let (server, upstreams) = server(&[Manner::Silent, Manner::ServFail, Manner::Good]).await;
     let answer = server.udp(&query("go.dev.", RecordType::A, None)).await;
     assert_eq!(shown(&answer), GOOD);
@@ -278,7 +278,7 @@ async fn an_alias_to_a_foreign_name_is_followed_through_the_upstream() {
 
 #[tokio::test]
 async fn our_own_address_is_not_used_as_an_upstream() {
-    // An address of its own, so that no other test takes the port meanwhile.
+    // The test has its own loopback address, so that no other test takes the port in the meantime.
     let probe = UdpSocket::bind("127.0.0.7:0")
         .await
         .unwrap()

@@ -26,7 +26,7 @@ pub(super) fn word(text: &str) -> Name {
     Name::new(text).unwrap()
 }
 
-/// A cluster's state, made the way that raft makes it.
+/// A cluster's state, built by applying Raft commands.
 #[derive(Clone, Default)]
 pub(super) struct World {
     pub(super) state: State,
@@ -132,8 +132,7 @@ impl World {
         self.register(host, vec![service], Vec::new());
     }
 
-    /// An empty `service`: a check of the node itself.
-    /// Sets metadata of all instances.
+    /// Sets a metadata pair on all instances of the service `name`.
     pub(super) fn describe(&mut self, name: &str, key: &str, value: &str) {
         let rows: Vec<ServiceRow> = self
             .state
@@ -237,7 +236,7 @@ pub(super) fn shown(message: &Message) -> String {
 
 fn line(section: &str, record: &Record) -> String {
     let data = match &record.data {
-        // The serial moves with every change.
+        // The serial is omitted, because it changes with every write.
         RData::SOA(soa) => format!("{} {}", soa.mname, soa.rname),
         RData::TXT(text) => format!("{text}"),
         other => other.to_string(),

@@ -1,4 +1,4 @@
-//! What the endpoints answer from.
+//! The shared state that all HTTP handlers use.
 
 use std::any::Any;
 use std::convert::Infallible;
@@ -34,7 +34,7 @@ pub trait Features: Any + Send + Sync {
     fn check_docker(&self) -> BoxFuture<'_, Result<(), Problem>>;
 }
 
-/// Handlers take it by value: clones are the same.
+/// The handlers' access to the node. Handlers take it by value, and clones share the same state.
 #[derive(Clone)]
 pub struct Api(Arc<Shared>);
 
@@ -60,8 +60,8 @@ impl FromRequestParts<Self> for Api {
 }
 
 impl Api {
-    /// `waits`: what the node waits for before it is a member, empty if nothing. `metrics`: what
-    /// other modules add to `/metrics`.
+    /// `waits` describes what the node is waiting for before it becomes a member, or is empty. `metrics` are the
+    /// sources that other modules add to `/metrics`.
     #[must_use]
     pub fn new(
         node: Arc<LocalNode>,
@@ -93,7 +93,7 @@ impl Api {
 
     /// Changes the state as the operator who sent `request`.
     pub async fn act(&self, request: &Request, op: Op) -> Outcome {
-        // Servers don't believe a worker which operator asks.
+        // Servers do not trust a worker's claim about which operator is asking, so a worker writes as the agent.
         let by = match self.store().is_replica() {
             true => Requester::Operator(request.caller.operator()),
             false => Requester::Agent,
@@ -104,7 +104,7 @@ impl Api {
         }
     }
 
-    /// Names the keys of a registration that nobody reads. As in Consul it succeeds.
+    /// Logs the unknown keys of a registration. As in Consul, the registration still succeeds.
     pub(crate) fn log_unknown(
         &self,
         what: &str,
@@ -146,7 +146,7 @@ impl Api {
         &self.0.node
     }
 
-    /// The node whose agent the client asked: workers forward reads to a server.
+    /// The node that the client sent its request to. For a forwarded read, that is the worker, not this server.
     pub(crate) fn asked_node(&self, request: &Request) -> NodeId {
         let worker = request.caller.node;
         let worker = worker.filter(|_| request.caller.via == Via::Rpc);

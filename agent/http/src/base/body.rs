@@ -1,4 +1,4 @@
-//! Bodies of requests and answers, and the memory that they take.
+//! Reads request bodies, and limits the memory that request and response bodies use.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -12,24 +12,24 @@ use http_body_util::BodyExt as _;
 use super::reply::Problem;
 use swarmer_runtime::task::{Share, Shares};
 
-/// For a whole request body.
+/// The timeout for reading a complete request body.
 const TIME: Duration = Duration::from_secs(120);
-/// So many bytes of a body that is too large are read and discarded: clients that can't finish
-/// sending report an error of their own instead of our reply.
+/// Up to this many bytes of an oversized body are read and discarded. A client that cannot finish sending would report
+/// its own error instead of the server's response.
 const DISCARD: usize = 16 * 1024 * 1024;
-/// Smaller bodies don't count: there are not more of them than connections.
+/// Bodies up to this size are exempt from the memory limits, because the connection limits bound their number.
 const SMALL: usize = 16 * 1024;
-/// What the bodies of one port's clients may take at once: of all, and of one address.
+/// The memory limits for the bodies on one port, in bytes: in total, and per client address.
 const MEMORY: (usize, usize) = (256 * 1024 * 1024, 64 * 1024 * 1024);
 
 /// Why a request's body can't be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BodyError {
-    /// It has at least so many bytes.
+    /// The body exceeds the limit, and has at least this many bytes.
     TooLarge(usize),
-    /// It is incomplete or did not arrive in time.
+    /// The body is incomplete or did not arrive in time.
     Broken,
-    /// Its client's other bodies take all the memory that one client may take.
+    /// Other bodies already use all the memory that this client or this port may use.
     NoMemory,
 }
 
@@ -41,7 +41,7 @@ pub struct BodyMemory {
 }
 
 impl BodyMemory {
-    /// One for each port.
+    /// Creates the memory budget that all clients of one port share.
     pub(crate) fn shares() -> Arc<Shares> {
         Shares::new(MEMORY.0, MEMORY.1)
     }
@@ -56,7 +56,7 @@ impl BodyMemory {
     }
 
     fn take(&self, bytes: usize) -> Result<Option<Share>, BodyError> {
-        // Programs on this host can take all of its memory without us.
+        // Programs on this host are exempt, because they could exhaust its memory without the agent's help.
         if bytes <= SMALL || self.client.is_loopback() {
             return Ok(None);
         }
@@ -64,14 +64,14 @@ impl BodyMemory {
         share.map(Some).ok_or(BodyError::NoMemory)
     }
 
-    /// For a request's body of at most `limit` bytes, until its request is answered.
+    /// Reserves memory for a request body of at most `limit` bytes. Hold the share until the request is answered.
     fn for_request(&self, body: &Body, limit: usize) -> Result<Option<Share>, BodyError> {
         let announced = body.size_hint().exact();
         let announced = announced.and_then(|length| usize::try_from(length).ok());
         self.take(announced.unwrap_or(limit).min(limit))
     }
 
-    /// An answer whose body counts until it is sent.
+    /// Counts the response's body against the limits until it is sent. Returns a 503 instead if it does not fit.
     pub(crate) fn hold(&self, answer: Response) -> Response {
         let length = answer.body().size_hint().exact().unwrap_or_default();
         match self.take(usize::try_from(length).unwrap_or(usize::MAX)) {
@@ -87,7 +87,7 @@ impl BodyMemory {
     }
 }
 
-/// Reads a body that may have `limit` bytes, and takes the memory for it.
+/// Reserves memory for a body of at most `limit` bytes, and reads the body.
 pub(crate) async fn take(
     body: Body,
     memory: Option<&BodyMemory>,

@@ -6,12 +6,12 @@ use swarmer_core::model::{NodeId, Operator, Role, TokenId};
 use swarmer_plan::access::TokenRefusal;
 use swarmer_plan::services::checks::Reach;
 
-/// The way that a request came.
+/// How a request reached the agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Via {
     /// Plain HTTP from this host, or from a container on the host's own network.
     Host,
-    /// Plain HTTP from a container, which may do this much.
+    /// Plain HTTP from a container, with that container's access level.
     Container(ContainerAccess),
     /// Plain HTTP from another machine.
     Elsewhere,
@@ -24,7 +24,7 @@ pub enum Via {
 }
 
 impl Via {
-    /// Whether anybody could have read and changed the request, and nobody proved who sent it.
+    /// Whether the request came over plain HTTP, which is neither encrypted nor authenticated.
     pub(crate) fn is_plain(self) -> bool {
         matches!(self, Self::Host | Self::Container(_) | Self::Elsewhere)
     }
@@ -72,7 +72,7 @@ impl Caller {
         }
     }
 
-    /// A TLS client; `proven`: by its certificate or token.
+    /// A TLS client. `proven` is the role and node that its certificate or token proved.
     #[must_use]
     pub fn tls(proven: Option<(Role, Option<NodeId>)>) -> Self {
         Self {
@@ -113,13 +113,13 @@ impl Caller {
         self.grant.as_ref()?.stack()
     }
 
-    /// The pattern of a deployer token for previews.
+    /// The pattern of stack names, if the caller has a deployer token for previews.
     #[must_use]
     pub fn pattern(&self) -> Option<&str> {
         self.grant.as_ref()?.pattern()
     }
 
-    /// Whether this caller may use what is open to `access`, with this method.
+    /// Whether this caller may use `method` on an endpoint with this `access`.
     #[must_use]
     pub fn may(&self, access: Access, method: &str) -> bool {
         match (access, self.via) {
@@ -162,7 +162,7 @@ impl Caller {
 /// Who may use an endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// Everybody: it reveals nothing about the cluster.
+    /// Everybody. The endpoint must reveal nothing about the cluster.
     Anyone,
     /// Programs on this host, containers as configured, members and operators.
     Api,
@@ -211,7 +211,7 @@ mod tests {
     #[test]
     fn t6_containers_may_do_what_the_configuration_says_and_other_machines_nothing() {
         let container = |access| Via::Container(access);
-        // Read keys, write keys, register services, ask for health.
+        // The columns are: read keys, write keys, register services, query health.
         for (via, may) in [
             (Via::Host, [true, true, true, true]),
             (container(ContainerAccess::Full), [true, true, true, true]),

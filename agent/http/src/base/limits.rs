@@ -2,7 +2,7 @@
 
 /// The largest KV value, as in Consul.
 pub const VALUE_LIMIT: usize = 512 * 1024;
-/// The largest value fits, in base64.
+/// Large enough for a transaction with the largest value in base64.
 pub(crate) const TXN_LIMIT: usize = 2 * VALUE_LIMIT;
 /// A Compose file with its configs and secrets, which are 500 kB each at most.
 pub const STACK_LIMIT: usize = 16 * 1024 * 1024;

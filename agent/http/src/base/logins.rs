@@ -1,5 +1,5 @@
-//! Lets a browser without a certificate, such as a phone's, act as an operator for an hour: a code that
-//! works once gets it a token. Both are known to this agent alone, and end with it.
+//! Lets a browser without a client certificate, such as a phone's, act as an operator for an hour. The browser
+//! exchanges a one-time code for a token. Codes and tokens exist only in this agent's memory, so a restart ends them.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ use swarmer_runtime::task::clock;
 
 pub const CODE: Duration = Duration::from_secs(5 * 60);
 const TOKEN: Duration = Duration::from_secs(60 * 60);
-/// Codes and tokens together; a new one ends the oldest.
+/// The limit on codes and tokens together. At the limit, a new one replaces the oldest.
 const MOST: usize = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,9 +26,9 @@ pub enum Kind {
 
 struct Login {
     kind: Kind,
-    /// So that neither time nor memory tells a secret.
+    /// Only the secret's hash is stored, so that neither comparison timing nor a memory dump reveals the secret.
     hash: Vec<u8>,
-    /// The token of the operator who asked for it; `None`: root on this node.
+    /// The token of the operator who requested the login, or `None` for root on this node.
     by: Option<TokenId>,
     until: Instant,
 }
@@ -67,7 +67,8 @@ impl Logins {
         })
     }
 
-    /// Whose token this is: that operator's, or root's. `None`: it is none, or not any more.
+    /// Returns the operator who requested this login token, with `Some(None)` for root. Returns `None` if the login
+    /// token is unknown or expired, or the operator's own token was revoked.
     pub(crate) fn operator(&self, token: &str, state: &State) -> Option<Option<TokenId>> {
         let by = self.find(Kind::Token, token)?;
         by.is_none_or(|id| !state.is_revoked(id)).then_some(by)

@@ -1,4 +1,4 @@
-//! What this agent counts of its own answers.
+//! Metrics about this agent's HTTP responses.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -7,7 +7,7 @@ use swarmer_runtime::metrics::Metric;
 /// Returns another module's metrics.
 pub type MetricsSource = Box<dyn Fn() -> Vec<Metric> + Send + Sync>;
 
-/// Of answers, by their status.
+/// The status classes by which responses are counted.
 pub const CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
 
 pub struct Metrics {

@@ -11,16 +11,16 @@ use super::api::Api;
 use super::reply::{Outcome, Problem, Reply};
 use super::request::{Request, parse_uint};
 
-/// How long a blocking query waits when the client does not say.
+/// How long a blocking query waits if the request has no `wait` parameter.
 const WAIT_DEFAULT: Duration = Duration::from_secs(300);
 /// The longest wait, without jitter.
 const WAIT_MAX: Duration = Duration::from_secs(600);
-/// Up to this fraction is added to a wait at random, so that not all clients return at once.
+/// A wait is extended at random by up to `1 / JITTER` of its length, so that clients do not all return at once.
 const JITTER: u32 = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Linearizable; a blocking query only when it begins.
+    /// Linearizable. A blocking query is linearizable only when it begins.
     Default,
     /// Linearizable each time that a blocking query checks for changes.
     Consistent,
@@ -32,7 +32,7 @@ pub enum Mode {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadOptions {
     pub(crate) mode: Mode,
-    /// 0: don't wait.
+    /// The index after which a blocking query returns. With 0, the read does not block.
     pub(crate) index: u64,
     pub(crate) wait: Duration,
 }

@@ -14,11 +14,11 @@ use swarmer_runtime::disk::DiskError;
 use swarmer_runtime::http_client::NO_DOCKER_CODE;
 use swarmer_runtime::task::Chain;
 
-/// Without a charset: npm's client decodes nothing else.
+/// The type has no charset parameter, because npm's Consul client decodes only this exact value.
 pub(crate) const JSON: &str = "application/json";
-/// As Go's content sniffing writes it.
+/// The type that Go's content sniffing gives to text.
 pub(crate) const TEXT: &str = "text/plain; charset=utf-8";
-/// With so much room most answers need not grow.
+/// The initial capacity of a body's buffer, which is enough for most responses.
 const USUAL_BODY: usize = 1000;
 const USUAL_HEADERS: usize = 9;
 
@@ -137,10 +137,10 @@ fn to_json(pretty: bool, value: &impl Serialize) -> Vec<u8> {
     out
 }
 
-/// Errors. Clients compare the texts, so nothing may be added to them.
+/// The API's errors. Clients compare the error texts, so nothing may be added to them.
 #[derive(Debug, thiserror::Error)]
 pub enum Problem {
-    /// 400: the request is wrong in itself.
+    /// 400: the request is invalid.
     #[error("{0}")]
     Bad(String),
     /// 403.
@@ -155,7 +155,7 @@ pub enum Problem {
     /// 413.
     #[error("{0}")]
     TooLarge(String),
-    /// 500: the request can't be done.
+    /// 500: the request could not be carried out.
     #[error("{0}")]
     Failed(String),
     /// 501.

@@ -19,13 +19,14 @@ const CARRIED: [&str; 4] = [
     "if-none-match",
 ];
 
-/// A name with a tab or a line feed can't be registered, but was in version 0.1.0.
+/// The paths that may contain control characters. Version 0.1.0 allowed a tab or a line feed in registered names, and
+/// it must stay possible to deregister them.
 const REMOVALS: [&str; 2] = [
     "/v1/agent/service/deregister/",
     "/v1/agent/check/deregister/",
 ];
 
-/// Refuses namespaces and partitions in the words of the Consul that does not have them either, and peers.
+/// Refuses namespaces and partitions with the error texts of Consul's community edition. Also refuses peers.
 fn without_divisions(query: &Query, headers: &HeaderMap) -> Result<(), Problem> {
     for (key, header, divisions) in [
         ("ns", "X-Consul-Namespace", "Namespaces"),
@@ -67,7 +68,7 @@ pub struct Request {
     pub headers: Vec<(String, String)>,
     pub body: Bytes,
     pub caller: Caller,
-    /// What its body may take; `None`: there is no limit for all bodies together.
+    /// The client's memory budget for bodies. With `None`, only the endpoint's size limit applies.
     pub memory: Option<BodyMemory>,
 }
 
@@ -80,7 +81,7 @@ impl Request {
         caller: Caller,
     ) -> Result<Self, Problem> {
         let uri = uri.path_and_query().map_or("/", |uri| uri.as_str());
-        // A client's address may end in a slash, too.
+        // Collapse leading slashes, because the base URL that a client is configured with may end in a slash.
         let slashes = uri.len() - uri.trim_start_matches('/').len();
         let uri = uri.get(slashes.saturating_sub(1)..).unwrap_or_default();
         let (path, query) = uri.split_once('?').unwrap_or((uri, ""));
@@ -115,7 +116,7 @@ impl Request {
         })
     }
 
-    /// The one that came with a request to the router.
+    /// Returns the parsed request that the server has stored in the extensions of `http`.
     pub fn read(http: &mut HttpRequest) -> Result<&mut Self, Problem> {
         let read = http.extensions_mut().get_mut();
         read.ok_or_else(unread)
@@ -126,7 +127,7 @@ impl Request {
         self.path.get(self.tail_at..).unwrap_or_default()
     }
 
-    /// The tail, or a 400 with `missing`.
+    /// Returns [`Self::tail`], or a 400 with the text `missing` if the tail is empty.
     pub fn argument(&self, missing: &str) -> Result<&str, Problem> {
         match self.tail() {
             "" => Err(Problem::Bad(missing.to_owned())),
@@ -149,8 +150,9 @@ fn unread() -> Problem {
     Problem::failed("internal error: the request was not parsed")
 }
 
-/// Handlers get it after the gate of their endpoint: axum's own extractors decode the path's parts one by
-/// one, refuse a repeated parameter, and want a content type that `curl -d` does not send.
+/// Handlers extract the request after it has passed their endpoint's checks. axum's own extractors are unsuitable: they
+/// decode path segments separately, refuse a repeated parameter, and require a content type that `curl -d` does not
+/// send.
 impl<S: Sync> FromRequest<S> for Request {
     type Rejection = Problem;
 

@@ -35,7 +35,7 @@ pub(crate) async fn mask(api: &Api, grant: Grant, pretty: bool, response: Respon
     let Ok(mut value) = serde_json::from_slice::<Value>(&body) else {
         return Problem::failed("cannot mask the response: it is not valid JSON").into_response();
     };
-    // The leader's address must not wait for the engine.
+    // A plain string, such as the leader's address, is not masked, so that it never waits for the Docker Engine.
     if !value.is_string() {
         let (services, state) = (api.features().swarm_services().await, api.store().state());
         Mask::of_stacks(

@@ -1,5 +1,5 @@
-//! Long lists take turns. One can keep a thread busy for a second, and clients ask for hundreds at once:
-//! then nothing else would run on this node, raft included.
+//! Limits how many long lists are rendered concurrently. One list can keep a thread busy for a second, and clients
+//! request hundreds at once. Without a limit, nothing else would run on this node, including Raft.
 
 use std::thread::available_parallelism;
 
@@ -9,13 +9,13 @@ use super::caller::Via;
 use super::request::Request;
 use swarmer_core::state::State;
 
-/// In bytes. From less than that, every list is short.
+/// If the state has fewer bytes than this, every list is short, and only filtered lists need a permit.
 const LARGE: u64 = 1024 * 1024;
 
 pub(crate) struct Turns {
-    /// Of programs on this host, and of operators.
+    /// Permits for programs on this host and for TLS clients, such as operators.
     own: Semaphore,
-    /// Of containers and other nodes, which only wait for one another.
+    /// Permits for containers and other nodes, so that these clients only delay each other.
     others: Semaphore,
 }
 
@@ -30,7 +30,8 @@ impl Turns {
         }
     }
 
-    /// To be held while a list is made from this state, but not while anything else is waited for.
+    /// Waits for a permit, or returns `None` if the request needs none. Hold the permit while rendering a list from
+    /// `state`, but not while waiting for anything else.
     pub(crate) async fn take(
         &self,
         request: &Request,
@@ -45,7 +46,7 @@ impl Turns {
             Via::Host | Via::Tls | Via::Socket => &self.own,
             Via::Container(_) | Via::Elsewhere | Via::Rpc => &self.others,
         };
-        // It is never closed.
+        // The semaphore is never closed.
         queue.acquire().await.ok()
     }
 }
@@ -65,7 +66,7 @@ mod tests {
         };
         let (host, container) = (Via::Host, Via::Container(ContainerAccess::Read));
         let state = State::default();
-        // Whether it gets its turn at once; `None`: it needs none.
+        // Returns `Some(true)` for an immediate permit, `Some(false)` if none is needed, and `None` if it must wait.
         let take = |via, uri| {
             let request = Request::get(uri, via).unwrap();
             let turn = turns.take(&request, &state).now_or_never();

@@ -15,7 +15,7 @@ use super::room;
 use super::views::CheckView;
 use crate::base::{Api, Object, Outcome, Problem, Reply, Request, parse_bool};
 
-/// How long a registration waits until it is in the catalog. It succeeds in any case.
+/// How long a registration waits to appear in the catalog. The request succeeds even after a timeout.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Writes this agent's services and checks to the catalog. If that fails, anti-entropy does it later.

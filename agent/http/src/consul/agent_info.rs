@@ -11,7 +11,7 @@ use swarmer_core::state::State;
 
 use crate::base::{Api, Outcome, Problem, Reply, Request};
 
-/// Clients check this version for the features that it has.
+/// The Consul version that the agent reports. Clients use it to detect which features are available.
 pub(crate) const CONSUL: &str = "1.18.0";
 const REVISION: &str = "swarmer";
 const BUILD_DATE: &str = "1970-01-01T00:00:01Z";
@@ -169,7 +169,7 @@ fn stats(api: &Api, state: &State) -> Value {
     })
 }
 
-/// Nodes join because of their own configuration, so this only checks whether one has.
+/// Only checks whether the node at the address is a member, because nodes join through their own configuration.
 pub async fn join(api: Api, request: Request) -> Outcome {
     let address = request.argument("Missing address")?;
     let state = api.store().state();

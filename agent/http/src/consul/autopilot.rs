@@ -24,7 +24,7 @@ struct Server {
     id: String,
     name: String,
     address: String,
-    /// Serf's word.
+    /// The member's status, under the name that Consul's Serf uses.
     status: &'static str,
     leader: bool,
     voter: bool,
@@ -189,7 +189,7 @@ pub async fn state(api: Api, request: Request) -> Outcome {
     Ok(Reply::json(request.pretty(), &answer))
 }
 
-/// Consul's keys, with what Swarmer does by default. None of it can be set here.
+/// Returns Consul's autopilot settings, with values that describe Swarmer's default behaviour. They are read-only.
 pub async fn configuration(api: Api, request: Request) -> Outcome {
     api.check_dc(&request)?;
     let answer = json!({

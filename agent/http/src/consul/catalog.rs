@@ -219,7 +219,7 @@ pub(crate) fn nearest_first<T>(
     }
 }
 
-/// Moves the rows of the node `near` to the front; `_agent`: of the one that the client asked.
+/// Moves the rows of the node `near` to the front. `_agent` means the node that the client sent its request to.
 pub(crate) fn put_first<T>(
     api: &Api,
     request: &Request,

@@ -21,9 +21,9 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug)]
 pub(crate) struct CheckInput {
-    /// Empty: the caller decides.
+    /// If this is empty, the handler chooses the id.
     pub(crate) id: String,
-    /// Empty: the caller decides.
+    /// If this is empty, the handler chooses the name.
     pub(crate) name: String,
     pub(crate) notes: String,
     pub(crate) status: Option<CheckStatus>,
@@ -50,7 +50,7 @@ pub(crate) fn check_id(id: &str) -> Result<(), Problem> {
     }
 }
 
-/// A status as clients write it; `None`: empty.
+/// Parses a check's status. Returns `None` for an empty text, and an error with the text `wrong` for an invalid one.
 pub(crate) fn parse_status(text: &str, wrong: &str) -> Result<Option<CheckStatus>, Problem> {
     match text {
         "" => Ok(None),
@@ -163,7 +163,7 @@ fn parse_spec(
         input,
         CheckSpec {
             interval: match probe {
-                // It costs one look at this node's copy of the catalog.
+                // An alias check is cheap: it only reads this node's copy of the catalog.
                 Probe::Alias { .. } => INTERVAL_MIN,
                 _ => interval.max(INTERVAL_MIN),
             },

@@ -8,7 +8,7 @@ use swarmer_core::state::State;
 
 use crate::base::{Api, Outcome, Problem, Reply, Request, done, parse_uint, read};
 
-/// As long as a path may be on Linux. Deleted and locked keys need memory, too, for a while.
+/// The maximum length of a key, the same as of a path on Linux. Even deleted and locked keys use memory for a while.
 const KEY_LIMIT: usize = 4096;
 
 /// An entry as clients read it. A key without a lock has no `Session` at all.
@@ -119,7 +119,7 @@ fn keys(state: &State, request: &Request) -> Outcome {
     Ok(Reply::json(request.pretty(), &keys))
 }
 
-/// `key` up to and with the first separator behind `prefix`.
+/// Truncates `key` after the first separator that follows `prefix`.
 fn cut<'a>(key: &'a str, prefix: &str, separator: Option<&str>) -> &'a str {
     let end = separator.and_then(|separator| {
         let rest = key.get(prefix.len()..)?;

@@ -1,5 +1,5 @@
-//! Consul's endpoints that Swarmer leaves out. Clients read a 404 as "there is no such thing", so
-//! these say that they are not supported, and what to use instead.
+//! The Consul endpoints that Swarmer does not implement. Clients read a 404 as "the object does not exist", so these
+//! endpoints return an error that reports them as unsupported and names an alternative.
 
 use crate::base::Problem;
 
@@ -58,7 +58,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
     ),
 ];
 
-/// The error for one of these paths.
+/// Returns the error for `path` if it belongs to an unsupported endpoint.
 pub(crate) fn find(path: &str) -> Option<Problem> {
     let (left_out, instead) = LEFT_OUT
         .iter()

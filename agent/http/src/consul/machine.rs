@@ -1,5 +1,5 @@
-//! `/v1/agent/host`: this machine's memory, processors and disk, as far as the kernel says it in a few
-//! small files (<https://developer.hashicorp.com/consul/api-docs/agent#retrieve-host-information>).
+//! `/v1/agent/host`: this machine's memory, CPUs and disk, limited to what the kernel reports in a few small files
+//! (<https://developer.hashicorp.com/consul/api-docs/agent#retrieve-host-information>).
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use swarmer_runtime::task::clock;
 
 use crate::base::{Outcome, Reply, Request};
 
-/// Empty if there is no such file.
+/// Returns the file's content, or an empty string if the file cannot be read.
 fn read(path: &str) -> String {
     let text = std::fs::read_to_string(path).unwrap_or_default();
     text.trim_end().to_owned()
@@ -38,7 +38,7 @@ pub async fn host(request: Request) -> Outcome {
     Ok(Reply::json(request.pretty(), &answer))
 }
 
-/// `total` from `/proc/meminfo`, in bytes, and so on.
+/// Converts the content of `/proc/meminfo` into the response's `Memory` object, with sizes in bytes.
 fn memory(text: &str) -> Value {
     let lines = text.lines().filter_map(|line| line.split_once(':'));
     let sizes: BTreeMap<&str, u64> = lines

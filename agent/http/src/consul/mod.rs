@@ -1,4 +1,4 @@
-//! Consul's API, including its texts (<https://developer.hashicorp.com/consul/api-docs>).
+//! Consul's HTTP API, including its error texts (<https://developer.hashicorp.com/consul/api-docs>).
 
 pub mod agent_checks;
 pub mod agent_info;

@@ -1,4 +1,4 @@
-//! What a check does, as clients send it, and who may have it done.
+//! Parses the probe of a check definition (HTTP, TCP, command and so on), and checks that the caller may register it.
 
 use std::time::Duration;
 
@@ -8,10 +8,11 @@ use swarmer_plan::services::checks::{HttpProbe, Probe};
 use super::check_input::invalid;
 use crate::base::{Access, Caller, Object, Problem};
 
-/// Checks that this agent does not run: it speaks no HTTP/2.
+/// The kinds of check that this agent cannot run, because its client does not support HTTP/2.
 const UNSUPPORTED: [&str; 2] = ["GRPC", "H2PING"];
 
-/// The first of these that is there, in Consul's order. `times`: the check's interval and TTL.
+/// Returns the check's probe. If the definition has several, the first in Consul's order of precedence is used. `times`
+/// holds the check's interval and TTL.
 pub(crate) fn probe_of(
     input: &Object,
     shown: &CheckDefinition,
@@ -62,7 +63,7 @@ pub(crate) fn probe_of(
     probe.ok_or_else(|| invalid("TTL must be > 0 for TTL checks"))
 }
 
-/// What runs as root on this host, or in any of its containers.
+/// Parses the probes that run as root on this host, or inside any of its containers.
 fn command(input: &Object) -> Result<Option<Probe>, Problem> {
     let mut args = input.texts("Args")?;
     if args.is_empty() {
@@ -114,7 +115,7 @@ mod tests {
         r#"{"script_args":["x"],"Interval":"1s"}"#,
         r#"{"OSService":"x","Interval":"1s"}"#,
         r#"{"DockerContainerID":"c","Args":["x"],"Interval":"1s"}"#,
-        // Another kind does not hide it.
+        // A command is still detected when the check also has another kind of probe.
         r#"{"Args":["x"],"HTTP":"http://x","Interval":"1s"}"#,
     ];
 

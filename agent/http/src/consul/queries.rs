@@ -202,7 +202,7 @@ async fn execute(api: &Api, request: &Request, name: &str) -> Outcome {
     answer(api, request, |state| {
         let query = resolve(state, name).ok_or_else(not_found)?;
         let mut found = find(state, &query.service);
-        // Many clients take the first one only.
+        // Rotate the list at random to spread the load, because many clients use only the first instance.
         let (random, _) = uuid::Uuid::new_v4().as_u64_pair();
         let turn = random.checked_rem(found.len() as u64).unwrap_or_default();
         found.rotate_left(usize::try_from(turn).unwrap_or_default());
@@ -225,7 +225,7 @@ async fn execute(api: &Api, request: &Request, name: &str) -> Outcome {
     .await
 }
 
-/// These two don't wait for changes.
+/// Answers `explain` and `execute`, which do not support blocking queries.
 async fn answer(api: &Api, request: &Request, render: impl FnOnce(&State) -> Outcome) -> Outcome {
     let options = ReadOptions::parse(request, api.store().contact().age)?;
     linearize(api, options.mode).await?;

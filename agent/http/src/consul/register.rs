@@ -49,7 +49,7 @@ pub(crate) async fn deregister(api: Api, request: Request) -> Outcome {
     Ok(Reply::json(request.pretty(), &true))
 }
 
-/// What a registration names.
+/// Returns the names and ids in a registration, each with a label for error messages.
 fn names(input: &Object) -> Result<Vec<(&'static str, String)>, Problem> {
     let mut names = vec![("node", input.text("Node")?)];
     if let Some(service) = input.object("Service")? {

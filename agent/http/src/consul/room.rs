@@ -1,16 +1,16 @@
-//! Limits what clients register with this agent. The state accepts whatever an agent writes of its own
-//! node, so the agent refuses here what the state would refuse from a client.
+//! Limits what clients register with this agent. The replicated state accepts whatever an agent writes about its own
+//! node, so the agent must enforce the limits that the state applies to clients.
 
 use swarmer_core::model::{NodeRow, Op, Registration, ServiceRow};
 use swarmer_plan::services::sync::{LocalCheck, LocalRows};
 
 use crate::base::{Api, Problem};
 
-/// Services and checks that clients may register with one agent: each registration writes them all to
-/// its disk.
+/// The most services and checks that clients may register with one agent. Each registration rewrites all of them on the
+/// agent's disk.
 const MOST: usize = 2000;
 
-/// Whether there is room for a client's service or checks, here and in the catalog.
+/// Fails if a client's service or checks would exceed this agent's limit or the catalog's.
 pub(crate) fn check(
     api: &Api,
     service: Option<&ServiceRow>,
@@ -26,7 +26,7 @@ pub(crate) fn check(
         if is_new && of_clients(local) >= MOST {
             return None;
         }
-        // What is not in the catalog yet counts, too.
+        // Local registrations that have not reached the catalog yet count too.
         let waiting = local.services.values();
         let waiting = waiting.filter(|row| catalog.service(node, &row.id).is_none());
         let services = waiting.chain(service).cloned().collect();
@@ -54,7 +54,7 @@ pub(crate) fn check(
     }
 }
 
-/// All that the registrator does not manage.
+/// Counts the services and checks that clients have registered, which are those that the registrator does not manage.
 fn of_clients(local: &LocalRows) -> usize {
     let is_clients = |service: &str| !local.managed.contains_key(&service.to_lowercase());
     let services = local.services.keys().filter(|id| is_clients(id));

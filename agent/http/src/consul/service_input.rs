@@ -22,7 +22,7 @@ enum ServiceProblem {
 }
 
 impl ServiceProblem {
-    /// As a 400.
+    /// Converts the error into a 400.
     fn bad(self) -> Problem {
         match self {
             Self::Input(problem) => problem,
@@ -30,7 +30,7 @@ impl ServiceProblem {
         }
     }
 
-    /// As a 500.
+    /// Converts the error into a 500.
     fn failed(self) -> Problem {
         match self {
             Self::Input(problem) => problem,

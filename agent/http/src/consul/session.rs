@@ -12,7 +12,7 @@ use crate::base::{Api, Object, Outcome, Problem, Reply, Request, done, read};
 const TTL_MIN: Duration = Duration::from_secs(10);
 const TTL_MAX: Duration = Duration::from_secs(24 * 3600);
 const LOCK_DELAY_DEFAULT: Duration = Duration::from_secs(15);
-/// Lock delays below this many nanoseconds are seconds, as in Consul.
+/// As in Consul, a lock delay below this many nanoseconds is interpreted as a number of seconds.
 const LOCK_DELAY_NANOS: u128 = 1000;
 
 #[derive(Serialize)]
@@ -143,7 +143,7 @@ fn node_checks(input: &Object) -> Result<Vec<String>, Problem> {
 
 pub(crate) async fn destroy(api: Api, request: Request) -> Outcome {
     api.check_dc(&request)?;
-    // There is no session with an invalid id, and destroying none is not an error.
+    // An invalid id matches no session, and destroying a session that does not exist is not an error.
     if let Ok(id) = request.argument("Missing session")?.parse() {
         done(api.write(&request, Op::SessionDestroy(id)).await?)?;
     }

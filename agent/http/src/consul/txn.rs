@@ -51,7 +51,7 @@ pub(crate) async fn run(api: Api, request: Request) -> Outcome {
             Err(Wrong::Request(problem)) => return Err(problem),
             Err(Wrong::Operation(why)) => {
                 errors.push(TxnError { op: number, why });
-                // Keeps the numbers of the others. It succeeds, and has no result.
+                // A placeholder that keeps the positions of the other operations. It succeeds, and has no result.
                 ops.push(TxnOp::CheckNotExists(String::new()));
             }
         }
@@ -74,14 +74,14 @@ pub(crate) async fn run(api: Api, request: Request) -> Outcome {
         let results = Vec::new();
         return Ok(answer(&api, &request, &TxnOutcome { results, errors }));
     }
-    // Workers have no keys. A read that goes through the log is linearizable, too.
+    // Workers do not store keys, so their reads go through the Raft log too, which is also linearizable.
     match api.write(&request, Op::Txn(ops)).await? {
         Committed::Txn(outcome) => Ok(answer(&api, &request, &outcome)),
         other => done(other).map(|_| Reply::empty()),
     }
 }
 
-/// Consul shows lists and maps that are empty as null here.
+/// Replaces empty lists and maps with null, as Consul does in a transaction's results.
 fn with_nulls(view: impl Serialize) -> Value {
     let mut view = json!(view);
     for key in ["Meta", "ServiceTags", "TaggedAddresses", "Tags"] {
@@ -206,7 +206,7 @@ fn parse_kv(input: &Object) -> Result<TxnOp, Wrong> {
     })
 }
 
-/// The verbs that nodes, services and checks share. `rows` is only made for writes.
+/// Builds the operation for a verb that nodes, services and checks share. `rows` is called only for writes.
 fn catalog_op(
     kind: &str,
     verb: &str,
@@ -254,7 +254,7 @@ fn parse_node(api: &Api, input: &Object, verb: &str) -> Result<TxnOp, Wrong> {
     })
 }
 
-/// Rows to register on a node that stays as it is.
+/// An empty registration on `node` that does not update the node itself.
 fn on_node(api: &Api, node: &str) -> Result<Registration, Problem> {
     Ok(Registration {
         node: node_row(&api.store().state(), &Object::default(), node, "Meta")?,

@@ -53,7 +53,7 @@ pub(crate) async fn fire(api: Api, request: Request) -> Outcome {
     Ok(Reply::json(request.pretty(), &view(&event, 0)))
 }
 
-/// The members that the filters match now; `None`: there is no filter.
+/// Returns the members that currently match the event's filters, or `None` if the event has no filter.
 fn receivers(event: &UserEvent, state: &State) -> Result<Option<BTreeSet<NodeId>>, Problem> {
     let pattern = |text: &str, what: &str| {
         let pattern = Pattern::new(text);
@@ -86,13 +86,13 @@ fn receivers(event: &UserEvent, state: &State) -> Result<Option<BTreeSet<NodeId>
     Ok(Some(found.map(|member| member.id).collect()))
 }
 
-/// Those that are for the node whose agent was asked.
+/// Lists the events for the node that the client sent its request to.
 pub(crate) async fn list(api: Api, request: Request) -> Outcome {
     let node = api.asked_node(&request);
     let name = request.query.some("name");
     let is_wanted =
         |event: &&Arc<UserEvent>| event.is_for(node) && name.is_none_or(|name| event.name == name);
-    // `consul watch` finds the events that it has seen by this index, so it must be the last one's.
+    // `consul watch` uses the index to skip the events that it has seen, so it must be the last event's index.
     let index = |state: &State| {
         let last = state.user_events().rev().find(is_wanted);
         last.map_or(1, |event| event.index)

@@ -1,5 +1,5 @@
-//! Catalog rows in Consul's JSON. Empty lists are `[]` and empty maps `{}`, but for a node's
-//! addresses; see also [`or_null`].
+//! Catalog rows in Consul's JSON. Empty lists are `[]` and empty maps are `{}`, except for a node's tagged addresses.
+//! See also [`or_null`].
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ fn no_addresses(addresses: &Addresses<'_>) -> bool {
     addresses.is_empty()
 }
 
-/// A node without any has `null`: a Java client finds no service where it is `{}`.
+/// A node without tagged addresses gets `null`, because a Java client finds no services if the value is `{}`.
 fn of_node(addresses: &BTreeMap<String, String>) -> Option<&BTreeMap<String, String>> {
     (!addresses.is_empty()).then_some(addresses)
 }
@@ -208,7 +208,7 @@ impl<'a> From<&'a CheckRow> for CheckView<'a> {
     }
 }
 
-/// Only the fields that were given.
+/// Serializes only the fields of a check definition that are set.
 struct DefinitionView<'a>(&'a CheckDefinition);
 
 impl Serialize for DefinitionView<'_> {

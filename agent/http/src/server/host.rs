@@ -3,18 +3,19 @@
 
 use std::net::IpAddr;
 
-/// Only names that nobody can own are allowed. The cluster's own are not among them: `dev` and `shop`
-/// are public domains, and those names lead to the admin address, where plain HTTP is not served.
+/// The host names that plain HTTP accepts: only names that nobody can register. The cluster's own DNS names are
+/// excluded, because a zone such as `dev` or `shop` is also a public domain. Those names resolve to the admin address
+/// anyway, where plain HTTP is not served.
 #[derive(Clone, Debug)]
 pub(crate) struct Hosts {
-    /// The node's.
+    /// The node's name, in lower case.
     name: String,
 }
 
 /// `host.docker.internal` is Docker's name for the host inside of containers; `consul` and `swarmer`
 /// are what users call it there, with `--add-host consul:…`.
 const NAMES: [&str; 4] = ["localhost", "host.docker.internal", "consul", "swarmer"];
-/// No public domains: RFC 6761, and Consul's own.
+/// Suffixes that are not public domains: `.localhost` (RFC 6761) and Consul's own.
 const SUFFIXES: [&str; 2] = [".localhost", ".consul"];
 
 impl Hosts {
@@ -80,7 +81,7 @@ mod tests {
             "",
             "localhost.evil.example",
             "evil.dev",
-            // Anybody can have node.dev, and the domain dev.shop.
+            // Anybody can register the domains node.dev and dev.shop.
             "evil.node.dev",
             "web-1.node.dev",
             "web-1.node.dev.shop",

@@ -32,19 +32,19 @@ use super::origin::{ContainerPolicy, Origin};
 use crate::base::body::BodyMemory;
 use crate::base::{Api, Caller};
 
-/// An idle connection is closed after this. Clients keep theirs for less (Go: 90 s), so it is they
-/// who close them; otherwise we might close one just when the next request arrives.
+/// The idle timeout of a connection. It is longer than that of clients (Go: 90 s), so that the client closes first.
+/// Otherwise the server might close a connection just as the next request arrives.
 const HEAD: Duration = Duration::from_secs(120);
 /// How long a TLS handshake may take.
 const HANDSHAKE: Duration = Duration::from_secs(10);
 /// Request line and headers must fit in this.
 const HEAD_BYTES: usize = 16 * 1024;
-/// Connections of programs on this host, and of clients with a certificate. Each blocking query needs
-/// one, and thousands are normal.
+/// The connection limit for programs on this host and clients with a certificate. Each blocking query needs a
+/// connection, and thousands are normal.
 const KNOWN: usize = 16_384;
-/// Connections of containers, in all and of each.
+/// The connection limits for containers: in total, and per container.
 const CONTAINERS: (usize, usize) = (8192, 1024);
-/// Connections over TLS without a certificate, in all and from one address.
+/// The connection limits for TLS clients without a certificate: in total, and per address.
 const UNKNOWN: (usize, usize) = (2048, 256);
 /// How long running requests may take when the agent stops.
 const DRAIN: Duration = Duration::from_secs(2);
@@ -61,7 +61,7 @@ pub struct Holder {
     pub ended: BoxFuture<'static, String>,
 }
 
-/// Who has a client certificate; `None`: it is not valid in this cluster.
+/// Identifies the holder of a client certificate. Returns `None` if the certificate is not valid in this cluster.
 pub type CertificateCheck = Arc<dyn Fn(&[CertificateDer<'_>]) -> Option<Holder> + Send + Sync>;
 pub type TokenCheck =
     Arc<dyn Fn(String) -> BoxFuture<'static, Option<(Role, TokenId)>> + Send + Sync>;
@@ -143,7 +143,7 @@ async fn tls_connection(
     let presented = shown
         .filter(|_| holder.is_none())
         .and_then(|chain| PeerIdentity::from_der(chain.first()?).ok()?.token);
-    // Clients with a token keep their address's share.
+    // Clients that only have a token stay under the per-address limit for unauthenticated connections.
     let place = match holder {
         Some(_) => place.authenticated(),
         None => Some(place),
@@ -181,7 +181,7 @@ async fn tls_connection(
         () = stop.begun() => {}
         () = ended => {}
     }
-    // What ends a certificate may be its holder's own request, which still gets its answer.
+    // The holder's own request may have invalidated the certificate, so let running requests finish.
     end.begin();
     let _ = tokio::time::timeout(DRAIN, serving).await;
 }
@@ -196,7 +196,7 @@ async fn with_token(token: String, tls: &Tls, api: &Api) -> Caller {
         return match checked {
             Ok((grant, id)) => Caller::restricted(grant, id),
             Err(why) => Caller {
-                // The audit log shows who still uses a token that has ended.
+                // The audit log shows who still uses an expired or revoked token.
                 token: (RestrictedToken::parse(&token).ok())
                     .filter(|_| matches!(why, TokenRefusal::Expired | TokenRefusal::Revoked))
                     .map(|token| token.id()),
@@ -220,7 +220,7 @@ async fn with_token(token: String, tls: &Tls, api: &Api) -> Caller {
     }
 }
 
-/// A caller without a role, who is told if the token that it has presented or logged in with was revoked.
+/// A caller without a role. If the token that it presented or logged in with was revoked, its errors report that.
 fn stranger(token: Option<TokenId>, api: &Api) -> Caller {
     let revoked = token.filter(|id| api.store().state().is_revoked(*id));
     Caller {

@@ -1,5 +1,5 @@
-//! The way in: listeners, who calls on each, the memory that bodies take, and [`Server`], which hands
-//! every request to the router.
+//! The server side of the HTTP API: the listeners, the identification of callers, and [`Server`], which passes every
+//! request to the router.
 
 mod audit;
 mod host;
@@ -25,7 +25,7 @@ use super::base::{Api, Caller, Problem, Reply, Request};
 use super::endpoint::Endpoint;
 use crate::router;
 
-/// Of every answer that does not say otherwise.
+/// The headers that are added to every response, unless the handler has set them.
 static COMMON: [(HeaderName, HeaderValue); 2] = [
     (VARY, HeaderValue::from_static("Accept-Encoding")),
     (
@@ -51,8 +51,8 @@ impl Server {
         })
     }
 
-    /// Answers a read that a worker has forwarded, with that worker's permissions. `limits`: those of its
-    /// connection.
+    /// Answers a read that a worker has forwarded, with that worker's permissions. `limits` are the limits of the
+    /// worker's RPC connection.
     pub async fn serve_call(
         &self,
         call: HttpCall,
@@ -71,7 +71,7 @@ impl Server {
             .headers_mut()
             .extend(headers.map(|(name, value)| (Some(name), value)));
         let (head, body) = self.answer(request, caller, None).await.into_parts();
-        // It is in memory already.
+        // The body is already in memory, so it needs no size limit.
         let body = to_bytes(body, usize::MAX).await.unwrap_or_default();
         if !limits.has_room(body.len()) {
             return Problem::Busy.reply().into();
@@ -85,7 +85,7 @@ impl Server {
         .into()
     }
 
-    /// `memory`: what the bodies of the same client may take.
+    /// Answers one request. `memory` is the client's memory budget for bodies.
     pub async fn answer(
         &self,
         request: HttpRequest,
@@ -110,8 +110,8 @@ impl Server {
         response
     }
 
-    /// What the router gets: the request as we read it, and its path in one form. A blocking query waits for
-    /// minutes, and needs no headers.
+    /// Builds the request for the router, with the parsed [`Request`] as an extension and a canonically escaped path.
+    /// The original headers are dropped, because a blocking query would keep them in memory for minutes.
     fn read(
         &self,
         request: HttpRequest,
@@ -140,7 +140,7 @@ impl Server {
     }
 }
 
-/// Clients of a proxy send the host in the request line instead.
+/// Returns the requested host. Clients that use a proxy send it in the request line, which overrides the header.
 fn host_of<'r>(uri: &'r Uri, headers: &'r HeaderMap) -> Option<&'r str> {
     if let Some(host) = uri.authority() {
         return Some(host.as_str());

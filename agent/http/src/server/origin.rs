@@ -40,7 +40,7 @@ impl Origin {
         } else if networks().iter().any(|network| network.contains(&client)) {
             Self::Container(client)
         } else {
-            // Any machine beside this one can send packets to the address of Docker's bridge.
+            // Any machine on the same network can send packets to the address of Docker's bridge.
             Self::Elsewhere
         }
     }
@@ -52,7 +52,7 @@ pub struct ContainerPolicy {
     /// Whether anything calls [`Self::set`].
     is_updated: bool,
     known: watch::Sender<ContainerAddresses>,
-    /// The addresses that a request has waited for in vain, such as those of a build.
+    /// The addresses for which the wait for an inspection has timed out, such as those of build containers.
     missed: Mutex<BTreeSet<IpAddr>>,
 }
 
@@ -98,7 +98,7 @@ impl ContainerPolicy {
     }
 }
 
-/// Those of Docker's bridges. Most of them are made after the agent has started.
+/// Lists the networks of Docker's bridges. Most bridges are created after the agent has started.
 fn container_networks() -> Vec<IpNet> {
     let interfaces = if_addrs::get_if_addrs().unwrap_or_default().into_iter();
     let bridges = interfaces.filter(|interface| {
@@ -124,7 +124,7 @@ mod tests {
             ([127, 0, 0, 1], [127, 77, 0, 2], Origin::Host),
             ([172, 17, 0, 1], [172, 17, 0, 1], Origin::Host),
             ([172, 17, 0, 5], [172, 17, 0, 1], container([172, 17, 0, 5])),
-            // On a network of its own, to the address of the first bridge.
+            // A container on a user-defined network connects to the address of the default bridge.
             (
                 [192, 168, 0, 5],
                 [172, 17, 0, 1],

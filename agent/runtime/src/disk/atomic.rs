@@ -51,13 +51,13 @@ fn replace_through(suffix: &str, path: &Path, bytes: &[u8], mode: u32) -> Result
     let written = write_new(&new, bytes, mode)
         .and_then(|()| fs::rename(&new, path).map_err(DiskError::io("replace", path)));
     if written.is_err() {
-        // The error to report is the first one; a leftover is overwritten next time.
+        // Report the first error. A leftover temporary file is overwritten by the next write.
         let _ = fs::remove_file(&new);
     }
     written
 }
 
-/// Removes `path` durably; it is fine if there is none.
+/// Removes `path` durably. A missing file is not an error.
 pub fn remove(path: &Path) -> Result<(), DiskError> {
     match fs::remove_file(path) {
         Ok(()) => sync_parent(path),
@@ -71,7 +71,7 @@ pub(super) fn rename(from: &Path, to: &Path) -> Result<(), DiskError> {
     sync_parent(to)
 }
 
-/// Removes `path` with all that is in it.
+/// Removes `path` recursively.
 pub(super) fn remove_all(path: &Path) -> Result<(), DiskError> {
     if !path.is_dir() {
         return remove(path);
@@ -80,7 +80,7 @@ pub(super) fn remove_all(path: &Path) -> Result<(), DiskError> {
     sync_parent(path)
 }
 
-/// The content; `None`: there is no such file.
+/// Returns the file's content, or `None` if the file does not exist.
 pub fn read(path: &Path) -> Result<Option<Vec<u8>>, DiskError> {
     match fs::read(path) {
         Ok(bytes) => Ok(Some(bytes)),
@@ -89,8 +89,8 @@ pub fn read(path: &Path) -> Result<Option<Vec<u8>>, DiskError> {
     }
 }
 
-/// Creates a directory (0700) and its parents, durably. If it exists, its parent is synced all the same:
-/// a process that crashed may have created it without that.
+/// Creates a directory (0700) and its parents, durably. The parent of an existing directory is synced too, because a
+/// process may have crashed between creating the directory and syncing its parent.
 pub fn make_directory(path: &Path) -> Result<(), DiskError> {
     let new: Vec<&Path> = path.ancestors().take_while(|p| !p.exists()).collect();
     fs::DirBuilder::new()
@@ -100,7 +100,7 @@ pub fn make_directory(path: &Path) -> Result<(), DiskError> {
         .map_err(DiskError::io("create the directory", path))?;
     if new.is_empty() {
         return match sync_parent(path) {
-            // Somebody else created it in a directory that this process cannot open.
+            // Another user created the directory, in a parent that this process cannot open.
             Err(error) if error.is_not_permitted() => Ok(()),
             synced => synced,
         };
@@ -109,7 +109,7 @@ pub fn make_directory(path: &Path) -> Result<(), DiskError> {
 }
 
 fn write_new(path: &Path, bytes: &[u8], mode: u32) -> Result<(), DiskError> {
-    // A leftover may have another mode.
+    // A leftover temporary file may have a different mode.
     remove(path)?;
     let mut file = OpenOptions::new()
         .write(true)
@@ -131,7 +131,7 @@ fn write_new(path: &Path, bytes: &[u8], mode: u32) -> Result<(), DiskError> {
     file.sync_all().map_err(DiskError::io("sync", path))
 }
 
-/// A rename or a new entry is durable only with its directory.
+/// Syncs the directory that contains `path`. A rename or a new file is not durable until then.
 fn sync_parent(path: &Path) -> Result<(), DiskError> {
     let Some(parent) = path.parent() else {
         return Ok(());

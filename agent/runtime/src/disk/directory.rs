@@ -20,8 +20,8 @@ const IDENTITY: &str = "node.json";
 const IDENTITY_VERSION: JsonVersion = JsonVersion::FIRST;
 const PRIVATE: u32 = 0o600;
 
-/// An open data directory. Clones share it and its lock, which ends with the last of them. Names of
-/// files are paths relative to it, and come from the code, never from outside.
+/// An open data directory. Clones share the directory's lock, which is released when the last clone is dropped. File
+/// names are relative to the directory, and must come from the code, never from outside input.
 #[derive(Clone, Debug)]
 pub struct DataDir {
     inner: Arc<Inner>,
@@ -31,7 +31,7 @@ pub struct DataDir {
 struct Inner {
     root: PathBuf,
     node_id: NodeId,
-    /// Held during a replacement.
+    /// Held while a file is being replaced.
     writing: Mutex<()>,
     _lock: Lock,
 }
@@ -51,7 +51,7 @@ impl DataDir {
         let initialised = check_format(&root)?;
         let node_id = identity(&root, initialised)?;
         if !initialised {
-            // Written last: if it exists, everything else must, too.
+            // The version file is written last, so its presence means that initialization is complete.
             let text = format!("{FORMAT_WORD} {FORMAT}\n");
             atomic::replace(&root.join(FORMAT_FILE), text.as_bytes(), PRIVATE)?;
         }
@@ -72,9 +72,9 @@ impl DataDir {
         self.inner.node_id
     }
 
-    /// Deletes the node's id, so that the next start makes a new node, and then the files `names`.
-    /// Those carry the id of their node: after a crash in between, the new node does not take them
-    /// for its own.
+    /// Deletes the node's id, so that the next start creates a new node, and then deletes the files `names`. These
+    /// files contain their node's id, so after a crash between the two steps the new node does not mistake them for its
+    /// own.
     pub fn forget_node(&self, names: &[&str]) -> Result<(), DiskError> {
         atomic::remove(&self.path(FORMAT_FILE))?;
         atomic::remove(&self.path(IDENTITY))?;
@@ -93,19 +93,19 @@ impl DataDir {
         self.inner.root.join(name)
     }
 
-    /// A directory inside, created (0700) if it is missing.
+    /// Returns the path of a subdirectory, after creating it (0700) if it is missing.
     pub fn directory(&self, name: &str) -> Result<PathBuf, DiskError> {
         let path = self.path(name);
         atomic::make_directory(&path)?;
         Ok(path)
     }
 
-    /// The content of a file; `None`: there is none.
+    /// Returns a file's content, or `None` if the file does not exist.
     pub fn read(&self, name: &str) -> Result<Option<Vec<u8>>, DiskError> {
         atomic::read(&self.path(name))
     }
 
-    /// Replaces a file whole, durably. After an error (a full disk) the old content is still there.
+    /// Replaces a file atomically and durably. After an error, such as a full disk, the old content is intact.
     pub fn write_atomic(&self, name: &str, bytes: &[u8], mode: u32) -> Result<(), DiskError> {
         let path = self.with_parent(name)?;
         let _writing = self.inner.writing.lock();
@@ -128,13 +128,13 @@ impl DataDir {
         atomic::rename(&self.path(from), &self.path(to))
     }
 
-    /// Removes a file, durably; it is fine if there is none.
+    /// Removes a file durably. A missing file is not an error.
     pub fn remove(&self, name: &str) -> Result<(), DiskError> {
         atomic::remove(&self.path(name))
     }
 
-    /// Reads what [`Self::write_versioned`] wrote; `None`: there is no such file. A version
-    /// after `known` is an error.
+    /// Reads a file that [`Self::write_versioned`] wrote, or returns `None` if the file does not exist. A version newer
+    /// than `known` is an error.
     pub fn read_versioned<T: DeserializeOwned>(
         &self,
         name: &str,
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn folders_and_files_of_newer_versions_are_refused() {
+    fn directories_and_files_of_newer_versions_are_refused() {
         let dir = temporary();
         let data = DataDir::open(dir.path()).unwrap();
         let third = JsonVersion::after(&[|old| old, |old| old]);

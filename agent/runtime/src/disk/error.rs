@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-/// Never quotes content: it may be secret.
+/// An error never quotes a file's content, which may be secret.
 #[derive(Debug, thiserror::Error)]
 pub enum DiskError {
     #[error("cannot {act} {}", path.display())]
@@ -37,7 +37,7 @@ pub enum DiskError {
     )]
     Damaged {
         path: PathBuf,
-        /// What is wrong with it, without its content.
+        /// Describes the damage without quoting the file's content.
         what: String,
     },
     /// A bug: the value cannot be written as JSON.
@@ -67,7 +67,7 @@ impl DiskError {
         move |source| Self::Io { act, path, source }
     }
 
-    /// Whether this user, or this file system, does not allow it.
+    /// Whether the operation failed because this user or this file system does not permit it.
     pub(super) fn is_not_permitted(&self) -> bool {
         matches!(self, Self::Io { source, .. } if matches!(
             source.kind(),

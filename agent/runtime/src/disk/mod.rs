@@ -1,8 +1,8 @@
 //! The data directory: its lock, its version, the node's id, free space, and atomic replacement of files.
 //!
-//! One agent at a time uses a directory. A file is replaced whole or not at all, and is durable (fsync)
-//! when the call returns. Every file carries the version that wrote it; files of a newer version are
-//! refused. No error quotes content, which may be secret. All calls block.
+//! Only one agent at a time uses a directory. Files are replaced atomically, and are durable (fsync) when the call
+//! returns. Every file records its format version, and files of a newer version are refused. Errors never quote a
+//! file's content, which may be secret. All calls block.
 
 mod atomic;
 mod directory;

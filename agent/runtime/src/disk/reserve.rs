@@ -48,7 +48,8 @@ pub fn write_at(file: &File, path: &Path, bytes: &[u8], offset: u64) -> io::Resu
             Err(error)
                 if error.kind() == io::ErrorKind::StorageFull && release(path, bytes.len()) =>
             {
-                // This keeps the freed blocks for the next writes. If it fails, so may the write, which is repeated.
+                // Preallocate the freed blocks for the next writes. If this fails and the write fails too, the loop
+                // retries.
                 #[cfg(target_os = "linux")]
                 let _ = fallocate(
                     file,

@@ -1,4 +1,4 @@
-//! Secrets from where the configuration says that they are.
+//! Reads secrets from the sources that the configuration names.
 
 use swarmer_core::config::{Secret, SecretError, SecretSource, decode};
 

@@ -6,7 +6,7 @@ use std::path::Path;
 /// `TOTAL:FREE` in bytes. A debug build assumes these figures for every disk.
 const TEST_VARIABLE: &str = "SWARMER_TEST_DISK_SPACE";
 
-/// In bytes. The blocks that only root may use are neither free nor used.
+/// Sizes in bytes. The blocks that are reserved for root count as neither free nor used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
     pub total: u64,

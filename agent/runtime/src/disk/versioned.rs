@@ -1,4 +1,4 @@
-//! JSON files with a version number. [`JsonVersion`] says what may change without a new one.
+//! JSON files with a version number. [`JsonVersion`] documents which changes need a new version.
 
 use std::path::Path;
 
@@ -41,7 +41,7 @@ pub(super) fn encode<T: Serialize>(
     Ok(bytes)
 }
 
-/// The body, also if an older program has written it.
+/// Decodes the body of a file whose version is `known` or older.
 pub(super) fn decode<T: DeserializeOwned>(
     path: &Path,
     known: JsonVersion,
@@ -70,7 +70,7 @@ pub(super) fn decode<T: DeserializeOwned>(
     })
 }
 
-/// Without serde's own text, which may quote the content.
+/// Converts a parse error, and drops serde's message because it may quote the file's content.
 fn damaged(path: &Path) -> impl Fn(serde_json::Error) -> DiskError {
     move |error| DiskError::Damaged {
         path: path.to_owned(),

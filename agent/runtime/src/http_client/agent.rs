@@ -20,7 +20,7 @@ use super::url::escape;
 use swarmer_core::config::Secret;
 
 const CONNECT: Duration = Duration::from_secs(2);
-/// Longer than a commit may take: the agent itself gives up after 10 s or so.
+/// The response timeout. It exceeds the longest commit, which the agent abandons after about 10 s.
 const ANSWER: Duration = Duration::from_secs(30);
 
 /// The error code of a server whose Docker Engine is not available. That server has changed nothing.
@@ -32,11 +32,11 @@ pub struct Request<'a> {
     /// Path and query, escaped.
     pub path: &'a str,
     pub body: Bytes,
-    /// Docker refuses a body that does not say that it is JSON.
+    /// Whether to declare the body as JSON. Docker refuses a body without that content type.
     pub is_json: bool,
-    /// For an image's registry: Docker's `X-Registry-Auth`, a secret.
+    /// The credentials for an image's registry, sent as Docker's `X-Registry-Auth`. This value is secret.
     pub login: Option<&'a str>,
-    /// The response may be compressed, and is returned as it is.
+    /// Whether the response may be compressed. The client does not decompress it.
     pub accepts_gzip: bool,
 }
 
@@ -77,7 +77,7 @@ impl<'a> Request<'a> {
     }
 }
 
-/// Asks an agent over its HTTP API. A token is sent over TLS only.
+/// A client for an agent's HTTP API. A token is sent over TLS only.
 #[derive(Clone)]
 pub struct AgentClient {
     target: Target,
@@ -140,7 +140,7 @@ impl AgentClient {
         }
     }
 
-    /// The same client for other TLS addresses, such as the registry's ports.
+    /// Replaces the addresses of a TLS target, for example with those of the registry's ports.
     #[must_use]
     pub fn with_servers(mut self, addresses: Vec<String>) -> Self {
         if let Target::Tls { servers, .. } = &mut self.target {
@@ -154,7 +154,8 @@ impl AgentClient {
         &self.target
     }
 
-    /// Asks the first server that takes the connection and has what the request needs, and reads its whole answer.
+    /// Sends the request to the first server that accepts the connection, and reads the full response. If that server's
+    /// Docker Engine is unavailable, the other servers are tried.
     pub async fn send(&self, request: Request<'_>) -> Result<Answer, ClientError> {
         let (from, answer) = self.fetch(request.clone()).await?;
         let mut answer = Answer::new(from, answer);
@@ -174,7 +175,7 @@ impl AgentClient {
         Ok(answer)
     }
 
-    /// The same, with the answer as it came, and who gave it.
+    /// Sends the request to the first server that accepts the connection. Returns its address and the raw response.
     pub async fn fetch(
         &self,
         request: Request<'_>,

@@ -8,7 +8,7 @@ pub struct Answer {
     pub status: u16,
     /// `X-Consul-Index`, if there is one.
     pub index: Option<u64>,
-    /// `X-Consul-LastContact`: how many milliseconds ago the node heard the leader whose state this is.
+    /// `X-Consul-LastContact`: the milliseconds since the responding node last heard from the leader.
     pub contact: Option<u64>,
     /// `X-Swarmer-Error`: the stable code of an error. Agents before 0.4.0 send none.
     pub error_code: Option<String>,

@@ -1,4 +1,5 @@
-//! Requests by URL, with deadlines. One connection a request: clouds, checks and people ask rarely.
+//! HTTP requests by URL, with timeouts. Each request opens a new connection, because the callers (cloud clients, health
+//! checks and commands) send few requests.
 
 use std::io;
 use std::sync::Arc;
@@ -66,8 +67,8 @@ pub enum Cause {
 }
 
 impl HttpClient {
-    /// Trusts the authorities that the host trusts. Uses no proxy, follows no redirects, takes
-    /// answers of any size.
+    /// Creates a client that trusts the host's CAs, uses no proxy, follows no redirects, and accepts responses of any
+    /// size.
     #[must_use]
     pub fn new() -> Self {
         Self {
@@ -82,14 +83,14 @@ impl HttpClient {
         }
     }
 
-    /// Trusts as this config does.
+    /// Uses this TLS configuration instead of trusting the host's CAs.
     #[must_use]
     pub fn with_tls(mut self, config: Arc<ClientConfig>) -> Self {
         self.tls = Some(config);
         self
     }
 
-    /// How long a connection may take, and then the answer on it.
+    /// Sets the timeouts for connecting and for receiving the response.
     #[must_use]
     pub fn with_timeouts(mut self, connect: Duration, answer: Duration) -> Self {
         self.connect = connect;
@@ -97,7 +98,7 @@ impl HttpClient {
         self
     }
 
-    /// A longer answer is an error.
+    /// Limits the size of a response body. A larger body is an error.
     #[must_use]
     pub fn with_max_answer(mut self, bytes: usize) -> Self {
         self.max_answer = bytes;
@@ -117,21 +118,21 @@ impl HttpClient {
         self
     }
 
-    /// Reaches public addresses through these.
+    /// Uses these proxies for public addresses.
     #[must_use]
     pub fn with_proxies(mut self, proxies: Arc<Proxies>) -> Self {
         self.proxies = Some(proxies);
         self
     }
 
-    /// For metadata services, which answer only the machine itself.
+    /// Disables proxies. Cloud metadata services only answer requests that come directly from the machine.
     #[must_use]
     pub fn without_proxies(mut self) -> Self {
         self.proxies = None;
         self
     }
 
-    /// Connects to no other address, a redirect's included.
+    /// Connects only to addresses that `allowed` accepts, also after a redirect.
     #[must_use]
     pub fn restricted_to(mut self, allowed: AddressFilter) -> Self {
         self.allowed = Some(allowed);
@@ -158,8 +159,8 @@ impl HttpClient {
         self.exchange(stream, request).await
     }
 
-    /// Sends a request, follows redirects, and leaves the last answer's body to be read. Here the
-    /// answer's deadline is the caller's to hold.
+    /// Sends a request, follows redirects, and returns the last response with its body unread. The caller must apply
+    /// its own timeout to reading the body.
     pub async fn open(&self, request: Request<Bytes>) -> Result<Response<Incoming>, HttpError> {
         let (mut head, mut body) = request.into_parts();
         for _ in 0..=self.max_redirects {
@@ -186,7 +187,7 @@ impl HttpClient {
                 .parse()
                 .map_err(|_| failed(Cause::Url(without_password(&next))))?;
             if next.host() != head.uri.host() {
-                // Written for the first host, and none of another's business.
+                // These headers were meant for the original host, and must not leak to another.
                 for name in [HOST, AUTHORIZATION, COOKIE] {
                     head.headers.remove(name);
                 }
@@ -202,7 +203,7 @@ impl HttpClient {
         })
     }
 
-    /// A connection for this request, and the request as it is written there.
+    /// Opens a connection for the request. Returns it with the request in the form to send on that connection.
     pub(super) async fn connect(
         &self,
         request: Request<Bytes>,
@@ -309,7 +310,7 @@ async fn exchange(
     Ok(sender.send_request(request.map(Full::new)).await?)
 }
 
-/// `host:port`; `None`: it is no `http://` or `https://` URL.
+/// Returns the URI's `host:port`, or `None` unless it is an `http://` or `https://` URL.
 fn address(uri: &Uri) -> Option<String> {
     let default = match uri.scheme_str()? {
         "http" => 80,

@@ -1,4 +1,4 @@
-//! The steps of a connection, for callers that keep one or stream over it.
+//! The separate steps of opening a connection, for callers that reuse the connection or stream over it.
 
 use std::error::Error;
 use std::io;
@@ -15,8 +15,8 @@ use tokio::net::{TcpStream, ToSocketAddrs};
 use crate::pki::tls::client_builder;
 use crate::{nat, task};
 
-/// Whether this address may be connected to. It sees what a name resolved to, so that no name can
-/// lead around it.
+/// Decides whether the client may connect to an address. The filter is applied after name resolution, so a host name
+/// cannot bypass it.
 pub type AddressFilter = Arc<dyn Fn(SocketAddr) -> bool + Send + Sync>;
 
 /// Connects to the first of a host's addresses that takes the connection.
@@ -52,7 +52,7 @@ where
     B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
 {
     let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    // The sender's requests report what breaks it.
+    // Connection errors also reach the caller through its requests, so a debug line is enough here.
     task::spawn("http-client", async move {
         if let Err(error) = connection.with_upgrades().await {
             tracing::debug!("an HTTP connection ended: {error}");

@@ -7,7 +7,7 @@ use std::time::Duration;
 pub struct Failed {
     pub at: String,
     pub why: String,
-    /// Nothing listens there, or the socket does not exist.
+    /// Nothing listens at the address, or the socket does not exist.
     pub absent: bool,
     /// The socket exists, but this user may not use it.
     pub denied: bool,
@@ -17,7 +17,7 @@ pub struct Failed {
 pub enum ClientError {
     #[error("no agent answers on {}", join(.0))]
     Unreachable(Vec<Failed>),
-    /// It was reached, but did not answer in time.
+    /// The agent accepted the connection, but did not respond in time.
     #[error("{at} did not answer within {} s", .after.as_secs())]
     Late { at: String, after: Duration },
     #[error("the connection to {at} failed: {why}")]

@@ -1,8 +1,8 @@
-//! The one HTTP/1 client.
+//! The shared HTTP/1 client.
 //!
-//! [`HttpClient`] sends requests to URLs: clouds' APIs and health checks. [`AgentClient`] asks
-//! Swarmer's own agents, also over a unix socket. The registry's front streams over connections
-//! that it keeps, made with [`tcp`] and [`handshake`].
+//! [`HttpClient`] sends requests to URLs, such as cloud APIs and health checks. [`AgentClient`] calls Swarmer's own
+//! agents, also over a Unix socket. The registry's frontend streams over persistent connections, which it opens with
+//! [`tcp`] and [`handshake`].
 //!
 //! Every request has a deadline. Proxies are used only where the caller asks for them, and only
 //! for public addresses.

@@ -1,6 +1,6 @@
 //! Proxies from the environment, as curl and Go read them: `HTTPS_PROXY`, `HTTP_PROXY`, `NO_PROXY`.
 //!
-//! They are for public addresses only. Private ones are reached directly: a proxy outside the
+//! Proxies are used for public addresses only. Private addresses are reached directly, because a proxy outside the
 //! network could not reach them, and metadata services must see the machine itself.
 
 use std::net::IpAddr;
@@ -19,7 +19,7 @@ use super::connect::handshake;
 use super::url::basic_credentials;
 use crate::task::Chain;
 
-/// Where only the proxy can resolve public names, this may be lost for each request.
+/// The timeout of the DNS lookup. If only the proxy can resolve public names, each request may be delayed this long.
 const LOOKUP: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
@@ -41,7 +41,7 @@ impl Proxies {
         Self::read(|name| std::env::var(name).ok())
     }
 
-    /// The same from other variables. The lower-case name counts first.
+    /// Reads the proxy settings through `variable`. A variable's lower-case name takes precedence.
     pub fn read(variable: impl Fn(&str) -> Option<String>) -> Self {
         let find = |name: &str| {
             let found = variable(&name.to_lowercase()).or_else(|| variable(name));
@@ -56,7 +56,7 @@ impl Proxies {
         }
     }
 
-    /// The proxy for this URI, whose `host:port` is `at`. The error says what is wrong with it.
+    /// Returns the proxy to use for `uri`, whose `host:port` is `at`. Fails if the proxy's variable is invalid.
     pub(super) async fn of(&self, uri: &Uri, at: &str) -> Result<Option<Proxy>, String> {
         let (name, proxy) = match uri.scheme_str() {
             Some("http") => ("HTTP_PROXY", &self.http),

@@ -1,4 +1,4 @@
-//! Where an agent is, and how it is spoken to.
+//! An agent's address and transport.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ pub enum Target {
     /// HTTPS: servers as `host:port`, tried in order.
     Tls {
         servers: Vec<String>,
-        /// Whom to trust, and the certificate to show.
+        /// The trusted CAs and the client certificate.
         config: Arc<ClientConfig>,
     },
 }
@@ -43,7 +43,7 @@ pub struct TargetError {
     found: String,
 }
 
-/// `HOST:PORT`, with `port` where the text has none.
+/// Returns `text` as `HOST:PORT`, with `port` as the default port.
 pub fn host_and_port(text: &str, port: u16) -> Result<String, TargetError> {
     let wrong = || TargetError {
         found: text.chars().take(80).collect(),

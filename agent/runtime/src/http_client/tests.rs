@@ -15,7 +15,7 @@ use tokio_rustls::TlsAcceptor;
 use super::{AddressFilter, HttpClient, Proxies};
 use crate::task::spawn;
 
-/// A public address that belongs to nobody (RFC 5737).
+/// A public address that is reserved for documentation (RFC 5737).
 const PUBLIC: &str = "203.0.113.7";
 
 type Heads = Arc<Mutex<Vec<String>>>;
@@ -28,7 +28,7 @@ async fn read_head(stream: &mut (impl AsyncRead + Unpin)) -> String {
     String::from_utf8(head).unwrap().to_lowercase()
 }
 
-/// Gives each request the next answer, and keeps the heads of all.
+/// Starts a server that sends `answers` in order, one for each request, and records the requests' heads.
 async fn server(answers: Vec<String>) -> (SocketAddr, Heads) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();

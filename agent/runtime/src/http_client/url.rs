@@ -1,4 +1,4 @@
-//! Texts in URLs (RFC 3986).
+//! Escaping, unescaping and resolving of URLs (RFC 3986).
 
 use std::borrow::Cow;
 
@@ -15,13 +15,13 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'~');
 const RESERVED_IN_PATH: &AsciiSet = &RESERVED.remove(b'/');
 
-/// A path: everything is escaped but unreserved characters and `/`.
+/// Escapes a path: every character except the unreserved ones and `/`.
 #[must_use]
 pub fn escape_path(text: &str) -> String {
     utf8_percent_encode(text, RESERVED_IN_PATH).to_string()
 }
 
-/// One part of a path, or a value in a query: `/` is escaped, too.
+/// Escapes a path segment or a query value, including any `/`.
 #[must_use]
 pub fn escape(text: &str) -> String {
     utf8_percent_encode(text, RESERVED).to_string()
@@ -35,7 +35,7 @@ pub fn unescape(text: &str) -> Option<Vec<u8>> {
     (plain.len() + 2 * text.matches('%').count() == text.len()).then_some(plain)
 }
 
-/// `user:password`, as it stands in a URL, for an `Authorization` header.
+/// Converts the `user:password` of a URL into the value of an `Authorization` header.
 pub(super) fn basic_credentials(user: &str) -> HeaderValue {
     let user: Vec<u8> = percent_decode_str(user).collect();
     let text = format!("Basic {}", STANDARD.encode(user));
@@ -58,7 +58,7 @@ pub fn without_password(url: &str) -> String {
     }
 }
 
-/// Where a `Location` leads to (RFC 3986 section 5.2, without dot segments).
+/// Resolves a `Location` header against `base` (RFC 3986 section 5.2, without dot segments).
 pub(super) fn resolve(base: &str, to: &str) -> String {
     if to.contains("://") {
         return to.to_owned();

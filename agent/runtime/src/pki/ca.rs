@@ -20,14 +20,14 @@ use swarmer_core::model::{
 
 const CA_LIFETIME: Duration = Duration::from_secs(36_500 * 24 * 3600);
 const LEAF_LIFETIME: Duration = Duration::from_secs(72 * 3600);
-/// Every CA is valid from here on (2000-01-01), and at least until 100 years after the second date
-/// (2026-01-01): the clock of the machine that makes it may be wrong.
+/// Every CA is valid from `CA_BEGINS` (2000-01-01) until at least 100 years after `CA_MADE` (2026-01-01), because the
+/// clock of the machine that creates the CA may be wrong.
 const CA_BEGINS: Duration = Duration::from_secs(946_684_800);
 const CA_MADE: Duration = Duration::from_secs(1_767_225_600);
 /// The latest date in certificates (2200-01-01), so that a wrong clock causes no panic.
 const LATEST: Duration = Duration::from_secs(7_258_118_400);
 
-/// How long certificates are valid from their making: 72 h by default.
+/// How long a certificate is valid after it is issued: 72 h by default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lifetime(pub Duration);
 
@@ -49,7 +49,7 @@ pub struct Subject {
     pub dc: Name,
     /// The node's address in the admin network.
     pub address: Option<IpAddr>,
-    /// The token that an operator logged in with: revoking it ends the certificate.
+    /// The token that an operator logged in with. Revoking the token invalidates the certificate.
     pub token: Option<TokenId>,
 }
 
@@ -77,7 +77,7 @@ pub enum CaError {
 }
 
 impl Ca {
-    /// A new CA: ECDSA P-256, valid for ten years.
+    /// Generates a CA with an ECDSA P-256 key, valid for 100 years.
     pub fn generate(
         cluster: ClusterId,
         stack: &Name,
@@ -133,13 +133,13 @@ impl Ca {
         self.cluster
     }
 
-    /// Its certificate, PEM.
+    /// The CA's certificate in PEM.
     #[must_use]
     pub fn cert_pem(&self) -> &str {
         &self.cert_pem
     }
 
-    /// The secret itself, PKCS#8 DER, to be encrypted.
+    /// The CA's private key in PKCS#8 DER. Encrypt it before storing it.
     #[must_use]
     pub fn key_der(&self) -> &[u8] {
         &self.key
@@ -197,8 +197,8 @@ pub(super) fn params(now: SystemTime, lifetime: Duration) -> CertificateParams {
         .min(LATEST);
     let at = |since: Duration| SystemTime::UNIX_EPOCH + Duration::from_secs(since.as_secs());
     let mut serial: [u8; 16] = random::bytes();
-    // Positive and never empty (RFC 5280 section 4.1.2.2). Random, since a renewed certificate keeps
-    // its key, and a serial number derived from the key would repeat.
+    // The serial number must be positive and not zero (RFC 5280 section 4.1.2.2). It is random because a renewed
+    // certificate keeps its key, so a number derived from the key would repeat.
     serial[0] = (serial[0] & 0x7f) | 0x40;
     let mut params = CertificateParams::default();
     params.serial_number = Some(SerialNumber::from_slice(&serial));
@@ -207,7 +207,7 @@ pub(super) fn params(now: SystemTime, lifetime: Duration) -> CertificateParams {
     params
 }
 
-/// The same for every CA of a cluster, so that the issuer's name survives a rotation.
+/// The CA's distinguished name. All CAs of a cluster share it, so that the issuer's name survives a rotation.
 fn ca_name(cluster: ClusterId, stack: &Name, dc: &Name) -> DistinguishedName {
     let mut name = DistinguishedName::new();
     name.push(DnType::OrganizationName, stack.as_str());
@@ -226,8 +226,8 @@ fn usages(role: Role) -> Vec<ExtendedKeyUsagePurpose> {
     }
 }
 
-/// What the certificate is valid for (safety.md T8). Clients send passwords to whoever has the
-/// registry's name, and only servers host it.
+/// The certificate's subject alternative names (safety.md T8). Only servers get the registry's name, because only they
+/// host the registry, and clients send passwords to any host with a certificate for that name.
 fn names(subject: &Subject) -> Result<Vec<SanType>, CaError> {
     let Subject {
         name, stack, dc, ..

@@ -20,8 +20,8 @@ use super::tls::{WallClock, provider};
 use super::trust::{Refused, Trust, Usage};
 use swarmer_core::model::{ClusterId, KeyFingerprint};
 
-/// A node's present certificate with its key, and the CA that it trusts. Empty before the node has
-/// joined: then every handshake that needs one of the two fails.
+/// A node's current certificate and key, and the CA that it trusts. The store is empty until the node has joined, so
+/// every handshake that needs the certificate or the CA fails until then.
 pub struct CertStore {
     clock: WallClock,
     present: RwLock<Present>,

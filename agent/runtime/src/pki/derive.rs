@@ -2,7 +2,7 @@
 
 use ring::{digest, hmac};
 
-/// Keeps these keys apart from those that other programs derive from the same secret.
+/// Separates Swarmer's derived keys from any that other programs derive from the same secret.
 const SALT: &[u8] = b"swarmer/1";
 
 pub(super) fn sha256(bytes: &[u8]) -> [u8; 32] {

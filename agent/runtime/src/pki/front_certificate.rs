@@ -1,7 +1,7 @@
-//! What a worker's registry port shows to the engine on the same machine.
+//! The certificate that a worker's registry port presents to the Docker Engine on the same machine.
 //!
-//! The cluster's CA signs the registry's names only for servers, since clients send passwords to whoever
-//! has them. So the worker makes a certificate of its own, which no other machine trusts.
+//! The cluster's CA signs the registry's names only for servers, because clients send passwords to any host with a
+//! certificate for those names. A worker therefore creates a self-signed certificate, which no other machine trusts.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use super::tls::TlsError;
 pub struct FrontCertificate {
     names: Vec<String>,
     certified: Arc<CertifiedKey>,
-    /// For the engine, which trusts it for these names only.
+    /// The certificate for the Docker Engine, which trusts it for `names` only.
     pub pem: String,
 }
 
@@ -36,11 +36,11 @@ impl FrontCertificate {
     }
 }
 
-/// Chooses by the name that a client asks for.
+/// Selects the certificate by the server name that the client requests (SNI).
 #[derive(Debug)]
 pub(super) struct FrontCertificates {
     pub(super) front: FrontCertificate,
-    /// For all other names.
+    /// The node's own certificate, which is used for all other names.
     pub(super) node: Arc<CertStore>,
 }
 

@@ -13,8 +13,8 @@ use swarmer_core::model::{ClusterId, KeyFingerprint, NodeId, Role, TokenId};
 
 const SCHEME: &str = "swarmer://";
 const CA_PATH: &str = "ca";
-const ENTRY_PATH: &str = "entry";
-/// Certificates are valid from this long before they are made, for clocks that are behind.
+const PROXY_PATH: &str = "entry";
+/// A certificate's validity starts this long before it is issued, to tolerate clocks that are behind.
 pub(super) const BACKDATE: Duration = Duration::from_secs(24 * 3600);
 
 /// The identity in a certificate. Reading it proves nothing: [`Trust`](super::trust::Trust) checks it.
@@ -31,7 +31,7 @@ pub struct PeerIdentity {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Validity {
-    /// A day before it was made.
+    /// One day before the certificate was issued.
     pub not_before: SystemTime,
     pub not_after: SystemTime,
 }
@@ -112,7 +112,7 @@ impl Validity {
         })
     }
 
-    /// The middle between its making and its end: time to renew.
+    /// The time at which to renew the certificate: halfway between its issue and its expiry.
     #[must_use]
     pub fn half_life(&self) -> SystemTime {
         let made = (self.not_before + BACKDATE).min(self.not_after);
@@ -125,7 +125,7 @@ impl Validity {
         self.not_before <= now && now < self.not_after
     }
 
-    /// Whether it was made by a clock that is ahead of this one.
+    /// Whether the certificate is not valid yet, which means that the issuer's clock is ahead of this node's.
     #[must_use]
     pub fn is_to_come(&self, now: SystemTime) -> bool {
         now < self.not_before
@@ -137,17 +137,17 @@ impl Validity {
     }
 }
 
-/// The URI in the certificate of a node's entry. No [`Role`] is called so: every other port refuses it.
+/// The URI in the certificate of a node's reverse proxy. It names no [`Role`], so only other proxies accept it.
 pub(super) fn entry_uri(cluster: ClusterId, node: NodeId) -> String {
-    format!("{SCHEME}{cluster}/{ENTRY_PATH}/{node}")
+    format!("{SCHEME}{cluster}/{PROXY_PATH}/{node}")
 }
 
-/// Whose entry has this certificate (DER).
+/// Returns the node whose reverse proxy has this certificate (DER).
 pub(super) fn entry_node(der: &[u8]) -> Result<NodeId, IdentityError> {
     let certificate = parse(der)?;
     let uri = own_uri(&certificate)?;
     let mut parts = uri.strip_prefix(SCHEME).unwrap_or_default().splitn(3, '/');
-    let node = (parts.nth(1) == Some(ENTRY_PATH)).then(|| parts.next());
+    let node = (parts.nth(1) == Some(PROXY_PATH)).then(|| parts.next());
     let node = node.flatten().and_then(|node| node.parse().ok());
     node.ok_or_else(|| IdentityError::Malformed {
         found: uri.chars().take(120).collect(),
@@ -171,7 +171,7 @@ pub(super) fn ca_cluster(der: &[u8]) -> Result<ClusterId, IdentityError> {
         })
 }
 
-/// The addresses that the first certificate of a PEM text names: a node's own comes first.
+/// The IP addresses in the first certificate of a PEM text. A node's own address comes first.
 pub fn addresses_of_pem(pem: &str) -> Result<Vec<IpAddr>, PkiError> {
     let der = CertificateDer::from_pem_slice(pem.as_bytes());
     let der = der.map_err(|_| IdentityError::NotACertificate)?;
@@ -203,8 +203,8 @@ pub(super) fn host_names(der: &[u8]) -> Result<Vec<String>, IdentityError> {
     Ok(hosts.collect())
 }
 
-/// Organization and unit of the first certificate of a PEM text. Docker's have the Swarm's id and the
-/// engine's role there.
+/// The organization and organizational unit of the first certificate in a PEM text. In Docker's certificates, these are
+/// the Swarm's id and the engine's role.
 pub fn organization_of_pem(pem: &str) -> Result<(String, String), PkiError> {
     let der = CertificateDer::from_pem_slice(pem.as_bytes());
     let der = der.map_err(|_| IdentityError::NotACertificate)?;
@@ -230,7 +230,8 @@ fn parse(der: &[u8]) -> Result<X509Certificate<'_>, IdentityError> {
     }
 }
 
-/// The only URI of our scheme. With two, programs could disagree about which one counts.
+/// Returns the certificate's `swarmer://` URI. A second one is an error, because programs could disagree about which of
+/// them counts.
 fn own_uri<'a>(certificate: &'a X509Certificate<'_>) -> Result<&'a str, IdentityError> {
     let names = certificate
         .subject_alternative_name()

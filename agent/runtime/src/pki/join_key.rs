@@ -9,8 +9,7 @@ use super::PkiError;
 use super::derive::sha256;
 use super::proof::ProofError;
 
-/// The first half of the SHA-256 of the join key's public half, as worker and operator tokens
-/// carry it.
+/// The first 16 bytes of the SHA-256 of the public join key. Worker and operator tokens contain it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct JoinFingerprint(pub [u8; 16]);
 
@@ -47,13 +46,13 @@ impl JoinKey {
         })
     }
 
-    /// The secret itself, to be encrypted.
+    /// The private seed. Encrypt it before storing it.
     #[must_use]
     pub fn seed(&self) -> &[u8; 32] {
         &self.seed
     }
 
-    /// The public half (32 bytes), which the server sends with its signature.
+    /// The public key (32 bytes), which the server sends with its signature.
     #[must_use]
     pub fn public(&self) -> &[u8] {
         self.pair.public_key().as_ref()

@@ -1,7 +1,7 @@
 //! Join tokens and the keys derived from them, the cluster's [`Ca`], certificates, encrypted secrets,
 //! TLS configurations ([`tls`]), and the channel-bound [`proof`] of a join.
 //!
-//! * Secrets are in no `Debug`, `Display` or error, and are compared in constant time.
+//! * Secrets never appear in `Debug`, `Display` or errors, and are compared in constant time.
 //! * A certificate's role and node are read from its URI `swarmer://<cluster>/<role>/<node>`, never
 //!   from a DNS name, and only after its chain has led to the cluster's CA.
 //! * TLS sessions are never resumed: each handshake checks the peer's present certificate.

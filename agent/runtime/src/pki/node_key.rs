@@ -22,15 +22,15 @@ const P256_SPKI: [u8; 27] = [
     0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07, 0x03, 0x42, 0x00, 0x04,
 ];
 const P256_SPKI_LEN: usize = 91;
-/// Our requests have some 250 bytes.
+/// The largest accepted certificate request, in bytes. Swarmer's own have about 250.
 const MAX_CSR: usize = 4096;
 
 pub struct NodeKey {
     pair: KeyPair,
 }
 
-/// A certificate request (PKCS#10, RFC 2986) with a valid signature: whoever made it has the key.
-/// Only its key is used, nothing else that it asks for.
+/// A certificate request (PKCS#10, RFC 2986) whose valid signature proves that its sender has the private key. Only the
+/// public key is used. Requested names and extensions are ignored.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Csr {
     der: Vec<u8>,
@@ -78,19 +78,19 @@ impl NodeKey {
         Self::from_der(der.secret_pkcs8_der())
     }
 
-    /// The secret itself, PKCS#8 DER.
+    /// The private key in PKCS#8 DER.
     #[must_use]
     pub fn der(&self) -> &[u8] {
         self.pair.serialized_der()
     }
 
-    /// The secret itself, PEM.
+    /// The private key in PEM.
     #[must_use]
     pub fn pem(&self) -> String {
         self.pair.serialize_pem()
     }
 
-    /// The fingerprint to which the node's name belongs.
+    /// The public key's fingerprint. The cluster binds the node's name to it.
     #[must_use]
     pub fn fingerprint(&self) -> KeyFingerprint {
         KeyFingerprint(sha256(&self.pair.subject_public_key_info()))
@@ -165,7 +165,7 @@ impl Csr {
         sha256(&self.der)
     }
 
-    /// The fingerprint of the key that it is for.
+    /// The fingerprint of the request's public key.
     #[must_use]
     pub fn fingerprint(&self) -> KeyFingerprint {
         KeyFingerprint(sha256(&self.spki))

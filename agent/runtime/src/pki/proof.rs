@@ -23,7 +23,7 @@ const SIGNED: &str = "swarmer join: join key";
 #[derive(Clone)]
 pub struct ProofKey([u8; 32]);
 
-/// All that a proof covers. Each side fills it in from what it has seen.
+/// The values that a proof covers. Each side fills them in from its own view of the connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Binding {
     /// 32 bytes of this connection's `EXPORTER-Channel-Binding` (RFC 9266), known only to its two
@@ -74,7 +74,7 @@ impl ProofKey {
         Ok(Self(key.map_err(|_| ProofError::NotAProofKey { found })?))
     }
 
-    /// The secret itself, to be encrypted.
+    /// The secret key. Encrypt it before storing it.
     #[must_use]
     pub fn expose(&self) -> &[u8; 32] {
         &self.0
@@ -125,7 +125,8 @@ pub fn server_mac(key: &ProofKey, binding: &Binding) -> [u8; 32] {
     mac(key, SERVER, binding)
 }
 
-/// Sent by a worker that a joiner took for a server: proves that it is a worker of this cluster (B1).
+/// The MAC with which a worker proves that it is a worker of this cluster, when a joining node has mistaken it for a
+/// server (B1).
 #[must_use]
 pub fn worker_mac(key: &ProofKey, binding: &Binding) -> [u8; 32] {
     mac(key, WORKER, binding)
@@ -137,7 +138,7 @@ pub fn is_worker_mac(key: &ProofKey, binding: &Binding, sent: &[u8]) -> bool {
     hmac::verify(&key.hmac(), &binding.text(WORKER), sent).is_ok()
 }
 
-/// Proves to a server that a client has shown this token to another node. Nobody can join with it.
+/// Proves to a server that a client has presented this token to another node. The MAC cannot be used to join.
 #[must_use]
 pub fn shown_mac(key: &ProofKey) -> [u8; 32] {
     let mut out = [0u8; 32];
@@ -172,7 +173,7 @@ pub fn join_signature(key: &JoinKey, binding: &Binding) -> Vec<u8> {
     key.sign(&binding.text(SIGNED))
 }
 
-/// The joiner checks that signature against the fingerprint in its token.
+/// The joiner checks the [`join_signature`] against the fingerprint in its token.
 pub fn verify_join_signature(
     token: &JoinFingerprint,
     public_key: &[u8],

@@ -79,7 +79,7 @@ impl Ca {
         names.push(SanType::DnsName(name.try_into().map_err(refuse)?));
         let mut params = params(now, lifetime);
         params.distinguished_name = DistinguishedName::new();
-        // A common name has at most 64 characters, and nobody reads it beside the others.
+        // A common name has at most 64 characters. Truncation is safe, because clients use the alternative names.
         let common: String = name.chars().take(64).collect();
         params.distinguished_name.push(DnType::CommonName, common);
         params.is_ca = IsCa::ExplicitNoCa;
@@ -130,7 +130,7 @@ pub struct PeerTls {
 }
 
 impl PeerTls {
-    /// All three in PEM.
+    /// All arguments are in PEM.
     pub fn new(ca: &str, certificate: &str, key: &str) -> Result<Self, PkiError> {
         let trust = Trust::from_pem(ca)?;
         let (chain, key) = (chain(certificate)?, private_key(key)?);

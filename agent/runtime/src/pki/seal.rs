@@ -41,7 +41,7 @@ impl DataKey {
         Self(bytes)
     }
 
-    /// The secret itself, for the server's key file and for joining servers.
+    /// The raw secret key, for the server's key file and for joining servers.
     #[must_use]
     pub fn expose(&self) -> &[u8; 32] {
         &self.0
@@ -55,7 +55,7 @@ impl fmt::Debug for DataKey {
 }
 
 /// Encrypts `plain` with ChaCha20-Poly1305 (RFC 8439): version byte, random nonce, ciphertext, tag.
-/// `context` says what it is; it is authenticated, and decrypting needs the same.
+/// `context` names the kind of data. It is authenticated, so decryption needs the same value.
 pub fn seal(key: &DataKey, context: &str, plain: &[u8]) -> Result<Vec<u8>, PkiError> {
     Ok(seal_under(&key.0, context, plain)?)
 }

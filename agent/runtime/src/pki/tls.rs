@@ -91,15 +91,15 @@ pub fn rpc_server_config(certificates: Arc<CertStore>) -> Result<Arc<ServerConfi
     Ok(config)
 }
 
-/// The RPC port for joins: asks for no certificate, and shows a self-signed one, so that nobody
-/// without a token learns anything about the cluster.
+/// The RPC port for joins. It requests no client certificate and presents a self-signed one, so that a client without a
+/// token learns nothing about the cluster.
 pub fn join_server_config(key: &NodeKey) -> Result<Arc<ServerConfig>, PkiError> {
     let own = Arc::new(SingleCertAndKey::from(self_signed(key)?));
     Ok(server(ONLY_13, WallClock::system(), None, own, ALPN_JOIN)?)
 }
 
-/// RPC to servers: shows this node's certificate and requires a server's. The caller reads from the
-/// certificate which server it is; the host name is not checked.
+/// The client for RPC to servers. It presents this node's certificate and requires a server's. The host name is not
+/// checked: the caller reads the server's identity from the certificate.
 pub fn rpc_client_config(certificates: Arc<CertStore>) -> Result<Arc<ClientConfig>, PkiError> {
     let expect = Expect::Server;
     let mut config = member(ONLY_13, certificates, expect, ALPN_RPC)?;
@@ -107,13 +107,13 @@ pub fn rpc_client_config(certificates: Arc<CertStore>) -> Result<Arc<ClientConfi
     Ok(Arc::new(config))
 }
 
-/// RPC from a server to any member, whose certificate must have the address.
+/// The client for RPC from a server to any member. The member's certificate must contain the dialed address.
 pub fn rpc_node_client_config(certificates: Arc<CertStore>) -> Result<Arc<ClientConfig>, PkiError> {
     let config = member(ONLY_13, certificates, Expect::NamedNode, ALPN_RPC)?;
     Ok(Arc::new(config))
 }
 
-/// Joins: takes any certificate, since the token's proof follows and is bound to the handshake.
+/// The client for joins. It accepts any certificate, because the token's proof follows and is bound to the handshake.
 pub fn join_client_config() -> Result<Arc<ClientConfig>, PkiError> {
     let config = ClientConfig::builder_with_details(provider(), Arc::new(WallClock::system()))
         .with_protocol_versions(ONLY_13)
@@ -126,7 +126,7 @@ pub fn join_client_config() -> Result<Arc<ClientConfig>, PkiError> {
     Ok(Arc::new(config))
 }
 
-/// To a server whose certificate nobody checks.
+/// A client that does not verify the server's certificate.
 #[must_use]
 pub fn any_server_config() -> Arc<ClientConfig> {
     let builder = client_builder().dangerous();
@@ -141,7 +141,7 @@ pub fn https_server_config(certificates: Arc<CertStore>) -> Result<Arc<ServerCon
     optional_clients(&certificates, own)
 }
 
-/// The registry's port of a worker: the engine on the same machine sees `front`.
+/// A worker's registry port, which presents `front` to the Docker Engine on the same machine.
 pub fn front_server_config(
     certificates: &Arc<CertStore>,
     front: FrontCertificate,
@@ -164,14 +164,14 @@ fn optional_clients(
     Ok(server(FROM_12, clock, Some(clients), own, ALPN_HTTP)?)
 }
 
-/// To a server's HTTPS API or registry, which may be sent a token: requires a server's certificate
-/// with that host name, and shows this node's.
+/// The client for a server's HTTPS API or registry. Requests may carry a token, so it requires a server's certificate
+/// for the requested host name. It presents this node's certificate.
 pub fn https_client_config(certificates: Arc<CertStore>) -> Result<Arc<ClientConfig>, PkiError> {
     let config = member(FROM_12, certificates, Expect::NamedServer, ALPN_HTTP)?;
     Ok(Arc::new(config))
 }
 
-/// The same to any server of the cluster, whatever its name, such as one behind a load balancer.
+/// An HTTPS client that accepts any server of the cluster regardless of host name, as needed behind a load balancer.
 pub fn https_any_server_client_config(ca: &str) -> Result<Arc<ClientConfig>, PkiError> {
     let certificates = CertStore::empty();
     certificates.trust(ca)?;
@@ -179,7 +179,7 @@ pub fn https_any_server_client_config(ca: &str) -> Result<Arc<ClientConfig>, Pki
     Ok(Arc::new(config))
 }
 
-/// The same to any node, for requests without a token.
+/// Like [`https_client_config`], but also accepts a worker's certificate. Use it only for requests without a token.
 pub fn https_node_client_config(
     certificates: Arc<CertStore>,
 ) -> Result<Arc<ClientConfig>, PkiError> {
@@ -255,7 +255,8 @@ fn client(mut config: ClientConfig, alpn: &[u8]) -> ClientConfig {
     config
 }
 
-/// Valid for as long as rcgen allows: nobody checks it, and the clock may be wrong before the join.
+/// A self-signed certificate for joins, with rcgen's default validity period. Nobody verifies the certificate, and the
+/// clock may be wrong before the join.
 fn self_signed(key: &NodeKey) -> Result<Arc<CertifiedKey>, PkiError> {
     let mut name = DistinguishedName::new();
     name.push(DnType::CommonName, "swarmer join");

@@ -29,7 +29,7 @@ pub struct Token {
     join: Option<JoinFingerprint>,
 }
 
-/// Never quotes the token.
+/// An error never quotes the token.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     #[error(
@@ -167,7 +167,7 @@ impl Token {
         self.role
     }
 
-    /// Its public id, which reveals nothing of the secret.
+    /// The token's public id, which reveals nothing of the secret.
     #[must_use]
     pub fn id(&self) -> TokenId {
         TokenId(hkdf(&self.secret, "id"))

@@ -131,7 +131,7 @@ impl Trust {
         now: UnixTime,
     ) -> Result<PeerIdentity, Refused> {
         let identity = PeerIdentity::read(leaf)?;
-        // Before the signature is checked, because this error helps more.
+        // The cluster is compared before the signature is checked, because this error is more helpful.
         if identity.cluster != self.cluster {
             return Err(Refused::OtherCluster {
                 ours: self.cluster,
@@ -140,7 +140,7 @@ impl Trust {
         }
         self.check_chain(leaf, intermediates, usage, now)
             .map_err(|error| match Refused::from_rustls(&error) {
-                // A CA with the same name and another key.
+                // A bad signature here means that the issuer has our CA's name, but a different key.
                 Refused::NotItsKey => Refused::OtherCa,
                 other => other,
             })?;
@@ -212,7 +212,7 @@ impl Refused {
 }
 
 impl From<Refused> for rustls::Error {
-    /// With TLS's own alert for the peer, where there is one.
+    /// Maps the refusal to the matching TLS alert for the peer, if there is one.
     fn from(refused: Refused) -> Self {
         Self::InvalidCertificate(match refused {
             Refused::Expired { not_after, now } => CertificateError::ExpiredContext {

@@ -33,11 +33,11 @@ pub(super) struct NodeVerifier {
 /// What a client expects of a server's certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Expect {
-    /// The role server, whatever its name.
+    /// A certificate with the server role, for any host name.
     Server,
     /// A server with the host name or address that the client connected to.
     NamedServer,
-    /// Any node with that name.
+    /// Any node with the host name or address that the client connected to.
     NamedNode,
 }
 

@@ -22,10 +22,10 @@ use super::serve::Socket;
 use super::stream::write_all;
 use crate::task::{self, clock};
 
-/// Requests that wait for the writer. Beyond that, callers wait.
+/// The capacity of the writer's queue, in requests. Callers wait while the queue is full.
 const QUEUE: usize = 1024;
-/// While a call waits and nothing arrives, the other side is pinged this often, and the connection
-/// ends after so many pings without an answer. TCP alone does not notice a process that hangs.
+/// While a call waits and nothing arrives, the peer is pinged at this interval. The connection is closed after `PINGS`
+/// unanswered pings. TCP alone does not detect a process that hangs.
 const PING: Duration = Duration::from_secs(1);
 const PINGS: u32 = 5;
 /// The writer joins frames up to this size into one write.
@@ -219,7 +219,7 @@ async fn write_frames(
     tokio::io::AsyncWriteExt::shutdown(&mut writer).await
 }
 
-/// An answer that counts until it is written.
+/// A response whose size counts against the connection's [`PeerLimits`] until it is written.
 struct Unsent {
     payload: Vec<u8>,
     limits: PeerLimits,
@@ -283,7 +283,7 @@ where
                     }
                 }
                 Kind::Ping => {
-                    // If there is no room for it, other frames are on their way.
+                    // If the queue is full, the pong is not needed: the queued frames show that this side is alive.
                     let _ = out.try_send(Frame::new(Kind::Pong, 0, Bytes::new()));
                 }
                 other => {
@@ -298,10 +298,11 @@ where
             done = running.next(), if !running.is_empty() => {
                 if let Some(Ok((number, payload))) = done {
                     aborts.remove(&number);
-                    // What does not fit is not sent: it would end the connection for all others.
+                    // An oversized response is replaced by an empty one, because it would end the connection for all
+                    // calls.
                     let payload = if payload.len() > MAX_PAYLOAD { Vec::new() } else { payload };
-                    // The writer runs in this very select, so waiting for it here could stall
-                    // both; a queue this long means a peer that does not read.
+                    // The writer runs in this same `select!`, so waiting for queue space here could deadlock. A full
+                    // queue means that the peer is not reading.
                     let payload = Bytes::from_owner(Unsent::new(payload, reader.limits()));
                     if out.try_send(Frame::new(Kind::Reply, number, payload)).is_err() {
                         let what = "the peer is not reading RPC responses";

@@ -14,7 +14,7 @@ use super::send_timeout::{self, SendTimeout};
 use super::serve::{Socket, channel_binding, tune};
 use crate::task::clock;
 
-/// The TLS handshake with a peer that is reachable, but may be overloaded or distant.
+/// The timeout of the TLS handshake. It allows for a reachable peer that is overloaded or distant.
 const HANDSHAKE: Duration = Duration::from_secs(5);
 
 pub struct Dialed {

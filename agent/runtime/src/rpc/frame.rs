@@ -13,7 +13,7 @@ pub const MAX_PAYLOAD: usize = MAX_FRAME - HEADER;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// First frame of a stream; its payload says which.
+    /// The first frame of a stream. Its payload identifies the kind of stream.
     Open = 1,
     Request = 2,
     Reply = 3,

@@ -1,8 +1,8 @@
-//! RPC between agents: frames over TLS. Payloads and authorization are the callers'.
+//! RPC between agents: frames over TLS. This module's users define the payloads and do the authorization.
 //!
-//! A connection's first frame says what it is for: `Open` makes it a stream, any other kind makes it
-//! a connection for calls. Calls are numbered, answered in any order, and cancelled when the caller
-//! drops them. While a call waits, the caller pings the other side.
+//! A connection's first frame decides its use: `Open` makes it a stream, and any other kind makes it a connection for
+//! calls. Calls are numbered, answered in any order, and cancelled when the caller drops them. While a call waits, the
+//! caller pings the other side.
 //!
 //! A frame longer than [`MAX_FRAME`] ends the connection. A connection that ends, or whose peer
 //! answers no ping, fails all its calls. Unauthenticated connections have limits of their own: on
@@ -39,7 +39,7 @@ pub enum RpcError {
         address: SocketAddr,
         after: std::time::Duration,
     },
-    /// Larger than a frame. Nothing was sent.
+    /// The message does not fit in a frame. Nothing was sent.
     #[error("cannot send a message of {size} bytes to {address}: the limit is {MAX_PAYLOAD} bytes")]
     TooLarge { address: SocketAddr, size: usize },
     /// The other side sent a message that this version cannot parse.

@@ -1,4 +1,5 @@
-//! What a peer may send at once: little, until it has proved who it is. And how much waits to be sent to it.
+//! The limits of one connection: frame size, concurrent calls and unsent response bytes. The first two are low until
+//! the peer has authenticated.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,17 +17,17 @@ struct Limits {
     unsent: AtomicUsize,
 }
 
-/// Large answers of one connection that may wait for the peer to read them, in bytes. Otherwise one that
-/// asks faster than it reads would fill the memory.
+/// The most bytes of responses that may wait for the peer to read them. Without this limit, a peer that sends requests
+/// faster than it reads responses would exhaust the memory.
 const MAX_UNSENT: usize = 64 * 1024 * 1024;
-/// Smaller ones always have room.
+/// Responses up to this size are exempt from `MAX_UNSENT`.
 const SMALL: usize = 16 * 1024;
-/// More than any burst of woken blocking queries on one connection.
+/// The limit on concurrent calls. It exceeds any burst of woken blocking queries on one connection.
 pub(super) const MAX_CALLS: usize = 65_536;
-/// Without a certificate.
+/// The frame size limit for a peer without a certificate.
 pub(super) const MAX_UNAUTHENTICATED_FRAME: usize = 8 * 1024;
 const MAX_UNAUTHENTICATED_CALLS: usize = 16;
-/// Without a certificate, but with a token.
+/// The frame size limit for a peer that has no certificate, but has proved that it knows a token.
 const MAX_JOIN_FRAME: usize = 1024 * 1024;
 
 impl PeerLimits {
@@ -38,7 +39,7 @@ impl PeerLimits {
         }))
     }
 
-    /// For a member.
+    /// The limits for a cluster member.
     #[must_use]
     pub fn authenticated() -> Self {
         Self::new(MAX_FRAME, MAX_CALLS)
@@ -48,13 +49,13 @@ impl PeerLimits {
         Self::new(MAX_UNAUTHENTICATED_FRAME, MAX_UNAUTHENTICATED_CALLS)
     }
 
-    /// The peer has proved to its handler that it knows a token.
+    /// Raises the limits. A handler calls this after the peer has proved that it knows a token.
     pub fn raise(&self) {
         self.0.frame.fetch_max(MAX_JOIN_FRAME, Ordering::Relaxed);
         self.0.calls.fetch_max(MAX_CALLS, Ordering::Relaxed);
     }
 
-    /// Whether an answer of this length may wait beside those that do. One alone always may.
+    /// Whether a response of this length may be queued. An empty queue accepts any length.
     #[must_use]
     pub fn has_room(&self, answer: usize) -> bool {
         let unsent = self.0.unsent.load(Ordering::Relaxed);
@@ -74,7 +75,7 @@ impl PeerLimits {
         self.0.frame.load(Ordering::Relaxed)
     }
 
-    /// Calls that run at the same time.
+    /// The maximum number of concurrent calls.
     pub(super) fn calls(&self) -> usize {
         self.0.calls.load(Ordering::Relaxed)
     }

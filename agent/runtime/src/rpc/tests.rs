@@ -18,10 +18,10 @@ use crate::task::{self, Shutdown};
 
 const SOON: Duration = Duration::from_secs(10);
 
-/// Echoes calls and streams. `wait` is never answered, `large` with more than a frame holds.
+/// Echoes calls and streams. It never answers `wait`, and answers `large` with more than a frame holds.
 #[derive(Default)]
 struct Echo {
-    /// Takes all clients for strangers.
+    /// Treats all clients as unauthenticated.
     wary: bool,
     waiting: Arc<AtomicUsize>,
     dropped: Arc<AtomicUsize>,

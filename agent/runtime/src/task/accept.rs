@@ -9,26 +9,25 @@ use super::connection_limits::{ConnectionLimits, Place};
 use super::latch::Shutdown;
 use super::spawn;
 
-/// After an accept failed, for instance because of too many open files.
+/// The pause after a failed accept, for example because of too many open files.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// Accepts connections for one service.
 #[derive(Clone, Copy, Debug)]
 pub struct AcceptLoop {
-    /// For the log: "the engine's front".
+    /// The service's name in log lines, such as "the RPC port".
     pub service: &'static str,
     /// The name of the task that serves a connection.
     pub task: &'static str,
-    /// Of peers that have proved who they are. Beyond these limits a connection is closed at once
-    /// rather than left waiting.
+    /// The connection limit for authenticated peers. A connection beyond either limit is closed at once, not queued.
     pub authenticated: usize,
-    /// Of all others: in all, and from one address.
+    /// The connection limits for unauthenticated peers: in total, and per address.
     pub unauthenticated: (usize, usize),
 }
 
 impl AcceptLoop {
-    /// Serves each connection in a task of its own, which drops the connection's place at its end.
-    /// Returns when the shutdown begins; connections that are open then must end by themselves.
+    /// Serves each connection in its own task, which releases the connection's [`Place`] when it ends. Returns when the
+    /// shutdown begins, without closing the connections that are still open.
     pub async fn run<S>(
         self,
         listener: TcpListener,

@@ -20,7 +20,7 @@ impl Backoff {
         Self::seeded(first, cap, RandomState::new().build_hasher().finish())
     }
 
-    /// The same, reproducible.
+    /// Like [`Self::new`], but with reproducible jitter.
     #[must_use]
     pub fn seeded(first: Duration, cap: Duration, seed: u64) -> Self {
         let step = first.min(cap);
@@ -45,7 +45,7 @@ impl Backoff {
         self.step = self.first;
     }
 
-    /// xorshift64* (Vigna 2014): jitter needs no better.
+    /// Returns a random number in `[0, 1)` from xorshift64* (Vigna 2014), which is good enough for jitter.
     fn fraction(&mut self) -> f64 {
         self.random ^= self.random >> 12;
         self.random ^= self.random << 25;

@@ -15,7 +15,7 @@ const ENOUGH: usize = 32;
 pub struct Batches<T> {
     waiting: mpsc::Receiver<T>,
     largest: usize,
-    /// The size of the previous batch, or 0 if it has waited in vain.
+    /// The size of the previous batch, or 0 if the clients that it waited for did not all arrive.
     answered: usize,
 }
 
@@ -65,7 +65,7 @@ mod tests {
     const BATCH: usize = 256;
     const MS: Duration = Duration::from_millis(1);
 
-    /// So many commands wait, and so many come a millisecond later. Returns the next batch's size and delay.
+    /// Queues `waiting` commands now and `later` more after a millisecond. Returns the next batch's size and delay.
     async fn next(
         (queue, batches): &mut (mpsc::Sender<()>, Batches<()>),
         waiting: usize,

@@ -1,13 +1,13 @@
-//! The one clock. Everything reads the time here, so that a test that controls tokio's clock
-//! controls all of it.
+//! The process's only source of time. All code reads the time here, so a test that controls tokio's clock controls the
+//! time for all of it.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use time::OffsetDateTime;
 
-/// Raft's heartbeats and the ticks of background loops fall on multiples of this: most of an idle agent's
-/// processor time goes into waking up.
+/// Raft's heartbeats and the ticks of background loops are aligned to multiples of this interval, because an idle agent
+/// spends most of its CPU time on waking up.
 pub const BEAT: Duration = Duration::from_millis(100);
 
 static MULTIPLIER: AtomicU32 = AtomicU32::new(1);
@@ -49,14 +49,14 @@ pub fn unix_millis() -> u64 {
     u64::try_from(since.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Until the wall clock is next at a multiple of `period`: at most that long, however the clock jumps. Who
-/// repeats something on this beat does so together with all others, and a server wakes once for all of them.
+/// The time until the wall clock reaches the next multiple of `period`. It never exceeds `period`, even if the clock
+/// jumps. Nodes that schedule periodic work this way do it at the same moment, so a server wakes once for all of them.
 #[must_use]
 pub fn until_beat(period: Duration) -> Duration {
     shortened(period, period, wall())
 }
 
-/// `pause`, shortened to end on a [`BEAT`]. One that is shorter than a beat stays as it is.
+/// Shortens `pause` so that it ends on a multiple of [`BEAT`]. A pause shorter than `BEAT` is unchanged.
 #[must_use]
 pub fn on_beat(pause: Duration) -> Duration {
     shortened(pause, BEAT, wall())

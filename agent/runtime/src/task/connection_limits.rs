@@ -1,5 +1,5 @@
-//! Limits on a port's concurrent connections. Whoever has not proved who it is gets a share by its
-//! address, and takes no place from those who have.
+//! Limits on a port's concurrent connections. Unauthenticated peers have a separate pool with a limit per address, so
+//! they cannot use up the connections of authenticated peers.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ pub struct ConnectionLimits {
     unauthenticated: Arc<Shares>,
 }
 
-/// A connection's place, until it is dropped.
+/// A connection's slot within the limits. Dropping it frees the slot.
 #[derive(Debug)]
 #[must_use = "dropping it gives it back"]
 pub struct Place {
@@ -29,7 +29,7 @@ enum Held {
 }
 
 impl ConnectionLimits {
-    /// `unauthenticated`: in all, and from one address.
+    /// `unauthenticated` holds two limits: in total, and per address.
     #[must_use]
     pub fn new(authenticated: usize, unauthenticated: (usize, usize)) -> Arc<Self> {
         Arc::new(Self {
@@ -38,7 +38,7 @@ impl ConnectionLimits {
         })
     }
 
-    /// For a new connection; `None`: there are too many, and it is to be closed.
+    /// Admits a new, unauthenticated connection. If this returns `None`, a limit is reached: close the connection.
     pub fn admit(self: &Arc<Self>, address: IpAddr) -> Option<Place> {
         let _share = self.unauthenticated.take(address, 1)?;
         Some(Place {
@@ -47,7 +47,7 @@ impl ConnectionLimits {
         })
     }
 
-    /// For a connection whose peer is known, as programs on this host are.
+    /// Admits a connection whose peer needs no authentication, such as a program on this host.
     pub fn admit_known(self: &Arc<Self>) -> Option<Place> {
         let _permit = Arc::clone(&self.authenticated).try_acquire_owned().ok()?;
         Some(Place {
@@ -58,7 +58,7 @@ impl ConnectionLimits {
 }
 
 impl Place {
-    /// The peer has proved who it is. `None`: there are too many such connections.
+    /// Moves the connection to the authenticated pool. Returns `None` if that pool is full.
     pub fn authenticated(self) -> Option<Self> {
         match self._held {
             Held::Authenticated { .. } => Some(self),

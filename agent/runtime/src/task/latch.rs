@@ -2,7 +2,7 @@
 
 use tokio_util::sync::CancellationToken;
 
-/// Tells everything that runs to stop. Clones share it.
+/// Signals all running tasks to stop. Clones share the signal.
 #[derive(Clone, Debug, Default)]
 pub struct Shutdown(CancellationToken);
 
@@ -12,7 +12,7 @@ impl Shutdown {
         Self::default()
     }
 
-    /// Starts the shutdown, for good.
+    /// Starts the shutdown. This cannot be undone.
     pub fn begin(&self) {
         self.0.cancel();
     }
@@ -22,13 +22,13 @@ impl Shutdown {
         self.0.is_cancelled()
     }
 
-    /// Returns when it has begun, at once if it already has. Safe to cancel.
+    /// Waits until the shutdown has begun. Safe to cancel.
     pub async fn begun(&self) {
         self.0.cancelled().await;
     }
 }
 
-/// Set once something can be relied on; never unset. Clones share it.
+/// A flag that signals that a component is ready. It is never cleared, and clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct Ready(CancellationToken);
 

@@ -142,7 +142,7 @@ mod tests {
     const NEVER: Duration = Duration::from_secs(3600);
     const SOON: Duration = Duration::from_millis(5);
 
-    /// Counts its rounds; in the first it is woken five times.
+    /// Counts its rounds. It is woken five times during the first round.
     struct Counting {
         woken: Arc<Notify>,
         rounds: mpsc::UnboundedSender<u32>,

@@ -1,8 +1,8 @@
-//! Named background tasks, level-triggered loops, shutdown, back-off, the one clock, and what peers may
-//! take of this process.
+//! Named background tasks, level-triggered loops, shutdown, back-off, the clock, and limits on the resources that peers
+//! may use.
 //!
-//! All other code spawns tasks and reads the time through this module only; a lint holds that.
-//! [`Shutdown`] is passed down as a value. A critical task that ends early is reported by name.
+//! All other code must spawn tasks and read the time through this module, and a lint enforces that. [`Shutdown`] is
+//! passed down as a value. A critical task that ends early is reported by name.
 
 pub mod clock;
 
@@ -34,7 +34,7 @@ pub use shared_call::SharedCall;
 pub use shares::{Share, Shares};
 pub use spawn::{AbortOnDrop, TaskEnd, TaskHandle, block_on, spawn};
 
-/// For tests: waits, but not for ever.
+/// For tests: awaits `future`, and panics after 10 s.
 #[cfg(test)]
 async fn soon<F: Future>(future: F) -> F::Output {
     let limit = std::time::Duration::from_secs(10);

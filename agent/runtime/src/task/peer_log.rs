@@ -9,11 +9,11 @@ use parking_lot::Mutex;
 use super::clock;
 
 const PERIOD: Duration = Duration::from_secs(60);
-/// Lines a period for each address, and for all.
+/// The most log lines per period for each address. `ALL` is the limit for all addresses together.
 const EACH: u32 = 10;
 const ALL: u32 = 1000;
 
-/// Counts the lines about each peer's address. The caller logs; this says whether to.
+/// Rate-limits log lines by peer address. It only decides whether a line is due, and the caller logs the line.
 #[derive(Debug, Default)]
 pub struct PeerLog {
     lines: Mutex<Lines>,

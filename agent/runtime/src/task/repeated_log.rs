@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::clock;
 
-/// Remembers which lines were logged lately. The caller logs; this says whether to.
+/// Remembers recently logged lines. It only decides whether a line is due, and the caller logs the line.
 #[derive(Debug)]
 pub struct RepeatedLog {
     again_after: Duration,
@@ -38,13 +38,13 @@ impl RepeatedLog {
         due
     }
 
-    /// The trouble is over: whatever comes next is new. Returns whether anything had been logged.
+    /// Forgets all lines, for when the problem is over. Returns whether anything had been logged.
     pub fn clear(&mut self) -> bool {
         !std::mem::take(&mut self.logged).is_empty()
     }
 }
 
-/// Once a minute.
+/// Repeats a line at most once a minute.
 impl Default for RepeatedLog {
     fn default() -> Self {
         Self::every(Duration::from_secs(60))

@@ -102,7 +102,7 @@ impl Tasks {
             if let Some(failure) = failure.borrow_and_update().clone() {
                 return failure;
             }
-            // The sender lives in self, so this ends only with a change.
+            // `self` owns the sender, so this wait ends only when the value changes.
             let _ = failure.changed().await;
         }
     }
@@ -135,7 +135,7 @@ impl Tasks {
             number: 0,
             result: None,
         };
-        // Held until the task is in the map: its report waits for this lock.
+        // Hold the lock until the task is in the map, so that its `Report` cannot run before the insertion.
         let mut running = self.running.lock();
         report.number = running.last_key_value().map_or(0, |(last, _)| last + 1);
         let (number, text) = (report.number, report.name.clone());
@@ -148,7 +148,7 @@ impl Tasks {
     }
 }
 
-/// Owned by the task, so that it is dropped however the task ends.
+/// Reports the end of a task when it is dropped. The task owns it, so that happens however the task ends.
 struct Report {
     tasks: Tasks,
     name: String,

@@ -1,4 +1,4 @@
-//! One call for many callers, as for the confirmation of a leader.
+//! Shares the result of one call among concurrent callers, for example to confirm Raft leadership.
 
 use std::time::Duration;
 
@@ -6,9 +6,10 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::{Batches, spawn};
 
-/// Beyond so many, callers wait for room.
+/// The capacity of the queue of callers. Further callers wait until there is space.
 const WAITING: usize = 1024;
-/// Over a slow link, calls overlap, so that a caller does not wait for two round trips.
+/// After this time, the next call may start while the previous one still runs. Over a slow link, a caller therefore
+/// does not wait for two round trips.
 const LONGEST_WAIT: Duration = Duration::from_millis(50);
 
 /// Each caller gets the answer of a call that began after it has asked. A call must have a timeout.
@@ -16,7 +17,7 @@ const LONGEST_WAIT: Duration = Duration::from_millis(50);
 pub struct SharedCall<T>(mpsc::Sender<oneshot::Sender<T>>);
 
 impl<T: Clone + Send + 'static> SharedCall<T> {
-    /// Its task ends with the last clone.
+    /// Spawns the task that makes the calls. The task ends when the last clone is dropped.
     pub fn new<F>(name: &'static str, call: impl Fn() -> F + Send + 'static) -> Self
     where
         F: Future<Output = T> + Send + 'static,
@@ -41,7 +42,7 @@ impl<T: Clone + Send + 'static> SharedCall<T> {
         Self(queue)
     }
 
-    /// `None`: the runtime is ending.
+    /// Waits for the result of the next call. Returns `None` if the runtime is shutting down.
     pub async fn ask(&self) -> Option<T> {
         let (caller, answer) = oneshot::channel();
         self.0.send(caller).await.ok()?;

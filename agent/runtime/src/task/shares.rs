@@ -1,4 +1,4 @@
-//! Divides what is scarce (connections, bytes) among the addresses that ask for it.
+//! Divides a limited resource, such as connections or bytes, among client addresses.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// What all addresses may hold at once, and each of them.
+/// Limits how much of a resource clients hold at once: in total, and per address.
 #[derive(Debug)]
 pub struct Shares {
     all: usize,
@@ -20,7 +20,7 @@ struct Held {
     by_address: HashMap<IpAddr, usize>,
 }
 
-/// Held until it is dropped.
+/// An amount of the resource. Dropping the share releases the amount.
 #[derive(Debug)]
 #[must_use = "dropping it gives it back"]
 pub struct Share {
@@ -39,8 +39,8 @@ impl Shares {
         })
     }
 
-    /// `None`: not now. An address that holds nothing may take more than its share, or large
-    /// requests would never succeed.
+    /// Takes `amount`, or returns `None` if that would exceed a limit. An address that holds nothing may exceed its own
+    /// limit, because large requests would otherwise never succeed.
     pub fn take(self: &Arc<Self>, address: IpAddr, amount: usize) -> Option<Share> {
         let address = address.to_canonical();
         let mut held = self.held.lock();

@@ -21,7 +21,7 @@ pub enum TaskEnd {
     /// Only in debug builds: a panic aborts a release build.
     #[error("task {0} panicked")]
     Panicked(Cow<'static, str>),
-    /// By [`TaskHandle::abort`], or because the runtime ends.
+    /// The task was aborted by [`TaskHandle::abort`], or because the runtime is shutting down.
     #[error("task {0} was aborted")]
     Aborted(Cow<'static, str>),
 }
@@ -39,7 +39,7 @@ fn spawn_boxed<T: Send + 'static>(
     name: Cow<'static, str>,
     future: BoxFuture<'static, T>,
 ) -> TaskHandle<T> {
-    // An error span exists at every log level.
+    // The span has the error level, so that it is enabled at every log level.
     let span = tracing::error_span!(parent: None, "task", name = %name);
     #[expect(
         clippy::disallowed_methods,

@@ -1,7 +1,7 @@
 //! `?filter=`: keeps the items of a list for which an expression is true
 //! (<https://developer.hashicorp.com/consul/api-docs/features/filtering>).
 //!
-//! Any container can send one, so its length, its nesting and its work are limited.
+//! Any container can send a filter, so its length, its nesting and the cost of evaluating it are limited.
 
 mod parse;
 mod pattern;
@@ -126,20 +126,20 @@ enum Test {
     /// A list has this text, a map has this key, or a string contains it.
     Holds(String),
     Empty,
-    /// Boxed: it is large, and the parser has an expression on its stack for each level.
+    /// Boxed, because a pattern is large and the parser keeps an expression on the stack for each nesting level.
     Matches(Box<Pattern>),
 }
 
-/// What one filter may still do: the bytes that it may compare.
+/// A filter's remaining budget, as the number of bytes that it may still compare.
 struct Work(Cell<usize>);
 
 impl Work {
-    /// A fraction of a second.
+    /// The initial budget, which takes a fraction of a second to use up.
     const ALL: usize = 128 * 1024 * 1024;
-    /// Counts for each comparison, besides the compared text.
+    /// The fixed cost of each comparison, in addition to the compared bytes.
     const STEP: usize = 32;
 
-    /// Whether that much was left.
+    /// Charges a comparison of `bytes` to the budget. Returns `false` if the budget is exhausted.
     fn take(&self, bytes: usize) -> bool {
         let left = self.0.get().checked_sub(bytes.saturating_add(Self::STEP));
         self.0.set(left.unwrap_or(0));

@@ -3,7 +3,7 @@
 use super::pattern::Pattern;
 use super::{Expression, Shape, Test};
 
-/// In bytes.
+/// The maximum length of a filter, in bytes.
 const LENGTH: usize = 4096;
 /// Deeper nesting is refused, since each level needs stack.
 const DEPTH: usize = 64;
@@ -57,7 +57,7 @@ struct Parser<'a> {
 /// A selector or a value, on either side of an operator.
 struct Operand {
     text: String,
-    /// Empty: it was quoted, so it is a value.
+    /// The selector's segments. Empty for a quoted operand, which is always a value.
     path: Vec<String>,
 }
 
@@ -252,7 +252,7 @@ impl<'a> Parser<'a> {
         });
         let (end, _) = closing.ok_or_else(|| self.wrong("a closing quote"))?;
         let whole = rest.get(..=end).unwrap_or_default();
-        // Go's escapes, as far as they are used in filters, are also JSON's.
+        // The Go escapes that filters use are also valid JSON escapes.
         let text = serde_json::from_str(whole).map_err(|_| self.wrong("a string"))?;
         self.at += end + 1;
         Ok(Some(text))

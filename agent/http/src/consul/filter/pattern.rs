@@ -1,7 +1,7 @@
-//! The regular expressions of filters. Anybody who reaches the API can send one, so it is compiled in
-//! little memory, and a match reads each byte once.
+//! The regular expressions of filters. Any client of the API can send one, so the memory for compiling it is limited,
+//! and matching reads each byte once.
 //!
-//! As in Go, `\w`, `\d` and `\b` are about ASCII only.
+//! As in Go, `\w`, `\d` and `\b` only consider ASCII.
 
 use std::cell::RefCell;
 
@@ -12,9 +12,9 @@ use regex_automata::util::syntax;
 
 use swarmer_runtime::task::Chain;
 
-/// For the compiled pattern, in bytes.
+/// The size limit of the compiled pattern, in bytes.
 const COMPILED: usize = 64 * 1024;
-/// For the states that matching adds, in bytes. When they are used up, the pattern is too complex.
+/// The size limit of the DFA states that matching creates, in bytes. A pattern that exceeds it is too complex.
 const STATES: usize = 1024 * 1024;
 
 #[derive(Debug)]

@@ -36,7 +36,7 @@ fn a_request_must_be_signed_by_its_own_key() {
         Csr::from_der(&forged),
         Err(NodeKeyError::BadSignature.into())
     );
-    // Another node's key in a request that is signed by one's own.
+    // A request that contains another node's public key, but is signed with the sender's key.
     let other = NodeKey::generate().unwrap();
     let (own, others) = (
         sent.spki().to_vec(),
@@ -77,10 +77,10 @@ fn a_request_for_another_kind_of_key_is_refused() {
 fn a_certificate_contains_nothing_that_the_request_asked_for() {
     let ca = ca(CLUSTER, at(START));
     let key = NodeKey::generate().unwrap();
-    let mut wishes = rcgen::CertificateParams::new(vec!["go.dev".to_owned()]).unwrap();
-    wishes.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-    let wish = wishes.serialize_request(key.pair()).unwrap();
-    let csr = Csr::from_der(wish.der()).unwrap();
+    let mut params = rcgen::CertificateParams::new(vec!["go.dev".to_owned()]).unwrap();
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let request = params.serialize_request(key.pair()).unwrap();
+    let csr = Csr::from_der(request.der()).unwrap();
     let pem = sign(&ca, &csr, 5, Role::Worker, at(START));
     let (_, cert) = x509_parser::parse_x509_certificate(&der(&pem))
         .map(|(r, c)| (r.len(), c.is_ca()))
@@ -236,7 +236,7 @@ fn a_ca_is_replaced_without_a_restart() {
     for node in [&first, &second] {
         node.store.trust(&both).unwrap();
     }
-    // The second is the first to have a certificate of the new CA.
+    // The second node gets a certificate from the new CA before the first node does.
     let csr = Csr::new(&second.key, "web").unwrap();
     let cert = sign(&new, &csr, 2, Role::Server, time.now());
     second.store.replace(&cert, &second.key).unwrap();

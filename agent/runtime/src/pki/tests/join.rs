@@ -38,7 +38,7 @@ fn channel() -> Ends {
     connect(join_client_config().unwrap(), server_config).unwrap()
 }
 
-/// RFC 9266.
+/// The TLS channel binding of RFC 9266.
 fn channel_binding<D>(end: &rustls::ConnectionCommon<D>) -> [u8; 32] {
     let label = b"EXPORTER-Channel-Binding";
     end.export_keying_material([0; 32], label, Some(b""))
@@ -220,7 +220,7 @@ fn t3_a_stolen_worker_token_cannot_pose_as_a_server() {
             Err(ProofError::JoinSignature.into())
         );
     }
-    // And his token derives none of a server's secrets.
+    // The stolen worker token derives none of a server's secrets.
     let found = Role::Worker;
     let refused = Some(TokenError::NotAServerToken { found }.into());
     assert!(stolen.join_key().is_none());

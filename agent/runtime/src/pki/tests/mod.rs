@@ -152,7 +152,7 @@ impl Failed {
     }
 }
 
-/// As a caller gets it from a TLS stream.
+/// Extracts the refusal after wrapping the error as a TLS stream does.
 fn through_io(error: rustls::Error) -> Refused {
     let error = std::io::Error::new(std::io::ErrorKind::InvalidData, error);
     Refused::of(&error).unwrap_or_else(|| panic!("not about a certificate: {error}"))

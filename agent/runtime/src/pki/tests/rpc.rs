@@ -42,7 +42,7 @@ fn t1_no_side_resumes_a_session() {
     let server = Node::new(&ca, 1, Role::Server, &time);
     let worker = Node::new(&ca, 2, Role::Worker, &time);
 
-    // A client that keeps whatever ticket it gets, at our server.
+    // A client that wants to resume sessions connects to Swarmer's server.
     let mut eager = (*worker.rpc_client()).clone();
     eager.resumption = rustls::client::Resumption::default();
     eager.enable_early_data = true;
@@ -59,7 +59,7 @@ fn t1_no_side_resumes_a_session() {
         assert!(end.peer_certificates().is_some());
     }
 
-    // Our client, at a server that gives tickets.
+    // Swarmer's client connects to a server that issues session tickets.
     let mut generous = (*server.rpc_server()).clone();
     generous.session_storage = ServerSessionMemoryCache::new(16);
     generous.send_tls13_tickets = 2;
@@ -240,7 +240,7 @@ fn certificates_of_another_cluster_or_ca_are_refused() {
     let refused = connect(member.rpc_client(), impostor.rpc_server()).unwrap_err();
     assert_eq!(refused.refused_by_client(), Refused::OtherCa);
 
-    // As clients that accept any server.
+    // The callers now accept any server certificate, so the server must refuse them.
     for (caller, wanted) in [
         (
             &lost,
