@@ -1,4 +1,9 @@
-//! The agent of one node. [`boot::run`] starts everything; `docs/internals/architecture.md` is the map.
+//! The agent of one node: its startup, and the features that it runs on top of the cluster.
+//!
+//! [`boot::run`] starts all components. [`docker`] is the client for the Docker Engine, and [`http`] and [`rpc_server`]
+//! answer clients and other agents. Most other modules, such as [`deploys`], [`volumes`], [`swarm`], [`registry`] and
+//! [`proxy`], carry out the decisions of the module with the same name in `swarmer-plan`.
+//! `docs/internals/architecture.md` lists the features.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 mod alerts;
@@ -16,6 +21,7 @@ pub mod machine;
 pub mod node_checks;
 pub mod offsite;
 mod operations;
+mod previews;
 pub mod proxy;
 pub mod public_zone;
 pub mod registry;

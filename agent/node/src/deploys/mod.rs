@@ -39,6 +39,7 @@ pub use executor::run;
 pub use image_copies::{CopyResult, StartCopy};
 pub use policy::protected_images;
 pub use projects::PresentStack;
+pub(crate) use projects::other_declarer;
 pub use undeployed::UndeployedReporter;
 pub use variable_change::ChangeRequest;
 

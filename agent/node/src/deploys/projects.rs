@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use swarmer_core::model::Role;
+use swarmer_core::state::State;
 use swarmer_plan::deploys::inputs::ProjectInputs;
 use swarmer_plan::deploys::project::{Command, PROJECTS, ProjectRecord, own_volumes};
 use swarmer_plan::deploys::verdict::{Verdict, verdict_of};
@@ -234,6 +235,19 @@ impl Deploys {
         }
         Ok(())
     }
+}
+
+/// Another stack that has declared the volume, and may need its data even while it is down.
+pub(crate) fn other_declarer(state: &State, stack: &str, volume: &str) -> Option<String> {
+    let mut others = PROJECTS
+        .entries(state)
+        .filter(|(other, ..)| *other != stack);
+    let found = others.find(|(_, bytes, _)| {
+        PROJECTS
+            .decode(bytes)
+            .is_ok_and(|record| record.volumes.contains(volume))
+    });
+    found.map(|(other, ..)| other.to_owned())
 }
 
 /// Adds the volumes of these services to the record, and drops those that they mount as external ones.

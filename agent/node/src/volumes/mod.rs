@@ -10,6 +10,7 @@ mod commands;
 mod coordinator;
 pub(crate) mod discard;
 pub(crate) mod error;
+mod forget;
 pub(crate) mod host;
 pub mod import;
 mod jobs;
@@ -29,6 +30,7 @@ mod test_format_2;
 
 pub(crate) use coordinator::Coordinator;
 pub use error::VolumeError;
+pub(crate) use forget::forget_backups;
 pub use host::{Host, replica_paths};
 pub(crate) use host::{Restic, bar_others, blocking, disk_space, host_name};
 pub(crate) use jobs::Context;

@@ -19,7 +19,7 @@ use swarmer_plan::volumes::{
 use swarmer_runtime::task::{Chain, clock};
 
 use crate::http::Api;
-use crate::volumes::{VolumeError, backup_state, pinning, record};
+use crate::volumes::{VolumeError, forget_backups, pinning, record};
 
 impl From<VolumeError> for Problem {
     fn from(error: VolumeError) -> Self {
@@ -165,24 +165,9 @@ pub(crate) async fn forget(api: Api, request: Request) -> Outcome {
     if volume.blocked.is_none() {
         pinning::check_not_replicated(name, &volume)?;
     }
-    forget_backups(&api, name).await?;
+    forget_backups(api.store(), api.parts().images().ok(), name).await?;
     record_event(&api, &request, format!("volume {name} was forgotten")).await;
     Ok(Reply::empty())
-}
-
-/// Deletes a volume's records, its key, and its repository in the cluster.
-pub(super) async fn forget_backups(api: &Api, name: &str) -> Result<(), Problem> {
-    record::change(api.store(), |all| {
-        all.volumes.remove(name);
-        Ok(())
-    })
-    .await?;
-    pinning::change(api.store(), |pins| drop(pins.unpinned.remove(name))).await?;
-    backup_state::remove(api.store(), name).await?;
-    if let Ok(images) = api.parts().images() {
-        images.delete_repository_of(name).await?;
-    }
-    Ok(())
 }
 
 pub(super) async fn record_event(api: &Api, request: &Request, what: String) {

@@ -8,7 +8,6 @@ use futures_util::future::join_all;
 use serde_json::json;
 use swarmer_cluster::peers::inventory;
 use swarmer_core::model::Subject;
-use swarmer_core::state::State;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::access::previews::claimed_by;
 use swarmer_plan::deploys::executors::old_servers;
@@ -30,8 +29,8 @@ use swarmer_runtime::task::{Chain, clock};
 
 use super::super::swarm_services::record_event;
 use super::{Source, name, parsed, submit};
-use crate::deploys::Content;
 use crate::deploys::admission::Project;
+use crate::deploys::{Content, other_declarer};
 use crate::docker::stacks::images::facts;
 use crate::docker::{DeployContext, StackOptions};
 use crate::http::Api;
@@ -303,19 +302,6 @@ pub(crate) async fn discard_volumes(api: Api, request: Request) -> Outcome {
         }
     }
     Ok(Reply::json(request.pretty(), &results))
-}
-
-/// Another stack that has declared the volume, and may need its data even while it is down.
-pub(super) fn other_declarer(state: &State, stack: &str, volume: &str) -> Option<String> {
-    let mut others = PROJECTS
-        .entries(state)
-        .filter(|(other, ..)| *other != stack);
-    let found = others.find(|(_, bytes, _)| {
-        PROJECTS
-            .decode(bytes)
-            .is_ok_and(|record| record.volumes.contains(volume))
-    });
-    found.map(|(other, ..)| other.to_owned())
 }
 
 /// One step of copying local data into a new volume. Any server can take any step.
