@@ -61,6 +61,12 @@ impl Deploys {
             mask_texts(&content.stack, &mut after.warning);
             self.change_verdict(deploy, |verdict| verdict.backup = Some(after.clone()))
                 .await?;
+            tracing::info!(
+                stack = content.stack.name,
+                deploy = deploy.number,
+                has_ended = after.is_over,
+                "the backup before a deploy has advanced"
+            );
         }
         Ok((!after.is_over).then(|| "the stack's data is being backed up first".to_owned()))
     }

@@ -138,10 +138,12 @@ impl Deploys {
                     }
                     let kept = |deploy: &mut Deploy| deploy.kept.extend([me]);
                     self.change_row(stack, number, kept).await?;
+                    tracing::info!(stack, deploy = number, "replicated a stack definition");
                 }
                 Action::TakeOver => {
                     let name = |deploy: &mut Deploy| deploy.carrier = me;
                     self.change_row(stack, newest.number, name).await?;
+                    tracing::info!(stack, deploy = newest.number, "took over a deploy");
                 }
                 Action::Adopt => {
                     let verdict = Verdict::new(clock::unix_millis(), DEFAULT_TIMEOUT);
@@ -151,6 +153,11 @@ impl Deploys {
                     if !self.store.compare_and_set(create).await? {
                         return Ok(());
                     }
+                    tracing::info!(
+                        stack,
+                        deploy = newest.number,
+                        "adopted a deploy that an older version started"
+                    );
                 }
                 Action::Execute => {
                     execution = Box::pin(self.execute(stack, newest, &verdict, execution)).await?;
@@ -162,9 +169,15 @@ impl Deploys {
                 Action::Record => {
                     let copy = |deploy: &mut Deploy| verdict.copy_to(deploy);
                     self.change_row(stack, newest.number, copy).await?;
+                    tracing::debug!(
+                        stack,
+                        deploy = newest.number,
+                        "copied a deploy's result to the history"
+                    );
                 }
                 Action::RollBack => self.roll_back(stack, newest, &verdict).await?,
                 Action::Forget => {
+                    tracing::debug!(stack, "deleting the history of a removed stack");
                     self.forget_project(stack).await?;
                     let forget = DEPLOYS.named(stack).put(None, Some(index))?;
                     return Ok(self.store.write(forget).await.map(drop)?);

@@ -195,7 +195,10 @@ impl Deploys {
         if copies.is_empty() {
             return None;
         }
-        let nodes = self.engine.list_nodes(Filter::ALL).await.ok()?;
+        let listed = self.engine.list_nodes(Filter::ALL).await;
+        let nodes = listed
+            .inspect_err(|error| tracing::debug!(%error, "a run cannot use its image's copy"))
+            .ok()?;
         let copy = copies.for_service(spec, &nodes)?;
         let objections = inventory::probe(&self.store, std::slice::from_ref(&copy), |_| true).await;
         let nodes = nodes.into();

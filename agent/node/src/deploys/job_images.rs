@@ -70,6 +70,7 @@ impl Deploys {
             .engine
             .list_nodes(Filter::ALL)
             .await
+            .inspect_err(|error| tracing::debug!(%error, "cannot list the nodes for job images"))
             .unwrap_or_default();
         let state = self.store.state();
         // A run that starts from the cluster's copy needs no login.

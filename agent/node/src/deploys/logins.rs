@@ -25,7 +25,14 @@ impl Deploys {
     /// The login for the runs of a scheduled job.
     pub(crate) async fn job_login(&self, template: &Value) -> Option<String> {
         let stack = template["Labels"][STACK_LABEL].as_str()?;
-        let (logins, _) = self.logins(stack).await.ok()?;
+        let found = self.logins(stack).await.inspect_err(|error| {
+            tracing::debug!(
+                stack,
+                error = error.redacted(),
+                "cannot read the registry logins, so a run gets none"
+            );
+        });
+        let (logins, _) = found.ok()?;
         logins.get(template).map(str::to_owned)
     }
 

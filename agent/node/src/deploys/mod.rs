@@ -111,6 +111,16 @@ fn describe_other_variables(stack: &str, has_used_none: bool) -> String {
 }
 
 impl DeployError {
+    /// Describes the error for the log, without the texts that may quote a specification or a variable.
+    fn redacted(&self) -> String {
+        match self {
+            Self::Engine(error) => error.redacted(),
+            Self::Invalid(_) => "the deploy is invalid".to_owned(),
+            Self::Refused(_) => "a deployer token may not do this".to_owned(),
+            error => error.to_string(),
+        }
+    }
+
     /// Whether the deploy has certainly not started, and clients do not repeat their request.
     fn is_refusal(&self) -> bool {
         match self {
@@ -235,6 +245,12 @@ impl Deploys {
         };
         let history = DEPLOYS.named(&content.stack.name);
         self.store.update(history, add).await?;
+        tracing::info!(
+            stack = content.stack.name,
+            deploy = deploy.number,
+            rollback_to = plan.back_to,
+            "accepted a deploy"
+        );
         Ok(deploy.number)
     }
 
@@ -272,10 +288,14 @@ impl Deploys {
 
     /// Reads a deploy's content from this server's disk, or fetches it from another server.
     pub async fn content(&self, deploy: &Deploy) -> Result<Content, ContentError> {
+        // Many callers continue without the content.
+        let log = |error: &ContentError| {
+            tracing::debug!(deploy = deploy.number, digest = deploy.content, %error, "cannot read a stack definition");
+        };
         if !self.stored.has(&deploy.content) {
-            self.keep(deploy).await?;
+            self.keep(deploy).await.inspect_err(log)?;
         }
-        let mut content = Content::open(&self.stored, &deploy.content)?;
+        let mut content = Content::open(&self.stored, &deploy.content).inspect_err(log)?;
         let Content { stack, options } = &mut content;
         // Version 0.5.0 does not record the author. Its rollbacks and changes of variables repeat earlier templates.
         let is_original = deploy.back_to.is_none() && !options.changes_only_variables(stack);

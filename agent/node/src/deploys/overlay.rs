@@ -22,6 +22,10 @@ pub(super) async fn defaults(store: &Store, node: NodeId) -> Result<OverlayDefau
 async fn reported_mtu(store: &Store) -> Option<u32> {
     match store.leader().ok()?.ask(Question::Status).await {
         Ok(Answer::Status(status)) => smallest_mtu(status.leases.iter().map(|lease| &lease.report)),
-        _ => None,
+        Ok(_) => None,
+        Err(error) => {
+            tracing::debug!(%error, "cannot read the MTUs of the nodes, so only this node's is used");
+            None
+        }
     }
 }

@@ -218,7 +218,15 @@ impl Deploys {
         // A stack whose definition was lost must still be deployable.
         match self.deployed_stack(stack).await {
             Ok(Some(deployed)) => self.undone_jobs(&deployed, &self.observe(stack).await?),
-            Ok(None) | Err(_) => Ok(BTreeMap::new()),
+            Ok(None) => Ok(BTreeMap::new()),
+            Err(error) => {
+                tracing::debug!(
+                    stack,
+                    error = error.redacted(),
+                    "cannot read the deployed stack, so no job is repeated"
+                );
+                Ok(BTreeMap::new())
+            }
         }
     }
 

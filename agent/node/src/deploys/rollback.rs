@@ -38,7 +38,13 @@ impl Deploys {
             Err(error) => return self.hand_over(stack, failed, &error).await,
         };
         let decline = |verdict: &mut Verdict| verdict.declined = Some(declined.clone());
-        self.change_verdict(failed, decline).await
+        self.change_verdict(failed, decline).await?;
+        tracing::info!(
+            stack,
+            deploy = failed.number,
+            "a failed deploy is not rolled back: `swarmer stack history {stack}` shows why"
+        );
+        Ok(())
     }
 
     /// Returns the reason if the rollback is declined.

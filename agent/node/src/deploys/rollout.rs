@@ -83,6 +83,11 @@ impl Deploys {
         let is_late = clock::unix_millis() >= verdict.deadline;
         let failure = match error {
             DeployError::Engine(EngineError::Stopped) => {
+                tracing::debug!(
+                    stack,
+                    deploy = deploy.number,
+                    "cannot confirm that this server still executes the deploy"
+                );
                 // Without a leader, this server cannot know whether it is still the executor.
                 tokio::time::sleep(POLL).await;
                 return Ok(None);
@@ -123,6 +128,12 @@ impl Deploys {
         if is_at_start {
             Box::pin(self.check_sites_before(deploy, verdict, &content)).await?;
         }
+        tracing::debug!(
+            stack = content.stack.name,
+            deploy = deploy.number,
+            is_resumed = !is_at_start,
+            "executing a deploy"
+        );
         let mut rollout = Rollout::new(goal, verdict.deadline);
         if !applied.is_empty() {
             let differing = self.engine.differing_services(&content.stack).await?;
@@ -181,6 +192,12 @@ impl Deploys {
                 for service in &services {
                     rollout.applied(service);
                 }
+                tracing::info!(
+                    stack = stack.name,
+                    deploy = deploy.number,
+                    ?services,
+                    "applied services of a deploy"
+                );
                 self.add_events(deploy, &services, is_last).await;
             }
             RolloutStep::Finish(service)
@@ -317,7 +334,13 @@ impl Deploys {
 
     /// The exit may also be a server's mistake, so the operator is told about it.
     async fn finish(&self, deploy: &Deploy, service: &Value) -> Result<(), DeployError> {
-        self.engine.finish_service(service).await?;
+        if self.engine.finish_service(service).await? {
+            tracing::info!(
+                service = string(&service["Spec"]["Name"]),
+                deploy = deploy.number,
+                "marked a service as finished, because it exited with code 0"
+            );
+        }
         tokio::time::sleep(SLOW_POLL).await;
         let warnings = [format!(
             "{} has exited with code 0, so it counts as finished and is not restarted. If it must keep running, give it `restart: always`",
@@ -368,11 +391,27 @@ impl Deploys {
         deploy: &Deploy,
         error: &DeployError,
     ) -> Result<(), DeployError> {
+        tracing::debug!(
+            stack,
+            deploy = deploy.number,
+            error = error.redacted(),
+            "a step of a deploy failed, and will be tried again"
+        );
         self.report_waiting(deploy, &[error.to_string()]).await?;
         tokio::time::sleep(BEFORE_HAND_OVER).await;
         let next = Executors::of(self.store.state().members()).after(self.node);
         let name = |deploy: &mut Deploy| deploy.carrier = next;
-        self.change_row(stack, deploy.number, name).await
+        self.change_row(stack, deploy.number, name).await?;
+        if next != self.node {
+            let node = self.store.state().name_of(next);
+            tracing::info!(
+                stack,
+                deploy = deploy.number,
+                node,
+                "handed a deploy over to another server"
+            );
+        }
+        Ok(())
     }
 
     async fn add_events(&self, deploy: &Deploy, written: &BTreeSet<String>, is_last: bool) {

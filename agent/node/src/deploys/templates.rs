@@ -124,17 +124,25 @@ impl Deploys {
             return false;
         }
         let stack = &content.stack;
-        let Ok(Some(mut old)) = self.deployed_stack(&stack.name).await else {
+        let log = |error: &DeployError| {
+            tracing::debug!(
+                stack = stack.name,
+                error = error.redacted(),
+                "cannot compare the environment templates, so they count as changed"
+            );
+        };
+        let Ok(Some(mut old)) = self.deployed_stack(&stack.name).await.inspect_err(log) else {
             return true;
         };
         if old.template_author == TemplateAuthor::Unknown {
-            let Ok(cluster) = self.survey_for(&[&old]).await else {
+            let Ok(cluster) = self.survey_for(&[&old]).await.inspect_err(log) else {
                 return true;
             };
             let policy = Policy::new(&stack.name, &cluster);
             if self
                 .secure_templates(&mut old, &policy, u64::MAX)
                 .await
+                .inspect_err(log)
                 .is_err()
             {
                 return true;

@@ -102,6 +102,7 @@ impl Deploys {
             }
         })
         .await?;
+        log_result(stack, deploy.number, &result);
         if let Err(failure) = result {
             // Everybody may read events, and the reason can quote a command line.
             let event = NewEvent {
@@ -150,7 +151,12 @@ impl Deploys {
 
     pub(crate) async fn last_lines(&self, task: &str) -> Option<Vec<String>> {
         let read = self.engine.task_log(task, "", LOG_LINES);
-        let mut lines = tokio::time::timeout(LOG_TIMEOUT, read).await.ok()?.ok()?;
+        let mut lines = tokio::time::timeout(LOG_TIMEOUT, read)
+            .await
+            .inspect_err(|_| tracing::debug!(task, "reading a task's log timed out"))
+            .ok()?
+            .inspect_err(|error| tracing::debug!(task, %error, "cannot read a task's log"))
+            .ok()?;
         // For a task without a container, Docker sends its own error as a line without a timestamp.
         lines.retain(|line| line.time.starts_with(|c: char| c.is_ascii_digit()));
         // Docker may deliver standard output and standard error out of order.
@@ -184,5 +190,19 @@ impl Deploys {
             self.store.write(deletion).await?;
         }
         Ok(())
+    }
+}
+
+/// Leaves out the reason of a failure, because it can quote a command line.
+fn log_result(stack: &str, deploy: u64, result: &Result<(), Failure>) {
+    match result {
+        Ok(()) => tracing::info!(stack, deploy, "a deploy succeeded"),
+        Err(failure) => tracing::info!(
+            stack,
+            deploy,
+            service = failure.service.as_deref(),
+            timed_out = failure.timed_out,
+            "a deploy failed: `swarmer stack history {stack}` shows the reason"
+        ),
     }
 }

@@ -161,6 +161,15 @@ impl EngineError {
         self.mentions("docker swarm init")
     }
 
+    /// Describes the error for the log, without Docker's message, which may quote a specification.
+    pub(crate) fn redacted(&self) -> String {
+        match self {
+            Self::Api { act, status, .. } => format!("`{act}` was refused with status {status}"),
+            Self::Unparsable { act, .. } => format!("cannot parse Docker's response to `{act}`"),
+            error => error.to_string(),
+        }
+    }
+
     /// Docker's own words, if it has answered.
     pub(crate) fn reason(self) -> String {
         match self {
@@ -263,6 +272,13 @@ mod tests {
         for text in [error.to_string(), error.reason()] {
             assert!(text.contains("not a Swarm manager yet") && !text.contains("swarm init"));
         }
+    }
+
+    #[test]
+    fn a_redacted_error_omits_dockers_message() {
+        let error = EngineError::refused("service update", "invalid variable PASSWORD=secret");
+        let wanted = "`service update` was refused with status 400";
+        assert_eq!(error.redacted(), wanted);
     }
 
     #[test]

@@ -110,6 +110,7 @@ impl LocalEngine {
                 return Ok(true);
             }
         }
+        tracing::debug!(service, "did not write the second update of a failover");
         Ok(false)
     }
 

@@ -227,10 +227,12 @@ impl LocalEngine {
         let ids: BTreeSet<String> = attached.map(|network| text(&network["Target"])).collect();
         for id in ids {
             let path = format!("/networks/{}?scope=swarm", escape_path(&id));
-            if !names.contains_key(&id)
-                && let Ok(network) = self.get("network inspect", &path).await
-            {
-                names.insert(id, text(&network["Name"]));
+            if names.contains_key(&id) {
+                continue;
+            }
+            match self.get("network inspect", &path).await {
+                Ok(network) => _ = names.insert(id, text(&network["Name"])),
+                Err(error) => tracing::debug!(network = id, %error, "cannot read a network's name"),
             }
         }
         names

@@ -117,6 +117,11 @@ pub async fn install(
     installed.save(disk.root())?;
     installer.write_credentials()?;
     disk.remove(RESTORING)?;
+    tracing::info!(
+        cluster = installed.cluster,
+        node = installed.node,
+        "restored the cluster's state"
+    );
     Ok(installed)
 }
 
@@ -160,6 +165,7 @@ impl Installer<'_> {
         for repository in download.volumes.external.values() {
             repository.take_over(owner).await?;
         }
+        tracing::info!(?cluster, "took over the backup repositories");
         Ok(recovery)
     }
 
@@ -203,6 +209,7 @@ impl Installer<'_> {
             replaces_keys: self.download.replaces_keys(),
         };
         let (record, stopped) = recovery.run().await?;
+        tracing::info!(node = %self.node.name, stopped_services = stopped.len(), "recovered the Swarm from its snapshot");
         self.disk.write_versioned(MEMORY, MEMORY_VERSION, &record)?;
         let mut with_host_access = Vec::new();
         if self.download.replaces_keys() {

@@ -60,7 +60,8 @@ impl SwarmRecovery<'_> {
         let begun = clock::unix_millis();
         let mut started = self.start(&engine, &root).await;
         for _ in 1..ATTEMPTS {
-            if started.is_err() {
+            if let Err(error) = &started {
+                tracing::debug!(%error, "cannot recover the Swarm; trying again");
                 started = self.start(&engine, &root).await;
             }
         }

@@ -37,6 +37,7 @@ pub(super) async fn verify(
         let repository = backups.external.get(name).unwrap_or(offsite);
         let read = repository.read_all(&part.snapshot).await;
         read.map_err(|error| refusal(name, &error))?;
+        tracing::info!(volume = name, "verified a volume's backup");
     }
     Ok(())
 }

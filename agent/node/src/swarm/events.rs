@@ -56,12 +56,14 @@ pub(super) fn event(
     }
 }
 
+/// The name of the Swarm node with the ID `engine`, or that ID if the node is not recorded.
+pub(super) fn node_name(records: &Records, engine: &str) -> String {
+    let mut nodes = records.nodes.iter().flat_map(|at| at.value.nodes.values());
+    let node = nodes.find(|node| node.swarm == engine);
+    node.map_or(engine, |node| &node.name).to_owned()
+}
+
 fn failover_event(step: &SwarmStep, records: &Records, state: &State) -> Option<NewEvent> {
-    let name_of = |engine: &str| {
-        let mut nodes = records.nodes.iter().flat_map(|at| at.value.nodes.values());
-        let node = nodes.find(|node| node.swarm == engine);
-        node.map_or(engine, |node| &node.name).to_owned()
-    };
     let event = |service: &str, what: String, seen: String, node: Option<&str>| NewEvent {
         subject: Subject::Service(service.to_owned()),
         what: format!("{service} {what}"),
@@ -71,7 +73,7 @@ fn failover_event(step: &SwarmStep, records: &Records, state: &State) -> Option<
     let change = match step {
         SwarmStep::SetTemporaryReplicas(change) => change,
         SwarmStep::DeclineFailover(declined) => {
-            let node = name_of(&declined.node);
+            let node = node_name(records, &declined.node);
             let what = format!("gets no temporary replicas for its tasks on {node}");
             let seen = declined.reason.to_string();
             return Some(event(&declined.name, what, seen, Some(&node)));
@@ -86,7 +88,7 @@ fn failover_event(step: &SwarmStep, records: &Records, state: &State) -> Option<
     };
     let seen = match &change.reason {
         FailoverReason::NodeUnreachable(node) => {
-            let node = name_of(node);
+            let node = node_name(records, node);
             let seen =
                 format!("the agent, the Docker Engine and the proxy on {node} do not answer");
             return Some(event(&change.name, what, seen, Some(&node)));

@@ -93,8 +93,16 @@ impl Observer {
         if is_recent && candidates.all(|service| is_known(&service.image_key)) {
             return Vec::new();
         }
-        let Ok(Ok(status)) = tokio::time::timeout(REPORTS_TIMEOUT, revive::ask(store)).await else {
-            return Vec::new();
+        let status = match tokio::time::timeout(REPORTS_TIMEOUT, revive::ask(store)).await {
+            Ok(Ok(status)) => status,
+            Ok(Err(error)) => {
+                tracing::debug!(%error, "failover cannot read the nodes' volume reports");
+                return Vec::new();
+            }
+            Err(_) => {
+                tracing::debug!("failover cannot read the nodes' volume reports in time");
+                return Vec::new();
+            }
         };
         self.reports_read = Some(now);
         let leases = status.leases.iter();

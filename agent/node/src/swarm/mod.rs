@@ -197,6 +197,7 @@ impl SwarmLoop {
                 return Ok(Next::After(Duration::from_millis(50)));
             }
             if let Some(event) = event {
+                tracing::info!(reason = event.seen, "{}", event.what);
                 self.store.add_event(Requester::Agent, event).await;
             }
         }

@@ -4,12 +4,13 @@ use swarmer_core::model::Op;
 use swarmer_core::state::Record;
 use swarmer_core::state::epoch::first_index;
 use swarmer_plan::swarm::{
-    CHANGING, CLUSTER, COPY, FAILOVERS, INTENT, Indexed, Intent, LocalRecord, MANAGERS, NODES,
-    PAUSED, REVIVAL, Records, SERVICES, STOPPING, Source, SwarmStep, TOKENS,
+    CHANGING, CLUSTER, COPY, FAILOVERS, FailoverReason, INTENT, Indexed, Intent, LocalRecord,
+    MANAGERS, NODES, PAUSED, REVIVAL, Records, SERVICES, STOPPING, Source, SwarmStep, TOKENS,
 };
 use swarmer_runtime::task::Chain;
 
 use super::copies::{restore, snapshot};
+use super::events::node_name;
 use super::{MEMORY, MEMORY_VERSION, SwarmLoop, WorkError};
 use crate::docker::{EngineError, NodeChange};
 use crate::firewall::isolation;
@@ -83,12 +84,25 @@ impl SwarmLoop {
             SwarmStep::Leave { force } => engine.leave(force).await?,
             SwarmStep::Promote(node) => engine.change(&node, NodeChange::Promote).await?,
             SwarmStep::Demote(node) => self.demote(&node).await?,
-            SwarmStep::Drain(node) => engine.change(&node, NodeChange::Drain).await?,
-            SwarmStep::Pause(node) => engine.change(&node, NodeChange::Pause).await?,
-            SwarmStep::Activate(node) => self.activate(node).await?,
+            SwarmStep::Drain(node) => self.change_node(&node, NodeChange::Drain, records).await?,
+            SwarmStep::Pause(node) => self.change_node(&node, NodeChange::Pause, records).await?,
+            SwarmStep::Activate(node) => self.activate(node, records).await?,
             SwarmStep::Remove(node) => engine.change(&node, NodeChange::Remove).await?,
             SwarmStep::SetTemporaryReplicas(new) => {
-                return Ok(engine.set_temporary_replicas(&new).await?);
+                let is_written = engine.set_temporary_replicas(&new).await?;
+                if !is_written {
+                    tracing::debug!(
+                        service = new.name,
+                        "the service has changed, so its failover is planned again"
+                    );
+                } else if new.reason == FailoverReason::Surplus {
+                    // The other reasons are logged with their events.
+                    tracing::info!(
+                        service = new.name,
+                        "repeated a scale-down that Swarm had dropped"
+                    );
+                }
+                return Ok(is_written);
             }
             SwarmStep::DeclineFailover(_) => {}
         }
@@ -106,13 +120,26 @@ impl SwarmLoop {
 
     /// A node whose volumes cannot be checked stays paused, and the next round tries again. That is no error, because
     /// the steps for other nodes must still run.
-    async fn activate(&self, node: String) -> Result<(), WorkError> {
+    async fn activate(&self, node: String, records: &Records) -> Result<(), WorkError> {
         if let Some(server) = &self.server
             && !(server.before_activation)(node.clone()).await
         {
             return Ok(());
         }
-        Ok(self.engine.change(&node, NodeChange::Activate).await?)
+        self.change_node(&node, NodeChange::Activate, records).await
+    }
+
+    /// Makes and logs a change for which there is no event.
+    async fn change_node(
+        &self,
+        id: &str,
+        change: NodeChange,
+        records: &Records,
+    ) -> Result<(), WorkError> {
+        self.engine.change(id, change).await?;
+        let node = node_name(records, id);
+        tracing::info!(node, ?change, "changed the availability of a Swarm node");
+        Ok(())
     }
 
     /// A full disk does not prevent the recovery, which usually needs no snapshot.

@@ -127,6 +127,7 @@ impl LocalEngine {
             let path = format!("{}/create", kind.path());
             let made = self.post("config create", &path, &spec).await?;
             place.id = Some(text(&made["ID"]));
+            tracing::info!(name = place.name, "created a config or secret");
         }
         Ok(())
     }
@@ -150,8 +151,11 @@ impl LocalEngine {
             for (_, old) in versions {
                 let path = format!("{}/{}", kind.path(), text(&old["ID"]));
                 match self.ask("config rm", Request::delete(&path)).await {
+                    Ok(_) => tracing::info!(stack, name, "removed an old config or secret"),
                     // A service has it.
-                    Ok(_) | Err(EngineError::Api { .. }) => {}
+                    Err(error @ EngineError::Api { .. }) => {
+                        tracing::debug!(stack, name, %error, "an old config or secret is kept");
+                    }
                     Err(error) => return Err(error),
                 }
             }

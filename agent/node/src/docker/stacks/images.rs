@@ -106,7 +106,10 @@ impl LocalEngine {
             match self.get("image inspect", &path).await {
                 Ok(found) => answers.insert(image, Some(declared_volumes(&found["Config"]))),
                 Err(EngineError::Api { status: 404, .. }) => answers.insert(image, None),
-                Err(_) => continue,
+                Err(error) => {
+                    tracing::debug!(image, %error, "cannot inspect an image");
+                    continue;
+                }
             };
         }
         answers

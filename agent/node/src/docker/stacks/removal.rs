@@ -48,6 +48,7 @@ impl LocalEngine {
                 let own = one["Spec"]["Name"]
                     .as_str()
                     .or_else(|| one["Name"].as_str());
+                tracing::info!(stack = name, kind, name = own, "removed a stack's object");
                 removed.push(own.unwrap_or_default().to_owned());
             }
         }

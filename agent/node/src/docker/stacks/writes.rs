@@ -110,7 +110,11 @@ impl LocalEngine {
         options.may_write().await?;
         let path = format!("/services/{}", escape_path(string(&service["ID"])));
         match self.ask("service rm", Request::delete(&path)).await {
-            Ok(_) | Err(EngineError::Api { status: 404, .. }) => {}
+            Ok(_) => tracing::info!(
+                service = string(&service["Spec"]["Name"]),
+                "removed a service"
+            ),
+            Err(EngineError::Api { status: 404, .. }) => {}
             Err(error) => return Err(error),
         }
         // A renamed database must not start on the volume while its former container still writes to it.
@@ -159,10 +163,15 @@ impl LocalEngine {
     /// Docker refuses if a container is attached. A node still lists a removed network while its containers stop.
     async fn remove_unused_network(&self, network: &Value) -> Result<(), EngineError> {
         let path = format!("/networks/{}", escape_path(string(&network["Id"])));
+        let name = string(&network["Name"]);
         match self.ask("network rm", Request::delete(&path)).await {
-            Err(error) if error.is_not_found() || error.has_active_endpoints() => Ok(()),
-            result => result.map(drop),
+            Ok(_) => tracing::info!(network = name, "removed a network to create it again"),
+            Err(error) if error.is_not_found() || error.has_active_endpoints() => {
+                tracing::debug!(network = name, %error, "cannot remove a network");
+            }
+            Err(error) => return Err(error),
         }
+        Ok(())
     }
 
     async fn make_network(
@@ -175,10 +184,12 @@ impl LocalEngine {
         spec["Name"] = json!(name);
         options.context.overlay.apply(&mut spec);
         match self.post("network create", "/networks/create", &spec).await {
+            Ok(_) => tracing::info!(stack = stack.name, network = name, "created a network"),
             // Another deploy has just created the network, or it is being removed.
-            Ok(_) | Err(EngineError::Api { status: 409, .. }) => Ok(()),
-            Err(error) => Err(error),
+            Err(EngineError::Api { status: 409, .. }) => {}
+            Err(error) => return Err(error),
         }
+        Ok(())
     }
 
     async fn write_service(
@@ -242,7 +253,14 @@ impl LocalEngine {
             login,
             ..Request::json("POST", &path, &spec)
         };
-        self.send_service(act, request, stack, options).await
+        self.send_service(act, request, stack, options).await?;
+        tracing::info!(
+            stack = stack.name,
+            service = name,
+            action = act,
+            "wrote a service to the Swarm"
+        );
+        Ok(())
     }
 
     /// Retries while a port or network that this or the last deploy has released is not free yet.

@@ -51,7 +51,9 @@ impl Work {
         let finished =
             |state: &mut BackupState| state.interrupted.retain(|other| Some(&**other) != host);
         // After a failure the next job merely looks for locks.
-        let _ = self.change_state(name, finished).await;
+        if let Err(error) = self.change_state(name, finished).await {
+            tracing::debug!(volume = name, %error, "cannot record that a backup has left no lock");
+        }
     }
 
     /// restic cannot store a backup if the previous snapshot is damaged, so a failure is a reason to verify.

@@ -102,6 +102,7 @@ impl Work {
             // A container may have mounted the directory just before it was taken away.
             self.wait_for_tasks(owner).await?;
         }
+        tracing::info!(volumes = self.names(), "stopped the services of volumes");
         Ok(())
     }
 
@@ -137,6 +138,7 @@ impl Work {
             return Ok(());
         }
         let mut locks = Vec::new();
+        let mut unlabelled = Vec::new();
         for name in self.volumes.keys() {
             let mut owner = self.link_owner(name).await?;
             let node = self.node_now(&owner).await?;
@@ -145,6 +147,9 @@ impl Work {
                 self.wait_for_tasks(&mut owner).await?;
             }
             owner.directory::<()>(DirectoryCommand::Release).await?;
+            if !node.has_label(name) {
+                unlabelled.push((name.clone(), owner.name.clone()));
+            }
             locks.push(owner);
         }
         self.reject_lost_tasks().await?;
@@ -154,6 +159,13 @@ impl Work {
         };
         // If Docker refuses to update one service, the others must still start.
         in_sequence(|| self.label(OwnerLabel::Set)).await?;
+        for (volume, node) in unlabelled {
+            tracing::info!(
+                volume,
+                node,
+                "labelled a volume's node, so that its services can start"
+            );
+        }
         replaced?;
         self.commit(|_, volume| volume.stopped = false).await
     }

@@ -59,6 +59,13 @@ impl Work {
     /// A backup is made at the same moment as those of the `companions`, each of which has its backup server.
     pub(super) async fn run(mut self, job: Job, mut companions: Vec<(Self, NodeId)>) {
         let kind = job.kind();
+        // Backups also run on an idle cluster, and `start_services` logs a label that was missing.
+        let is_routine = matches!(job, Job::Backup { .. } | Job::Label);
+        if !is_routine {
+            let state = self.context.store.state();
+            let node = job.destination().map(|node| state.name_of(node));
+            tracing::info!(volumes = self.names(), node, ?job, "starting a volume job");
+        }
         let done = match job {
             Job::Adopt(name, node) => self.adopt(&name, node).await,
             Job::Label => self.start_services().await,
@@ -79,6 +86,9 @@ impl Work {
             Job::Unreplicate => self.unreplicate(false).await,
             Job::AcceptRollback => self.accept_rollback().await,
         };
+        if !is_routine && done.is_ok() {
+            tracing::info!(volumes = self.names(), ?kind, "a volume job succeeded");
+        }
         self.end(kind, done).await;
     }
 
@@ -196,6 +206,9 @@ impl Work {
         let all = self.context.engine.services_with_volumes(|_| false).await;
         let is_user =
             |one: &ServiceVolumes| self.volumes.keys().any(|name| one.mounts.contains(name));
+        let all = all.inspect_err(|error| {
+            tracing::debug!(volumes = self.names(), %error, "cannot find the service for a volume's event");
+        });
         all.ok()?.into_iter().find(is_user).map(|one| one.name)
     }
 

@@ -216,7 +216,10 @@ impl Work {
                     .directory::<bool>(DirectoryCommand::IsUnwritten)
                     .await
             };
-            if !answer.await.unwrap_or(false) {
+            let answer = answer.await.inspect_err(|error| {
+                tracing::debug!(volume = name, %error, "assuming that the moved volume was written to");
+            });
+            if !answer.unwrap_or(false) {
                 return false;
             }
         }

@@ -19,7 +19,9 @@ use crate::volumes::pinning;
 async fn retire(owners: Vec<&mut Link>) {
     for owner in owners {
         let order = DirectoryCommand::SetAside { moved: true };
-        let _ = owner.directory::<Option<String>>(order).await;
+        if let Err(error) = owner.directory::<Option<String>>(order).await {
+            tracing::debug!(node = owner.name, %error, "cannot set aside the directory of a moved volume");
+        }
     }
 }
 
@@ -59,6 +61,10 @@ impl Work {
         let what = format!("volume {} moved from {old} to {new}", self.names());
         self.pull_images(&mut first.to).await?;
         catch_up_for_move(&mut transfers, urgent).await?;
+        tracing::info!(
+            volumes = self.names(),
+            "copied volumes ahead of the final pass"
+        );
         self.before_change(None).await?;
         let previous = self.volumes.clone();
         let running = match waits {
@@ -196,6 +202,14 @@ impl Work {
             }
         })
         .await?;
+        for transfer in &*transfers {
+            tracing::info!(
+                volume = transfer.volume,
+                node = transfer.to.name,
+                bytes = transfer.bytes,
+                "installed a volume's data on its node"
+            );
+        }
         self.wait_for_directories().await
     }
 }

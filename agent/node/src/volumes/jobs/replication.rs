@@ -34,6 +34,9 @@ impl Work {
         let mut chosen = Err(refused("no node can be the standby"));
         for &node in candidates {
             let checked = self.check_standby(node, &sizes, renew).await;
+            if let Err(error) = &checked {
+                tracing::debug!(volumes = self.names(), %node, %error, "a node cannot be the standby");
+            }
             // The reason of the best candidate is reported.
             if checked.is_ok() || Some(&node) == candidates.first() {
                 chosen = checked.map(|()| node);
@@ -43,6 +46,8 @@ impl Work {
             }
         }
         let standby = chosen?;
+        let node = self.context.store.state().name_of(standby);
+        tracing::info!(volumes = self.names(), node, "chose the standby");
         self.replace_standby(standby, renew).await?;
         if self.volumes.values().any(|one| one.active_pair().is_none()) {
             self.convert(standby, &sizes).await?;

@@ -42,6 +42,11 @@ impl Work {
                 .await?;
             let mut transfer = Transfer::begin(name, from, self.link(to, name).await?).await?;
             transfer.pass(false).await?;
+            tracing::info!(
+                volume = name,
+                node = transfer.to.name,
+                "copied a volume's backup to its node"
+            );
             self.pull_images(&mut transfer.to).await?;
             transfers.push(transfer);
         }
@@ -122,7 +127,9 @@ impl Work {
                 .owner
                 .as_ref()
                 .is_some_and(|home| self.is_alive(home.node))
-                && let Ok(mut owner) = self.link_owner(name).await
+                && let Ok(mut owner) = self.link_owner(name).await.inspect_err(|error| {
+                    tracing::debug!(volume = name, %error, "the restore continues without the volume's owner");
+                })
             {
                 self.check_users(&mut owner).await?;
                 owners.insert(name.clone(), owner);
@@ -150,7 +157,11 @@ impl Work {
             let is_kept = !self.is_alive(owner.node)
                 || match self.has_directory(name, owner).await {
                     Err(VolumeError::OldNode(_)) => false,
-                    answer => answer.unwrap_or(true),
+                    Err(error) => {
+                        tracing::debug!(volume = name, %error, "assuming that the owner still has the volume's directory");
+                        true
+                    }
+                    Ok(has_directory) => has_directory,
                 };
             point
                 .previous
@@ -243,6 +254,9 @@ impl Work {
                 let place = link
                     .directory(DirectoryCommand::SetAside { moved: false })
                     .await;
+                if let Err(error) = &place {
+                    tracing::debug!(volume = name, node = link.name, %error, "cannot set aside a restored directory");
+                }
                 replaced.push((name, link.name, place.unwrap_or_default()));
             }
         }

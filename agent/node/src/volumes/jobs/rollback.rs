@@ -54,10 +54,14 @@ impl Work {
         let volume = self.volumes.get(name)?;
         let mark = volume.owner.as_ref()?.mark;
         let recorded = volume.expected_counter().map_or(0, |one| one.number);
-        let mut owner = self.link_owner(name).await.ok()?;
+        let log = |error: &VolumeError| {
+            tracing::debug!(volume = name, %error, "the owner cannot count the backup");
+        };
+        let mut owner = self.link_owner(name).await.inspect_err(log).ok()?;
         let number = owner
             .directory(DirectoryCommand::CountBackup { mark, recorded })
             .await
+            .inspect_err(log)
             .ok()?;
         Some(BackupCounter { mark, number })
     }

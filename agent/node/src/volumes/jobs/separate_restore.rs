@@ -112,6 +112,11 @@ async fn replace(
 
 impl RestoreJob {
     async fn run(self, plan: Result<(RestorePlan, Environment)>) {
+        tracing::info!(
+            volume = self.request.volume,
+            name = self.name,
+            "starting a restore into a separate volume"
+        );
         let result = async { self.restore(plan?).await }.await;
         let progress = result.unwrap_or_else(|error| RestoreProgress::Failed {
             reason: Chain(&error).to_string(),

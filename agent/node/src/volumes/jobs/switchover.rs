@@ -61,6 +61,11 @@ impl Work {
         let now = clock::unix_millis();
         self.commit(|_, volume| volume.pair.iter_mut().for_each(|pair| pair.hand_over(now)))
             .await?;
+        tracing::info!(
+            volumes = self.names(),
+            from = old,
+            "asked the standby to take over"
+        );
         let has_ended = |pair: &Pair| !pair.is_handed_over(clock::unix_millis());
         self.wait_for_pairs("change roles", has_ended).await?;
         let new = self.context.store.state().name_of(to);
@@ -108,6 +113,11 @@ impl Work {
                 self.context.store.update(PAUSED, record).await?;
             }
             self.wait_for_rejection(id).await?;
+            tracing::info!(
+                volumes = self.names(),
+                node = node.name,
+                "made Swarm give up the tasks on an unreachable former owner"
+            );
         }
         Ok(())
     }

@@ -52,8 +52,10 @@ impl LocalEngine {
     pub async fn image_facts(&self, image: &str) -> Option<ImageFacts> {
         let [config, history] =
             ["json", "history"].map(|part| format!("/images/{}/{part}", escape_path(image)));
-        let found = self.get("image inspect", &config).await.ok()?;
-        let history = self.get("image history", &history).await;
+        let log = |error: &EngineError| tracing::debug!(image, %error, "cannot inspect an image");
+        let found = self.get("image inspect", &config).await;
+        let found = found.inspect_err(log).ok()?;
+        let history = self.get("image history", &history).await.inspect_err(log);
         Some(of_config(&found["Config"], &history.unwrap_or_default()))
     }
 

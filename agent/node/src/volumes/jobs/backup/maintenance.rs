@@ -69,7 +69,10 @@ impl Work {
             let earlier = state.health.check_failure.take();
             state.health.check_failure = why.clone().map(|why| failure(earlier.as_ref(), why));
         });
-        recorded.await.is_ok() && why.is_none()
+        let recorded = recorded.await.inspect_err(|error| {
+            tracing::debug!(volume = attempt.volume, %error, "cannot record the check of a backup repository");
+        });
+        recorded.is_ok() && why.is_none()
     }
 
     async fn check_and_repair(&mut self, attempt: Attempt<'_>) -> Result {
@@ -197,7 +200,10 @@ impl Work {
                 }
             }
         });
-        recorded.await.is_ok() && deleted.is_ok()
+        let recorded = recorded.await.inspect_err(|error| {
+            tracing::debug!(volume = attempt.volume, %error, "cannot record the deletion of expired backups");
+        });
+        recorded.is_ok() && deleted.is_ok()
     }
 
     /// Returns the time of the oldest backup that remains.

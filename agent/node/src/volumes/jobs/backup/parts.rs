@@ -21,7 +21,7 @@ use crate::volumes::jobs::transfer::{Transfer, are_still_unchanged, catch_up, li
 const SMALL_PARTS: usize = 3;
 const SMALL_BYTES: u64 = 100_000_000;
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 enum Step {
     /// Opens the repositories, and runs the pre-backup commands.
     Prepare,
@@ -150,6 +150,11 @@ impl Part {
         if self.failure.is_some() {
             return;
         }
+        tracing::debug!(
+            volumes = self.work.names(),
+            ?step,
+            "starting a step of a backup"
+        );
         let done = match step {
             Step::Prepare => self.prepare().await,
             Step::CopyLive => live_passes(&mut self.transfers).await.map(drop),

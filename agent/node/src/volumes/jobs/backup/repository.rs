@@ -70,7 +70,10 @@ impl Work {
             .ask_restic(attempt, ResticCommand::Unlock(interrupted))
             .await
         {
-            Err(VolumeError::OldBackupServer(_)) => return Ok((short, None)),
+            Err(error @ VolumeError::OldBackupServer(_)) => {
+                tracing::debug!(volume = attempt.volume, %error, "cannot remove the locks of interrupted backups");
+                return Ok((short, None));
+            }
             answer => answer?,
         };
         if had_any && answer.unlocked {
