@@ -104,7 +104,7 @@ impl Bench {
 
 /// Without a list everything is.
 fn is_in(list: Option<&str>, word: &str) -> bool {
-    list.is_none_or(|list| list.split(',').any(|one| one == word))
+    list.is_none_or(|list| list.split(',').any(|candidate| candidate == word))
 }
 
 struct Options {

@@ -52,7 +52,7 @@ impl ServiceLog {
     pub fn add(&mut self, more: Vec<LogLine>, lines: u64) {
         self.lines.extend(more);
         // The parts of a long line have the same time, and must stay in their order.
-        self.lines.sort_by(|one, other| one.time.cmp(&other.time));
+        self.lines.sort_by(|left, other| left.time.cmp(&other.time));
         let lines = usize::try_from(lines).unwrap_or(0);
         self.lines.drain(..self.lines.len().saturating_sub(lines));
     }

@@ -175,17 +175,21 @@ const CHECK_LEADER: &str = "Run `swarmer status` to see whether the cluster has 
 
 fn next_of(error: &ClientError) -> Option<&'static str> {
     match error {
-        ClientError::Unreachable(failed) if failed.iter().any(|one| one.denied) => {
+        ClientError::Unreachable(failed) if failed.iter().any(|failure| failure.denied) => {
             Some(OPERATORS_ONLY)
         }
         ClientError::Unreachable(failed)
-            if failed.iter().any(|one| one.why.contains("certificate")) =>
+            if failed
+                .iter()
+                .any(|failure| failure.why.contains("certificate")) =>
         {
             Some(
                 "A certificate has expired or belongs to another cluster. Run `swarmer login ADDRESS` to get new certificates.",
             )
         }
-        ClientError::Unreachable(failed) if failed.iter().any(|one| one.at.ends_with(":2376")) => {
+        ClientError::Unreachable(failed)
+            if failed.iter().any(|failure| failure.at.ends_with(":2376")) =>
+        {
             Some(
                 "Allow port 2376 from this machine, in the node's firewall and at your provider. If it is open, check the node with `swarmer status`.",
             )

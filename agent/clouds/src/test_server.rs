@@ -92,7 +92,10 @@ impl TestServer {
     /// How many requests had this method and target.
     pub(super) fn count(&self, line: &str) -> usize {
         let requests = self.requests();
-        requests.iter().filter(|one| one.line == line).count()
+        requests
+            .iter()
+            .filter(|request| request.line == line)
+            .count()
     }
 
     async fn serve(

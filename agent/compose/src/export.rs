@@ -196,7 +196,7 @@ impl Writer<'_> {
             (
                 "volumes",
                 items(&container["Mounts"])
-                    .map(|one| self.mount(one))
+                    .map(|mount| self.mount(mount))
                     .collect(),
             ),
             (

@@ -175,8 +175,8 @@ fn difference(text: &str, row: &Value) -> Option<String> {
     match (read(text), row.get("made")) {
         (Ok(ours), Some(theirs)) => {
             let (ours, theirs) = (made(&ours), made_by_docker(theirs));
-            let only = |one: &BTreeSet<String>, other| -> Vec<String> {
-                one.difference(other).cloned().collect()
+            let only = |left: &BTreeSet<String>, other| -> Vec<String> {
+                left.difference(other).cloned().collect()
             };
             let (more, less) = (only(&ours, &theirs), only(&theirs, &ours));
             (ours != theirs).then(|| format!("ours {more:?}, Docker's {less:?}"))

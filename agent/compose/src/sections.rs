@@ -315,7 +315,7 @@ impl<'a> Sections<'a> {
                 json!({ "Target": network.name, "Aliases": aliases, "DriverOpts": options }),
             ));
         }
-        attached.sort_by(|(one, _), (other, _)| one.cmp(other));
+        attached.sort_by(|(left, _), (other, _)| left.cmp(other));
         attached.into_iter().map(|(_, value)| value).collect()
     }
 
@@ -350,13 +350,13 @@ impl<'a> Sections<'a> {
                 ),
             }
         }
-        found.sort_by(|(one, _), (other, _)| one.cmp(other));
+        found.sort_by(|(left, _), (other, _)| left.cmp(other));
         found.into_iter().map(|(_, reference)| reference).collect()
     }
 
     pub(super) fn stack(&self, services: BTreeMap<String, Value>) -> Stack {
         let (mut networks, mut external) = (BTreeMap::new(), BTreeSet::new());
-        for network in self.networks.values().filter(|one| one.used.get()) {
+        for network in self.networks.values().filter(|network| network.used.get()) {
             match &network.spec {
                 Some(spec) => drop(networks.insert(network.name.clone(), spec.clone())),
                 None => drop(external.insert(network.name.clone())),
@@ -366,7 +366,7 @@ impl<'a> Sections<'a> {
         let files = |all: &BTreeMap<String, Named>| {
             let files = all
                 .values()
-                .filter_map(|one| Some((one.name.clone(), one.file.clone()?)));
+                .filter_map(|named| Some((named.name.clone(), named.file.clone()?)));
             files.collect()
         };
         Stack {

@@ -78,7 +78,7 @@ fn listing(root: &Path) -> BTreeMap<PathBuf, String> {
             open.extend(
                 fs::read_dir(&path)
                     .unwrap()
-                    .map(|one| name.join(one.unwrap().file_name())),
+                    .map(|entry| name.join(entry.unwrap().file_name())),
             );
             open.sort();
         }

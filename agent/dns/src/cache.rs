@@ -31,7 +31,8 @@ impl Cache {
     /// Caches the answer if it has only address records, whose order does not matter.
     pub(super) fn offer(&self, catalog: &Catalog, question: &[u8], answer: &Answer) {
         let mut records = answer.answers.iter();
-        if records.len() == 0 || !records.all(|one| matches!(one.data, Data::A(_) | Data::Aaaa(_)))
+        if records.len() == 0
+            || !records.all(|record| matches!(record.data, Data::A(_) | Data::Aaaa(_)))
         {
             return;
         }

@@ -32,9 +32,9 @@ fn name_servers(message: &Message, zone: &str) -> BTreeSet<String> {
         .answers
         .iter()
         .chain(&message.authorities)
-        .filter(|one| text(&one.name) == zone);
+        .filter(|record| text(&record.name) == zone);
     records
-        .filter_map(|one| match &one.data {
+        .filter_map(|record| match &record.data {
             RData::NS(server) => Some(text(&server.0)),
             _ => None,
         })
@@ -73,8 +73,8 @@ impl PublicDns {
         let answers = self
             .ask(server, &zone.name, RecordType::SOA)
             .await
-            .map(|one| one.answers);
-        answers.iter().flatten().any(|one| matches!(&one.data, RData::SOA(soa) if zone.name_servers.contains_key(&text(&soa.mname))))
+            .map(|response| response.answers);
+        answers.iter().flatten().any(|record| matches!(&record.data, RData::SOA(soa) if zone.name_servers.contains_key(&text(&soa.mname))))
     }
 
     async fn has_record(&self, name: &str, qtype: RecordType) -> bool {

@@ -58,7 +58,7 @@ impl WireName {
             && self
                 .labels()
                 .zip(labels)
-                .all(|(one, other)| one.eq_ignore_ascii_case(other))
+                .all(|(left, other)| left.eq_ignore_ascii_case(other))
     }
 }
 

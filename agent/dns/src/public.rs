@@ -78,7 +78,7 @@ impl Public {
             let network = IpNet::new(client, if client.is_ipv4() { 24 } else { 56 });
             let count = window
                 .by_network
-                .entry(network.map_or(client, |one| one.network()))
+                .entry(network.map_or(client, |network| network.network()))
                 .or_default();
             if *count < LIMITS.0 {
                 *count += 1;
@@ -138,7 +138,7 @@ impl View {
             Vec::from_iter(
                 self.addresses
                     .iter()
-                    .filter_map(|one| address_data(*one, qtype)),
+                    .filter_map(|address| address_data(*address, qtype)),
             )
         };
         let (ttl, mut found) = match (request.qtype, below) {

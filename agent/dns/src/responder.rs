@@ -316,7 +316,10 @@ impl Responder {
         let client = client.to_canonical();
         self.is_public
             || view.is_some_and(|view| {
-                !view.insiders.iter().any(|one| one.contains(&client))
+                !view
+                    .insiders
+                    .iter()
+                    .any(|network| network.contains(&client))
                     && !self.containers.contains(client)
             })
     }

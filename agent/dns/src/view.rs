@@ -159,7 +159,7 @@ impl DnsCatalog<'_> {
         let tagged = |instance: &Instance| {
             tag.is_none_or(|tag| {
                 let mut tags = instance.service.tags.iter();
-                tags.any(|one| one.eq_ignore_ascii_case(tag))
+                tags.any(|candidate| candidate.eq_ignore_ascii_case(tag))
             })
         };
         let mut found: Vec<_> = instances
@@ -199,7 +199,7 @@ impl DnsCatalog<'_> {
             .filter_map(|(instance, health)| self.srv_target(instance, *health, zone_names, asked))
             .collect();
         targets.sort_unstable();
-        targets.dedup_by(|one, other| one.target == other.target && one.port == other.port);
+        targets.dedup_by(|left, other| left.target == other.target && left.port == other.port);
         Some(targets)
     }
 

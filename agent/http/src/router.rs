@@ -8,9 +8,9 @@ use crate::consul::{catalog, health, kv, left_out, queries, register, session, t
 use crate::endpoint::{Endpoint, api};
 
 pub(crate) fn router(api: &Api, table: Vec<Endpoint>) -> Router {
-    let router = table
-        .into_iter()
-        .fold(Router::new(), |router, one| one.add_to(router, api));
+    let router = table.into_iter().fold(Router::new(), |router, endpoint| {
+        endpoint.add_to(router, api)
+    });
     router.fallback(missing)
 }
 

@@ -185,7 +185,10 @@ impl Round for Prober<'_> {
         let addresses = zone.as_ref().map(PublicZone::addresses).unwrap_or_default();
         self.health
             .update(join_all(addresses.iter().copied().map(probe)).await);
-        let members = state.members().map(|one| one.address).chain([node.address]);
+        let members = state
+            .members()
+            .map(|member| member.address)
+            .chain([node.address]);
         let (insiders, local) = (
             insiders(members, &firewall.allow, firewall.enabled),
             self.listen(&addresses),

@@ -123,7 +123,7 @@ pub fn histories(state: &State) -> impl Iterator<Item = (String, History)> {
 /// Everybody may read events, and commands, variables and labels can have passwords.
 #[must_use]
 pub fn changed(plan: &StackPlan) -> Vec<Changed> {
-    let is_written = |one: &&ServiceChanges| !matches!(one.act, Act::Keep | Act::Leave);
+    let is_written = |service: &&ServiceChanges| !matches!(service.act, Act::Keep | Act::Leave);
     let changed = plan.services.iter().filter(is_written).map(|service| {
         let keys = service.changes.iter().map(|change| {
             let key: Vec<&str> = change.key.iter().map(String::as_str).collect();
@@ -166,11 +166,11 @@ impl Deploy {
             Progress::Failed(why) => ("failed", Some(why.clone())),
             Progress::Replaced => ("replaced", None),
         };
-        let changes = self.changes.iter().map(|one| match one.act {
-            Act::Create => format!("{} is new", one.service),
-            Act::Remove => format!("{} is gone", one.service),
-            _ if one.keys.is_empty() => format!("{} runs again", one.service),
-            _ => format!("{}: {}", one.service, one.keys),
+        let changes = self.changes.iter().map(|change| match change.act {
+            Act::Create => format!("{} is new", change.service),
+            Act::Remove => format!("{} is gone", change.service),
+            _ if change.keys.is_empty() => format!("{} runs again", change.service),
+            _ => format!("{}: {}", change.service, change.keys),
         });
         DeploySummary {
             number: self.number,

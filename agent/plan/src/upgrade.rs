@@ -145,7 +145,7 @@ impl Readers {
 pub fn can_await_stops(state: &State) -> bool {
     state
         .members()
-        .all(|one| one.role != Role::Server || version_of(one) >= Version::new(0, 5, 0))
+        .all(|member| member.role != Role::Server || version_of(member) >= Version::new(0, 5, 0))
 }
 
 /// Whether this member answers the question of which containers still run.

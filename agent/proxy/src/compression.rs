@@ -109,7 +109,7 @@ fn tokens(headers: &HeaderMap, name: impl AsHeaderName) -> impl Iterator<Item = 
 }
 
 fn has_token(headers: &HeaderMap, name: impl AsHeaderName, token: &str) -> bool {
-    tokens(headers, name).any(|one| one.eq_ignore_ascii_case(token))
+    tokens(headers, name).any(|candidate| candidate.eq_ignore_ascii_case(token))
 }
 
 /// RFC 9110, 12.5.3: a weight of zero refuses a coding, and `*` stands for the codings that are not listed.

@@ -154,14 +154,18 @@ fn copy_identity(auth: &ForwardAuth, response: &HeaderMap, request: &mut HeaderM
 /// For CGI, PHP and WSGI, `Remote_User` and `Remote.User` are the same header as `Remote-User`.
 fn remove_all_spellings(headers: &mut HeaderMap, patterns: &[&str]) {
     let matches = |name: &str, pattern: &str| {
-        let is_same = |(one, other): (u8, u8)| {
-            one == other || !one.is_ascii_alphanumeric() && !other.is_ascii_alphanumeric()
+        let is_same = |(left, other): (u8, u8)| {
+            left == other || !left.is_ascii_alphanumeric() && !other.is_ascii_alphanumeric()
         };
         let fits =
             name.len() == pattern.len() || pattern.ends_with('-') && name.len() > pattern.len();
         fits && name.bytes().zip(pattern.bytes()).all(is_same)
     };
-    let is_listed = |name: &&HeaderName| patterns.iter().any(|one| matches(name.as_str(), one));
+    let is_listed = |name: &&HeaderName| {
+        patterns
+            .iter()
+            .any(|pattern| matches(name.as_str(), pattern))
+    };
     let listed: Vec<HeaderName> = headers.keys().filter(is_listed).cloned().collect();
     for name in listed {
         headers.remove(name);

@@ -17,7 +17,7 @@ pub(crate) fn is_https(headers: &HeaderMap) -> bool {
     let is_secure = |scheme: &str| {
         ["https", "wss"]
             .iter()
-            .any(|one| one.eq_ignore_ascii_case(scheme))
+            .any(|candidate| candidate.eq_ignore_ascii_case(scheme))
     };
     match (last(headers, "x-forwarded-proto"), forwarded) {
         (None, None) => last(headers, "cf-visitor") == Some(r#"{"scheme":"https"}"#),

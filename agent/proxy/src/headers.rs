@@ -411,7 +411,8 @@ mod tests {
             (&[1, 2], address(7)),
             (&[1, 2, 7], IpAddr::from([6, 6, 6, 6])),
         ] {
-            let is_trusted = |one: IpAddr| trusted.iter().any(|last| one == address(*last));
+            let is_trusted =
+                |candidate: IpAddr| trusted.iter().any(|last| candidate == address(*last));
             assert_eq!(
                 client(&headers, address(1), is_trusted),
                 found,

@@ -25,7 +25,9 @@ pub(crate) fn answer<B>(view: &RoutingTable, request: &Request<B>) -> Option<Rep
     // Many load balancers send no Host header, or the node's IP address.
     if let Ok(host) = headers::host(request.uri(), request.headers()) {
         let mut redirects = view.sites().iter().flat_map(|site| &site.redirects);
-        if find(view.sites(), &host, HEALTH_PATH).is_some() || redirects.any(|one| *one == host) {
+        if find(view.sites(), &host, HEALTH_PATH).is_some()
+            || redirects.any(|redirect| *redirect == host)
+        {
             return None;
         }
     }

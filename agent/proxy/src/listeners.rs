@@ -225,7 +225,12 @@ async fn client_address(
     peer: SocketAddr,
 ) -> Option<IpAddr> {
     let peer = peer.ip().to_canonical();
-    if !shared.now().trusted.iter().any(|one| one.contains(&peer)) {
+    if !shared
+        .now()
+        .trusted
+        .iter()
+        .any(|network| network.contains(&peer))
+    {
         return Some(peer);
     }
     let header = Box::pin(timeout(HEAD_TIMEOUT, proxy_protocol::client(stream)));

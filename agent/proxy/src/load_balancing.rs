@@ -101,7 +101,7 @@ impl Balancer {
     /// Records that a connection to the target has failed.
     pub(crate) fn skip(&self, target: Target) {
         let mut skipped = self.failed.1.lock();
-        skipped.retain(|(one, _)| *one != target);
+        skipped.retain(|(failed, _)| *failed != target);
         skipped.push((target, clock::now() + SKIP_FAILED));
         self.failed.0.store(true, Ordering::Relaxed);
     }
@@ -113,11 +113,11 @@ impl Balancer {
         let (mut skipped, now) = (self.failed.1.lock(), clock::now());
         skipped.retain(|(_, until)| *until > now);
         self.failed.0.store(!skipped.is_empty(), Ordering::Relaxed);
-        skipped.iter().any(|(one, _)| *one == target)
+        skipped.iter().any(|(failed, _)| *failed == target)
     }
 
     pub(crate) fn target(&self, id: TaskId) -> Option<Target> {
-        let found = self.tasks.iter().find(|(one, _)| *one == id);
+        let found = self.tasks.iter().find(|(task_id, _)| *task_id == id);
         found.map(|(_, target)| *target)
     }
 
@@ -159,7 +159,12 @@ mod tests {
             ..Balancer::default()
         };
         let chosen: Vec<Target> = (0..6).filter_map(|_| balancer.choose(None)).collect();
-        let count = |target| chosen.iter().filter(|one| **one == target).count();
+        let count = |target| {
+            chosen
+                .iter()
+                .filter(|candidate| **candidate == target)
+                .count()
+        };
         assert_eq!((count(here.1), count(there.1)), (2, 4));
         assert_eq!(balancer.starting_at(Some(there.1)), [there.1, here.1]);
         assert_eq!(balancer.local_tasks(), [address]);

@@ -189,7 +189,9 @@ async fn tunnel(shared: &Shared, request: Request<Incoming>) -> Reply {
         }
         None => {
             let balancer = view.balancer(&site.id);
-            balancer.map(|one| one.local_tasks()).unwrap_or_default()
+            balancer
+                .map(|balancer| balancer.local_tasks())
+                .unwrap_or_default()
         }
     };
     let mut last_error = "the task is being stopped".to_owned();

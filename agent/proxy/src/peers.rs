@@ -152,7 +152,10 @@ impl Peers {
             )
         };
         let mut connection = within_timeout(connection.lock()).await?;
-        if let Some((sender, _)) = connection.as_ref().filter(|(one, _)| !one.is_closed()) {
+        if let Some((sender, _)) = connection
+            .as_ref()
+            .filter(|(sender, _)| !sender.is_closed())
+        {
             return Ok(sender.clone());
         }
         let _permit = within_timeout(handshakes.acquire()).await?;

@@ -18,7 +18,11 @@ impl Web {
     /// client, and are not trusted just because the connection comes from a load balancer.
     pub(crate) async fn plain(&self, mut request: Request<Incoming>, peer: IpAddr) -> Reply {
         let view = self.shared.now();
-        let is_trusted = |address: IpAddr| view.trusted.iter().any(|one| one.contains(&address));
+        let is_trusted = |address: IpAddr| {
+            view.trusted
+                .iter()
+                .any(|network| network.contains(&address))
+        };
         if is_trusted(peer)
             && forwarded_proto::is_https(request.headers())
             && forwarded_proto::adopt_client(request.headers_mut(), peer, is_trusted)

@@ -224,7 +224,7 @@ impl RoutingTable {
 
     /// The tasks on all nodes that receive the site's requests. A task that is draining is not among them.
     pub(crate) fn tasks(&self, site: &str) -> &[(TaskId, Target)] {
-        self.balancer(site).map_or(&[], |one| &one.tasks)
+        self.balancer(site).map_or(&[], |balancer| &balancer.tasks)
     }
 
     pub(crate) fn offers(&self, site: &str, target: Target) -> bool {
@@ -232,7 +232,10 @@ impl RoutingTable {
     }
 
     pub(crate) fn task_id(&self, site: &str, target: Target) -> Option<TaskId> {
-        let found = self.tasks(site).iter().find(|(_, one)| *one == target);
+        let found = self
+            .tasks(site)
+            .iter()
+            .find(|(_, candidate)| *candidate == target);
         found.map(|(id, _)| *id)
     }
 

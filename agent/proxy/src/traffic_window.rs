@@ -34,8 +34,11 @@ pub(crate) struct TrafficWindow {
 /// Returns the failures and the successes.
 fn outcomes<'s>(samples: impl IntoIterator<Item = &'s Sample> + Clone) -> (u64, u64) {
     let sum = |count: fn(&Sample) -> u64| samples.clone().into_iter().map(count).sum::<u64>();
-    let waiting = sum(|one| one.unanswered).saturating_sub(sum(|one| one.late));
-    (sum(|one| one.errors) + waiting, sum(Sample::successes))
+    let waiting = sum(|sample| sample.unanswered).saturating_sub(sum(|sample| sample.late));
+    (
+        sum(|sample| sample.errors) + waiting,
+        sum(Sample::successes),
+    )
 }
 
 fn mostly_fail<'s>(samples: impl IntoIterator<Item = &'s Sample> + Clone) -> bool {

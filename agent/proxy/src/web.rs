@@ -48,7 +48,11 @@ impl Web {
         if let Some(reply) = health::answer(&view, &request) {
             return reply;
         }
-        let trusted = |address: IpAddr| view.trusted.iter().any(|one| one.contains(&address));
+        let trusted = |address: IpAddr| {
+            view.trusted
+                .iter()
+                .any(|network| network.contains(&address))
+        };
         let client = headers::client(request.headers(), peer, trusted);
         let entry = LogEntry::of(&request, client, 443);
         let answer = self.answer(&view, request, client, &entry).await;
@@ -234,7 +238,8 @@ fn refusal(site: &Site, client: IpAddr, is_agent: bool) -> Option<Reply> {
         let why = "the service is unavailable because its labels are invalid: run `swarmer proxy` for details";
         return Some(text(StatusCode::SERVICE_UNAVAILABLE, why));
     }
-    let is_allowed = site.allow.is_empty() || site.allow.iter().any(|one| one.contains(&client));
+    let is_allowed =
+        site.allow.is_empty() || site.allow.iter().any(|network| network.contains(&client));
     (!is_allowed && !is_agent).then(|| {
         text(
             StatusCode::FORBIDDEN,

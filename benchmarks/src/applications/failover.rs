@@ -77,11 +77,11 @@ fn power_cut(setup: &Setup, of_leader: bool) -> Result<Vec<Duration>> {
     let (leader, nodes) = (swarm::leader(setup.leader()?)?, setup.cluster.nodes());
     let victim = nodes
         .iter()
-        .find(|one| (one.name() == leader) == of_leader)
+        .find(|node| (node.name() == leader) == of_leader)
         .context("no server to cut")?;
     let visited = nodes
         .iter()
-        .find(|one| one.name() != victim.name())
+        .find(|node| node.name() != victim.name())
         .context("no other server")?;
     let allow = |node: &Node| {
         process::run(node.command("docker").args([
@@ -104,7 +104,7 @@ fn power_cut(setup: &Setup, of_leader: bool) -> Result<Vec<Duration>> {
         let visitors = STACKS.map(|(.., url)| scope.spawn(move || longest_wait(visited, url, cut)));
         visitors
             .into_iter()
-            .map(|one| one.join().map_err(|_| anyhow!("a visitor panicked"))?)
+            .map(|visitor| visitor.join().map_err(|_| anyhow!("a visitor panicked"))?)
             .collect()
     })
 }

@@ -155,10 +155,12 @@ impl Setup {
             leader.name()
         );
         let services = self.list("swarm/services/")?.into_iter();
-        let healthy = services.filter(|one| one["health"] == "healthy").count();
+        let healthy = services
+            .filter(|service| service["health"] == "healthy")
+            .count();
         ensure!(healthy == self.services, "{healthy} services are healthy");
         let volumes = self.list("volumes/")?.into_iter();
-        let pinned = volumes.filter(|one| one["home"] != "").count();
+        let pinned = volumes.filter(|volume| volume["home"] != "").count();
         ensure!(pinned == self.services / 2, "{pinned} volumes are pinned");
         self.run(&["status", "--check"]).map(drop)
     }
@@ -245,7 +247,7 @@ impl Setup {
                 let details = self.get(&format!("volumes/{name}"))?;
                 let backups = details["copies"].as_array().context("no backups")?.iter();
                 count += backups
-                    .filter(|one| (start..end).contains(&time(one)))
+                    .filter(|backup| (start..end).contains(&time(backup)))
                     .count();
             }
         }

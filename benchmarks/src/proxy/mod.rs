@@ -71,7 +71,7 @@ fn sample(setups: &[Setup], load: Load, protocol: Protocol, runs: u32) -> Result
 fn better_peer(line: &Figure) -> Option<Product> {
     let peers = [Product::Haproxy, Product::Nginx].into_iter();
     let medians = peers.filter_map(|peer| Some((peer, line.median(peer)?)));
-    let best = medians.min_by(|one, other| one.1.total_cmp(&other.1));
+    let best = medians.min_by(|left, other| left.1.total_cmp(&other.1));
     best.map(|(peer, _)| peer)
 }
 

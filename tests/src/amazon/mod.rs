@@ -162,7 +162,11 @@ impl Amazon {
 
     #[must_use]
     pub fn count(&self, call: &str) -> usize {
-        self.lock().calls.iter().filter(|one| *one == call).count()
+        self.lock()
+            .calls
+            .iter()
+            .filter(|recorded| *recorded == call)
+            .count()
     }
 
     fn lock(&self) -> MutexGuard<'_, Cloud> {
@@ -222,11 +226,11 @@ fn api_answer(cloud: &Mutex<Cloud>, request: &Request) -> Answer {
     let body = match action {
         "DescribeInstances" => {
             let all = cloud.instances.iter();
-            let some = all.filter(|(one, instance)| match id.as_str() {
+            let some = all.filter(|(instance_id, instance)| match id.as_str() {
                 "" => instance.tagged,
-                id => *one == id,
+                id => *instance_id == id,
             });
-            let items = some.map(|(id, one)| instance_item(id, &one.state, &one.address));
+            let items = some.map(|(id, instance)| instance_item(id, &instance.state, &instance.address));
             return Some((200, describe_instances(&items.collect::<String>())));
         }
         "DescribeAutoScalingInstances" => {

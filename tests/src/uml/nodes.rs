@@ -100,7 +100,7 @@ pub fn wait_for_swarm(guests: &[Guest]) -> Result<()> {
         let count = |text: &str| nodes.matches(text).count();
         let servers = guests
             .iter()
-            .filter(|one| one.name().starts_with('s'))
+            .filter(|guest| guest.name().starts_with('s'))
             .count();
         let counts = [
             r#""State":"ready""#,

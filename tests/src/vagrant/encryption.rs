@@ -51,7 +51,7 @@ fn probe(project: &Project, addresses: [&str; 3]) -> Result<Vec<usize>> {
         let probes = addresses.map(|address| scope.spawn(move || heard(address)));
         let probes = probes.into_iter();
         probes
-            .map(|one| one.join().map_err(|_| anyhow!("panicked"))?)
+            .map(|probe| probe.join().map_err(|_| anyhow!("panicked"))?)
             .collect()
     })
 }

@@ -67,10 +67,11 @@ impl fmt::Display for Timeline {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let machines = self.0.iter();
         let mut all: Vec<(f64, &str, &str)> = machines
-            .flat_map(|one| {
-                one.moments
+            .flat_map(|machine| {
+                machine
+                    .moments
                     .iter()
-                    .map(|(at, what)| (*at, &*one.name, *what))
+                    .map(|(at, what)| (*at, &*machine.name, *what))
             })
             .collect();
         all.sort_by(|a, b| a.0.total_cmp(&b.0));

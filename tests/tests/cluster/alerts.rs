@@ -42,15 +42,18 @@ pub(crate) fn receives(
         let mut all = target.received();
         let titles: Vec<String> = all
             .iter()
-            .map(|one| one.json["title"].to_string())
+            .map(|message| message.json["title"].to_string())
             .collect();
-        all.retain(|one| {
-            one.json["status"] == status && one.json["title"].to_string().contains(text)
+        all.retain(|message| {
+            message.json["status"] == status && message.json["title"].to_string().contains(text)
         });
         ensure!(!all.is_empty(), "{titles:?}");
         Ok(all)
     })?;
-    let ids: BTreeSet<String> = found.iter().map(|one| one.json["id"].to_string()).collect();
+    let ids: BTreeSet<String> = found
+        .iter()
+        .map(|message| message.json["id"].to_string())
+        .collect();
     ensure!(ids.len() == 1, "`{text}` arrived with the IDs {ids:?}");
     found.into_iter().next().context("no message")
 }
@@ -97,9 +100,9 @@ fn a1_a2_an_outage_and_a_lost_quorum_are_reported_in_time() -> Result<()> {
 
     phases.phase("the second server dies");
     set_health(survivor, "checkout", "passing")?;
-    let mut running = cluster.servers().filter(|one| one.is_running());
+    let mut running = cluster.servers().filter(|server| server.is_running());
     let second = running
-        .find(|one| one.name() != survivor.name())
+        .find(|server| server.name() != survivor.name())
         .context("no second server")?;
     second.kill()?;
     let lost = Instant::now();

@@ -68,7 +68,7 @@ fn a_cluster_shrinks_to_one_server() -> Result<()> {
     let (leader, follower) = (cluster.leader()?, cluster.follower()?);
     let last = cluster
         .servers()
-        .find(|one| ![leader.name(), follower.name()].contains(&one.name()))
+        .find(|server| ![leader.name(), follower.name()].contains(&server.name()))
         .unwrap();
     operate(leader, "members expect 1 --yes")?;
     for node in [follower, leader] {

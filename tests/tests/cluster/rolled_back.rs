@@ -35,7 +35,12 @@ fn roll_back(node: &Node) -> Result<()> {
 pub(super) fn directories_set_aside(node: &Node) -> Result<usize> {
     let entries = std::fs::read_dir(node.settings().data_dir)?.flatten();
     Ok(entries
-        .filter(|one| one.file_name().to_string_lossy().starts_with("raft-before"))
+        .filter(|entry| {
+            entry
+                .file_name()
+                .to_string_lossy()
+                .starts_with("raft-before")
+        })
         .count())
 }
 

@@ -235,7 +235,8 @@ fn t17_revoking_the_server_token_ends_its_login_and_keeps_the_operator_logged_in
                 .arg(files),
         )
     };
-    let said = |line: &str, files: &Path| swarmer(line, files).map(|one| process::printed(&one));
+    let said =
+        |line: &str, files: &Path| swarmer(line, files).map(|output| process::printed(&output));
     let log_in = |token: &str| -> Result<String> {
         let mut login = Command::new(binary::swarmer()?);
         login.args([

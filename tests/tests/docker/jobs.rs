@@ -58,7 +58,7 @@ pub(crate) fn history(node: &Node, job: &str) -> Result<Vec<Value>> {
 fn swarm_services(node: &Node) -> Result<Vec<String>> {
     let all = swarm::ask(node, "/services")?;
     let all = all.as_array().context("no list of services")?.iter();
-    let names = all.filter_map(|one| one["Spec"]["Name"].as_str());
+    let names = all.filter_map(|service| service["Spec"]["Name"].as_str());
     Ok(names.map(str::to_owned).collect())
 }
 
@@ -163,7 +163,7 @@ fn a_failure_is_reported_until_a_run_succeeds(cluster: &Cluster) -> Result<()> {
             let findings = status["findings"].as_array().context("no findings")?;
             let found = findings
                 .iter()
-                .any(|one| one["subject"] == "job shop_report");
+                .any(|finding| finding["subject"] == "job shop_report");
             ensure!(found == expected, "{findings:?}");
             Ok(())
         })

@@ -51,7 +51,7 @@ fn fix_for(cluster: &Cluster, node: &str, problem: &str) -> Result<String> {
         let all = findings(cluster)?;
         let found = all
             .iter()
-            .find(|one| one["subject"] == node && one["problem"] == problem);
+            .find(|finding| finding["subject"] == node && finding["problem"] == problem);
         let found = found.with_context(|| format!("{all:#?}"))?;
         ensure!(found["severity"] == "warns", "{found}");
         Ok(found["next"].as_str().unwrap_or_default().to_owned())

@@ -135,7 +135,9 @@ fn text(value: &Value) -> &str {
 /// A member of the status; fails unless just one has this name.
 fn member<'s>(status: &'s Value, name: &str) -> Result<&'s Value> {
     let members = status["members"].as_array().context("no members")?;
-    let mut found = members.iter().filter(|one| text(&one["name"]) == name);
+    let mut found = members
+        .iter()
+        .filter(|member| text(&member["name"]) == name);
     match (found.next(), found.next()) {
         (Some(one), None) => Ok(one),
         (one, other) => bail!("{name}: {one:?} and {other:?}"),

@@ -73,7 +73,9 @@ impl CheckEngine {
         let mut messages = text
             .lines()
             .filter_map(|line| serde_json::from_str::<Value>(line).ok());
-        match messages.find_map(|one| Some(one["errorDetail"]["message"].as_str()?.to_owned())) {
+        match messages
+            .find_map(|message| Some(message["errorDetail"]["message"].as_str()?.to_owned()))
+        {
             Some(error) => Err(Failure::not(error, "")),
             None if answer.is_success() => Ok(()),
             None => Err(Failure::not(message(&text), "")),

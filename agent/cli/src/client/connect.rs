@@ -364,9 +364,9 @@ impl<'c> Connect<'c> {
 
 /// Reads addresses that are separated by commas. Each may begin with `https://`.
 pub(crate) fn https_addresses(text: &str) -> Result<Vec<String>, Failure> {
-    let each = text.trim().trim_end_matches(',').split(',').map(|one| {
-        let one = one.trim().trim_start_matches("https://");
-        Ok(host_and_port(one.trim_end_matches('/'), HTTPS_PORT)?)
+    let each = text.trim().trim_end_matches(',').split(',').map(|address| {
+        let address = address.trim().trim_start_matches("https://");
+        Ok(host_and_port(address.trim_end_matches('/'), HTTPS_PORT)?)
     });
     each.collect()
 }

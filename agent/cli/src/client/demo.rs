@@ -12,7 +12,10 @@ pub(crate) fn is_running() -> bool {
     home.extend(std::env::var_os("HOME").unwrap_or_default().as_bytes());
     let is_ours = |pid: Pid| {
         let variables = fs::read(format!("/proc/{}/environ", pid.as_raw_nonzero()));
-        variables.is_ok_and(|all| all.split(|byte| *byte == 0).any(|one| one == home))
+        variables.is_ok_and(|all| {
+            all.split(|byte| *byte == 0)
+                .any(|variable| variable == home)
+        })
     };
     command_lines().any(|(pid, line)| {
         demo_of(&line).is_some_and(|directory| record_file(directory).exists()) && is_ours(pid)

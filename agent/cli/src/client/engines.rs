@@ -134,7 +134,7 @@ impl Engines {
         let mut known = self.status.lock();
         // A node that has just started does not report its ID in the Swarm yet.
         for member in &mut status.members {
-            let before = known.members.iter().find(|one| one.id == member.id);
+            let before = known.members.iter().find(|known| known.id == member.id);
             if let (Some(before), "") = (before, member.reported(facts::SWARM_NODE).as_str()) {
                 let id = before.reported(facts::SWARM_NODE);
                 member.report.insert(facts::SWARM_NODE.to_owned(), id);
@@ -160,19 +160,21 @@ impl Engines {
     pub(crate) fn node(&self, id: &str) -> Result<Engine, Failure> {
         let status = self.status.lock();
         let member = member(&status, id);
-        let reachable = member.filter(|one| matches!(&*one.status, "alive" | "leaving"));
-        reachable.and_then(|one| self.engine(one)).ok_or_else(|| {
-            let name = member.map_or(id, |one| &one.name);
-            Failure::not(
-                format!("node {name} is unreachable"),
-                "Run `swarmer status` to see why.",
-            )
-        })
+        let reachable = member.filter(|member| matches!(&*member.status, "alive" | "leaving"));
+        reachable
+            .and_then(|member| self.engine(member))
+            .ok_or_else(|| {
+                let name = member.map_or(id, |member| &member.name);
+                Failure::not(
+                    format!("node {name} is unreachable"),
+                    "Run `swarmer status` to see why.",
+                )
+            })
     }
 
     pub(crate) fn node_name(&self, id: &str) -> String {
         member(&self.status.lock(), id)
-            .map_or(id, |one| &one.name)
+            .map_or(id, |member| &member.name)
             .to_owned()
     }
 
@@ -181,8 +183,8 @@ impl Engines {
         let status = self.status.lock().clone();
         let servers = by_preference(&status)
             .into_iter()
-            .filter(|one| one.role == "server");
-        let mut engines: Vec<Engine> = servers.filter_map(|one| self.engine(one)).collect();
+            .filter(|member| member.role == "server");
+        let mut engines: Vec<Engine> = servers.filter_map(|server| self.engine(server)).collect();
         engines.sort_by_key(|engine| engine.name != *self.manager.lock());
         let mut first_failure = None;
         for engine in engines {

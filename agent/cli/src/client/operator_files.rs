@@ -363,7 +363,11 @@ impl OperatorFiles {
     ) -> Result<(), Failure> {
         self.write(CERTIFICATE, certificate, 0o644)?;
         let cluster = self.cluster()?;
-        if servers.is_empty() || servers.iter().any(|one| cluster.servers.contains(one)) {
+        if servers.is_empty()
+            || servers
+                .iter()
+                .any(|server| cluster.servers.contains(server))
+        {
             return Ok(());
         }
         self.save_cluster(&ClusterFile { servers, ..cluster })

@@ -206,7 +206,7 @@ impl StackClient {
 
 /// Fails if the server refuses the plan. The plan's line numbers refer to `file`.
 pub(crate) fn refuse(plan: &StackPlan, file: Option<&Path>) -> Result<(), Failure> {
-    let fails = plan.problems.iter().filter(|one| one.fails);
+    let fails = plan.problems.iter().filter(|problem| problem.fails);
     let fails = fails.map(|problem| match (file, problem.line) {
         (Some(file), Some(line)) => format!("{}:{line}: {}", file.display(), problem.what),
         _ => problem.what.clone(),

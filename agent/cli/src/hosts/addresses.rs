@@ -127,7 +127,8 @@ fn near(anchor: IpAddr, options: &[Vec<IpAddr>]) -> Option<(u32, Vec<IpAddr>)> {
 fn usual_address(host: &Candidate, options: &[IpAddr], follows_ssh: bool) -> Option<IpAddr> {
     options.iter().copied().min_by_key(|address| {
         let mut own = host.facts.addresses.iter();
-        let is_default = own.any(|one| one.is_default && one.network.addr() == *address);
+        let is_default =
+            own.any(|candidate| candidate.is_default && candidate.network.addr() == *address);
         (
             address.is_ipv6(),
             follows_ssh && host.ssh_address != Some(*address),

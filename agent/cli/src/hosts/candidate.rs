@@ -57,20 +57,27 @@ impl Candidate {
     }
 
     pub(crate) fn addresses(&self) -> impl Iterator<Item = IpAddr> {
-        self.facts.addresses.iter().map(|one| one.network.addr())
+        self.facts
+            .addresses
+            .iter()
+            .map(|address| address.network.addr())
     }
 
     /// The address that the host's swarmer.yaml selects.
     #[must_use]
     pub(crate) fn configured_address(&self) -> Option<IpAddr> {
         let wanted = self.config()?.admin_network;
-        let found = self.facts.addresses.iter().filter(|one| match &wanted {
-            AdminNetwork::Cidr(network) => network.contains(&one.network.addr()),
-            AdminNetwork::Address(address) => one.network.addr() == *address,
-            AdminNetwork::Interface(name) => one.interface == *name,
-        });
+        let found = self
+            .facts
+            .addresses
+            .iter()
+            .filter(|candidate| match &wanted {
+                AdminNetwork::Cidr(network) => network.contains(&candidate.network.addr()),
+                AdminNetwork::Address(address) => candidate.network.addr() == *address,
+                AdminNetwork::Interface(name) => candidate.interface == *name,
+            });
         found
-            .map(|one| one.network.addr())
+            .map(|address| address.network.addr())
             .min_by_key(IpAddr::is_ipv6)
     }
 

@@ -167,8 +167,13 @@ pub(crate) fn changes(facts: &Facts, setup: &Setup) -> Vec<Change> {
     changes.extend(settings);
     let restarted = restarted_engine(facts, setup);
     let containers = restarted.map(|engine| engine.containers.as_slice());
-    changes.extend(containers.map(|containers| Change::RestartDocker {
-        containers: containers.iter().map(|one| one.name.clone()).collect(),
+    changes.extend(containers.map(|containers| {
+        Change::RestartDocker {
+            containers: containers
+                .iter()
+                .map(|container| container.name.clone())
+                .collect(),
+        }
     }));
     let config = config_text(setup, facts.daemon_json.as_deref());
     if facts.config.as_ref() != Some(&config) || !facts.agent_running || is_unit_changed {
@@ -305,7 +310,10 @@ pub fn config_text(setup: &Setup, daemon_json: Option<&str>) -> String {
     let mut servers = Vec::new();
     if let Some(file) = file {
         let own = [setup.address, bridge(&file)];
-        let others = file.dns().into_iter().filter(|one| !own.contains(one));
+        let others = file
+            .dns()
+            .into_iter()
+            .filter(|address| !own.contains(address));
         servers.extend(others.map(|server| format!("\"{server}\"")));
     }
     match servers.is_empty() {

@@ -155,9 +155,12 @@ fn consequence(status: &ClusterStatus, remaining: &[&MemberSummary]) -> Option<P
     let before = status
         .members
         .iter()
-        .filter(|one| one.role == "server")
+        .filter(|member| member.role == "server")
         .count();
-    let servers = remaining.iter().filter(|one| one.role == "server").count();
+    let servers = remaining
+        .iter()
+        .filter(|member| member.role == "server")
+        .count();
     let expect = status.expect.unwrap_or(0) as usize;
     let names: Vec<&str> = remaining
         .iter()

@@ -32,7 +32,7 @@ pub(crate) fn problem(facts: &Facts, setup: &Setup, nodes: &[IpAddr]) -> Option<
     let own = facts
         .addresses
         .iter()
-        .find(|one| one.network.addr() == setup.address)?;
+        .find(|address| address.network.addr() == setup.address)?;
     let drops_node = |node: &IpAddr| match *node {
         IpAddr::V4(source) if source != destination => reachability::ports(setup.data_port)
             .into_iter()

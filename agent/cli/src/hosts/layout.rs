@@ -53,7 +53,9 @@ pub(crate) fn earlier_token(hosts: &[Candidate]) -> Option<String> {
         let config = host.config().filter(|config| config.role == Role::Server)?;
         // Only founders list themselves. Other servers have a token from which none can be derived.
         let own = host.configured_address()?;
-        let is_founder = join_addresses(&config).iter().any(|one| one.ip() == own);
+        let is_founder = join_addresses(&config)
+            .iter()
+            .any(|address| address.ip() == own);
         match config.token {
             SecretSource::Literal(token) if is_founder => Some(token.expose().to_owned()),
             _ => None,

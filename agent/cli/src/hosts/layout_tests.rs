@@ -160,7 +160,7 @@ fn a_repeated_host_and_a_wrong_clock_are_named() {
     });
     let found: Vec<String> = candidate::problems(&all, None)
         .into_iter()
-        .map(|one| one.text)
+        .map(|problem| problem.text)
         .collect();
     let expected = [
         "alias: this is the same machine as root@h1",
@@ -283,7 +283,7 @@ fn closed_ports_and_nat_are_reported_with_both_hosts() {
         result(Port::Udp(4789), Reach::TimedOut),
     ];
     let found = reachability::problems(&host("a", "10.0.0.1"), ip("10.0.0.1"), &results);
-    let found: Vec<String> = found.into_iter().map(|one| one.text).collect();
+    let found: Vec<String> = found.into_iter().map(|problem| problem.text).collect();
     let expected = [
         "root@a: cannot reach root@b at 10.0.0.2 on 7946/tcp, 4789/udp: timed out",
         "root@a: its connections arrive at root@b from 192.0.2.7 instead of 10.0.0.1",

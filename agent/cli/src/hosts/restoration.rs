@@ -72,7 +72,7 @@ pub(crate) fn layout(
     let has_former_address = || {
         addresses
             .iter()
-            .position(|one| Some(*one) == backup.manager)
+            .position(|address| Some(*address) == backup.manager)
     };
     let begun = hosts.iter().position(|host| host.facts.is_restoring);
     let first = begun.or_else(has_former_address).unwrap_or(0);

@@ -113,7 +113,11 @@ impl Source {
 
     /// `architecture` is as Debian names it. The error continues the name of the host.
     pub(crate) async fn package(&mut self, architecture: &str) -> Result<Package, Failure> {
-        let given = |wanted| self.given.iter().find(|one| one.architecture() == wanted);
+        let given = |wanted| {
+            self.given
+                .iter()
+                .find(|package| package.architecture() == wanted)
+        };
         let known = given(Some(architecture)).or_else(|| given(None));
         if let Some(package) = known.or(self.found.get(architecture)) {
             return Ok(package.clone());

@@ -243,7 +243,10 @@ impl Host {
             return None;
         }
         // A loopback address forwards only the SSH port, as with Vagrant.
-        let usable = dialed.iter().copied().filter(|one| !one.is_loopback());
+        let usable = dialed
+            .iter()
+            .copied()
+            .filter(|address| !address.is_loopback());
         usable.min_by_key(IpAddr::is_ipv6)
     }
 }

@@ -45,7 +45,9 @@ impl NetworkTest<'_> {
         for addresses in choices {
             let mut outcome = self.run(addresses).await?;
             if outcome.problems.is_empty() && outcome.is_reachable {
-                let skipped = outcomes.iter().any(|one: &Outcome| one.problems.is_empty());
+                let skipped = outcomes
+                    .iter()
+                    .any(|outcome: &Outcome| outcome.problems.is_empty());
                 outcome.problems.extend(skipped.then(|| candidate::warning(
                     "the hosts seem to share a private network, but it is not used, because this machine cannot reach it",
                     "To use it anyway, add --network CIDR. You then need a VPN, or must run swarmer on a host.",

@@ -335,7 +335,7 @@ impl Plan {
         } = &self.survey;
         if candidates
             .iter()
-            .any(|one| one.facts.firewall != HostFirewall::None)
+            .any(|candidate| candidate.facts.firewall != HostFirewall::None)
         {
             let test = NetworkTest {
                 hosts,

@@ -34,22 +34,25 @@ pub(crate) async fn access(
     if status.is_rehearsal && !has_directory {
         return Err(crate::client::login::needs_directory());
     }
-    let servers = status.members.iter().filter(|one| one.role == "server");
+    let servers = status
+        .members
+        .iter()
+        .filter(|member| member.role == "server");
     let own = servers
         .clone()
-        .find(|one| one.name == status.node)
-        .and_then(|one| one.address_of(|ports| ports.rpc));
+        .find(|server| server.name == status.node)
+        .and_then(|server| server.address_of(|ports| ports.rpc));
     let own = own.ok_or_else(|| host.shell.failure("the host is not a server", next))?;
     let servers: Vec<SocketAddr> = servers
-        .filter_map(|one| one.address_of(|ports| ports.rpc))
+        .filter_map(|server| server.address_of(|ports| ports.rpc))
         .collect();
 
     let mut nat = BTreeMap::new();
     let dialed = host.shell.dialed();
     let outside = dialed
         .iter()
-        .filter(|one| !one.is_loopback())
-        .min_by_key(|one| one.is_ipv6());
+        .filter(|address| !address.is_loopback())
+        .min_by_key(|address| address.is_ipv6());
     if let Some(&outside) =
         outside.filter(|_| host.shell.arrived_at() == Some(own.ip()) && !dialed.contains(&own.ip()))
         && network::is_open(outside, own.port()).await
@@ -58,7 +61,7 @@ pub(crate) async fn access(
     } else if !join_all(
         servers
             .iter()
-            .map(|one| network::is_open(one.ip(), one.port())),
+            .map(|server| network::is_open(server.ip(), server.port())),
     )
     .await
     .contains(&true)

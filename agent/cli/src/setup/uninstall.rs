@@ -68,11 +68,15 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     let hosts: Vec<_> = installations
         .iter()
-        .map(|one| (&one.candidate, one.status.as_ref()))
+        .map(|installation| (&installation.candidate, installation.status.as_ref()))
         .collect();
-    let earlier = installations
-        .iter()
-        .map(|one| (&one.candidate, one.leaves_swarm, one.status.is_some()));
+    let earlier = installations.iter().map(|installation| {
+        (
+            &installation.candidate,
+            installation.leaves_swarm,
+            installation.status.is_some(),
+        )
+    });
     let resumed = departure::resume(&earlier.collect::<Vec<_>>());
     let plan = resumed.map_or_else(|| departure::plan(&hosts, arguments.force), Ok);
     let plan = plan.map_err(|problem| report::unchanged(report::failure(problem)))?;
@@ -93,7 +97,9 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     Box::pin(remove(&installations, &plan, arguments.force, limit))
         .await
         .map_err(report::unfinished)?;
-    let mut statuses = installations.iter().filter_map(|one| one.status.as_ref());
+    let mut statuses = installations
+        .iter()
+        .filter_map(|installation| installation.status.as_ref());
     if let Some(status) = statuses.next().filter(|_| plan.ends_cluster) {
         forget_login(status)?;
     }
@@ -172,9 +178,11 @@ async fn remove(
     // Servers leave last, so that they can move the workers' volumes.
     let mut leaving: Vec<&Installation> = all()
         .filter(|(_, departure)| matches!(departure, Departure::Leave { .. }))
-        .map(|(one, _)| one)
+        .map(|(installation, _)| installation)
         .collect();
-    leaving.sort_by_key(|one| std::cmp::Reverse(one.candidate.config().map(|config| config.role)));
+    leaving.sort_by_key(|installation| {
+        std::cmp::Reverse(installation.candidate.config().map(|config| config.role))
+    });
     for one in leaving {
         Box::pin(leave(&one.host, force, limit)).await?;
     }
@@ -185,16 +193,17 @@ async fn remove(
     // All agents must be gone before an engine leaves the Swarm, or they would repair the Swarm.
     let stops = installations
         .iter()
-        .filter(|one| one.candidate.facts.agent_running);
-    let stops = stops.map(|one| {
-        one.host
+        .filter(|installation| installation.candidate.facts.agent_running);
+    let stops = stops.map(|installation| {
+        installation
+            .host
             .shell
             .run("systemctl stop swarmer.path swarmer.service", b"")
     });
     report::all(join_all(stops).await)?;
     // Undoing the DNS setting restarts Docker, so the hosts of a Swarm that is kept take turns.
-    let (kept, others): (Vec<_>, Vec<_>) = all().partition(|(one, departure)| {
-        one.candidate.swarm().is_some()
+    let (kept, others): (Vec<_>, Vec<_>) = all().partition(|(installation, departure)| {
+        installation.candidate.swarm().is_some()
             && **departure
                 == Departure::Stop {
                     leaves_swarm: false,
@@ -205,7 +214,7 @@ async fn remove(
     }
     let removals = others
         .into_iter()
-        .map(|(one, departure)| undo(&one.host, departure));
+        .map(|(installation, departure)| undo(&installation.host, departure));
     report::all(join_all(removals).await).map(drop)
 }
 

@@ -34,7 +34,7 @@ pub(crate) fn render(status: &ClusterStatus, answering: Option<&[bool]>) -> Stri
     if let Some(backups) = health::backups_line(status) {
         let _ = writeln!(text, "backups   {backups}");
     }
-    let colour = match status.findings.iter().map(|one| one.severity).min() {
+    let colour = match status.findings.iter().map(|finding| finding.severity).min() {
         Some(Severity::Fails) => BAD,
         Some(Severity::Warns) => WARNING,
         None => GOOD,

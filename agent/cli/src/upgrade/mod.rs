@@ -244,7 +244,8 @@ async fn fill_emptied(
 ) -> Result<bool, Failure> {
     let acts = NodeActions::of(connect, status, roll);
     let stays = |machine: &Machine| {
-        let is_leaving = |one: &MemberSummary| one.id == machine.id && one.status == "leaving";
+        let is_leaving =
+            |member: &MemberSummary| member.id == machine.id && member.status == "leaving";
         matches!(
             machine.step,
             UpgradeStep::Empties
@@ -427,7 +428,7 @@ async fn set(connect: &Connect<'_>, state: UpgradeState) -> Result<(), Failure> 
             "`swarmer upgrade status` shows the state of the last upgrade",
         ));
     }
-    let hand: Vec<String> = roll.in_hand().map(|one| one.name.clone()).collect();
+    let hand: Vec<String> = roll.in_hand().map(|machine| machine.name.clone()).collect();
     let hand = (!hand.is_empty()).then(|| hand.join(", "));
     if state == UpgradeState::Ended {
         // The terminal that runs the upgrade needs this long to read the new state.

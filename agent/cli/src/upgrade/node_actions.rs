@@ -117,8 +117,8 @@ impl<'a> NodeActions<'a> {
         let services = self.services().await.unwrap_or_default();
         let single = services
             .into_iter()
-            .filter(|one| one.replicas == Some(1) && !is_run(&one.name));
-        single.map(|one| one.name).collect()
+            .filter(|service| service.replicas == Some(1) && !is_run(&service.name));
+        single.map(|service| service.name).collect()
     }
 
     /// The Swarm's services.
@@ -143,11 +143,14 @@ impl<'a> NodeActions<'a> {
         // The tasks on the nodes that are drained in parallel are about to stop, too.
         let emptied = roll
             .in_hand()
-            .filter(|one| one.step == UpgradeStep::Empties);
-        let others: Vec<Machine> = emptied.filter(|one| one.id != member.id).cloned().collect();
+            .filter(|machine| machine.step == UpgradeStep::Empties);
+        let others: Vec<Machine> = emptied
+            .filter(|machine| machine.id != member.id)
+            .cloned()
+            .collect();
         for other in &others {
             let mut members = self.status.members.iter();
-            let Some(other) = members.find(|one| one.id == other.id) else {
+            let Some(other) = members.find(|member| member.id == other.id) else {
                 continue;
             };
             let (server, name) = self.server(other)?;
@@ -208,7 +211,11 @@ impl<'a> NodeActions<'a> {
 
     /// Makes the node active again.
     pub(super) async fn fill(&self, machine: &mut Machine) -> Result<(), Failure> {
-        let member = self.status.members.iter().find(|one| one.id == machine.id);
+        let member = self
+            .status
+            .members
+            .iter()
+            .find(|member| member.id == machine.id);
         let Some(member) = member.filter(|member| Self::is_in_swarm(member)) else {
             return Ok(());
         };
@@ -219,7 +226,11 @@ impl<'a> NodeActions<'a> {
 
     /// Gives the node the availability that it had before an in-place upgrade, even if it is unreachable.
     pub(super) async fn restore(&self, machine: &mut Machine) -> Result<(), Failure> {
-        let member = self.status.members.iter().find(|one| one.id == machine.id);
+        let member = self
+            .status
+            .members
+            .iter()
+            .find(|member| member.id == machine.id);
         let (Some(member), Some(availability)) = (member, &machine.update.availability) else {
             return Ok(());
         };
@@ -288,7 +299,7 @@ fn moving(
     let volumes = member.reported(facts::VOLUMES);
     let volumes = volumes
         .split(',')
-        .filter_map(|one| one.parse::<Volume>().ok());
+        .filter_map(|volume| volume.parse::<Volume>().ok());
     let with_data: BTreeSet<String> = volumes.filter_map(|volume| volume.used_by).collect();
     let moving = services.into_iter().filter_map(|service| {
         Some(Moving {

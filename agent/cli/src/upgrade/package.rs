@@ -241,7 +241,9 @@ fn tag(file: &Path) -> String {
     let name = file.file_stem().unwrap_or_default().to_string_lossy();
     let allowed = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
     let name = name.trim_start_matches(|letter: char| !letter.is_ascii_alphanumeric());
-    let letters = name.chars().map(|one| if allowed(one) { one } else { '-' });
+    let letters = name
+        .chars()
+        .map(|letter| if allowed(letter) { letter } else { '-' });
     let tag: String = letters.take(128).collect();
     if tag.is_empty() {
         "package".to_owned()

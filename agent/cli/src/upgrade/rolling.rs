@@ -95,13 +95,13 @@ impl<'c> Orchestrator<'c> {
     ) -> Self {
         let replaced = roll
             .in_hand()
-            .filter(|one| one.step == UpgradeStep::IsReplaced);
+            .filter(|machine| machine.step == UpgradeStep::IsReplaced);
         Self {
             connect,
             options,
             kept,
             node_progress: replaced
-                .map(|one| (one.id, CurrentNode::inherited()))
+                .map(|machine| (machine.id, CurrentNode::inherited()))
                 .collect(),
             roll,
             leads_since: None,
@@ -231,8 +231,10 @@ impl<'c> Orchestrator<'c> {
         }
         self.roll.recognise(status);
         let next = self.roll.next(status, self.options.together);
-        let next: Vec<(NodeId, String)> =
-            next.iter().map(|one| (one.id, one.name.clone())).collect();
+        let next: Vec<(NodeId, String)> = next
+            .iter()
+            .map(|machine| (machine.id, machine.name.clone()))
+            .collect();
         if next.is_empty() {
             return self.end(status).await;
         }
@@ -315,7 +317,7 @@ impl<'c> Orchestrator<'c> {
         status: &ClusterStatus,
     ) -> Result<StepOutcome, Failure> {
         let took = Duration::from_millis(clock::unix_millis().saturating_sub(machine.since));
-        let member = status.members.iter().find(|one| one.id == machine.id);
+        let member = status.members.iter().find(|member| member.id == machine.id);
         if let (UpgradeStep::Empties, Some(member)) = (&machine.step, member)
             && let Some(outcome) = self.wait_for_runs(member, status).await
         {

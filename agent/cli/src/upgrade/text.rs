@@ -104,7 +104,7 @@ fn reboot_warnings(roll: &RollingUpgrade, status: &ClusterStatus) -> Vec<String>
     if let Some(local) = roll
         .machines
         .iter()
-        .find(|one| Some(one.id) == roll.local_node)
+        .find(|machine| Some(machine.id) == roll.local_node)
     {
         lines.push(format!(
             "This command runs on {}, so that node is the last. After its reboot, run the same command again to finish the upgrade.",

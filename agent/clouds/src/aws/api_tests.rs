@@ -70,7 +70,7 @@ async fn a_lifecycle_hook_is_found_extended_and_completed() {
         .requests()
         .into_iter()
         .skip(3)
-        .map(|one| one.body)
+        .map(|request| request.body)
         .collect();
     let rest = "AutoScalingGroupName=servers-a&LifecycleHookName=swarmer-leave&InstanceId=i-1";
     assert_eq!(

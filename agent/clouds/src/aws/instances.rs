@@ -70,7 +70,7 @@ impl Page {
             ));
         }
         let reservations = xml::list(root, "reservationSet");
-        let instances = reservations.flat_map(|one| xml::list(one, "instancesSet"));
+        let instances = reservations.flat_map(|reservation| xml::list(reservation, "instancesSet"));
         Ok(Self {
             instances: instances.map(Instance::read).collect::<Result<_, _>>()?,
             next: xml::text(root, "nextToken").map(str::to_owned),
@@ -113,7 +113,8 @@ impl Instance {
             self.public_v4.extend(public.and_then(address));
         }
         let v6 = xml::list(interface, "ipv6AddressesSet");
-        let v6 = v6.filter_map(|one| xml::text(one, "ipv6Address")?.parse::<Ipv6Addr>().ok());
+        let v6 =
+            v6.filter_map(|address| xml::text(address, "ipv6Address")?.parse::<Ipv6Addr>().ok());
         self.v6.extend(v6);
     }
 
@@ -148,7 +149,7 @@ impl Instance {
 
     fn v6(&self, local: bool) -> impl Iterator<Item = IpAddr> {
         let fitting = self.v6.iter().copied();
-        let fitting = fitting.filter(move |one| one.is_unique_local() == local);
+        let fitting = fitting.filter(move |address| address.is_unique_local() == local);
         fitting.map(IpAddr::V6)
     }
 }

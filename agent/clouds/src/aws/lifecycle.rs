@@ -95,7 +95,8 @@ fn read_member(text: &str, instance_id: &str) -> Result<Option<GroupMember>, Str
     let result = xml::anywhere(document.root(), "DescribeAutoScalingInstancesResult")
         .ok_or("it has no result")?;
     let mut members = xml::list(result, "AutoScalingInstances");
-    let Some(member) = members.find(|one| xml::text(*one, "InstanceId") == Some(instance_id))
+    let Some(member) =
+        members.find(|instance| xml::text(*instance, "InstanceId") == Some(instance_id))
     else {
         return Ok(None);
     };

@@ -75,7 +75,7 @@ impl Aws {
             }
             let page = self.page(&parameters).await?;
             let found = page.instances.into_iter();
-            machines.extend(found.map(|one| one.machine(self.addresses, &self.network)));
+            machines.extend(found.map(|instance| instance.machine(self.addresses, &self.network)));
             match page.next {
                 Some(token) => next = Some(token),
                 None => return Ok(machines),
@@ -100,8 +100,11 @@ impl Aws {
             }
             Err(error) => return Err(error),
         };
-        let one = page.instances.into_iter().find(|one| one.id == id);
-        Ok(match one.map(|one| one.state) {
+        let one = page
+            .instances
+            .into_iter()
+            .find(|instance| instance.id == id);
+        Ok(match one.map(|instance| instance.state) {
             Some(state) if matches!(state.as_str(), "terminated" | "shutting-down") => {
                 MachineStatus::Terminated
             }

@@ -78,7 +78,7 @@ async fn running_instances_have_addresses_and_others_a_reason() {
     let found = aws.machines().await.unwrap();
     let found: Vec<_> = found
         .into_iter()
-        .map(|one| (one.id, one.name, one.address))
+        .map(|machine| (machine.id, machine.name, machine.address))
         .collect();
     let at = |text: &str| Ok(text.parse::<IpAddr>().unwrap());
     let is = |state: &str| Err(SkipReason::State(state.to_owned()));
@@ -160,7 +160,7 @@ async fn all_pages_are_read() {
     })
     .await;
     let found = aws.machines().await.unwrap();
-    let ids: std::collections::BTreeSet<_> = found.iter().map(|one| &one.id).collect();
+    let ids: std::collections::BTreeSet<_> = found.iter().map(|machine| &machine.id).collect();
     assert_eq!(ids.len(), 5000);
     assert!(found.iter().all(|one| one.address.is_ok()));
     assert_eq!(aws_server.requests().len(), 10);

@@ -25,5 +25,6 @@ pub(super) fn list<'a, 'input: 'a>(
 
 /// The first element of this name at any depth.
 pub(super) fn anywhere<'a, 'input>(node: Node<'a, 'input>, name: &str) -> Option<Node<'a, 'input>> {
-    node.descendants().find(|one| one.tag_name().name() == name)
+    node.descendants()
+        .find(|element| element.tag_name().name() == name)
 }

@@ -59,7 +59,7 @@ impl Interface {
 
     pub(super) fn addresses(&self) -> impl Iterator<Item = IpAddr> {
         let all = self.properties.configurations.iter();
-        all.filter_map(|one| one.properties.address.as_ref()?.parse().ok())
+        all.filter_map(|configuration| configuration.properties.address.as_ref()?.parse().ok())
     }
 }
 

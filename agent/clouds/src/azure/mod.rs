@@ -172,7 +172,7 @@ impl Azure {
             }
         });
         let mut found: Vec<Machine> = found.collect();
-        found.sort_by(|one, other| one.name.cmp(&other.name));
+        found.sort_by(|left, other| left.name.cmp(&other.name));
         Ok(found)
     }
 
@@ -185,8 +185,10 @@ impl Azure {
             return Err(SkipReason::State(power));
         }
         // A machine's first interface is the one with its default route.
-        let primary = interfaces.iter().filter(|one| one.is_primary());
-        let other = interfaces.iter().filter(|one| !one.is_primary());
+        let primary = interfaces.iter().filter(|interface| interface.is_primary());
+        let other = interfaces
+            .iter()
+            .filter(|interface| !interface.is_primary());
         let addresses = primary.chain(other).flat_map(Interface::addresses);
         Machine::private_address(addresses, &self.network)
     }

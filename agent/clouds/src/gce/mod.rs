@@ -199,7 +199,7 @@ impl Provider for Gce {
         async {
             let (mut tagged, _) = self.instances().await?;
             tagged.retain(|instance| self.is_tagged(instance));
-            tagged.sort_by(|one, other| one.name.cmp(&other.name));
+            tagged.sort_by(|left, other| left.name.cmp(&other.name));
             let machine = |instance: Instance| Machine {
                 address: self.address_of(&instance),
                 id: instance.id,

@@ -99,7 +99,7 @@ impl Vsphere {
             let folders = inventory::folders(&self.soap, path).await?;
             machines.retain(|vm| vm.parent.as_ref().is_some_and(|at| folders.contains(at)));
         }
-        machines.sort_by(|one, other| one.name.cmp(&other.name));
+        machines.sort_by(|left, other| left.name.cmp(&other.name));
         let mut seen = self.seen.lock();
         for vm in &machines {
             if let Some(uuid) = &vm.instance_uuid {

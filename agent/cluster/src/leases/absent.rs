@@ -16,20 +16,20 @@ pub(super) async fn remove(context: &LeaderContext, overdue: &[NodeId]) -> Resul
     removed.retain(|member| {
         let upgrade = || IN_PLACE.read(&state).ok().and_then(|(upgrade, _)| upgrade);
         !is_awaited(&state, member, &voters)
-            && upgrade().is_none_or(|one| !one.rebooting().contains(&member.id))
+            && upgrade().is_none_or(|upgrade| !upgrade.rebooting().contains(&member.id))
     });
     let (before, index) = ABSENT.read_or_default(&state)?;
     let mut absent = before.clone();
     absent.awaited.extend(
         overdue
             .iter()
-            .filter(|id| removed.iter().all(|one| one.id != **id)),
+            .filter(|id| removed.iter().all(|member| member.id != **id)),
     );
     absent.prune(&state);
     // A node that died while it was leaving is not recorded as absent, because its removal was intended.
     for member in removed
         .iter()
-        .filter(|one| one.status == MemberStatus::Failed)
+        .filter(|member| member.status == MemberStatus::Failed)
     {
         absent.add(member);
     }

@@ -35,8 +35,11 @@ impl Sessions {
             return Ok(Next::OnTick);
         }
         let state = self.context.store.state();
-        let with_ttl = state.sessions().iter().filter(|one| one.ttl.is_some());
-        let alive: BTreeSet<_> = with_ttl.map(|one| one.id).collect();
+        let with_ttl = state
+            .sessions()
+            .iter()
+            .filter(|session| session.ttl.is_some());
+        let alive: BTreeSet<_> = with_ttl.map(|session| session.id).collect();
         let over = self.context.memory.expire_sessions(&alive, |renewed, now| {
             let sessions = state.sessions().iter().map(|session| &**session);
             plan(sessions, renewed, now)

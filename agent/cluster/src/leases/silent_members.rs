@@ -178,7 +178,9 @@ impl CloudChecks {
         let answers = join_all(answers).await;
         for (cloud, answer) in self.clouds.iter_mut().zip(answers) {
             if let Ok(Ok(listed)) = answer {
-                cloud.listed.extend(listed.into_iter().map(|one| one.id));
+                cloud
+                    .listed
+                    .extend(listed.into_iter().map(|machine| machine.id));
             }
             let kind = cloud.provider.kind();
             let is_members = |id: &String| machines.contains(&(kind.to_owned(), id.clone()));

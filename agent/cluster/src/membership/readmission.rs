@@ -64,11 +64,13 @@ impl ReadmissionRequest {
                 }
                 let (servers, answers) = self.ask().await;
                 let has = |wanted| {
-                    answers
-                        .iter()
-                        .any(|one| one.as_ref().is_ok_and(|one| *one == wanted))
+                    answers.iter().any(|answer| {
+                        answer
+                            .as_ref()
+                            .is_ok_and(|readmission| *readmission == wanted)
+                    })
                 };
-                let refusal = answers.iter().find_map(|one| match one {
+                let refusal = answers.iter().find_map(|answer| match answer {
                     Err(JoinError::Refused { why, .. }) => Some(why),
                     _ => None,
                 });
@@ -136,7 +138,7 @@ impl ReadmissionRequest {
 /// Answers a readmission request on a server. Returns `None` if the server cannot decide now, e.g. without a quorum.
 pub(super) async fn answer(store: &Store, node: NodeId, epoch: Epoch) -> Option<Readmission> {
     let rollback = store.rollbacks.others().remove(&node);
-    if rollback.is_some_and(|one| one.is_suspended && !one.has_diverged)
+    if rollback.is_some_and(|rollback| rollback.is_suspended && !rollback.has_diverged)
         && epoch == store.epoch()
         && !store.state().is_fenced(node)
     {
@@ -167,7 +169,7 @@ async fn answer_rolled_back(store: &Store, node: NodeId) -> Option<Readmission> 
     let is_alive = |node| {
         state
             .member(node)
-            .is_some_and(|one| one.status == MemberStatus::Alive)
+            .is_some_and(|member| member.status == MemberStatus::Alive)
     };
     let member = state.member(node).filter(|_| !is_alive(node))?;
     let leases = report.leases.iter().filter(|lease| is_alive(lease.node));

@@ -112,8 +112,8 @@ pub struct ServerList {
 /// The RPC addresses of all servers that are not leaving the cluster.
 pub fn server_addresses(state: &State) -> BTreeMap<NodeId, SocketAddr> {
     let members = state.members();
-    let servers =
-        members.filter(|one| one.role == Role::Server && one.status != MemberStatus::Leaving);
+    let servers = members
+        .filter(|member| member.role == Role::Server && member.status != MemberStatus::Leaving);
     servers.map(|member| (member.id, member.rpc())).collect()
 }
 

@@ -85,8 +85,8 @@ impl Recoveries {
         let members = others.map(|member| &**member).chain([&me]);
         let mut surveyed = self.ask_all(members.collect()).await;
         let mut unlisted: Vec<Member> = self.heard_of.lock().values().cloned().collect();
-        unlisted.retain(|one| {
-            one.id != me.id && state.member(one.id).is_none() && !self.has_removed(one.id)
+        unlisted.retain(|member| {
+            member.id != me.id && state.member(member.id).is_none() && !self.has_removed(member.id)
         });
         surveyed.extend(self.ask_all(unlisted.iter().collect()).await);
         let plan = plan_recovery(me.id, &surveyed).map_err(refused)?;
@@ -140,8 +140,14 @@ impl Recoveries {
             ));
         }
         let survivors = || plan.followers.iter().chain([&plan.source]);
-        let kept = survivors().map(|one| (one.node, one.address)).collect();
-        let term = survivors().map(|one| one.log.term).max().unwrap_or(0) + TERM_GAP;
+        let kept = survivors()
+            .map(|survivor| (survivor.node, survivor.address))
+            .collect();
+        let term = survivors()
+            .map(|survivor| survivor.log.term)
+            .max()
+            .unwrap_or(0)
+            + TERM_GAP;
         let newest = plan.newest.max(self.parts.store.epoch());
         let stamp = (clock::unix_millis(), random::u64());
         let recovery = Recovery::after(&state, newest, &me, kept, stamp);

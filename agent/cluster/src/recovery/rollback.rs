@@ -39,7 +39,7 @@ impl Recoveries {
         let servers = state.members().filter(|member| member.role == Role::Server);
         LogEvidence {
             acknowledged: servers
-                .map(|one| (one.id, rollbacks.acknowledged(one.id)))
+                .map(|server| (server.id, rollbacks.acknowledged(server.id)))
                 .collect(),
             rollback: rollbacks.own(),
         }
@@ -64,8 +64,8 @@ impl Recoveries {
     pub(super) async fn record_log_evidence(&self) -> Option<bool> {
         let (known, state) = (self.log_evidence().acknowledged, self.parts.store.state());
         let is_away = |node: &NodeId| {
-            state.member(*node).is_some_and(|one| {
-                matches!(one.status, MemberStatus::Lapsed | MemberStatus::Failed)
+            state.member(*node).is_some_and(|member| {
+                matches!(member.status, MemberStatus::Lapsed | MemberStatus::Failed)
             })
         };
         let (before, index) = SERVER_LOGS.read_or_default(&state).ok()?;

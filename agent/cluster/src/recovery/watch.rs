@@ -156,7 +156,7 @@ impl Round for Watcher {
             .rollbacks
             .others()
             .values()
-            .any(|one| !one.is_suspended);
+            .any(|rollback| !rollback.is_suspended);
         if is_due && (leader.is_none() && has_started || is_behind || must_notify) {
             let contacts = this.compare_all(&this.servers()).await;
             let slow = store.latencies.lock().slow_servers.clone();

@@ -104,12 +104,15 @@ impl Store {
 
     #[must_use]
     pub fn is_rehearsal(&self) -> bool {
-        self.recovery().is_some_and(|one| one.is_rehearsal())
+        self.recovery()
+            .is_some_and(|recovery| recovery.is_rehearsal())
     }
 
     #[must_use]
     pub fn epoch(&self) -> Epoch {
-        self.recovery().map(|one| one.epoch).unwrap_or_default()
+        self.recovery()
+            .map(|recovery| recovery.epoch)
+            .unwrap_or_default()
     }
 
     /// Whether this node has followed a recovery, and has not received the recovered state yet.
@@ -122,7 +125,7 @@ impl Store {
     #[must_use]
     pub fn is_former(&self, node: NodeId) -> bool {
         self.recovery()
-            .is_some_and(|one| one.former.contains_key(&node))
+            .is_some_and(|recovery| recovery.former.contains_key(&node))
     }
 
     /// Returns `Some` once a server has reported this node's removal, with the reason why the node does not join again.

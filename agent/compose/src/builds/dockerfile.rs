@@ -75,7 +75,11 @@ impl Dockerfile {
 /// The context path of a `--mount` flag.
 fn bound(flag: &str) -> Option<String> {
     let options = flag.strip_prefix("--mount=")?;
-    let value = |key: &str| options.split(',').find_map(|one| one.strip_prefix(key));
+    let value = |key: &str| {
+        options
+            .split(',')
+            .find_map(|option| option.strip_prefix(key))
+    };
     let source = value("source=").or_else(|| value("src="))?;
     value("from=").is_none().then(|| clean(source))
 }

@@ -43,8 +43,11 @@ impl Dockerignore {
     /// `path` is relative to the context. The last matching pattern decides.
     #[must_use]
     pub fn ignores(&self, path: &str) -> bool {
-        let last = self.patterns.iter().rfind(|one| one.regex.is_match(path));
-        last.is_some_and(|one| !one.is_exception)
+        let last = self
+            .patterns
+            .iter()
+            .rfind(|pattern| pattern.regex.is_match(path));
+        last.is_some_and(|pattern| !pattern.is_exception)
     }
 
     /// Whether a directory is ignored with everything in it, so that it need not be read.

@@ -100,16 +100,16 @@ pub(super) fn replicas(mode: &Value) -> Value {
 
 pub(super) fn preferences(placement: &Value) -> Value {
     let all = items(&placement["Preferences"]);
-    all.map(|one| json!({ "spread": one["Spread"]["SpreadDescriptor"] }))
+    all.map(|preference| json!({ "spread": preference["Spread"]["SpreadDescriptor"] }))
         .collect()
 }
 
 pub(super) fn generic(reserved: &Value) -> Value {
-    let counted = items(reserved).map(|one| &one["DiscreteResourceSpec"]);
-    let counted = counted.filter(|one| !one.is_null());
-    let spec = |one: &Value| json!({ "kind": one["Kind"], "value": one["Value"] });
+    let counted = items(reserved).map(|resource| &resource["DiscreteResourceSpec"]);
+    let counted = counted.filter(|resource| !resource.is_null());
+    let spec = |resource: &Value| json!({ "kind": resource["Kind"], "value": resource["Value"] });
     counted
-        .map(|one| json!({ "discrete_resource_spec": spec(one) }))
+        .map(|resource| json!({ "discrete_resource_spec": spec(resource) }))
         .collect()
 }
 
@@ -132,8 +132,8 @@ pub(super) fn hosts(hosts: &Value) -> Value {
 }
 
 pub(super) fn limits(all: &Value) -> Value {
-    let limit = |one: &Value| json!({ "soft": one["Soft"], "hard": one["Hard"] });
-    let all = items(all).map(|one| (string(&one["Name"]).to_owned(), limit(one)));
+    let limit = |ulimit: &Value| json!({ "soft": ulimit["Soft"], "hard": ulimit["Hard"] });
+    let all = items(all).map(|ulimit| (string(&ulimit["Name"]).to_owned(), limit(ulimit)));
     all.collect()
 }
 

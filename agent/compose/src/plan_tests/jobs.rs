@@ -23,7 +23,7 @@ fn prepared(keys: &str) -> (Stack, String) {
         file: &|_| None,
     };
     let mut stack = file.read().unwrap();
-    let problems = prepare(&mut stack).into_iter().map(|one| one.what);
+    let problems = prepare(&mut stack).into_iter().map(|problem| problem.what);
     (stack, problems.collect::<Vec<_>>().join("\n"))
 }
 

@@ -107,7 +107,7 @@ impl VariableUses {
     pub(crate) fn record_in(&self, stack: &mut Stack) {
         let services = self.services.iter();
         stack.environments = services
-            .map(|(name, one)| (format!("{}_{name}", stack.name), one.clone()))
+            .map(|(name, template)| (format!("{}_{name}", stack.name), template.clone()))
             .collect();
         let others = self.other.iter().filter(|name| *name != NAME);
         stack.other_variables = others
@@ -175,12 +175,12 @@ pub fn render(stack: &mut Stack, stored: &Variables) -> Result<BTreeSet<String>,
         }
         template
             .overrides
-            .retain(|name, one| name == NAME || one.replaces.as_ref() == stored.get(name));
+            .retain(|name, entry| name == NAME || entry.replaces.as_ref() == stored.get(name));
         let variable = |name: &str| {
             template
                 .overrides
                 .get(name)
-                .map(|one| &one.value)
+                .map(|entry| &entry.value)
                 .or(stored.get(name))
                 .cloned()
         };
@@ -196,7 +196,10 @@ pub fn render(stack: &mut Stack, stored: &Variables) -> Result<BTreeSet<String>,
             let filled = filled.map_err(|problem| {
                 format!("cannot fill in {key} of service {service}: {problem}")
             })?;
-            all.insert(key, filled.map(|one| one.text).or_else(|| variable(key)));
+            all.insert(
+                key,
+                filled.map(|filled| filled.text).or_else(|| variable(key)),
+            );
         }
         let before: BTreeMap<&str, Option<&str>> = entries(spec).collect();
         all.retain(|key, value| value.is_some() || before.contains_key(key));

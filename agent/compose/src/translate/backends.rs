@@ -44,7 +44,7 @@ impl Backends {
         let mut backends = Self::default();
         for server in services
             .iter()
-            .filter(|one| !one.is_job() && !context.inputs.has_old_servers)
+            .filter(|service| !service.is_job() && !context.inputs.has_old_servers)
         {
             let names = items(&container_spec(&server.spec)["Configs"]);
             let names = names.map(|config| string(&config["ConfigName"]));
@@ -52,7 +52,7 @@ impl Backends {
             let texts = files.filter_map(|file| str::from_utf8(&file.content).ok());
             let statements: Vec<Vec<&str>> = texts.flat_map(statements).collect();
             let others = services.iter();
-            let others = others.filter(|one| one.name != server.name && !one.is_job());
+            let others = others.filter(|other| other.name != server.name && !other.is_job());
             let others: Vec<&Service<'_>> = others.collect();
             let mut found = configured(&statements, &others);
             if found.is_empty() && is_web_server(server) {
@@ -142,7 +142,8 @@ fn dependencies_with_ports(
     // The reader of `depends_on` reports the errors.
     let entries = list.map(|list| list.entries(None, &mut Diagnostics::default()));
     let entries = entries.unwrap_or_default();
-    let is_dependency = |one: &&&Service<'_>| entries.iter().any(|(name, _)| *name == one.name);
+    let is_dependency =
+        |service: &&&Service<'_>| entries.iter().any(|(name, _)| *name == service.name);
     let dependencies: Vec<_> = services.iter().filter(is_dependency).collect();
     let ports_of = |service: &Service<'_>| {
         let exposed = texts_at(&service.field, "expose").into_iter();
@@ -155,8 +156,12 @@ fn dependencies_with_ports(
         }
         (service.name.to_owned(), ports)
     };
-    let all: Vec<_> = dependencies.iter().map(|one| ports_of(one)).collect();
-    let is_unique = |ports: &BTreeSet<u16>| all.iter().filter(|one| one.1 == *ports).count() == 1;
+    let all: Vec<_> = dependencies
+        .iter()
+        .map(|dependency| ports_of(dependency))
+        .collect();
+    let is_unique =
+        |ports: &BTreeSet<u16>| all.iter().filter(|other| other.1 == *ports).count() == 1;
     let found = all.iter();
     let found = found.filter(|(_, ports)| !ports.is_empty() && is_unique(ports));
     found.cloned().collect()

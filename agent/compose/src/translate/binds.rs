@@ -45,13 +45,16 @@ pub(super) fn decide(
     choices: &mut Choices,
 ) -> Binds {
     let mut binds = Binds {
-        keys: mounts.iter().filter_map(|one| one.key.clone()).collect(),
+        keys: mounts
+            .iter()
+            .filter_map(|mount| mount.key.clone())
+            .collect(),
         ..Binds::default()
     };
     // A directory is sorted before its files, which are left out together with it.
     for key in binds.keys.clone() {
         let chosen = choices.mounts.get(&key).copied();
-        let first = mounts.iter().find(|one| one.key.as_ref() == Some(&key));
+        let first = mounts.iter().find(|mount| mount.key.as_ref() == Some(&key));
         let Some(first) = first
             .filter(|_| chosen.is_some() || !key.starts_with('/'))
             .cloned()
@@ -60,13 +63,15 @@ pub(super) fn decide(
         };
         let survey = Survey::of(context.inputs.files, &first.mount.source);
         let has_source_mount = chosen.is_none() && omit_source_code(context, mounts, &key, &survey);
-        let users = mounts.iter().filter(|one| one.key.as_ref() == Some(&key));
+        let users = mounts
+            .iter()
+            .filter(|mount| mount.key.as_ref() == Some(&key));
         let users: Vec<&ServiceMount<'_>> = users.collect();
         if users.is_empty() {
             continue;
         }
-        let written = users.iter().filter(|one| !one.mount.read_only);
-        let written: Vec<&str> = written.map(|one| one.mount.target.as_str()).collect();
+        let written = users.iter().filter(|mount| !mount.mount.read_only);
+        let written: Vec<&str> = written.map(|mount| mount.mount.target.as_str()).collect();
         // What a container writes to a shipped directory is lost, so a new writer needs a new decision.
         let has_new_writer = !written.is_empty()
             && choices.read_only_mounts.contains(&key)
@@ -100,7 +105,7 @@ pub(super) fn decide(
                 .questions
                 .push(question(context, &key, &users, &survey)),
         }
-        mounts.retain(|one| one.key.as_ref() != Some(&key));
+        mounts.retain(|mount| mount.key.as_ref() != Some(&key));
     }
     drop_covered_image_volumes(mounts);
     warn_of_nested_data(context, &binds);
@@ -115,9 +120,9 @@ fn omit_source_code(
     key: &str,
     survey: &Survey,
 ) -> bool {
-    let is_omitted = |one: &mut ServiceMount<'_>| {
-        let (mount, build) = (&one.mount, one.build_context.as_deref());
-        one.key.as_deref() == Some(key)
+    let is_omitted = |candidate: &mut ServiceMount<'_>| {
+        let (mount, build) = (&candidate.mount, candidate.build_context.as_deref());
+        candidate.key.as_deref() == Some(key)
             && build
                 .is_some_and(|build| is_source_code(&mount.source, &mount.target, survey, build))
     };
@@ -127,26 +132,27 @@ fn omit_source_code(
         context.notes.warn(service, format!(
             "the source directory {key} is not mounted at {target}, so the image must contain the code. To ship the directory instead, use `--config {key}`"
         ));
-        mounts.retain(|one| {
-            let Some(path) = below(&one.mount.target, target).filter(|_| one.service == service)
+        mounts.retain(|mount| {
+            let Some(path) =
+                below(&mount.mount.target, target).filter(|_| mount.service == service)
             else {
                 return true;
             };
             // A volume at the source's own path would keep the code of the first image forever. Below that path,
             // an image's `VOLUME` is data.
-            if one.is_from_image {
+            if mount.is_from_image {
                 return !path.is_empty();
             }
             let is_same_file =
-                below(&one.mount.source, &code.mount.source) == Some(path) && names_a_file(path);
-            if one.is_anonymous() || is_same_file {
+                below(&mount.mount.source, &code.mount.source) == Some(path) && names_a_file(path);
+            if mount.is_anonymous() || is_same_file {
                 let text = format!(
                     "the mount at {} is left out with the source directory above it",
-                    one.mount.target
+                    mount.mount.target
                 );
                 context.notes.warn(service, text);
             }
-            !one.is_anonymous() && !is_same_file
+            !mount.is_anonymous() && !is_same_file
         });
     }
     !omitted.is_empty()
@@ -154,12 +160,12 @@ fn omit_source_code(
 
 /// An image's `VOLUME` needs a volume only if no other mount remains at its path.
 fn drop_covered_image_volumes(mounts: &mut Vec<ServiceMount<'_>>) {
-    let declared = mounts.iter().filter(|one| !one.is_from_image);
+    let declared = mounts.iter().filter(|mount| !mount.is_from_image);
     let declared: BTreeSet<_> = declared
-        .map(|one| (one.service, one.mount.target.clone()))
+        .map(|mount| (mount.service, mount.mount.target.clone()))
         .collect();
-    mounts.retain(|one| {
-        !one.is_from_image || !declared.contains(&(one.service, one.mount.target.clone()))
+    mounts.retain(|mount| {
+        !mount.is_from_image || !declared.contains(&(mount.service, mount.mount.target.clone()))
     });
 }
 
@@ -222,7 +228,7 @@ fn question(
         services.push(one.service.to_owned());
     }
     services.dedup();
-    let target = users.first().map(|one| one.mount.target.clone());
+    let target = users.first().map(|mount| mount.mount.target.clone());
     MountQuestion {
         key: key.to_owned(),
         services,

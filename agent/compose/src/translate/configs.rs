@@ -203,8 +203,10 @@ pub(super) fn fit(context: &Context<'_>, root: &Field<'_>, stack: &mut Stack) {
             .services
             .values()
             .map(|spec| &spec["TaskTemplate"]["ContainerSpec"]);
-        let references: Vec<&Value> = containers.flat_map(|one| items(&one[list])).collect();
-        files.retain(|name, _| references.iter().any(|one| one[label] == *name));
+        let references: Vec<&Value> = containers
+            .flat_map(|container| items(&container[list]))
+            .collect();
+        files.retain(|name, _| references.iter().any(|reference| reference[label] == *name));
         for (name, file) in files {
             let bytes = file.content.len() as u64;
             if bytes > limit {

@@ -44,7 +44,9 @@ pub(super) fn read<'t>(
     }
     let mut keys = Keys::new(field.clone(), context.errors);
     keys.skip(&READ_LATER);
-    let build = builds.iter().find(|one| one.services.contains(&full_name));
+    let build = builds
+        .iter()
+        .find(|build| build.services.contains(&full_name));
     let image = keys.text("image").filter(|image| !image.is_empty());
     let image = build.map(Build::placeholder).or(image);
     if image.is_none() {

@@ -87,7 +87,8 @@ impl Service<'_> {
     pub(super) fn constrain(&mut self, constraint: String) {
         let constraints = &mut self.spec["TaskTemplate"]["Placement"]["Constraints"];
         let compact = |text: &str| text.replace(' ', "");
-        let is_same = |one: &Value| one.as_str().map(compact) == Some(compact(&constraint));
+        let is_same =
+            |existing: &Value| existing.as_str().map(compact) == Some(compact(&constraint));
         if !items(constraints).any(is_same) {
             push(constraints, constraint.into());
         }

@@ -22,7 +22,7 @@ const START_INTERVAL: i64 = 2 * SECOND;
 pub(super) fn awaited(services: &[Service<'_>]) -> BTreeSet<String> {
     let lists = services
         .iter()
-        .filter_map(|one| one.field.get("depends_on"));
+        .filter_map(|service| service.field.get("depends_on"));
     // The reader of `depends_on` reports the errors.
     let entries = lists.flat_map(|list| list.entries(None, &mut Diagnostics::default()));
     let matching = entries.filter(|(_, entry)| {

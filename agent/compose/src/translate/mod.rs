@@ -101,7 +101,7 @@ impl Translation {
                 && needed
                     .keys()
                     .filter(is_stateless)
-                    .any(|one| named.contains(one))
+                    .any(|name| named.contains(name))
         });
         let followers = restarted
             .map(|(name, _)| name)
@@ -210,7 +210,11 @@ fn translate_services(context: &Context<'_>, entries: &[(&str, Field<'_>)]) -> T
             .and_then(Value::as_array_mut)
             .filter(|_| context.inputs.has_old_servers)
         {
-            variables.retain(|one| one.as_str().is_none_or(|one| one.contains('=')));
+            variables.retain(|variable| {
+                variable
+                    .as_str()
+                    .is_none_or(|variable| variable.contains('='))
+            });
         }
     }
     ports.extend(translate_ports(context, &mut services));
@@ -226,12 +230,14 @@ fn translate_services(context: &Context<'_>, entries: &[(&str, Field<'_>)]) -> T
     start_limits.retain(|name, _| {
         !services
             .iter()
-            .any(|one| one.is_job() && one.full_name() == *name)
+            .any(|service| service.is_job() && service.full_name() == *name)
     });
     stack.start_limits = start_limits;
     stack.configs.extend(volumes.shipped.configs);
     stack.secrets.extend(volumes.shipped.secrets);
-    let may_finish = services.iter().filter(|one| lifecycle::may_finish(one));
+    let may_finish = services
+        .iter()
+        .filter(|service| lifecycle::may_finish(service));
     Translation {
         stack,
         builds,
@@ -270,7 +276,7 @@ fn assemble(
 ) -> Stack {
     let specs = services
         .iter()
-        .map(|one| (one.full_name(), one.spec.clone()));
+        .map(|service| (service.full_name(), service.spec.clone()));
     let mut stack = context.sections.stack(specs.collect());
     depends_on::read(entries, &mut stack, context.sections, context.errors);
     lifecycle::await_resolvable_names(context, services, &mut stack.depends_on);

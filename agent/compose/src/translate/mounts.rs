@@ -52,7 +52,7 @@ pub(super) fn read<'t>(
             sources.all(|(text, _)| {
                 pending
                     .iter()
-                    .all(|one| text.split(':').next() != Some(one.name))
+                    .all(|other| text.split(':').next() != Some(other.name))
             })
         };
         let service = pending.remove(pending.iter().position(is_ready).unwrap_or(0));
@@ -112,7 +112,7 @@ fn key_of(context: &Context<'_>, field: &Field<'_>, source: &str) -> String {
 
 fn is_mounted(all: &[ServiceMount<'_>], service: &str, target: &str) -> bool {
     let mut all = all.iter();
-    all.any(|one| one.service == service && one.mount.target == target)
+    all.any(|mount| mount.service == service && mount.mount.target == target)
 }
 
 fn add_image_volumes<'t>(
@@ -136,8 +136,8 @@ fn add_image_volumes<'t>(
     {
         let is_in_memory = items(in_memory).any(|mount| mount["Target"] == *target);
         // A bind mount at this path may still be left out.
-        let is_volume = |one: &ServiceMount<'_>| {
-            one.service == service.name && one.mount.target == *target && one.key.is_none()
+        let is_volume = |mount: &ServiceMount<'_>| {
+            mount.service == service.name && mount.mount.target == *target && mount.key.is_none()
         };
         if !is_in_memory && !all.iter().any(is_volume) {
             let mount = Mount {
@@ -166,10 +166,10 @@ fn inherit<'t>(
             let instead = "name a service of this project, or mount the same named volume in both";
             context.not_in_a_swarm(&field, instead);
         }
-        let inherited = all.iter().filter(|one| {
-            one.service == name
-                && one.mount.kind != "tmpfs"
-                && !is_mounted(all, service.name, &one.mount.target)
+        let inherited = all.iter().filter(|mount| {
+            mount.service == name
+                && mount.mount.kind != "tmpfs"
+                && !is_mounted(all, service.name, &mount.mount.target)
         });
         let inherited: Vec<_> = inherited.cloned().collect();
         for mut one in inherited {
@@ -197,7 +197,7 @@ fn mark_caches(context: &Context<'_>, service: &mut Service<'_>, all: &mut [Serv
             .filter(|word| !["", "false"].contains(word))
         {
             let mut is_used = false;
-            for one in all.iter_mut().filter(|one| one.service == service.name) {
+            for one in all.iter_mut().filter(|mount| mount.service == service.name) {
                 if word == "true" || one.mount.target == normalized(word) {
                     (one.is_cache, is_used) = (true, true);
                 }

@@ -35,7 +35,7 @@ pub(super) fn translate(context: &Context<'_>, services: &mut [Service<'_>]) -> 
     // A link is also a dependency, so the reader of `depends_on` refuses an unknown service.
     for (link, _) in links {
         let (target, alias) = link.split_once(':').unwrap_or((&link, &link));
-        if let Some(service) = services.iter_mut().find(|one| one.name == target) {
+        if let Some(service) = services.iter_mut().find(|service| service.name == target) {
             add_alias(context, service, alias, "link name");
         }
     }
@@ -98,9 +98,12 @@ pub(super) fn withhold_host_network(service: &str, stack: &mut Stack, newest: Op
         return;
     };
     let mut networks = Vec::new();
-    if let Some((newest, today)) = newest.and_then(|one| Some((one, one.services.get(&name)?))) {
-        networks.extend(items(&today["TaskTemplate"]["Networks"]).filter(|one| !is_host(one)));
-        let is_used = |name: &str| networks.iter().any(|one| one["Target"] == name);
+    if let Some((newest, today)) =
+        newest.and_then(|stack| Some((stack, stack.services.get(&name)?)))
+    {
+        networks
+            .extend(items(&today["TaskTemplate"]["Networks"]).filter(|network| !is_host(network)));
+        let is_used = |name: &str| networks.iter().any(|network| network["Target"] == name);
         for (name, network) in newest.networks.iter().filter(|(name, _)| is_used(name)) {
             (stack.networks.entry(name.clone())).or_insert_with(|| network.clone());
         }
@@ -169,7 +172,10 @@ fn remove_dots(context: &Context<'_>, stack: &mut Stack) {
         let new_name = name.replace('.', "-");
         let specs = stack.services.values_mut();
         let lists = specs.filter_map(|spec| spec["TaskTemplate"]["Networks"].as_array_mut());
-        for attachment in lists.flatten().filter(|one| one["Target"] == name) {
+        for attachment in lists
+            .flatten()
+            .filter(|attachment| attachment["Target"] == name)
+        {
             attachment["Target"] = json!(new_name);
         }
         let text = format!("the network {name} is named {new_name}, because Swarm allows no dots");

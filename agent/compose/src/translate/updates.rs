@@ -23,8 +23,8 @@ const LISTENS: &str = "for f in /proc/net/tcp /proc/net/tcp6; do [ -r $f ] && wh
 
 pub(super) fn translate(context: &Context<'_>, services: &mut [Service<'_>], volumes: &Volumes) {
     let backends = Backends::find(context, services, &volumes.shipped);
-    let jobs = services.iter().filter(|one| one.is_job());
-    let jobs: BTreeSet<&str> = jobs.map(|one| one.name).collect();
+    let jobs = services.iter().filter(|service| service.is_job());
+    let jobs: BTreeSet<&str> = jobs.map(|job| job.name).collect();
     for service in services {
         let ports = backends.ports.get(service.name);
         let is_published = endpoint_ports(&service.spec).next().is_some();

@@ -76,9 +76,10 @@ impl Volumes {
         binds: &Binds,
     ) -> Self {
         let mut volumes = Self::default();
-        let is_inherited = |one: &ServiceMount<'_>| {
+        let is_inherited = |mount: &ServiceMount<'_>| {
             let mut others = all.iter().filter(|other| other.service != other.owner);
-            others.any(|other| other.owner == one.owner && other.mount.target == one.mount.target)
+            others
+                .any(|other| other.owner == mount.owner && other.mount.target == mount.mount.target)
         };
         for one in all {
             let Some(service) = services
@@ -245,9 +246,9 @@ impl Volumes {
         for (name, volume) in &self.by_name {
             let users = services
                 .iter_mut()
-                .filter(|one| volume.users.contains(one.name));
+                .filter(|service| volume.users.contains(service.name));
             let mut users: Vec<_> = users.collect();
-            let is_per_node = users.iter().all(|one| one.is_global());
+            let is_per_node = users.iter().all(|user| user.is_global());
             let origin = &volume.origin;
             for service in &mut users {
                 if volume.is_cache() {
@@ -279,7 +280,7 @@ impl Volumes {
             if !volume.is_cache() && !is_per_node {
                 pinned.push(PinnedVolume {
                     name: name.clone(),
-                    services: users.iter().map(|one| one.full_name()).collect(),
+                    services: users.iter().map(|user| user.full_name()).collect(),
                     local: volume.local.clone(),
                     is_named: volume.is_named,
                 });

@@ -31,7 +31,10 @@ pub(super) fn render(servers: &Servers, machine: &Machine) -> String {
         );
     }
     if !servers.nameservers.is_empty() {
-        let addresses = servers.nameservers.iter().map(|one| format!("\"{one}\""));
+        let addresses = servers
+            .nameservers
+            .iter()
+            .map(|address| format!("\"{address}\""));
         let addresses: Vec<String> = addresses.collect();
         let _ = writeln!(
             text,

@@ -63,7 +63,7 @@ impl fmt::Display for SecretSource {
             Self::File(path) => write!(f, "file:{path}"),
             Self::Environment(name) => write!(f, "${{{name}}}"),
             Self::Remote(store, name) => {
-                let prefix = STORES.iter().find(|(_, one)| one == store);
+                let prefix = STORES.iter().find(|(_, candidate)| candidate == store);
                 write!(f, "{}:{name}", prefix.map_or("", |(prefix, _)| prefix))
             }
         }

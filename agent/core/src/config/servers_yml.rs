@@ -106,7 +106,7 @@ impl Servers {
             return;
         };
         if let Some(field) = item.get("name")
-            && let Some(owner) = before.iter().position(|one| one.name == machine.name)
+            && let Some(owner) = before.iter().position(|server| server.name == machine.name)
         {
             let expected = format!("a unique name: servers[{owner}].name is the same");
             errors.wrong(&field, expected);
@@ -117,7 +117,7 @@ impl Servers {
             }
             return;
         };
-        let owner = before.iter().position(|one| one.ip == machine.ip);
+        let owner = before.iter().position(|server| server.ip == machine.ip);
         let owner = owner.map(|at| format!("a unique address: servers[{at}].ip is the same"));
         if let Some(expected) = self.objection(ip).or(owner) {
             item.wrong_key("ip", expected, errors);

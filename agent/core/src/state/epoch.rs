@@ -106,10 +106,11 @@ impl Recovery {
     ) -> Self {
         let earlier = RECOVERY.read(state).ok().and_then(|(found, _)| found);
         let (mut former, isolated_from) = earlier
-            .map(|one| (one.former, one.isolated_from))
+            .map(|recovery| (recovery.former, recovery.isolated_from))
             .unwrap_or_default();
-        let is_lost = |one: &Member| one.role == Role::Server && !kept.contains_key(&one.id);
-        for lost in state.members().filter(|one| is_lost(one)) {
+        let is_lost =
+            |member: &Member| member.role == Role::Server && !kept.contains_key(&member.id);
+        for lost in state.members().filter(|member| is_lost(member)) {
             let (name, address) = (lost.name.to_string(), Some(lost.rpc()));
             former.insert(lost.id, FormerServer { name, address });
         }

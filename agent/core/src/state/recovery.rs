@@ -26,7 +26,7 @@ impl State {
         let mut ops = vec![Op::SessionsExpire(sessions.collect())];
         let lost = self
             .members()
-            .filter(|one| one.role == Role::Server && !is_kept(one.id));
+            .filter(|member| member.role == Role::Server && !is_kept(member.id));
         ops.extend(lost.map(|server| Op::MemberRemove(server.id, RemovalReason::Asked)));
         for op in ops.into_iter().chain(records) {
             let command = Command {

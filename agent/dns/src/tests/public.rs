@@ -35,7 +35,7 @@ fn responder(world: &World, addresses: &str, has_firewall: bool) -> Responder {
     ));
     let addresses = addresses
         .split_whitespace()
-        .map(|one| one.parse().unwrap())
+        .map(|address| address.parse().unwrap())
         .collect();
     *responder.public.view.write() = Some(Arc::new(View::new(Some(&zone), addresses, insiders)));
     responder

@@ -89,7 +89,7 @@ impl Request {
             .and_then(|bytes| String::from_utf8(bytes).ok())
             .ok_or_else(|| Problem::bad("Invalid URL path: invalid percent-encoding or UTF-8"))?;
         let removes = match *method {
-            Method::PUT => REMOVALS.iter().any(|one| path.starts_with(one)),
+            Method::PUT => REMOVALS.iter().any(|prefix| path.starts_with(prefix)),
             _ => *method == Method::DELETE,
         };
         if path.chars().any(char::is_control) && !removes {

@@ -207,12 +207,17 @@ async fn execute(api: &Api, request: &Request, name: &str) -> Outcome {
         let turn = random.checked_rem(found.len() as u64).unwrap_or_default();
         found.rotate_left(usize::try_from(turn).unwrap_or_default());
         let near = request.query.some("near").unwrap_or(&query.service.near);
-        put_first(api, request, near, &mut found, |one| one.node.name.as_str());
+        put_first(api, request, near, &mut found, |instance| {
+            instance.node.name.as_str()
+        });
         if let Some(limit) = limit.filter(|limit| *limit > 0) {
             found.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
         }
         let dc = api.node().dc.as_str();
-        let nodes: Vec<_> = found.iter().map(|one| InstanceView::new(one, dc)).collect();
+        let nodes: Vec<_> = found
+            .iter()
+            .map(|instance| InstanceView::new(instance, dc))
+            .collect();
         let answer = json!({
             "Service": query.service.service,
             "Nodes": nodes,

@@ -185,7 +185,7 @@ async fn sessions(api: &Api, request: &Request, wanted: impl Fn(&Session) -> boo
     let render = |state: &State| {
         let sessions = state.sessions();
         let found = sessions.iter().filter(|session| wanted(session));
-        let views: Vec<_> = found.map(|one| SessionView::from(&**one)).collect();
+        let views: Vec<_> = found.map(|session| SessionView::from(&**session)).collect();
         Ok(Reply::json(request.pretty(), &views))
     };
     read(api, request, vec![Topic::Sessions], index, render).await

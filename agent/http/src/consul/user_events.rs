@@ -76,7 +76,7 @@ fn receivers(event: &UserEvent, state: &State) -> Result<Option<BTreeSet<NodeId>
         let mut services = state.catalog().services_of(name);
         services.any(|row| {
             let mut tags = row.tags.iter();
-            fits(&service, &row.name) && (!by_tag || tags.any(|one| fits(&tag, one)))
+            fits(&service, &row.name) && (!by_tag || tags.any(|candidate| fits(&tag, candidate)))
         })
     };
     let found = state.members().filter(|member| {

@@ -136,7 +136,7 @@ impl Round for Delivery {
         let (alerts, _) = ALERTS.read_or_default(&self.context.store.state())?;
         let (outbox, name) = (&alerts.outbox, self.name.as_str());
         self.refused
-            .retain(|id| outbox.waiting_for(name).any(|one| one.id == *id));
+            .retain(|id| outbox.waiting_for(name).any(|alert| alert.id == *id));
         let pause = self.retry_at.saturating_duration_since(clock::now());
         let message = match pause.is_zero() {
             true => outbox.next_for(name, self.retries.failures),

@@ -213,7 +213,11 @@ pub(super) fn swarm(joined: &Joined<'_>) -> Option<watch::Receiver<SwarmStatus>>
                 let (docker, admin) = (docker.clone(), agent.config.admin_network.clone());
                 let store = Arc::clone(&agent.store);
                 Box::new(move || {
-                    let members: Vec<_> = store.state().members().map(|one| one.address).collect();
+                    let members: Vec<_> = store
+                        .state()
+                        .members()
+                        .map(|member| member.address)
+                        .collect();
                     networks(&docker, &admin, &members)
                 })
             },

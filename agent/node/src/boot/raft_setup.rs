@@ -238,8 +238,9 @@ pub(super) fn run_leader_tasks(joined: &Joined<'_>, server: &RaftServer) {
         memory: Arc::clone(&server.memory),
     };
     let genesis = server.secrets.genesis.clone();
-    let oldest_founder = genesis.as_ref().and_then(|one| {
-        one.founders
+    let oldest_founder = genesis.as_ref().and_then(|genesis| {
+        genesis
+            .founders
             .iter()
             .map(swarmer_core::model::version_of)
             .min()

@@ -200,7 +200,7 @@ impl Server<'_> {
             .settings
             .as_ref()
             .map(|settings| &settings.choices);
-        if project.is_some_and(|one| stored != one.previous && Some(&stored) != wanted) {
+        if project.is_some_and(|project| stored != project.previous && Some(&stored) != wanted) {
             return Err(DeployError::Invalid(
                 "another `swarmer up` has changed the stack's hosts, ports or mounts meanwhile: run the command again".to_owned(),
             ));
@@ -209,7 +209,7 @@ impl Server<'_> {
         self.deploys.accept(content, plan, started).await?;
         let is_disabled = proxy::setting(&store.state())?.is_none();
         if let Some(setting) = project
-            .and_then(|one| one.proxy.clone())
+            .and_then(|project| project.proxy.clone())
             .filter(|_| is_disabled)
         {
             let commands = ProxyCommands {

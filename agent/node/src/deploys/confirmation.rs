@@ -23,8 +23,10 @@ impl Deploys {
         let nodes = NODES.read(&state)?.0.into_iter().flat_map(|all| all.nodes);
         let requests = nodes.filter_map(|(id, entry)| {
             let member = state.member(id)?;
-            let there = containers.iter().filter(|one| one.node() == entry.swarm);
-            let ids: Vec<String> = there.map(|one| one.id().to_owned()).collect();
+            let there = containers
+                .iter()
+                .filter(|container| container.node() == entry.swarm);
+            let ids: Vec<String> = there.map(|container| container.id().to_owned()).collect();
             let is_asked = member.status == MemberStatus::Alive && !ids.is_empty();
             is_asked.then(|| inventory::unconfirmed(&self.store, member, ids))
         });

@@ -154,8 +154,8 @@ impl Deploys {
             .iter()
             .filter(|(name, _)| services.contains(*name))
         {
-            let named =
-                (present.service(name)).and_then(|one| copies.still_named(&one["Spec"], spec));
+            let named = (present.service(name))
+                .and_then(|service| copies.still_named(&service["Spec"], spec));
             if let Some(copy) = copies.for_service(spec, &present.nodes).or(named.clone()) {
                 new.extend(named.is_none().then(|| copy.clone()));
                 chosen.insert(name.clone(), copy);
@@ -172,7 +172,7 @@ impl Deploys {
                 .store
                 .state()
                 .member(id)
-                .map(|one| one.name.to_string());
+                .map(|member| member.name.to_string());
             for (copy, why) in answer.unpullable {
                 chosen.retain(|_, image| *image != copy);
                 warnings.push(format!(
@@ -203,7 +203,7 @@ impl Deploys {
         let objections = inventory::probe(&self.store, std::slice::from_ref(&copy), |_| true).await;
         let nodes = nodes.into();
         let allowed = allowed_nodes(spec, &nodes);
-        let mut objecting = objections.values().map(|one| &one.swarm_node);
+        let mut objecting = objections.values().map(|inventory| &inventory.swarm_node);
         let is_blocked = objecting.any(|id| allowed.iter().any(|node| node["ID"] == **id));
         (!is_blocked).then_some(copy)
     }
@@ -220,9 +220,10 @@ impl Deploys {
         let service = name.and_then(|name| present.service(name));
         let service = service.filter(|_| !failure.is_outside_change && !failure.timed_out);
         let (tasks, nodes) = (&present.tasks, &present.nodes);
-        service.is_some_and(|one| {
+        service.is_some_and(|service| {
             let copies = Copies::of(&self.store.state());
-            copies.repair(one, tasks, nodes).is_some() || without_copy(one, tasks, nodes).is_some()
+            copies.repair(service, tasks, nodes).is_some()
+                || without_copy(service, tasks, nodes).is_some()
         })
     }
 
@@ -241,7 +242,8 @@ impl Deploys {
             let kept = copies.kept_images(&stack, &history);
             let kept = kept.find(image)?;
             let newest = history.deploys.last().filter(|_| history.removed.is_none());
-            let runs = newest.is_some_and(|one| one.images.values().any(|image| image == kept));
+            let runs =
+                newest.is_some_and(|deploy| deploy.images.values().any(|image| image == kept));
             copies.any(&stack, kept).filter(|_| !runs)
         })
     }

@@ -82,7 +82,9 @@ impl Deploys {
             let allowed = allowed_nodes(spec, &nodes).into_iter();
             let allowed = allowed.filter_map(|node| known.get(string(&node["ID"])));
             for node in allowed.filter(|node| !node.unreachable) {
-                let member = state.members().find(|one| one.name.as_str() == node.name);
+                let member = state
+                    .members()
+                    .find(|member| member.name.as_str() == node.name);
                 pulls.extend(member.map(|member| Pull {
                     job: string(&spec["Name"]).to_owned(),
                     node: Arc::clone(member),

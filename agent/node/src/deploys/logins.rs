@@ -79,7 +79,7 @@ impl Deploys {
             .values()
             .map(|specs| self.judge(specs, options, &logins, present));
         let answers = join_all(answers).await;
-        let deployed = || present.services.iter().map(|one| &one["Spec"]);
+        let deployed = || present.services.iter().map(|service| &service["Spec"]);
         let mut accepted_hosts = BTreeSet::new();
         for ((repository, specs), answer) in users.iter().zip(answers) {
             let (Some((offered, access)), Some(first)) = (answer, specs.first()) else {
@@ -91,7 +91,7 @@ impl Deploys {
                 let warning = stored
                     .filter(|_| is_users)
                     .map(|_| not_accepted(&host, access));
-                let warning = warning.filter(|one| !plan.problems.contains(one));
+                let warning = warning.filter(|warning| !plan.problems.contains(warning));
                 plan.problems.extend(warning);
                 options
                     .withheld_logins
@@ -142,7 +142,7 @@ impl Deploys {
         let offered = options.login(first)?;
         let has_new_image = specs.iter().any(|spec| {
             let deployed = present.service(&name(spec));
-            deployed.is_none_or(|one| original_of(&one["Spec"]) != original_of(spec))
+            deployed.is_none_or(|service| original_of(&service["Spec"]) != original_of(spec))
         });
         let is_looked_up = options.command != Command::Up
             || specs
@@ -153,7 +153,8 @@ impl Deploys {
         if options.context.inherited_logins.contains(offered) {
             offer = offer.when_inherited(specs.iter().all(|spec| {
                 let deployed = present.service(&name(spec));
-                deployed.is_some_and(|one| repository_of(&one["Spec"]) == repository_of(spec))
+                deployed
+                    .is_some_and(|service| repository_of(&service["Spec"]) == repository_of(spec))
             }));
         }
         let access = match offer {
@@ -221,7 +222,10 @@ fn add_deploy(logins: &mut Logins, deploy: &Deploy, Content { stack, options }: 
         known.or_insert_with(|| login.clone());
     }
     for (service, spec) in &stack.services {
-        let is_written = deploy.changes.iter().any(|one| one.service == *service);
+        let is_written = deploy
+            .changes
+            .iter()
+            .any(|change| change.service == *service);
         if let Some(login) = options
             .login(spec)
             .filter(|_| is_written || is_template(spec))
@@ -250,7 +254,7 @@ fn plan_refreshes(
         }
         let mut planned = plan.services.iter();
         let is_replaced = options.retries.contains_key(&name)
-            || planned.any(|one| one.name == name && one.replaces_tasks());
+            || planned.any(|service| service.name == name && service.replaces_tasks());
         // A change of the replica count or of a label must not become a restart.
         if !is_replaced && refresh == Refresh::WouldRestart {
             options.withheld_logins.insert(name.clone());

@@ -181,9 +181,9 @@ impl Deploys {
     ) -> Result<u64, DeployError> {
         let sealed = content.seal(&self.stored)?;
         let digest = self.stored.put(&sealed, None).map_err(ContentError::from)?;
-        let written = plan.services.iter().filter(|one| one.is_written());
+        let written = plan.services.iter().filter(|service| service.is_written());
         let mut jobs = jobs(&content.stack);
-        jobs.retain(|job| written.clone().any(|one| one.name == *job));
+        jobs.retain(|job| written.clone().any(|service| service.name == *job));
         let mut deploy = Deploy {
             number: 0,
             begun: verdict.begun,
@@ -210,7 +210,7 @@ impl Deploys {
         let verdict = Verdict {
             command: content.options.command,
             follows_removal: earlier.removed.is_some(),
-            answered: previous.map(|one| one.answered).unwrap_or_default(),
+            answered: previous.map(|verdict| verdict.answered).unwrap_or_default(),
             inputs: source.inputs,
             commit: source.commit,
             ..self.with_data_plan(verdict, content, plan, &earlier)?
@@ -235,7 +235,7 @@ impl Deploys {
             }
             self.check_variables(content, None)?;
             let base = content.options.context.follows;
-            if base.is_some() && base != newest.map(|one| one.number) {
+            if base.is_some() && base != newest.map(|deploy| deploy.number) {
                 return Err(DeployError::Overtaken);
             }
             verdicts.copy_to(history);

@@ -51,11 +51,14 @@ impl Deploys {
         for (name, spec) in &stack.services {
             let was_stopped = present
                 .service(name)
-                .is_some_and(|one| is_stopped(&one["Spec"]));
+                .is_some_and(|service| is_stopped(&service["Spec"]));
             if !was_stopped || spec["Mode"]["Replicated"]["Replicas"] == 0 || is_stopped(spec) {
                 continue;
             }
-            let planned = plan.services.iter_mut().find(|one| one.name == *name);
+            let planned = plan
+                .services
+                .iter_mut()
+                .find(|service| service.name == *name);
             if let Some(planned) = planned.filter(|_| spec["Mode"]["Global"].is_object()) {
                 "The service was stopped, and starts again.".clone_into(&mut planned.how);
             }

@@ -60,7 +60,7 @@ impl Deploys {
             .services
             .iter()
             .filter(|_| options.context.back.is_none());
-        options.context.unedited = record.unedited(present.map(|one| &one["Spec"]));
+        options.context.unedited = record.unedited(present.map(|service| &service["Spec"]));
         options.context.kept_images = self.kept_images(&stack.name);
         let mut plan = Box::pin(self.engine.plan_stack(stack, options)).await?;
         plan.problems.extend(job_problems);
@@ -79,8 +79,8 @@ impl Deploys {
         Box::pin(self.check_starts(stack, &observation, &mut plan)).await?;
         limit_service_names(stack, &plan, &observation.services, options.by_deployer);
         self.limit_routes(stack, &mut plan, &observation, options.by_deployer);
-        let written = plan.services.iter().filter(|one| one.is_written());
-        let written: Vec<&str> = written.map(|one| one.name.as_str()).collect();
+        let written = plan.services.iter().filter(|service| service.is_written());
+        let written: Vec<&str> = written.map(|service| service.name.as_str()).collect();
         plan.irreversible = irreversible(stack, &written);
         plan.verifies = true;
         plan.checks_urls = true;
@@ -122,8 +122,8 @@ impl Deploys {
     ) -> Result<Goal, DeployError> {
         let (history, _) = self.history(&stack.name)?;
         let previous = history.deploys.last().filter(|_| history.removed.is_none());
-        let left =
-            previous.and_then(|one| Some(left_over(one, &verdict_of(&self.store.state(), one)?)));
+        let left = previous
+            .and_then(|deploy| Some(left_over(deploy, &verdict_of(&self.store.state(), deploy)?)));
         let restarts = Restarts {
             present,
             is_up: options.command == Command::Up,
@@ -134,8 +134,11 @@ impl Deploys {
         };
         let mut forced = restarts.plan(stack, plan);
         let goal = Goal::of(stack, &options.skipped);
-        let replaced = plan.services.iter().filter(|one| one.replaces_tasks());
-        let replaced = replaced.map(|one| one.name.as_str()).collect();
+        let replaced = plan
+            .services
+            .iter()
+            .filter(|service| service.replaces_tasks());
+        let replaced = replaced.map(|service| service.name.as_str()).collect();
         forced.extend(goal.stuck(present, &replaced, clock::unix_millis()));
         options.earlier_tasks = present.ended_tasks();
         options.retries.clear();
@@ -159,11 +162,11 @@ impl Deploys {
         let changed = plan
             .services
             .iter()
-            .filter(|one| one.is_written() || one.act == Act::Remove);
+            .filter(|service| service.is_written() || service.act == Act::Remove);
         let waits = migrations::waits(
             stack,
             present,
-            &changed.map(|one| one.name.as_str()).collect(),
+            &changed.map(|service| service.name.as_str()).collect(),
         );
         plan.problems.extend(
             waits
@@ -176,10 +179,11 @@ impl Deploys {
     pub(super) async fn observe(&self, stack: &str) -> Result<Observation, EngineError> {
         let mut observation = self.engine.observe_stack(stack).await?;
         let state = self.store.state();
-        let is_unreachable =
-            |one: &&Arc<Member>| matches!(one.status, MemberStatus::Lapsed | MemberStatus::Failed);
+        let is_unreachable = |member: &&Arc<Member>| {
+            matches!(member.status, MemberStatus::Lapsed | MemberStatus::Failed)
+        };
         let unreachable = state.members().filter(is_unreachable);
-        let nodes = unreachable.filter_map(|one| swarm_node_named(&state, one.name.as_str()));
+        let nodes = unreachable.filter_map(|member| swarm_node_named(&state, member.name.as_str()));
         observation.suspect_nodes = nodes.collect();
         Ok(observation)
     }

@@ -217,7 +217,10 @@ pub(super) async fn survey(store: &Store, engine: &LocalEngine) -> Result<Cluste
         .members()
         .filter(|member| member.ports.docker != 0 && !is_overdue(&state, member))
     {
-        let Some(volumes) = inventories.remove(&member.id).and_then(|one| one.volumes) else {
+        let Some(volumes) = inventories
+            .remove(&member.id)
+            .and_then(|inventory| inventory.volumes)
+        else {
             cluster.unanswered.push(member.name.to_string());
             continue;
         };

@@ -63,9 +63,11 @@ pub async fn claim(store: &Store, pattern: &str, stack: &str) -> Result<(), Depl
     };
     let edit = |preview: &mut Preview| {
         let state = store.state();
-        let siblings = PREVIEWS
-            .entries(&state)
-            .filter(|(_, bytes, _)| PREVIEWS.decode(bytes).is_ok_and(|one| one == wanted));
+        let siblings = PREVIEWS.entries(&state).filter(|(_, bytes, _)| {
+            PREVIEWS
+                .decode(bytes)
+                .is_ok_and(|preview| preview == wanted)
+        });
         match *preview == wanted {
             false if !is_new_stack(&state, stack) => return Err(foreign(pattern, stack)),
             false if siblings.count() >= MAX_PREVIEWS => {

@@ -42,10 +42,10 @@ impl Deploys {
             .collect();
         let (history, _) = self.history(stack)?;
         let newest = history.deploys.last().filter(|_| history.removed.is_none());
-        let exists =
-            !services.is_empty() || newest.is_some_and(|one| one.progress == Progress::Wanted);
+        let exists = !services.is_empty()
+            || newest.is_some_and(|deploy| deploy.progress == Progress::Wanted);
         let verdict = newest.and_then(|newest| verdict_of(&self.store.state(), newest));
-        let command = exists.then(|| verdict.map(|one| one.command).unwrap_or_default());
+        let command = exists.then(|| verdict.map(|verdict| verdict.command).unwrap_or_default());
         Ok(PresentStack { services, command })
     }
 
@@ -99,7 +99,7 @@ impl Deploys {
                 .store
                 .state()
                 .members()
-                .any(|one| one.role == Role::Server && is_too_old(&one.version))
+                .any(|member| member.role == Role::Server && is_too_old(&member.version))
             {
                 record.edited.clear();
             }

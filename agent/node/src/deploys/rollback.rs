@@ -111,7 +111,7 @@ impl Deploys {
     ) -> Result<Option<&'h Deploy>, DeployError> {
         let mut target = history.previous();
         let running = history.deploys.last();
-        let Some(running) = running.filter(|one| one.ran && history.removed.is_none()) else {
+        let Some(running) = running.filter(|deploy| deploy.ran && history.removed.is_none()) else {
             return Ok(target);
         };
         let mut now = self.content(running).await?.into_whole().stack;

@@ -69,10 +69,11 @@ impl Deploys {
                 .map(|()| None);
         }
         let stepped = async {
-            let mut execution = match execution.filter(|one| one.digest == deploy.content) {
-                Some(execution) => execution,
-                None => self.resume(deploy, verdict).await?,
-            };
+            let mut execution =
+                match execution.filter(|execution| execution.digest == deploy.content) {
+                    Some(execution) => execution,
+                    None => self.resume(deploy, verdict).await?,
+                };
             self.step(deploy, &mut execution).await?;
             Ok::<_, DeployError>(execution)
         };
@@ -112,7 +113,7 @@ impl Deploys {
         goal.updated = deploy
             .changes
             .iter()
-            .map(|one| one.service.clone())
+            .map(|change| change.service.clone())
             .collect();
         goal.earlier_tasks = std::mem::take(&mut content.options.earlier_tasks);
         goal.may_finish.clone_from(&content.options.may_finish);
@@ -243,7 +244,7 @@ impl Deploys {
             elapsed: duration::millis(clock::now() - execution.begun),
         };
         if execution.is_at_start {
-            let changed = deploy.changes.iter().map(|one| one.service.as_str());
+            let changed = deploy.changes.iter().map(|change| change.service.as_str());
             match migrations::waits(&execution.content.stack, observation, &changed.collect()) {
                 waits if waits.is_empty() => {}
                 waits if time.unix < execution.deadline => return Ok(RolloutStep::Wait(waits)),
@@ -257,7 +258,8 @@ impl Deploys {
         let waits = match &step {
             // Only the services that this deploy writes wait for their copies before they start.
             RolloutStep::Apply { services, .. } => execution.copying.waits(|name| {
-                services.contains(name) && deploy.changes.iter().any(|one| one.service == *name)
+                services.contains(name)
+                    && deploy.changes.iter().any(|change| change.service == *name)
             }),
             RolloutStep::Succeed => execution.copying.waits(|_| true),
             RolloutStep::Fail(failure)

@@ -37,8 +37,11 @@ pub(super) async fn check(
     proxy: Option<&Setting>,
 ) -> Result<(), DeployError> {
     let stack = &content.stack;
-    let removed = plan.services.iter().filter(|one| one.act == Act::Remove);
-    let removed: Vec<&str> = removed.map(|one| one.name.as_str()).collect();
+    let removed = plan
+        .services
+        .iter()
+        .filter(|service| service.act == Act::Remove);
+    let removed: Vec<&str> = removed.map(|service| service.name.as_str()).collect();
     let outlook = proxy::outlook(
         &server.deploys.store.state(),
         &stack.services,
@@ -69,7 +72,9 @@ pub(super) async fn check(
     let conflicts = conflicts(&inventories);
     plan.problems.extend(conflicts);
     missing::refuse_unavailable(plan, stack, &nodes, |node, image| {
-        let inventory = inventories.values().find(|one| one.swarm_node == node)?;
+        let inventory = inventories
+            .values()
+            .find(|inventory| inventory.swarm_node == node)?;
         inventory.images.get(image).map(Option::is_some)
     });
     Ok(())
@@ -81,7 +86,7 @@ async fn describe_replication(
     plan: &mut StackPlan,
 ) -> Result<(), DeployError> {
     let (volumes, _) = VOLUMES.read_or_default(&server.deploys.store.state())?;
-    let present = match volumes.volumes.values().any(|one| one.replicate) {
+    let present = match volumes.volumes.values().any(|volume| volume.replicate) {
         true => {
             server
                 .deploys
@@ -106,7 +111,7 @@ async fn changed_volumes(
     let is_written = |name: &str| {
         plan.services
             .iter()
-            .any(|one| one.name == name && one.is_written())
+            .any(|service| service.name == name && service.is_written())
     };
     let may_differ = |(service, mount): (&str, &Value)| {
         is_written(service) || !mount["VolumeOptions"]["DriverConfig"].is_null()
@@ -121,7 +126,7 @@ async fn changed_volumes(
     let present = state.members().flat_map(|member| {
         let volumes = inventories
             .get(&member.id)
-            .and_then(|one| one.volumes.as_ref());
+            .and_then(|inventory| inventory.volumes.as_ref());
         volumes.into_iter().flatten().filter_map(|volume| {
             Some(PresentVolume {
                 node: member.name.as_str(),
@@ -155,7 +160,10 @@ async fn image_volumes(server: &Server<'_>, stack: &Stack) -> ImageVolumes {
     if !unknown.is_empty() {
         let inventories =
             inventory::collect_within(&server.deploys.store, &unknown, LOOKUP_TIMEOUT).await;
-        for (image, paths) in inventories.into_values().flat_map(|one| one.images) {
+        for (image, paths) in inventories
+            .into_values()
+            .flat_map(|inventory| inventory.images)
+        {
             let known = found.entry(image).or_default();
             known.extend(paths.into_iter().flatten());
         }

@@ -45,7 +45,7 @@ impl Deploys {
     ) -> Result<SitesStep, DeployError> {
         let routes = self.routes(content, observation)?;
         let mut unreachable = proxy::unreachable(&self.store).await;
-        unreachable.retain(|(_, one)| content.has_service(&one.service));
+        unreachable.retain(|(_, unreachable)| content.has_service(&unreachable.service));
         let responses = request(routes, &unreachable, TIMEOUT).await;
         let verdict = verdict_of(&self.store.state(), deploy).unwrap_or_default();
         let evidence = Evidence {
@@ -90,7 +90,7 @@ impl Deploys {
         content: &Content,
         observation: &Observation,
     ) -> Result<Vec<Route>, DeployError> {
-        let specs = observation.services.iter().map(|one| &one["Spec"]);
+        let specs = observation.services.iter().map(|service| &service["Spec"]);
         let specs = specs.map(|spec| (string(&spec["Name"]).to_owned(), spec.clone()));
         let mut specs: BTreeMap<String, Value> = specs.collect();
         specs.retain(|name, spec| content.has_service(name) && replica_count(spec) != Some(0));
@@ -129,8 +129,9 @@ async fn request(
     timeout: Duration,
 ) -> Vec<(Route, Option<Response>)> {
     let requests = routes.into_iter().map(|route| async move {
-        let is_starting =
-            |(_, one): &(String, Unreachable)| one.starting && one.service == route.service;
+        let is_starting = |(_, unreachable): &(String, Unreachable)| {
+            unreachable.starting && unreachable.service == route.service
+        };
         let response = match unreachable.iter().any(is_starting) {
             true => None,
             false => Some(site_probe::probe(&route, timeout).await),

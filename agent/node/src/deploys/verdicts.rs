@@ -36,7 +36,7 @@ impl Deploys {
             if let Some(backup) = verdicts
                 .0
                 .get(&deploy.number)
-                .and_then(|one| one.backup.as_ref())
+                .and_then(|verdict| verdict.backup.as_ref())
             {
                 summary.report.backup = backup.link(&volumes);
                 summary.report.warnings.extend(backup.warning.clone());
@@ -85,7 +85,7 @@ impl Deploys {
         self.store.linearize().await?;
         let (history, _) = DEPLOYS.named(stack).read_or_default(&self.store.state())?;
         let verdict = verdict_of(&self.store.state(), deploy);
-        if !history.is_current(deploy) || verdict.is_none_or(|one| one.outcome.is_some()) {
+        if !history.is_current(deploy) || verdict.is_none_or(|verdict| verdict.outcome.is_some()) {
             return Ok(());
         }
         if let Err(error) = Box::pin(self.retire_failed_jobs(stack)).await {
@@ -160,7 +160,7 @@ impl Deploys {
         // For a task without a container, Docker sends its own error as a line without a timestamp.
         lines.retain(|line| line.time.starts_with(|c: char| c.is_ascii_digit()));
         // Docker may deliver standard output and standard error out of order.
-        lines.sort_by(|one, other| one.time.cmp(&other.time));
+        lines.sort_by(|left, other| left.time.cmp(&other.time));
         Some(lines.into_iter().map(|line| line.text).collect())
     }
 

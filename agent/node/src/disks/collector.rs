@@ -135,7 +135,7 @@ impl Collector {
     async fn collect(&mut self) -> Result<(), CollectError> {
         self.read_settings().await?;
         let mut images = self.engine.engine_images().await?;
-        images.sort_by(|one, other| one.id.cmp(&other.id));
+        images.sort_by(|left, other| left.id.cmp(&other.id));
         // This follows the listing, so that the tag of a build is never taken for a user's.
         let (builds, pulls) = self.engine.additions.take();
         let is_low = *self.is_low.borrow_and_update();
@@ -219,10 +219,10 @@ impl Collector {
     /// repeated in vain.
     fn can_ask(&self) -> bool {
         let (state, leader) = (self.store.state(), self.store.contact().leader);
-        let mut servers = state.members().filter(|one| one.role == Role::Server);
-        servers.any(|one| {
-            let is_asked = !self.store.is_replica() || Some(one.id) == leader;
-            is_asked && one.id != self.node && collects_images(&one.version)
+        let mut servers = state.members().filter(|member| member.role == Role::Server);
+        servers.any(|server| {
+            let is_asked = !self.store.is_replica() || Some(server.id) == leader;
+            is_asked && server.id != self.node && collects_images(&server.version)
         })
     }
 

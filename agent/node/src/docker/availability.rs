@@ -34,7 +34,9 @@ impl LocalEngine {
         let services = self.list_services(Filter::ALL).await?;
 
         let task = |task: &Value| {
-            let service = services.iter().find(|one| one["ID"] == task["ServiceID"])?;
+            let service = services
+                .iter()
+                .find(|service| service["ID"] == task["ServiceID"])?;
             let image = original(&text(&task["Spec"]["ContainerSpec"]["Image"]));
             Some(NodeTask {
                 service: text(&service["Spec"]["Name"]),
@@ -44,7 +46,7 @@ impl LocalEngine {
             })
         };
         let mut tasks: Vec<NodeTask> = tasks.iter().filter_map(task).collect();
-        tasks.sort_by(|one, other| one.service.cmp(&other.service));
+        tasks.sort_by(|left, other| left.service.cmp(&other.service));
         let description = &node["Description"];
         Ok(SwarmNode {
             availability: text(&node["Spec"]["Availability"]),

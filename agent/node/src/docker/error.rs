@@ -95,7 +95,7 @@ impl EngineError {
     pub(super) fn of_client(act: &'static str, socket: &Path, cause: ClientError) -> Self {
         let socket = socket.to_owned();
         match cause {
-            ClientError::Unreachable(failed) if failed.iter().any(|one| one.denied) => {
+            ClientError::Unreachable(failed) if failed.iter().any(|failure| failure.denied) => {
                 Self::Permission(socket)
             }
             ClientError::Unreachable(_) => Self::Refused(socket),

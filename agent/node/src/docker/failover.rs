@@ -43,7 +43,10 @@ impl LocalEngine {
     ) -> Result<Vec<WantedTask>, EngineError> {
         let tasks = self.list_tasks(Filter::ALL.desired(&["running", "ready"]));
         let tasks = self.within("service ps", QUORUM_TIMEOUT, tasks).await??;
-        let by_id: BTreeMap<&str, _> = services.iter().map(|one| (&*one.id, one)).collect();
+        let by_id: BTreeMap<&str, _> = services
+            .iter()
+            .map(|service| (&*service.id, service))
+            .collect();
         let tasks = tasks.iter().map(|task| {
             let service = by_id.get(string(&task["ServiceID"])).copied();
             WantedTask::read(task, service, is_old(&task["CreatedAt"]))

@@ -19,8 +19,8 @@ impl LocalEngine {
         let path = format!("/images/{}/json?manifests=true", escape_path(image));
         let found = self.get("image inspect", &path).await.unwrap_or_default();
         let own = items(&found["Manifests"])
-            .filter(|one| one["ImageData"]["Platform"]["architecture"] == architecture);
-        own.map(|one| one["Available"] == true).max() == Some(false)
+            .filter(|manifest| manifest["ImageData"]["Platform"]["architecture"] == architecture);
+        own.map(|manifest| manifest["Available"] == true).max() == Some(false)
     }
 
     /// Creates the image `target`, with the files of `image` in one layer, and with its `config`.

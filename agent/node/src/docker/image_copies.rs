@@ -99,7 +99,7 @@ impl LocalEngine {
             false => Err(TAG_HAS_MOVED.to_owned()),
         };
         // Docker's containerd store adds the architecture to the image that it has, whose names must stay.
-        let id = |found: Option<Value>| found.map(|one| string(&one["Id"]).to_owned());
+        let id = |found: Option<Value>| found.map(|image| string(&image["Id"]).to_owned());
         let (earlier, now) = (id(earlier), id(self.inspect_image(tagged).await));
         if now != earlier && now != id(self.inspect_image(image).await) {
             self.untag(tagged).await;

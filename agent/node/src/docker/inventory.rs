@@ -42,7 +42,8 @@ impl Inventory {
     /// The names of the Swarm services that have a running task on this node.
     #[must_use]
     pub fn services(&self) -> BTreeSet<String> {
-        let names = items(&self.containers).filter_map(|one| one["Labels"][SERVICE].as_str());
+        let names =
+            items(&self.containers).filter_map(|container| container["Labels"][SERVICE].as_str());
         names.map(str::to_owned).collect()
     }
 

@@ -34,7 +34,10 @@ pub fn mtu_at(address: IpAddr) -> Option<u32> {
         return sockopt::ip_mtu(&socket).ok();
     }
     let interfaces = if_addrs::get_if_addrs().ok()?;
-    let index = interfaces.iter().find(|one| one.ip() == address)?.index?;
+    let index = interfaces
+        .iter()
+        .find(|interface| interface.ip() == address)?
+        .index?;
     let group = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
     socket.connect(SocketAddrV6::new(group, 9, 0, index)).ok()?;
     sockopt::ipv6_mtu(&socket).ok()
@@ -85,7 +88,7 @@ impl LocalEngine {
     /// it. Call this only for a Swarm that has just been created. Docker refuses it if a service uses the network.
     pub async fn fit_ingress(&self, mtu: u32) -> Result<(), EngineError> {
         let networks = self.overlay_networks().await?;
-        let is_too_large = |one: &&Value| one["Ingress"] == true && mtu_of(one) > mtu;
+        let is_too_large = |network: &&Value| network["Ingress"] == true && mtu_of(network) > mtu;
         let Some(old) = items(&networks).find(is_too_large) else {
             return Ok(());
         };

@@ -40,7 +40,7 @@ impl LocalEngine {
         )?;
         let services: Vec<Value> = services
             .iter()
-            .map(|one| json!({ "Spec": lasting_spec(one) }))
+            .map(|service| json!({ "Spec": lasting_spec(service) }))
             .collect();
         let specs = self.with_network_names(&networks, services).await;
         let networks = networks.iter().map(|network| Object {
@@ -81,9 +81,12 @@ impl LocalEngine {
             self.get_all("network ls", NETWORKS),
         )?;
         // A rollback to an image with a digest runs nothing that is pushed later.
-        let previous = services.iter().map(|one| &one["PreviousSpec"]);
+        let previous = services.iter().map(|service| &service["PreviousSpec"]);
         let previous = previous.filter(|spec| !text(&container_spec(spec)["Image"]).contains('@'));
-        let versions = services.iter().map(|one| &one["Spec"]).chain(previous);
+        let versions = services
+            .iter()
+            .map(|service| &service["Spec"])
+            .chain(previous);
         let versions: Vec<Value> = versions.map(|spec| json!({ "Spec": spec })).collect();
         let specs = self.with_network_names(&networks, versions).await;
         let mut found = Vec::new();
@@ -107,7 +110,9 @@ impl LocalEngine {
                     .as_object()
                     .is_some_and(|all| !all.is_empty()),
         });
-        Ok(volumes.filter(|one| !is_anonymous(&one.name)).collect())
+        Ok(volumes
+            .filter(|volume| !is_anonymous(&volume.name))
+            .collect())
     }
 
     /// Returns the services' specifications. A network whose name cannot be found may be the host's, and counts as it.

@@ -79,11 +79,11 @@ impl LocalEngine {
         let filter = escape(&json!({ "volume": [volume] }).to_string());
         let path = format!("/containers/json?filters={filter}");
         let all = self.get_all("container ls", &path).await?.into_iter();
-        let users = all.map(|one| VolumeUser {
-            id: text(&one["Id"]),
-            name: text(&one["Names"][0]).replace('/', ""),
-            service: text(&one["Labels"][SERVICE]),
-            paused: one["State"] == "paused",
+        let users = all.map(|container| VolumeUser {
+            id: text(&container["Id"]),
+            name: text(&container["Names"][0]).replace('/', ""),
+            service: text(&container["Labels"][SERVICE]),
+            paused: container["State"] == "paused",
         });
         Ok(users.collect())
     }
@@ -147,14 +147,15 @@ impl LocalEngine {
             parse_list("service ls", body).map(with_volumes)
         })?;
         let is_pinned = |name: &String| {
-            is_of_interest(name) || all.iter().any(|(_, one)| one.pins.contains(name))
+            is_of_interest(name) || all.iter().any(|(_, service)| service.pins.contains(name))
         };
         // The choice of a volume's node must know what other services have reserved there.
         let competes = all
             .iter()
-            .any(|(_, one)| !one.pins.is_empty() && one.needs.reserves());
-        let watched = all.iter().filter(|(_, one)| {
-            one.pins.union(&one.mounts).any(is_pinned) || competes && one.needs.reserves()
+            .any(|(_, service)| !service.pins.is_empty() && service.needs.reserves());
+        let watched = all.iter().filter(|(_, service)| {
+            service.pins.union(&service.mounts).any(is_pinned)
+                || competes && service.needs.reserves()
         });
         let ids: Vec<&str> = watched.map(|(raw, _)| string(&raw["ID"])).collect();
         let path = Filter::services(&ids).path("/tasks");
@@ -244,8 +245,11 @@ fn with_volumes(listed: Vec<Value>) -> Vec<(Value, ServiceVolumes)> {
         };
         (raw, service)
     });
-    all.filter(|(_, one)| {
-        !one.mounts.is_empty() || !one.pins.is_empty() || one.needs.reserves() || one.awaits_stop
+    all.filter(|(_, service)| {
+        !service.mounts.is_empty()
+            || !service.pins.is_empty()
+            || service.needs.reserves()
+            || service.awaits_stop
     })
     .collect()
 }

@@ -170,7 +170,7 @@ pub(super) fn registrator_services(services: &[Service]) -> Vec<SwarmService> {
             offer.labels.is_empty() && offer.ports.is_empty() && offer.stop_timeout.is_none();
         !is_plain || auth.contains(&offer.name)
     });
-    offers.sort_by(|one, other| one.id.cmp(&other.id));
+    offers.sort_by(|left, other| left.id.cmp(&other.id));
     offers
 }
 

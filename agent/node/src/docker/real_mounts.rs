@@ -154,7 +154,10 @@ mod tests {
             Vec::from_iter(found.with_options),
             ["cloud", "disk", "share"]
         );
-        let devices = found.immovable.iter().map(|(one, _)| one.device.as_deref());
+        let devices = found
+            .immovable
+            .iter()
+            .map(|(mount, _)| mount.device.as_deref());
         assert_eq!(devices.collect::<Vec<_>>(), [None, Some("/mnt/b")]);
     }
 }

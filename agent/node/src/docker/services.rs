@@ -198,7 +198,7 @@ fn statuses(
             }
         })
         .collect();
-    statuses.sort_by(|one, other| one.name.cmp(&other.name));
+    statuses.sort_by(|left, other| left.name.cmp(&other.name));
     statuses
 }
 
@@ -338,7 +338,7 @@ mod tests {
         };
         let of = |replicas| errors(places(tasks.iter(), replicas), &names, true);
         assert_eq!(of(Some(2)), [error]);
-        let given_up = of(Some(3)).into_iter().map(|one| one.error);
+        let given_up = of(Some(3)).into_iter().map(|task_error| task_error.error);
         assert_eq!(given_up.collect::<Vec<_>>(), ["No such image", "exit (1)"]);
     }
 

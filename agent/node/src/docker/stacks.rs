@@ -60,7 +60,9 @@ pub(super) struct Found {
 
 impl Found {
     pub(super) fn service(&self, name: &str) -> Option<&Value> {
-        self.services.iter().find(|one| one["Spec"]["Name"] == name)
+        self.services
+            .iter()
+            .find(|service| service["Spec"]["Name"] == name)
     }
 
     /// Compares a service as Docker has returned it with the stack's definition of it.
@@ -107,21 +109,21 @@ impl Found {
     }
 
     pub(super) fn of_stack(&self, stack: &str) -> impl Iterator<Item = &Value> {
-        let is_of = move |one: &&Value| one["Spec"]["Labels"][STACK_LABEL] == stack;
+        let is_of = move |service: &&Value| service["Spec"]["Labels"][STACK_LABEL] == stack;
         self.services.iter().filter(is_of)
     }
 
     fn specs(&self, stack: &str) -> BTreeMap<String, Value> {
-        let specs = self.of_stack(stack).map(|one| &one["Spec"]);
+        let specs = self.of_stack(stack).map(|service| &service["Spec"]);
         let specs = specs.map(|spec| (text(&spec["Name"]), spec.clone()));
         specs.collect()
     }
 
     /// The ports that services of this stack have now and give up in this deploy.
     pub(super) fn freed(&self, stack: &Stack, options: &StackOptions) -> Vec<PublishedPort> {
-        let freed = self.of_stack(&stack.name).flat_map(|one| {
-            let now = ports(&one["Spec"]);
-            let name = string(&one["Spec"]["Name"]);
+        let freed = self.of_stack(&stack.name).flat_map(|service| {
+            let now = ports(&service["Spec"]);
+            let name = string(&service["Spec"]["Name"]);
             let later = match stack.services.get(name) {
                 Some(wanted) => ports(wanted),
                 None if options.removes(name) => Vec::new(),
@@ -186,7 +188,7 @@ impl LocalEngine {
         let mut stacks = BTreeMap::new();
         for stack in services
             .iter()
-            .filter_map(|one| one["Spec"]["Labels"][STACK_LABEL].as_str())
+            .filter_map(|service| service["Spec"]["Labels"][STACK_LABEL].as_str())
         {
             *stacks.entry(stack.to_owned()).or_default() += 1;
         }
@@ -206,7 +208,9 @@ impl LocalEngine {
         let services = std::slice::from_ref(&service);
         let names = self.network_names(&networks, services).await;
         name_networks(&mut service["Spec"], &names);
-        let networks = networks.iter().map(|one| (text(&one["Name"]), one.clone()));
+        let networks = networks
+            .iter()
+            .map(|network| (text(&network["Name"]), network.clone()));
         Ok(compose_file(&service["Spec"], &networks.collect()))
     }
 
@@ -219,11 +223,11 @@ impl LocalEngine {
     ) -> BTreeMap<String, String> {
         let names = listed
             .iter()
-            .map(|one| (text(&one["Id"]), text(&one["Name"])));
+            .map(|network| (text(&network["Id"]), text(&network["Name"])));
         let mut names: BTreeMap<String, String> = names.collect();
         let attached = services
             .iter()
-            .flat_map(|one| items(&one["Spec"]["TaskTemplate"]["Networks"]));
+            .flat_map(|service| items(&service["Spec"]["TaskTemplate"]["Networks"]));
         let ids: BTreeSet<String> = attached.map(|network| text(&network["Target"])).collect();
         for id in ids {
             let path = format!("/networks/{}?scope=swarm", escape_path(&id));
@@ -254,7 +258,10 @@ impl LocalEngine {
         }
         Ok(Found {
             services,
-            networks: networks.iter().map(|one| text(&one["Name"])).collect(),
+            networks: networks
+                .iter()
+                .map(|network| text(&network["Name"]))
+                .collect(),
             network_names,
             listed_networks: networks,
             files: [configs, secrets],
@@ -282,7 +289,7 @@ impl LocalEngine {
         self.pin_images(stack, found, options, &mut plan).await;
         found.defer_new_settings(stack, options, &mut plan);
         for (name, spec) in &stack.services {
-            let present = found.service(name).map(|one| &one["Spec"]);
+            let present = found.service(name).map(|service| &service["Spec"]);
             let mut named = spec.clone();
             refer(&mut named, &found.files);
             let mut changes = service_changes(name, present, &named);
@@ -321,7 +328,7 @@ impl LocalEngine {
         // An unchanged service may still be waiting because of an earlier deploy.
         let stops = found
             .of_stack(&stack.name)
-            .filter_map(|one| slow_stop::stop_time(container_spec(&one["Spec"])));
+            .filter_map(|service| slow_stop::stop_time(container_spec(&service["Spec"])));
         plan.stop_seconds = Some(stops.map(|time| time.as_secs()).sum());
         Ok(plan)
     }
@@ -338,21 +345,21 @@ impl LocalEngine {
             networks: absent(stack, found),
             ports: found.freed(stack, options),
         };
-        let written = services.iter().filter(|one| one.is_written());
-        let asked = written.filter_map(|one| {
-            let mut spec = stack.services.get(&one.name)?.clone();
+        let written = services.iter().filter(|service| service.is_written());
+        let asked = written.filter_map(|service| {
+            let mut spec = stack.services.get(&service.name)?.clone();
             refer(&mut spec, &found.files);
-            let (present, later) = (found.service(&one.name), &later);
-            if options.recreates(present.map(|one| &one["Spec"]), &spec) {
+            let (present, later) = (found.service(&service.name), &later);
+            if options.recreates(present.map(|service| &service["Spec"]), &spec) {
                 return None;
             }
-            Some(async move { Ok((one, self.refusal(present, &spec, later).await?)) })
+            Some(async move { Ok((service, self.refusal(present, &spec, later).await?)) })
         });
         let asked: Vec<(&ServiceChanges, Option<String>)> = try_join_all(asked).await?;
-        let refused = asked.into_iter().filter_map(|(one, why)| {
-            let what = format!("Docker rejects service {}: {}", one.name, why?);
+        let refused = asked.into_iter().filter_map(|(changes, why)| {
+            let what = format!("Docker rejects service {}: {}", changes.name, why?);
             Some(StackProblem {
-                service: Some(one.name.clone()),
+                service: Some(changes.name.clone()),
                 ..StackProblem::failure("service_rejected", what)
             })
         });
@@ -372,7 +379,7 @@ fn absent<'s>(stack: &'s Stack, found: &Found) -> Vec<&'s str> {
 fn made(stack: &Stack, found: &Found) -> Vec<String> {
     let replaced = found.networks_of(stack).replaced();
     let networks = stack.networks.keys().filter(|name| {
-        !found.networks.contains(*name) || replaced.iter().any(|one| one["Name"] == **name)
+        !found.networks.contains(*name) || replaced.iter().any(|network| network["Name"] == **name)
     });
     let networks = networks.map(|name| format!("network {name}"));
     let files = [("config", &stack.configs), ("secret", &stack.secrets)];

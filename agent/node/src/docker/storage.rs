@@ -92,7 +92,8 @@ impl LocalEngine {
     /// The images of all services, and those to which `docker service rollback` would return them.
     pub(crate) async fn wanted_images(&self) -> Result<Vec<String>, EngineError> {
         let services = self.list_services(Filter::ALL).await?;
-        let specs = (services.iter()).flat_map(|one| [&one["Spec"], &one["PreviousSpec"]]);
+        let specs =
+            (services.iter()).flat_map(|service| [&service["Spec"], &service["PreviousSpec"]]);
         let images = specs.filter_map(|spec| container_spec(spec)["Image"].as_str());
         Ok(images.map(str::to_owned).collect())
     }
@@ -106,7 +107,7 @@ impl LocalEngine {
     pub(crate) async fn container_images(&self) -> Result<BTreeSet<String>, EngineError> {
         let path = "/containers/json?all=true";
         let listed = self.list_slowly("container ls", path).await?;
-        let ids = items(&listed).map(|one| string(&one["ImageID"]).to_owned());
+        let ids = items(&listed).map(|container| string(&container["ImageID"]).to_owned());
         Ok(ids.collect())
     }
 

@@ -105,6 +105,8 @@ impl LocalEngine {
 }
 
 fn ids(objects: &[Value], is_wanted: impl Fn(&Value) -> bool) -> BTreeSet<String> {
-    let wanted = objects.iter().filter(|one| is_wanted(one));
-    wanted.map(|one| string(&one["ID"]).to_owned()).collect()
+    let wanted = objects.iter().filter(|object| is_wanted(object));
+    wanted
+        .map(|object| string(&object["ID"]).to_owned())
+        .collect()
 }

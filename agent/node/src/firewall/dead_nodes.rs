@@ -67,10 +67,10 @@ impl Round for DeadNodes {
         let state = self.store.state();
         let lapsed = state
             .members()
-            .filter(|one| matches!(one.status, MemberStatus::Lapsed | MemberStatus::Failed));
+            .filter(|member| matches!(member.status, MemberStatus::Lapsed | MemberStatus::Failed));
         let lapsed: BTreeSet<IpAddr> = lapsed
-            .map(|one| one.address)
-            .filter(|one| !one.is_loopback())
+            .map(|member| member.address)
+            .filter(|address| !address.is_loopback())
             .collect();
         let rounds = if lapsed.is_subset(&self.suspects.0) {
             self.suspects.1.saturating_add(1)

@@ -38,7 +38,14 @@ pub(crate) fn table() -> Vec<Endpoint> {
 /// Every endpoint as `PATH METHODS ACCESS`, in the order of their paths.
 #[must_use]
 pub fn endpoints() -> Vec<String> {
-    let line = |one: &Endpoint| format!("{} {} {:?}", one.begin(), one.methods(), one.access);
+    let line = |endpoint: &Endpoint| {
+        format!(
+            "{} {} {:?}",
+            endpoint.begin(),
+            endpoint.methods(),
+            endpoint.access
+        )
+    };
     let mut lines: Vec<String> = table().iter().map(line).collect();
     lines.sort();
     lines

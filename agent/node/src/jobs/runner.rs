@@ -40,7 +40,7 @@ impl Runner {
             swarm.busy_volumes = jobs::busy_volumes(&volumes);
         }
         let templates = swarm.templates.iter();
-        let templates = templates.map(|one| string(&one["Spec"]["Name"]));
+        let templates = templates.map(|template| string(&template["Spec"]["Name"]));
         let recorded = JOBS.entries(&state).map(|(name, ..)| name);
         let names: BTreeSet<&str> = recorded.chain(templates).collect();
         // The jobs advance side by side, so that a node that is slow to send a log delays no other job's step.
@@ -149,7 +149,7 @@ impl Runner {
         match read {
             Ok(mut lines) => {
                 // Docker may deliver standard output and standard error out of order.
-                lines.sort_by(|one, other| one.time.cmp(&other.time));
+                lines.sort_by(|left, other| left.time.cmp(&other.time));
                 lines.into_iter().map(|line| line.text).collect()
             }
             Err(error) => vec![format!("Swarmer could not read this run's output: {error}")],

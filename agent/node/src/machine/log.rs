@@ -352,7 +352,8 @@ mod tests {
         let raft = |text: &str| -> Vec<String> {
             let filter = asked_for(text).unwrap().to_string();
             let all = filter.split(',').map(str::to_owned);
-            all.filter(|one| one.starts_with("openraft")).collect()
+            all.filter(|directive| directive.starts_with("openraft"))
+                .collect()
         };
         assert_eq!(raft("swarmer::services=debug"), ["openraft=error"]);
         assert_eq!(raft("swarmer::services=debug,info"), ["openraft=error"]);

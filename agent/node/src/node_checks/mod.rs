@@ -142,8 +142,10 @@ impl NodeChecks {
             None => false,
         };
         let is_local = |server: Ipv4Addr| {
-            let mut served = bridges.iter().filter(|one| one.kind != Bridge::UserDefined);
-            self.node.address == server || served.any(|one| one.network.addr() == server)
+            let mut served = bridges
+                .iter()
+                .filter(|bridge| bridge.kind != Bridge::UserDefined);
+            self.node.address == server || served.any(|bridge| bridge.network.addr() == server)
         };
         let local = match found.server {
             Some(IpAddr::V4(server)) if is_local(server) => Some(server),

@@ -96,7 +96,9 @@ pub(super) fn failure(earlier: Option<&Failure>, why: &str) -> Failure {
 
 /// Runs a request, or a scheduled backup without one, and records the result.
 pub(super) async fn run(context: Arc<Context>, request: Option<Request>) {
-    let task = request.as_ref().map_or(&Task::Backup, |one| &one.task);
+    let task = request
+        .as_ref()
+        .map_or(&Task::Backup, |request| &request.task);
     let result = Box::pin(execute(&context, task, request.is_some())).await;
     if let Err(error) = context.remove_temporary_files().await {
         tracing::warn!(

@@ -78,7 +78,8 @@ impl VolumeBackups {
             }
         };
         let snapshots = repository.volume_snapshots(part).await?.into_iter();
-        let listing = snapshots.filter_map(|one| Some((one.unix_seconds()?, one.id)));
+        let listing =
+            snapshots.filter_map(|snapshot| Some((snapshot.unix_seconds()?, snapshot.id)));
         self.listings.insert(name.to_owned(), listing.collect());
         if let Some(part) = self.parts.get_mut(name) {
             part.external = Some(repository.environment().clone());

@@ -135,7 +135,10 @@ impl Job<'_> {
             bytes: awaited.bytes,
             external: None,
         };
-        if snapshots.iter().any(|one| one.has_id(&part.snapshot)) {
+        if snapshots
+            .iter()
+            .any(|snapshot| snapshot.has_id(&part.snapshot))
+        {
             return Ok(Source::Copied(part));
         }
         let environment = record::stored_environment(&self.context.key, &awaited.repository)?;
@@ -177,7 +180,9 @@ impl Job<'_> {
         }
         for (name, mut part) in parts {
             if part.external.is_none() {
-                let same = snapshots.iter().find(|one| one.has_id(&part.snapshot));
+                let same = snapshots
+                    .iter()
+                    .find(|snapshot| snapshot.has_id(&part.snapshot));
                 let Some(copy) = same.or(copy_of(&snapshots, &part.snapshot)) else {
                     absent.insert(name, Some("restic did not find its snapshot".to_owned()));
                     continue;
@@ -201,7 +206,7 @@ impl Job<'_> {
     async fn previous_parts(&self, snapshots: &[Snapshot]) -> Result<BTreeMap<String, VolumePart>> {
         let mut previous = BTreeMap::new();
         let all = backups(snapshots);
-        let Some(newest) = all.iter().rfind(|one| one.format <= FORMAT) else {
+        let Some(newest) = all.iter().rfind(|backup| backup.format <= FORMAT) else {
             return Ok(previous);
         };
         let manifest = self.repository.manifest(newest).await.map_err(|error| {
@@ -211,7 +216,9 @@ impl Job<'_> {
             ))
         });
         for (name, part) in manifest?.volumes {
-            let is_listed = snapshots.iter().any(|one| one.has_id(&part.snapshot));
+            let is_listed = snapshots
+                .iter()
+                .any(|snapshot| snapshot.has_id(&part.snapshot));
             if part.external.is_some()
                 || is_listed && self.repository.is_complete(&part.snapshot).await?
             {

@@ -323,7 +323,7 @@ async fn rejection(order: &mut Order) -> Result<Option<String>, ProxyError> {
         let mut problems = authorization
             .challenges
             .iter()
-            .filter_map(|one| one.error.as_ref());
+            .filter_map(|challenge| challenge.error.as_ref());
         if let Some(problem) = problems.find(|problem| !is_empty(problem)) {
             return Ok(Some(describe(problem)));
         }

@@ -180,7 +180,10 @@ pub(super) fn is_temporary(error: &ProxyError) -> bool {
 
 /// The CA's own words for a problem, with its type.
 pub(super) fn describe(problem: &Problem) -> String {
-    let details = problem.subproblems.iter().map(|one| &one.detail);
+    let details = problem
+        .subproblems
+        .iter()
+        .map(|subproblem| &subproblem.detail);
     let details = [&problem.detail].into_iter().chain(details).flatten();
     let details = details.map(String::as_str).collect::<Vec<_>>().join("; ");
     let mut text = match type_of(problem) {

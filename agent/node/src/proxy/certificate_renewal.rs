@@ -112,14 +112,14 @@ impl CertificateRenewal {
     ) -> Result<bool, ProxyError> {
         let now = clock::now();
         // A failed renewal is already due, and the CA may have asked for a pause.
-        let found = inventory.certificates.iter().find(|(name, one)| {
+        let found = inventory.certificates.iter().find(|(name, certificate)| {
             let is_due = self
                 .next_renewal_info
                 .get(*name)
                 .is_none_or(|next| *next <= now);
             is_due
-                && one.failures == 0
-                && one.is_issued_by(&setting.ca)
+                && certificate.failures == 0
+                && certificate.is_issued_by(&setting.ca)
                 && inventory.is_managed(name)
         });
         let Some((name, known)) = found else {

@@ -80,7 +80,9 @@ impl ProxyCommands<'_> {
         let inventory = records::inventory(&state, self.node)?;
         let (current, index) = records::certificate(&state, name)?;
         let retained = inventory.retained.iter().filter(|(host, _)| host == name);
-        let mut retained: Vec<&str> = retained.map(|(_, one)| one.by.as_str()).collect();
+        let mut retained: Vec<&str> = retained
+            .map(|(_, certificate)| certificate.by.as_str())
+            .collect();
         if index == 0 && retained.is_empty() {
             return Err(ProxyError::Wrong(format!(
                 "there is no certificate for {name}: `swarmer certificate list` shows all"

@@ -235,10 +235,16 @@ impl Link {
 
     /// Servers of version 0.2.0 read only the first of the two facts, so it repeats the lasting problems.
     fn report_problems(&self, problems: &[Trouble], unreachable: &[Unreachable]) {
-        let lasting = unreachable.iter().filter(|one| !one.starting);
-        let lasting = lasting.map(|one| {
-            let why = format!("{}. {}", one.error, one.fix.trim_end_matches('.'));
-            Trouble::Service(one.service.clone(), why)
+        let lasting = unreachable
+            .iter()
+            .filter(|unreachable| !unreachable.starting);
+        let lasting = lasting.map(|unreachable| {
+            let why = format!(
+                "{}. {}",
+                unreachable.error,
+                unreachable.fix.trim_end_matches('.')
+            );
+            Trouble::Service(unreachable.service.clone(), why)
         });
         let problems: Vec<Trouble> = lasting.chain(problems.iter().cloned()).collect();
         self.report.set(facts::ENTRY_TROUBLES, json_list(&problems));

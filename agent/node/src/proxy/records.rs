@@ -193,11 +193,13 @@ pub fn inventory(state: &State, node: &LocalNode) -> Result<Inventory, RecordErr
     let in_service = certificates(state)?.into_iter();
     let has_acme = setting
         .as_ref()
-        .is_some_and(|one| one.directory().is_some());
+        .is_some_and(|setting| setting.directory().is_some());
     let mut inventory = Inventory {
         ca: setting.map(|setting| setting.ca).unwrap_or_default(),
         wanted: wanted(&active).into_iter().map(str::to_owned).collect(),
-        certificates: in_service.map(|(name, (one, _))| (name, one)).collect(),
+        certificates: in_service
+            .map(|(name, (certificate, _))| (name, certificate))
+            .collect(),
         retained: retained.collect::<Result<_, RecordError>>()?,
         now: now(),
     };

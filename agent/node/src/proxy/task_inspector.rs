@@ -65,14 +65,17 @@ impl TaskInspector {
         let probe = self
             .inspections
             .get(id)
-            .and_then(|one| one.probes.get(&port));
+            .and_then(|inspection| inspection.probes.get(&port));
         matches!(probe, Some(Probe::Connected(_)))
     }
 
     /// Reads the addresses and the listening sockets of the tasks that have not been reached yet.
     async fn inspect(&mut self, targets: &Targets<'_>) -> Result<(), EngineError> {
         let has_address = |task: &Task| {
-            let known = self.inspections.get(&task.id).and_then(|one| one.address);
+            let known = self
+                .inspections
+                .get(&task.id)
+                .and_then(|inspection| inspection.address);
             task.uses_host_network || task.address.or(known).is_some()
         };
         let listed = match targets.values().all(|(task, _)| has_address(task)) {
@@ -215,7 +218,7 @@ impl Round for TaskInspector {
             let is_reached = ports.iter().all(|port| self.is_reached(id, *port));
             self.inspections.get(*id).filter(|_| !is_reached)
         });
-        let pauses = unreached.map(|one| match one.age < STARTUP {
+        let pauses = unreached.map(|inspection| match inspection.age < STARTUP {
             true => WHILE_STARTING,
             false => WHILE_FAILING,
         });

@@ -40,6 +40,8 @@ pub(super) fn keep<'k>(
 /// The address at which containers and programs on the host reach this agent.
 fn bridge() -> IpAddr {
     let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
-    let docker = interfaces.into_iter().find(|one| one.name == "docker0");
-    docker.map_or(BRIDGE, |one| one.ip())
+    let docker = interfaces
+        .into_iter()
+        .find(|interface| interface.name == "docker0");
+    docker.map_or(BRIDGE, |interface| interface.ip())
 }

@@ -27,10 +27,10 @@ pub async fn unreachable(store: &Store) -> Vec<(String, Unreachable)> {
             && let Some(report) = lease.report.get(facts::PROXY_UNREACHABLE)
         {
             let reported = Unreachable::parse(report).into_iter();
-            found.extend(reported.map(|one| (member.name.to_string(), one)));
+            found.extend(reported.map(|unreachable| (member.name.to_string(), unreachable)));
         }
     }
-    found.sort_by_key(|(_, one)| (one.service.clone(), one.starting));
-    found.dedup_by(|(_, one), (_, other)| one.service == other.service);
+    found.sort_by_key(|(_, unreachable)| (unreachable.service.clone(), unreachable.starting));
+    found.dedup_by(|(_, left), (_, other)| left.service == other.service);
     found
 }

@@ -173,7 +173,7 @@ impl Images {
 /// A sorted list, or the page of it that was asked for.
 fn page(path: &str, key: &str, mut answer: Value, mut all: Vec<String>, query: &Query) -> Answer {
     if let Some(last) = query.get("last") {
-        all.retain(|one| one > last);
+        all.retain(|name| name > last);
     }
     let most = query.get("n").and_then(|n| n.parse().ok());
     let most: usize = most.unwrap_or(usize::MAX);

@@ -200,7 +200,7 @@ impl ExpiryLoop {
             let deploys = all
                 .get(stack_of(&name))
                 .into_iter()
-                .flat_map(|one| &one.deploys);
+                .flat_map(|history| &history.deploys);
             let times: Vec<u64> = deploys.map(|deploy| deploy.begun / 1000).collect();
             let before = expiry_time(&times, self.grace.as_secs(), now);
             let gone = expired_builds(&name, &repository, &used, before);

@@ -78,7 +78,10 @@ impl Deployer {
         let all = all.map_err(|error| unknown(error.to_string()))?;
         let mut found = Vec::new();
         let state = store.state();
-        let ports = state.members().map(|one| one.ports.registry).collect();
+        let ports = state
+            .members()
+            .map(|member| member.ports.registry)
+            .collect();
         let mut add = |name: &str, image: &str, has_host_access| {
             if is_in_another_registry(image, &ports) {
                 return;
@@ -152,7 +155,10 @@ impl Images {
         let named = ["mount", "digest"].map(|name| Digest::parse(query.get(name)?));
         let reuses = named.iter().any(Option::is_some) && {
             let content = self.stack_content(deployer).await?;
-            named.iter().flatten().all(|one| content.has_blob(one))
+            named
+                .iter()
+                .flatten()
+                .all(|digest| content.has_blob(digest))
         };
         let answer = self.upload((repository, id), query, reuses, request);
         let answer = Box::pin(answer).await?;

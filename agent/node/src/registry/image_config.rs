@@ -20,8 +20,9 @@ impl Images {
         let (digest, _) = self.index.manifest(&name.repository, reference)?;
         let mut manifest = self.json(digest.as_str()).await?;
         // An index lists an image for each platform, and attestations with the platform "unknown".
-        let platform = items(&manifest["manifests"]).find(|one| one["platform"]["os"] == "linux");
-        if let Some(digest) = platform.map(|one| string(&one["digest"]).to_owned()) {
+        let platform =
+            items(&manifest["manifests"]).find(|manifest| manifest["platform"]["os"] == "linux");
+        if let Some(digest) = platform.map(|manifest| string(&manifest["digest"]).to_owned()) {
             manifest = self.json(&digest).await?;
         }
         self.json(string(&manifest["config"]["digest"])).await

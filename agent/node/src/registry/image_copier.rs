@@ -175,7 +175,7 @@ impl Images {
         if content["manifests"].is_array() {
             let mut listed = items(&content["manifests"]);
             return listed
-                .find(|one| one["platform"]["architecture"] == architecture)
+                .find(|manifest| manifest["platform"]["architecture"] == architecture)
                 .cloned();
         }
         Some(json!({ "mediaType": record.media_type, "digest": digest, "size": record.size }))

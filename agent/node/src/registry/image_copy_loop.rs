@@ -62,12 +62,12 @@ impl ImageCopyLoop {
             self.engine.list_services(Filter::ALL),
             self.engine.list_nodes(Filter::ALL)
         )?;
-        (self.delays).retain(|id, _| services.iter().any(|one| one["ID"] == **id));
+        (self.delays).retain(|id, _| services.iter().any(|service| service["ID"] == **id));
         let copies = Copies::of(&self.images.peers.store().state());
-        services.retain(|one| {
-            is_thorough && names_copy(&one["Spec"]) || copies.may_repair(one, &nodes)
+        services.retain(|service| {
+            is_thorough && names_copy(&service["Spec"]) || copies.may_repair(service, &nodes)
         });
-        let ids = Vec::from_iter(services.iter().map(|one| string(&one["ID"])));
+        let ids = Vec::from_iter(services.iter().map(|service| string(&service["ID"])));
         let tasks = self.engine.list_tasks(Filter::services(&ids)).await?;
         for service in &services {
             let mut spec = copies.repair(service, &tasks, &nodes);

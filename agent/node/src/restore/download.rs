@@ -149,9 +149,9 @@ impl Download {
 
     /// The addresses of the members in the backup, and of the manager in its Swarm.
     pub fn addresses(&self) -> BTreeSet<IpAddr> {
-        let members = self.state().members().map(|one| one.address);
+        let members = self.state().members().map(|member| member.address);
         members
-            .chain(self.former_manager().map(|one| one.ip()))
+            .chain(self.former_manager().map(|manager| manager.ip()))
             .collect()
     }
 
@@ -183,7 +183,7 @@ impl Download {
         let addresses: Vec<_> = self
             .state()
             .members()
-            .map(|one| SocketAddr::new(one.address, one.ports.https))
+            .map(|member| SocketAddr::new(member.address, member.ports.https))
             .collect();
         let probes = addresses
             .into_iter()

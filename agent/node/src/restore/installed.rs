@@ -71,7 +71,7 @@ impl Installed {
 
     /// Refuses to continue an interrupted restore with other options.
     pub fn check_mode(data_dir: &Path, is_rehearsal: bool, replaces_keys: bool) -> Result {
-        let installed = Self::load(data_dir)?.map(|one| one.new_keys.is_some());
+        let installed = Self::load(data_dir)?.map(|installed| installed.new_keys.is_some());
         if replaces_keys && installed == Some(false) {
             return Err(refused(
                 "this machine has been restored with the old keys: reinstall it before you use --new-keys",

@@ -58,9 +58,9 @@ fn with_data(found: Vec<LocalVolume>) -> Vec<Volume> {
         })
     });
     let mut volumes: Vec<Volume> = volumes.collect();
-    volumes.sort_by(|one, other| {
+    volumes.sort_by(|left, other| {
         let key = |volume: &Volume| (volume.used_by.is_none(), volume.name.clone());
-        key(one).cmp(&key(other))
+        key(left).cmp(&key(other))
     });
     volumes.truncate(MOST);
     volumes

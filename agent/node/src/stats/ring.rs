@@ -129,7 +129,7 @@ mod tests {
             Vec::from_iter(
                 open()
                     .read(range, 0, now)
-                    .map(|one| (one.start - NOW, one.samples)),
+                    .map(|frame| (frame.start - NOW, frame.samples)),
             )
         };
         assert_eq!(starts(Range::Hour, NOW), []);

@@ -112,7 +112,11 @@ impl SwarmLoop {
     /// Returns `false` while a new node has yet to learn the cluster's epoch, which may be that of a rehearsal.
     pub(super) async fn isolate_rehearsal(&self) -> Result<bool, WorkError> {
         let is_known = first_index(self.store.state().index()) <= self.store.epoch().first_index();
-        if let Some(recovery) = self.store.recovery().filter(|one| one.is_rehearsal()) {
+        if let Some(recovery) = self
+            .store
+            .recovery()
+            .filter(|recovery| recovery.is_rehearsal())
+        {
             isolation::isolate(self.disk.root(), &recovery.isolated_from).await?;
         }
         Ok(is_known)

@@ -142,7 +142,7 @@ impl Coordinator {
         self.services = Some((records.indexes, Arc::clone(&services)));
         Box::pin(self.end_waits(members, &services)).await;
         let is_unused = recorded.volumes.is_empty() && pins.unpinning.is_empty();
-        if is_unused && services.iter().all(|one| one.pins.is_empty()) {
+        if is_unused && services.iter().all(|service| service.pins.is_empty()) {
             return Ok(());
         }
         let listed = context.engine.list_nodes(Filter::ALL).await?;
@@ -182,12 +182,15 @@ impl Coordinator {
         // A volume that was recorded during this round needs the tasks of its services, which the next one reads.
         let has_tasks = |name: &String| {
             recorded.volumes.contains_key(name)
-                || services.iter().any(|one| one.pins.contains(name))
+                || services.iter().any(|service| service.pins.contains(name))
         };
         if !volumes.volumes.keys().all(has_tasks) {
             return Ok(());
         }
-        let mut idle = volumes.volumes.values().filter(|one| one.job.is_none());
+        let mut idle = volumes
+            .volumes
+            .values()
+            .filter(|volume| volume.job.is_none());
         // Nodes mount and unmount replicas without a job.
         let may_change = |volume: &Volume| {
             (volume.replicate || !volume.obsolete_replicas.is_empty())
@@ -217,7 +220,7 @@ impl Coordinator {
         }
         let lacks_node = survey::unrecorded(&context.store.state(), members, listed).is_some();
         self.dispatch(&view, recorded, lacks_node).await?;
-        if volumes.volumes.values().any(|one| one.pair.is_some()) {
+        if volumes.volumes.values().any(|volume| volume.pair.is_some()) {
             let review = |all: &mut Volumes| -> Result {
                 review_pairs(&view, all);
                 Ok(())
@@ -286,7 +289,12 @@ impl Coordinator {
 
     /// Fails if a volume's label asks for replication, which the cluster cannot provide yet.
     async fn admit_labels(&self, recorded: &Volumes, services: &[ServiceVolumes]) -> Result {
-        let is_new = |name: &&String| recorded.volumes.get(*name).is_none_or(|one| !one.replicate);
+        let is_new = |name: &&String| {
+            recorded
+                .volumes
+                .get(*name)
+                .is_none_or(|volume| !volume.replicate)
+        };
         match replication::labelled(services).iter().any(is_new) {
             true => replication::exclude_old_nodes(&self.context.store, Requester::Agent).await,
             false => Ok(()),
@@ -305,7 +313,7 @@ impl Coordinator {
         let labelled = replication::labelled(services);
         for name in services
             .iter()
-            .flat_map(|one| one.pins.intersection(&one.mounts))
+            .flat_map(|service| service.pins.intersection(&service.mounts))
         {
             if !all.volumes.contains_key(name) {
                 let key = record::new_password(&self.context.key)?;
@@ -332,7 +340,7 @@ impl Coordinator {
         all.drop_jobs(|id| !self.running.contains_key(&id), clock::unix_millis());
         all.clear_interruptions(services);
         all.volumes
-            .retain(|_, one| one.owner.is_some() || !one.services.is_empty());
+            .retain(|_, volume| volume.owner.is_some() || !volume.services.is_empty());
         Ok(())
     }
 

@@ -27,7 +27,7 @@ pub(crate) async fn discard(
     places: &mut Vec<String>,
 ) -> Result {
     let services = engine.services_with_volumes(|_| false).await?;
-    if let Some(user) = services.iter().find(|one| one.uses(name)) {
+    if let Some(user) = services.iter().find(|service| service.uses(name)) {
         return Err(refused(format!("service {} uses the volume", user.name)));
     }
     let pinned = record::read(store).await?.volumes.remove(name);
@@ -102,12 +102,10 @@ async fn unreplicate(store: &Store, name: &str) -> Result {
     }
     match all.replication(name) {
         None => Ok(()),
-        Some(left) => {
-            Err(refused(left.failure.map_or(
-                "its replicas are still being removed".to_owned(),
-                |one| one.why,
-            )))
-        }
+        Some(left) => Err(refused(left.failure.map_or(
+            "its replicas are still being removed".to_owned(),
+            |failure| failure.why,
+        ))),
     }
 }
 

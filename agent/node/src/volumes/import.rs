@@ -119,8 +119,8 @@ impl Import<'_> {
         let state = self.store.state();
         let node = state
             .members()
-            .find(|one| one.name.as_str() == position.node)
-            .map(|one| one.id);
+            .find(|member| member.name.as_str() == position.node)
+            .map(|member| member.id);
         let node = node.ok_or_else(|| {
             refused(format!(
                 "node {} is not a member of the cluster",

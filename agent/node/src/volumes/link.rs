@@ -156,7 +156,7 @@ async fn while_reachable<T>(
         if let Ok(result) = tokio::time::timeout(SILENCE, &mut operation).await {
             return result.map_err(|error| on(name, error));
         }
-        let status = store.state().member(node).map(|one| one.status);
+        let status = store.state().member(node).map(|member| member.status);
         if matches!(status, None | Some(MemberStatus::Failed)) {
             return Err(on(name, "the node is unreachable"));
         }

@@ -62,9 +62,13 @@ pub(crate) async fn pin(
         }
         return Ok(false);
     }
-    let services = engine.services_with_volumes(|one| one == name).await?;
-    let mut users = services.iter().filter(|one| one.mounts.contains(name));
-    if !users.any(|one| !only_new || !one.tasks.started.is_empty()) {
+    let services = engine
+        .services_with_volumes(|candidate| candidate == name)
+        .await?;
+    let mut users = services
+        .iter()
+        .filter(|service| service.mounts.contains(name));
+    if !users.any(|service| !only_new || !service.tasks.started.is_empty()) {
         return match only_new {
             true => Ok(false),
             false => Err(refused(format!(
@@ -93,9 +97,15 @@ fn acknowledge(pins: &mut Pins, name: &str) {
 /// Asks the leader to unpin the volume.
 pub(crate) async fn unpin(store: &Store, engine: &LocalEngine, name: &str) -> Result {
     check_not_replicated(name, record::find(&mut record::read(store).await?, name)?)?;
-    let services = engine.services_with_volumes(|one| one == name).await?;
-    let mut constrained = services.iter().filter(|one| one.pins.contains(name));
-    if let Some(ServiceVolumes { name: job, .. }) = constrained.find(|one| would_run_again(one)) {
+    let services = engine
+        .services_with_volumes(|candidate| candidate == name)
+        .await?;
+    let mut constrained = services
+        .iter()
+        .filter(|service| service.pins.contains(name));
+    if let Some(ServiceVolumes { name: job, .. }) =
+        constrained.find(|service| would_run_again(service))
+    {
         return Err(refused(format!(
             "the job {job} has the volume's constraint, and removing it would run the job again: first run `docker service rm {job}`"
         )));
@@ -131,7 +141,10 @@ pub(crate) async fn progress(
     let Some(volume) = record::read(store).await?.volumes.remove(name) else {
         return Ok(PinProgress::Unpinned);
     };
-    let failure = volume.failures.get(&VolumeJobKind::Pin).map(|one| &one.why);
+    let failure = volume
+        .failures
+        .get(&VolumeJobKind::Pin)
+        .map(|failure| &failure.why);
     if let Some(reason) = volume.blocked.as_ref().or(failure).cloned() {
         return Ok(PinProgress::Blocked { reason });
     }
@@ -151,7 +164,9 @@ pub(crate) async fn progress(
             || state.conflicts.contains_key(&service.name);
         (has_label || service.replicas == Some(0)) && (is_exempt || service.pins.contains(name))
     };
-    let mut users = services.iter().filter(|one| one.mounts.contains(name));
+    let mut users = services
+        .iter()
+        .filter(|service| service.mounts.contains(name));
     Ok(match users.all(is_ready) {
         true => PinProgress::Pinned {
             node: owner.name.clone(),

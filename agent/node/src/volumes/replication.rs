@@ -105,5 +105,8 @@ pub(crate) async fn exclude_old_nodes(store: &Store, requester: Requester) -> Re
 
 /// The volumes whose label asks for replication.
 pub(crate) fn labelled(services: &[ServiceVolumes]) -> BTreeSet<&String> {
-    services.iter().flat_map(|one| &one.replicated).collect()
+    services
+        .iter()
+        .flat_map(|service| &service.replicated)
+        .collect()
 }

@@ -63,7 +63,7 @@ pub(super) fn nodes(
             name: entry.name.clone(),
             server: state
                 .member(*id)
-                .filter(|one| !is_overdue(state, one))?
+                .filter(|member| !is_overdue(state, member))?
                 .role
                 == Role::Server,
             swarm: listed
@@ -89,13 +89,16 @@ pub(super) fn unrecorded<'s>(
 ) -> Option<&'s Arc<Member>> {
     let known = nodes(state, members, listed, |_| None);
     let is_new = |node: &&Value| {
-        NodeView(node).is_ready() && known.iter().all(|one| one.swarm["ID"] != node["ID"])
+        NodeView(node).is_ready()
+            && known
+                .iter()
+                .all(|candidate| candidate.swarm["ID"] != node["ID"])
     };
     let new: Vec<&Value> = listed.iter().filter(is_new).collect();
     state.members().find(|member| {
         let address = member.address.to_string();
         new.iter().any(|node| node["Status"]["Addr"] == address)
-            && known.iter().all(|one| one.id != member.id)
+            && known.iter().all(|node| node.id != member.id)
             && is_reachable(state, member.id)
     })
 }
@@ -110,7 +113,7 @@ pub(super) async fn find_images(store: &Store, nodes: &mut [Node], images: &[Str
         let answers = inventories
             .remove(&node.id)
             .into_iter()
-            .flat_map(|one| one.images);
+            .flat_map(|inventory| inventory.images);
         let present = answers.filter_map(|(image, found)| found.map(|_| image));
         node.images = present.collect();
     }
@@ -163,10 +166,14 @@ pub(crate) async fn unlabel_rolled_back(
         NODES.read_or_default(&state)?.0,
         VOLUMES.read_or_default(&state)?.0.volumes,
     );
-    let Some((&node, _)) = members.nodes.iter().find(|(_, one)| one.swarm == swarm_id) else {
+    let Some((&node, _)) = members
+        .nodes
+        .iter()
+        .find(|(_, entry)| entry.swarm == swarm_id)
+    else {
         return Ok(());
     };
-    volumes.retain(|_, one| one.is_on(node) && one.expected_counter().is_some());
+    volumes.retain(|_, volume| volume.is_on(node) && volume.expected_counter().is_some());
     if volumes.is_empty() {
         return Ok(());
     }
@@ -175,10 +182,10 @@ pub(crate) async fn unlabel_rolled_back(
     let found = found
         .ok_or_else(|| refused("the node does not list its volumes"))?
         .volumes;
-    volumes.retain(|name, one| {
+    volumes.retain(|name, volume| {
         found
             .get(name)
-            .is_some_and(|holding| one.seems_rolled_back(holding))
+            .is_some_and(|holding| volume.seems_rolled_back(holding))
     });
     let labels: Vec<_> = volumes.into_keys().map(|name| (name, false)).collect();
     let path = format!("/nodes/{}", escape_path(swarm_id));

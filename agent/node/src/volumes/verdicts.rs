@@ -19,8 +19,8 @@ use crate::docker::LocalEngine;
 pub(super) fn are_available(store: &Store) -> bool {
     let is_old = |version: &str| ["0.1.", "0.2."].iter().any(|old| version.starts_with(old));
     let state = store.state();
-    let mut servers = state.members().filter(|one| one.role == Role::Server);
-    store.is_replica() || servers.any(|one| !is_old(&one.version))
+    let mut servers = state.members().filter(|member| member.role == Role::Server);
+    store.is_replica() || servers.any(|server| !is_old(&server.version))
 }
 
 /// The verdicts reflect every change that the cluster had recorded before this call.
@@ -94,13 +94,16 @@ async fn decide(
     };
     match request {
         DirectoryRequest::Check(directories) => {
-            let services = match directories.iter().any(|one| check.needs_services(one)) {
+            let services = match directories
+                .iter()
+                .any(|directory| check.needs_services(directory))
+            {
                 true => engine.services_with_volumes(|_| false).await?,
                 false => Vec::new(),
             };
             let all = directories.iter();
             Ok(all
-                .map(|one| json!(check.verdict(one, &services)))
+                .map(|directory| json!(check.verdict(directory, &services)))
                 .collect())
         }
         DirectoryRequest::Stopped(task) => {

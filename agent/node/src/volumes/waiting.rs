@@ -21,7 +21,11 @@ impl Waiting {
     pub(super) async fn look(&mut self, engine: &LocalEngine, view: &VolumesInput<'_>) -> Result {
         let mut before = std::mem::take(&mut self.0);
         // The engine is asked only about services whose tasks were pending at the start of this round.
-        for service in view.services.iter().filter(|one| one.tasks.have_pending) {
+        for service in view
+            .services
+            .iter()
+            .filter(|service| service.tasks.have_pending)
+        {
             let mut ready = view.nodes.iter().filter(|node| node.takes_tasks());
             let can_run = ready.any(|node| service.pins.iter().all(|pin| node.has_label(pin)));
             if service.pins.is_empty()

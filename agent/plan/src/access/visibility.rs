@@ -59,7 +59,8 @@ impl Mask {
     /// could otherwise print guesses and watch which ones are masked.
     #[must_use]
     pub fn of_stacks(is_visible: impl Fn(Option<&str>) -> bool, services: &Value) -> Self {
-        let specs = items(services).flat_map(|one| [&one["Spec"], &one["PreviousSpec"]]);
+        let specs =
+            items(services).flat_map(|service| [&service["Spec"], &service["PreviousSpec"]]);
         let mut secrets = Secrets::default();
         for spec in specs.filter(|spec| is_visible(stack_of(spec))) {
             secrets.add(spec, container_spec(spec));
@@ -76,13 +77,13 @@ impl Mask {
     }
 
     fn field(&self, name: &str, value: &mut Value) {
-        let is_in = |names: &str| names.split(' ').any(|one| one == name);
+        let is_in = |names: &str| names.split(' ').any(|candidate| candidate == name);
         match value {
             _ if is_in(HIDDEN_FIELDS) => hide(value),
             Value::String(_) if self.hides_output && is_in(OUTPUT_FIELDS) => hide(value),
-            Value::Array(list) => list.iter_mut().for_each(|one| self.field(name, one)),
+            Value::Array(list) => list.iter_mut().for_each(|item| self.field(name, item)),
             Value::Object(facts) if name == "report" => {
-                facts.values_mut().for_each(|one| self.fact(one))
+                facts.values_mut().for_each(|fact| self.fact(fact))
             }
             Value::Object(fields) => {
                 for (name, value) in fields {
@@ -120,8 +121,10 @@ fn mask_setting(text: &str) -> String {
 fn each_string(value: &mut Value, change: &dyn Fn(&mut String)) {
     match value {
         Value::String(text) => change(text),
-        Value::Array(list) => list.iter_mut().for_each(|one| each_string(one, change)),
-        Value::Object(fields) => fields.values_mut().for_each(|one| each_string(one, change)),
+        Value::Array(list) => list.iter_mut().for_each(|item| each_string(item, change)),
+        Value::Object(fields) => fields
+            .values_mut()
+            .for_each(|field| each_string(field, change)),
         _ => {}
     }
 }
@@ -180,7 +183,7 @@ pub fn mask_spec(spec: &mut Value) {
 /// Removes from the status what is about other stacks. The findings about nodes and the cluster stay, because they
 /// explain why a deploy fails. `services` is Docker's list of services.
 pub fn limit_status(status: &mut ClusterStatus, stack: &str, services: &Value) {
-    let specs = items(services).map(|one| &one["Spec"]);
+    let specs = items(services).map(|service| &service["Spec"]);
     let mut own = BTreeSet::new();
     for spec in specs.filter(|spec| stack_of(spec) == Some(stack)) {
         let registered = variables(container_spec(spec))
@@ -188,7 +191,9 @@ pub fn limit_status(status: &mut ClusterStatus, stack: &str, services: &Value) {
         own.extend(registered.map(|(_, name)| name));
         own.insert(string(&spec["Name"]));
     }
-    status.failing.retain(|one| own.contains(one.name.as_str()));
+    status
+        .failing
+        .retain(|service| own.contains(service.name.as_str()));
     status.findings.retain(|finding| {
         let subject = finding.subject.as_str();
         own.contains(subject.strip_prefix("job ").unwrap_or(subject))

@@ -88,7 +88,10 @@ pub(super) fn update(incidents: &mut Incidents, outbox: &mut Outbox, seen: &Obse
 }
 
 fn is_expected(key: &Key, seen: &Observation) -> bool {
-    let cause = seen.problems.get(key).and_then(|one| one.cause.as_ref());
+    let cause = seen
+        .problems
+        .get(key)
+        .and_then(|problem| problem.cause.as_ref());
     seen.maintenance.expects(key) || cause.is_some_and(|cause| seen.maintenance.expects(cause))
 }
 
@@ -239,7 +242,7 @@ impl Report {
             .iter()
             .filter(|(other, _)| other.has_same_topic(key));
         let remaining: Vec<String> = remaining
-            .map(|(_, one)| format!("Now {}", one.finding))
+            .map(|(_, problem)| format!("Now {}", problem.finding))
             .collect();
         let mut finding = Finding::fails(&self.code, &self.subject, &self.problem)
             .since(seen.now.saturating_sub(self.began))

@@ -34,18 +34,25 @@ impl Maintenance {
             return;
         }
         self.is_upgrading = true;
-        let mut nodes: BTreeSet<&str> = upgrade.in_hand().map(|one| one.name.as_str()).collect();
+        let mut nodes: BTreeSet<&str> = upgrade
+            .in_hand()
+            .map(|machine| machine.name.as_str())
+            .collect();
         for member in &status.members {
-            let is_known = upgrade.machines.iter().any(|one| {
-                one.id == member.id || (one.successor == Some(member.id) && !one.is_in_hand())
+            let is_known = upgrade.machines.iter().any(|machine| {
+                machine.id == member.id
+                    || (machine.successor == Some(member.id) && !machine.is_in_hand())
             });
             // A replacement can have another name, and joins before the upgrade records it.
             if !is_known {
                 nodes.insert(&member.name);
             }
         }
-        let mut lost = status.members.iter().filter(|one| one.status != "alive");
-        self.explains_workers = lost.all(|one| nodes.contains(one.name.as_str()));
+        let mut lost = status
+            .members
+            .iter()
+            .filter(|member| member.status != "alive");
+        self.explains_workers = lost.all(|member| nodes.contains(member.name.as_str()));
         for volume in pinned(status) {
             if nodes.contains(volume.owner.as_str()) || volume.doing == Some(VolumeJobKind::Move) {
                 self.subjects.insert(format!("volume {}", volume.name));

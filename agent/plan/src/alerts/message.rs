@@ -117,7 +117,11 @@ impl Message {
     #[must_use]
     pub fn body(&self) -> String {
         let mut lines = vec![self.evidence.clone()];
-        lines.extend(self.consequences.iter().map(|one| format!("- {one}")));
+        lines.extend(
+            self.consequences
+                .iter()
+                .map(|consequence| format!("- {consequence}")),
+        );
         lines.push(self.cost.clone());
         if !self.next.is_empty() {
             lines.push(format!("Next step: {}", self.next));

@@ -24,14 +24,17 @@ const SINCE: Version = Version::new(0, 3, 0);
 /// The server that decides and sends alerts: the leader or, if its version has no alerts, the first server that has.
 #[must_use]
 pub fn responsible_server(state: &State, leader: NodeId) -> Option<NodeId> {
-    let has_alerts = |one: &Member| Version::parse(&one.version).is_ok_and(|is| is >= SINCE);
-    if state.member(leader).is_some_and(|one| has_alerts(one)) {
+    let has_alerts = |member: &Member| Version::parse(&member.version).is_ok_and(|is| is >= SINCE);
+    if state
+        .member(leader)
+        .is_some_and(|member| has_alerts(member))
+    {
         return Some(leader);
     }
-    let servers = state.members().filter(|one| {
-        one.role == Role::Server && one.status == MemberStatus::Alive && has_alerts(one)
+    let servers = state.members().filter(|member| {
+        member.role == Role::Server && member.status == MemberStatus::Alive && has_alerts(member)
     });
-    servers.map(|one| one.id).min()
+    servers.map(|server| server.id).min()
 }
 
 /// The deploys of one stack that have ended since the last observation.
@@ -76,7 +79,7 @@ impl Observation {
         let mut this = Self::of_status(status);
         let all = targets.targets.iter();
         this.targets = all
-            .map(|(name, one)| (name.clone(), one.warnings))
+            .map(|(name, target)| (name.clone(), target.warnings))
             .collect();
         this.has_heartbeat = targets.heartbeat.is_some();
         this.is_muted = status.time < targets.muted_until;
@@ -85,7 +88,7 @@ impl Observation {
                 this.maintenance.add_upgrade(&upgrade, status);
             }
         }
-        let Some(first_added) = targets.targets.values().map(|one| one.added).min() else {
+        let Some(first_added) = targets.targets.values().map(|target| target.added).min() else {
             return this;
         };
         for (stack, history) in histories(state) {
@@ -102,17 +105,20 @@ impl Observation {
     pub(super) fn of_status(status: &ClusterStatus) -> Self {
         let members = || status.members.iter();
         let mut unreachable = BTreeSet::new();
-        for member in members().filter(|one| matches!(one.status.as_str(), "lapsed" | "failed")) {
+        for member in
+            members().filter(|member| matches!(member.status.as_str(), "lapsed" | "failed"))
+        {
             unreachable.insert(member.name.clone());
             unreachable.extend((member.role != "server").then(|| WORKERS.to_owned()));
         }
         let managers = || {
-            members().filter(|one| EngineRole::reported(&one.report) == Some(EngineRole::Manager))
+            members()
+                .filter(|member| EngineRole::reported(&member.report) == Some(EngineRole::Manager))
         };
-        let has_lost_manager = managers().any(|one| one.status == "lapsed");
-        let mut live = managers().filter(|one| is_alive(one)).peekable();
-        let only_followers_report =
-            live.peek().is_some() && live.all(|one| one.reported(facts::SWARM_LEADS) == "false");
+        let has_lost_manager = managers().any(|manager| manager.status == "lapsed");
+        let mut live = managers().filter(|manager| is_alive(manager)).peekable();
+        let only_followers_report = live.peek().is_some()
+            && live.all(|manager| manager.reported(facts::SWARM_LEADS) == "false");
         let mut findings = status.findings.iter();
         Self {
             cluster: format!("{}:{}", status.stack, status.dc),
@@ -123,12 +129,13 @@ impl Observation {
             problems: problems::group(&status.findings),
             maintenance: Maintenance::default(),
             deploys: BTreeMap::new(),
-            members: members().map(|one| one.name.clone()).collect(),
+            members: members().map(|member| member.name.clone()).collect(),
             unreachable,
-            lacks_reports: members().any(|one| one.status == "alive" && one.report.is_empty()),
+            lacks_reports: members()
+                .any(|member| member.status == "alive" && member.report.is_empty()),
             lacks_swarm_leader: has_lost_manager
                 || only_followers_report
-                || findings.any(|one| codes::code_of(one) == codes::SWARM_NO_LEADER),
+                || findings.any(|finding| codes::code_of(finding) == codes::SWARM_NO_LEADER),
         }
     }
 
@@ -151,7 +158,7 @@ impl Observation {
             newest: seen.min(history.next() - 1),
             failed: Vec::new(),
         };
-        let unseen = history.deploys.iter().filter(|one| one.number > seen);
+        let unseen = history.deploys.iter().filter(|deploy| deploy.number > seen);
         let unseen: Vec<_> = unseen.collect();
         if unseen.is_empty() {
             return ended;
@@ -161,7 +168,8 @@ impl Observation {
             let summary = verdicts.summary(history, deploy);
             let (number, report) = (deploy.number, summary.report);
             // The message about a failed deploy includes the result of its automatic rollback.
-            let is_rollback = verdict_of(state, deploy).is_some_and(|one| one.undoes.is_some());
+            let is_rollback =
+                verdict_of(state, deploy).is_some_and(|verdict| verdict.undoes.is_some());
             match report.result {
                 Some(DeployResult::InProgress) => {
                     self.maintenance.add_deploy(deploy);

@@ -32,7 +32,7 @@ impl Outbox {
         let entries = self
             .0
             .iter()
-            .filter(move |one| one.targets.contains(target));
+            .filter(move |entry| entry.targets.contains(target));
         entries.map(|entry| &entry.message)
     }
 
@@ -55,13 +55,13 @@ impl Outbox {
         refused: &BTreeSet<String>,
     ) -> Option<&'a Message> {
         let mut firsts = self.first_of_each_incident(target);
-        firsts.find(|one| !refused.contains(&one.id))
+        firsts.find(|message| !refused.contains(&message.id))
     }
 
     fn first_of_each_incident<'a>(&'a self, target: &'a str) -> impl Iterator<Item = &'a Message> {
         let mut incidents = BTreeSet::new();
         self.waiting_for(target)
-            .filter(move |one| incidents.insert(&one.incident))
+            .filter(move |message| incidents.insert(&message.incident))
     }
 
     pub(super) fn push(&mut self, message: Message, targets: BTreeSet<String>) {
@@ -73,7 +73,11 @@ impl Outbox {
             targets,
             summarizes: 0,
         });
-        let summaries = self.0.iter().take_while(|one| one.summarizes > 0).count();
+        let summaries = self
+            .0
+            .iter()
+            .take_while(|entry| entry.summarizes > 0)
+            .count();
         if self.0.len() - summaries > MOST_MESSAGES {
             let oldest = self.0.remove(summaries);
             for target in oldest.targets {
@@ -83,7 +87,7 @@ impl Outbox {
     }
 
     pub(super) fn remove(&mut self, target: &str, id: &str) {
-        for entry in self.0.iter_mut().filter(|one| one.message.id == id) {
+        for entry in self.0.iter_mut().filter(|entry| entry.message.id == id) {
             entry.targets.remove(target);
         }
         self.0.retain(|entry| !entry.targets.is_empty());
@@ -98,7 +102,7 @@ impl Outbox {
 
     /// The summary gets a new ID, so that the delivery of its previous version does not remove it.
     fn summarize(&mut self, message: &Message, target: String) {
-        let is_summary = |one: &Entry| one.summarizes > 0 && one.targets.contains(&target);
+        let is_summary = |entry: &Entry| entry.summarizes > 0 && entry.targets.contains(&target);
         let previous = self
             .0
             .iter()

@@ -97,8 +97,9 @@ pub(super) struct Problem {
 pub(super) fn group(findings: &[Finding]) -> BTreeMap<Key, Problem> {
     let keys: Vec<Key> = findings.iter().map(Key::of).collect();
     let all = || findings.iter().zip(&keys);
-    let by_sentence: BTreeMap<String, &Key> =
-        all().map(|(one, key)| (one.to_string(), key)).collect();
+    let by_sentence: BTreeMap<String, &Key> = all()
+        .map(|(finding, key)| (finding.to_string(), key))
+        .collect();
     let cause_of = |finding: &Finding| by_sentence.get(finding.cause.as_ref()?).copied();
     let mut problems = BTreeMap::new();
     for (finding, key) in all() {

@@ -33,8 +33,11 @@ impl QuorumLoss {
     pub fn new(state: &State, alerts: &Alerts, status: &ClusterStatus, lasted: Duration) -> Self {
         let cluster = format!("{}:{}", status.stack, status.dc);
         let cluster_id = status.cluster.as_deref().unwrap_or_default();
-        let servers = status.members.iter().filter(|one| one.role == "server");
-        let servers: BTreeSet<String> = servers.map(|one| one.id.to_string()).collect();
+        let servers = status
+            .members
+            .iter()
+            .filter(|member| member.role == "server");
+        let servers: BTreeSet<String> = servers.map(|server| server.id.to_string()).collect();
         let servers = Vec::from_iter(servers).join(",");
         let key = format!("quorum/{}/{servers}", epoch_of(state));
         let id = incident_id(cluster_id, &key, alerts.quorum_restored);

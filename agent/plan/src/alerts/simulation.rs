@@ -125,12 +125,12 @@ fn simulate(seed: u64) -> (u64, usize) {
         for target in TARGETS {
             let all = world.received.iter();
             let mut own: Vec<_> = all
-                .filter(|one| one.0 == target && one.2.subject == *name)
+                .filter(|delivery| delivery.0 == target && delivery.2.subject == *name)
                 .collect();
             repeats += own.len();
-            own.dedup_by_key(|one| one.2.id.clone());
+            own.dedup_by_key(|delivery| delivery.2.id.clone());
             repeats -= own.len();
-            let kinds: Vec<Kind> = own.iter().map(|one| one.2.kind).collect();
+            let kinds: Vec<Kind> = own.iter().map(|delivery| delivery.2.kind).collect();
             assert_eq!(
                 kinds,
                 [Kind::Firing, Kind::Resolved],
@@ -141,7 +141,7 @@ fn simulate(seed: u64) -> (u64, usize) {
                 target != "ops" || delay <= 45,
                 "seed {seed}: {name} took {delay} s"
             );
-            ids.extend(own.iter().map(|one| one.2.incident.clone()));
+            ids.extend(own.iter().map(|delivery| delivery.2.incident.clone()));
         }
         assert_eq!(ids.len(), 1, "seed {seed}, {name}");
     }

@@ -21,7 +21,8 @@ fn lacks_reason(finding: &Finding) -> bool {
 #[must_use]
 pub fn needs_task_failures(findings: &[Finding]) -> bool {
     let mut findings = findings.iter();
-    findings.any(|one| lacks_reason(one) || codes::code_of(one) == codes::NODE_UNREACHABLE)
+    findings
+        .any(|finding| lacks_reason(finding) || codes::code_of(finding) == codes::NODE_UNREACHABLE)
 }
 
 pub fn add_task_failures(findings: &mut Vec<Finding>, failures: &[TaskFailure]) {
@@ -31,13 +32,15 @@ pub fn add_task_failures(findings: &mut Vec<Finding>, failures: &[TaskFailure]) 
         has_running_task,
     } in failures
     {
-        let mut own = findings.iter_mut().filter(|one| one.subject == *service);
-        if let Some(finding) = own.find(|one| lacks_reason(one)) {
+        let mut own = findings
+            .iter_mut()
+            .filter(|finding| finding.subject == *service);
+        if let Some(finding) = own.find(|finding| lacks_reason(finding)) {
             finding.evidence = format!("Cause: {reason}.");
         } else if !has_running_task {
             let mut nodes = findings
                 .iter()
-                .filter(|one| codes::code_of(one) == codes::NODE_UNREACHABLE);
+                .filter(|finding| codes::code_of(finding) == codes::NODE_UNREACHABLE);
             let node = nodes
                 .find(|node| reason.starts_with(&format!("node {} is unreachable", node.subject)));
             let down = node.map(|node| {

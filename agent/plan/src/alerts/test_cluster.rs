@@ -66,7 +66,7 @@ impl TestCluster {
 
     pub(super) fn node(&mut self, name: &str) -> &mut MemberSummary {
         let mut members = self.status.members.iter_mut();
-        members.find(|one| one.name == name).unwrap()
+        members.find(|member| member.name == name).unwrap()
     }
 
     pub(super) fn report(&mut self, node: &str, key: &str, value: &str) {

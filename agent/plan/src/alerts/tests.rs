@@ -270,9 +270,9 @@ fn a_clock_that_is_set_back_does_not_delay_an_alert_for_long() {
 }
 
 fn upgrade_of_s3() -> RollingUpgrade {
-    let machines = TestCluster::new().status.members.into_iter().map(|one| {
-        let step = if one.name == "s3" { "updates" } else { "waits" };
-        json!({"name": one.name, "role": one.role, "id": one.id, "version": "", "engine": "", "step": {"is": step}, "since": START})
+    let machines = TestCluster::new().status.members.into_iter().map(|member| {
+        let step = if member.name == "s3" { "updates" } else { "waits" };
+        json!({"name": member.name, "role": member.role, "id": member.id, "version": "", "engine": "", "step": {"is": step}, "since": START})
     });
     let upgrade = json!({
         "begun": START, "state": {"is": "running"}, "machines": machines.collect::<Vec<_>>(),
@@ -444,7 +444,7 @@ fn a2_all_servers_report_a_lost_quorum_with_one_id_and_it_is_resolved_once() {
     let kinds = |target| {
         waiting(&cluster, target)
             .iter()
-            .map(|one| one.kind)
+            .map(|message| message.kind)
             .collect::<Vec<_>>()
     };
     assert_eq!(kinds("ops"), [Kind::Resolved]);

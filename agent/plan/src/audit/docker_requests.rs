@@ -59,7 +59,9 @@ impl Observer {
                 continue;
             }
             let request = self.unanswered.pop_front();
-            let is_head = request.as_ref().is_some_and(|one| one.method == "HEAD");
+            let is_head = request
+                .as_ref()
+                .is_some_and(|request| request.method == "HEAD");
             answered.extend(request.map(|request| Exchange { status, ..request }));
             self.responses.position = match status {
                 Some(101) => Position::RawStream,
@@ -200,9 +202,13 @@ mod tests {
             }
         }
         seen.extend(observer.closed());
-        let text = |one: Exchange| {
-            let path = one.target.split('&').next().unwrap();
-            format!("{} {path} {}", one.method, one.status.unwrap_or(0))
+        let text = |exchange: Exchange| {
+            let path = exchange.target.split('&').next().unwrap();
+            format!(
+                "{} {path} {}",
+                exchange.method,
+                exchange.status.unwrap_or(0)
+            )
         };
         seen.into_iter().map(text).collect()
     }

@@ -48,16 +48,20 @@ pub fn append(state: &State, class: Class, entries: &[Entry]) -> Result<Append, 
     let segments: Vec<_> = space(class).0.entries(state).collect();
     // A segment that this version cannot read is neither overwritten nor an obstacle.
     let recent = segments.iter().rev().take(2);
-    let mut recent: Vec<Option<Segment>> = recent.map(|one| record.decode(one.1).ok()).collect();
+    let mut recent: Vec<Option<Segment>> = recent
+        .map(|segment| record.decode(segment.1).ok())
+        .collect();
     let mut new = entries.to_vec();
     for entry in &mut new {
         entry.by.describe(state);
         entry.shorten();
     }
-    let stored = || recent.iter().flatten().flat_map(|one| &one.entries);
+    let stored = || recent.iter().flatten().flat_map(|segment| &segment.entries);
     new.retain(|entry| !stored().any(|old| covers(old, entry)));
 
-    let number = segments.last().and_then(|one| one.0.parse::<u64>().ok());
+    let number = segments
+        .last()
+        .and_then(|segment| segment.0.parse::<u64>().ok());
     let newest = segments
         .last()
         .zip(recent.first_mut().and_then(Option::take));
@@ -114,7 +118,10 @@ pub fn list(state: &State, backlog: &Backlog, filter: &Filter) -> Result<Vec<Ent
             entries.extend(space(class).0.decode(bytes)?.entries);
         }
     }
-    for (_, entry) in backlog.entries().filter(|one| filter.kind.includes(one.0)) {
+    for (_, entry) in backlog
+        .entries()
+        .filter(|entry| filter.kind.includes(entry.0))
+    {
         let mut entry = entry.clone();
         entry.by.describe(state);
         if !entries.iter().any(|old| covers(old, &entry)) {

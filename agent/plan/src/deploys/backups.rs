@@ -71,11 +71,11 @@ impl NewDeploy<'_> {
     #[must_use]
     pub fn backup(&self, previous: Option<&DeployBackup>) -> Option<DeployBackup> {
         let (last, planned) = (self.history.deploys.last(), &self.plan.services);
-        if last.is_none() && planned.iter().all(|one| one.act == Act::Create) {
+        if last.is_none() && planned.iter().all(|service| service.act == Act::Create) {
             return None;
         }
         let (mut at_risk, mut is_needed) = (BTreeSet::new(), false);
-        for service in planned.iter().filter(|one| one.is_written()) {
+        for service in planned.iter().filter(|service| service.is_written()) {
             let name = &service.name;
             if self.stack.is_awaited(name) && !self.skipped.contains(name) {
                 at_risk.extend(self.written_by(&self.stack.with_dependencies(name)));
@@ -92,9 +92,9 @@ impl NewDeploy<'_> {
         let mut volumes = self.volumes.of_stack(&self.stack.name);
         volumes.extend(self.written_by(&self.stack.services.keys().cloned().collect()));
         volumes.retain(|name| {
-            existing(name).is_some_and(|one| one.schedule.every > 0 || at_risk.contains(name))
+            existing(name).is_some_and(|volume| volume.schedule.every > 0 || at_risk.contains(name))
         });
-        let has_backup = previous.is_some_and(|one| !one.times.is_empty() || one.is_retry);
+        let has_backup = previous.is_some_and(|backup| !backup.times.is_empty() || backup.is_retry);
         ((is_needed || !at_risk.is_empty()) && !volumes.is_empty()).then(|| DeployBackup {
             volumes,
             is_retry: has_backup
@@ -116,7 +116,7 @@ impl NewDeploy<'_> {
     /// A service that is created may find the data of an earlier one, as after `swarmer down`.
     fn gets_new_image(&self, service: &ServiceChanges) -> bool {
         if service.act != Act::Create {
-            return service.changes.iter().any(|one| one.key == ["image"]);
+            return service.changes.iter().any(|change| change.key == ["image"]);
         }
         let spec = self.stack.services.get(&service.name);
         let image = spec.map(|spec| string(&container_spec(spec)["Image"]));
@@ -237,7 +237,7 @@ impl DeployBackup {
                 .volumes
                 .get(name)
                 .into_iter()
-                .flat_map(|one| &one.backups);
+                .flat_map(|volume| &volume.backups);
             if let Some(backup) = backups.find(|backup| backup.time == *time) {
                 ids.entry(time)
                     .or_insert_with(|| backup.snapshot.chars().take(8).collect());

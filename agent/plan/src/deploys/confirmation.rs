@@ -25,7 +25,8 @@ impl<'o> Container<'o> {
             tasks.map(move |task| Self { service, task })
         });
         let runs = |task: TaskView<'_>| task.is_wanted() && task.state() == TaskState::Running;
-        let chosen = containers.filter(|one| is_chosen(one.service) && runs(one.task));
+        let chosen =
+            containers.filter(|container| is_chosen(container.service) && runs(container.task));
         chosen.collect()
     }
 
@@ -48,7 +49,10 @@ pub fn decide(
     unconfirmed: &BTreeSet<String>,
     is_late: bool,
 ) -> RolloutStep {
-    let Some(first) = containers.iter().find(|one| unconfirmed.contains(one.id())) else {
+    let Some(first) = containers
+        .iter()
+        .find(|container| unconfirmed.contains(container.id()))
+    else {
         return RolloutStep::Succeed;
     };
     let cause = "Docker does not confirm that the container is still running";

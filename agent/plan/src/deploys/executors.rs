@@ -50,8 +50,9 @@ pub enum Action {
 impl Executors {
     pub fn of<'m>(members: impl Iterator<Item = &'m Arc<Member>>) -> Self {
         let mut executors = Self::default();
-        let is_up =
-            |one: &&Arc<Member>| one.role == Role::Server && one.status == MemberStatus::Alive;
+        let is_up = |member: &&Arc<Member>| {
+            member.role == Role::Server && member.status == MemberStatus::Alive
+        };
         for server in members.filter(is_up) {
             let version = version_of(server);
             if version >= EXECUTES {
@@ -149,19 +150,19 @@ impl Executors {
 
 /// The names of the servers that do not decide results yet.
 pub fn old_servers<'m>(members: impl Iterator<Item = &'m Arc<Member>>) -> Vec<String> {
-    let old = members.filter(|one| one.role == Role::Server && version_of(one) < VERIFIES);
-    old.map(|one| one.name.to_string()).collect()
+    let old = members.filter(|member| member.role == Role::Server && version_of(member) < VERIFIES);
+    old.map(|server| server.name.to_string()).collect()
 }
 
 /// Names the guarantees that do not hold while a 0.2.0 server can take a deploy over.
 pub fn mixed_versions_warning<'m>(
     members: impl Iterator<Item = &'m Arc<Member>>,
 ) -> Option<String> {
-    let is_old = |one: &&Arc<Member>| (EXECUTES..VERIFIES).contains(&version_of(one));
+    let is_old = |member: &&Arc<Member>| (EXECUTES..VERIFIES).contains(&version_of(member));
     let old = members
-        .filter(|one| one.role == Role::Server)
+        .filter(|member| member.role == Role::Server)
         .filter(is_old);
-    let old: Vec<String> = old.map(|one| one.name.to_string()).collect();
+    let old: Vec<String> = old.map(|server| server.name.to_string()).collect();
     (!old.is_empty()).then(|| {
         format!(
             "these servers still run Swarmer 0.2.0: {}. If one of them takes over this deploy, it ignores \

@@ -43,7 +43,8 @@ impl ExitCauses {
 
     /// Forgets the signals that were sent to containers which are gone.
     pub fn retain_signals(&mut self, running: &[String]) {
-        self.signalled.retain(|one| running.contains(one));
+        self.signalled
+            .retain(|container| running.contains(container));
     }
 
     /// `is_doubtful`: the container may have got a signal that this node's agent has not seen.

@@ -121,7 +121,7 @@ pub fn keep_labels(stack: &mut Stack, candidates: &BTreeSet<String>, present: &O
             && looks_like_command(stack, name, spec)
             && present
                 .service(name)
-                .is_some_and(|one| has_may_finish(&one["Spec"]))
+                .is_some_and(|service| has_may_finish(&service["Spec"]))
     };
     let kept = stack.services.iter().filter(keeps);
     let kept: BTreeSet<String> = kept.map(|(name, _)| name.clone()).collect();
@@ -155,7 +155,7 @@ pub fn may_finish(
             && looks_like_command(stack, name, spec)
             && !present
                 .service(name)
-                .is_some_and(|one| has_served(name, one))
+                .is_some_and(|service| has_served(name, service))
     });
     services.map(|(name, _)| name.clone()).collect()
 }
@@ -165,7 +165,7 @@ pub fn before_plan(stack: &mut Stack, may_finish: &BTreeSet<String>, present: &O
     for (name, spec) in &mut stack.services {
         let has_finished = present
             .service(name)
-            .is_some_and(|one| is_finished(&one["Spec"]));
+            .is_some_and(|service| is_finished(&service["Spec"]));
         if has_finished && may_finish.contains(name) {
             set_finished(spec);
         }

@@ -60,7 +60,7 @@ impl ProjectInputs {
     /// The variables that the services' env files no longer set, and whose values the plan changes.
     #[must_use]
     pub fn vanished_variables(&self, now: &Self, plan: &StackPlan) -> Option<String> {
-        let changes = || plan.services.iter().flat_map(|one| &one.changes);
+        let changes = || plan.services.iter().flat_map(|service| &service.changes);
         list(
             self.service_variables
                 .difference(&now.service_variables)
@@ -173,7 +173,7 @@ impl Comparison<'_> {
                 let all = checkout
                     .repositories
                     .iter()
-                    .filter_map(|one| one.split_once('/'));
+                    .filter_map(|repository| repository.split_once('/'));
                 all.map(|(_, path)| path.to_owned()).collect()
             };
             let is_same = self.knows_commit || !paths(before).is_disjoint(&paths(now));
@@ -188,8 +188,11 @@ impl Comparison<'_> {
                 ));
             }
         }
-        let created = plan.services.iter().filter(|one| one.act == Act::Create);
-        let (old, new) = list(self.orphans).zip(list(created.map(|one| &one.name)))?;
+        let created = plan
+            .services
+            .iter()
+            .filter(|service| service.act == Act::Create);
+        let (old, new) = list(self.orphans).zip(list(created.map(|service| &service.name)))?;
         (self.before.directory != self.now.directory).then(|| {
             format!("{name} was deployed from another directory, and has {old}, whereas this project has {new}. {advice}")
         })

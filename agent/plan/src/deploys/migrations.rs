@@ -21,7 +21,7 @@ pub fn waits(stack: &Stack, present: &Observation, changed: &BTreeSet<&str>) -> 
             let has_begun = task.state() == TaskState::Preparing || task.state().is_started();
             task.is_wanted() && task.is_on_ready_node() && has_begun
         });
-        let is_affected = changes_data || stack.with_dependencies(name).iter().any(|one| changed.contains(one.as_str()));
+        let is_affected = changes_data || stack.with_dependencies(name).iter().any(|dependency| changed.contains(dependency.as_str()));
         (is_job && is_running && is_affected).then(|| {
             let stop = if service["JobStatus"].is_null() { "stop" } else { "job stop" };
             format!("the deploy waits until the running job {name} has ended. If the job hangs, end it with `swarmer {stop} {name}`")
@@ -32,7 +32,7 @@ pub fn waits(stack: &Stack, present: &Observation, changed: &BTreeSet<&str>) -> 
         let is_removed = present
             .services
             .iter()
-            .all(|one| one["ID"] != task.json["ServiceID"]);
+            .all(|service| service["ID"] != task.json["ServiceID"]);
         is_removed && task.is_job() && task.state() == TaskState::Running && task.is_on_ready_node()
     });
     let stopping = (is_stopping && !changed.is_empty())

@@ -58,11 +58,16 @@ impl ProjectRecord {
             return false;
         }
         self.started = started.min(now);
-        let services = plan.services.iter().filter(|one| one.act != Act::Remove);
-        let edited = services.filter(|one| {
-            one.act == Act::Create || one.replaces_tasks() || self.edited.contains(&one.name)
+        let services = plan
+            .services
+            .iter()
+            .filter(|service| service.act != Act::Remove);
+        let edited = services.filter(|service| {
+            service.act == Act::Create
+                || service.replaces_tasks()
+                || self.edited.contains(&service.name)
         });
-        self.edited = edited.map(|one| one.name.clone()).collect();
+        self.edited = edited.map(|service| service.name.clone()).collect();
         true
     }
 }
@@ -272,7 +277,10 @@ pub fn orphan_problems(
         spec.map(|spec| ServiceVolumes::of("", spec).writes)
             .unwrap_or_default()
     };
-    let left = plan.services.iter().filter(|one| one.act == Act::Leave);
+    let left = plan
+        .services
+        .iter()
+        .filter(|service| service.act == Act::Leave);
     let problems = left.filter_map(|planned| {
         let old = ServiceVolumes::of(&planned.name, present.get(&planned.name)?);
         let is_running = !old.is_job && old.replicas != Some(0);
@@ -356,7 +364,8 @@ pub fn validate(stack: &Stack, name: &str) -> Result<(), String> {
     };
     while let Some(&first) = unordered.first() {
         let mut candidates = unordered.iter().copied();
-        let next = candidates.find(|name| needs(name).all(|one| ordered.contains(one)));
+        let next =
+            candidates.find(|name| needs(name).all(|dependency| ordered.contains(dependency)));
         let next = next.ok_or_else(|| {
             format!("the dependencies of service {first} have a cycle or an unknown service")
         })?;

@@ -203,7 +203,7 @@ impl<'c> Check<'c> {
         let observed = (self.observed_for)(task);
         let mut crashes = history.iter();
         let crash =
-            crashes.find(|one| [TaskState::Failed, TaskState::Complete].contains(&one.state()));
+            crashes.find(|task| [TaskState::Failed, TaskState::Complete].contains(&task.state()));
         let crashed_after = crash.map(|crash| crash.lifetime());
         let to_outlive = crashed_after.filter(|after| *after < CRASH_LOOP);
         let to_outlive = to_outlive.map_or(0, |after| after + STARTED);

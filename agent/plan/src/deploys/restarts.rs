@@ -46,16 +46,20 @@ pub fn left_over(previous: &Deploy, verdict: &Verdict) -> BTreeSet<String> {
     let restarts = previous
         .changes
         .iter()
-        .filter(|one| one.act == Act::Update && one.keys.is_empty());
-    let left = restarts.filter(|one| is_interrupted && !verdict.applied.contains(&one.service));
-    left.map(|one| one.service.clone()).collect()
+        .filter(|change| change.act == Act::Update && change.keys.is_empty());
+    let left =
+        restarts.filter(|change| is_interrupted && !verdict.applied.contains(&change.service));
+    left.map(|change| change.service.clone()).collect()
 }
 
 impl Restarts<'_> {
     /// Adds the restarts to the plan, orders them after their causes, and returns their services.
     pub fn plan(&self, stack: &mut Stack, plan: &mut StackPlan) -> BTreeSet<String> {
-        let replaced = plan.services.iter().filter(|one| self.gets_new_tasks(one));
-        let mut replaced: BTreeSet<String> = replaced.map(|one| one.name.clone()).collect();
+        let replaced = plan
+            .services
+            .iter()
+            .filter(|service| self.gets_new_tasks(service));
+        let mut replaced: BTreeSet<String> = replaced.map(|service| service.name.clone()).collect();
         let (jobs, mut restarted) = (jobs(stack), BTreeSet::new());
         while let Some((planned, how)) = plan.services.iter_mut().find_map(|planned| {
             let how = self.reason(stack, &planned.name, &replaced, &jobs)?;
@@ -73,7 +77,7 @@ impl Restarts<'_> {
         }
         for name in self.unedited.difference(&replaced) {
             let mut causes = stack.restarts_after.get(name).into_iter().flatten();
-            plan.problems.extend(causes.find(|one| replaced.contains(*one)).map(|cause| {
+            plan.problems.extend(causes.find(|cause| replaced.contains(*cause)).map(|cause| {
                 StackProblem::warning("setting_deferred", format!(
                     "{name} has data, so it is not restarted after {cause}: earlier versions of Swarmer ignored `restart` in depends_on, which applies from the service's next change"
                 ))
@@ -84,7 +88,7 @@ impl Restarts<'_> {
 
     fn gets_new_tasks(&self, planned: &ServiceChanges) -> bool {
         let present = self.present.service(&planned.name);
-        let was_stopped = present.is_some_and(|one| replica_count(&one["Spec"]) == Some(0));
+        let was_stopped = present.is_some_and(|service| replica_count(&service["Spec"]) == Some(0));
         let is_scaled = planned
             .changes
             .iter()
@@ -189,7 +193,7 @@ fn cached_backends(
     let is_named = |other: &Value| {
         let networks = items(&other["TaskTemplate"]["Networks"]);
         networks
-            .flat_map(|one| items(&one["Aliases"]))
+            .flat_map(|network| items(&network["Aliases"]))
             .any(|alias| words.contains(string(alias)))
     };
     let mut others = stack.services.iter().filter(|(other, _)| *other != name);
@@ -226,7 +230,7 @@ fn image_name(spec: &Value) -> &str {
 fn words(stack: &Stack, spec: &Value) -> BTreeSet<String> {
     let container = container_spec(spec);
     let files = items(&container["Configs"])
-        .filter_map(|one| stack.configs.get(string(&one["ConfigName"])));
+        .filter_map(|reference| stack.configs.get(string(&reference["ConfigName"])));
     let files = files.filter_map(|file| str::from_utf8(&file.content).ok());
     let settings = ["Env", "Command", "Args"]
         .into_iter()

@@ -155,10 +155,10 @@ impl Goal {
     ) -> BTreeSet<String> {
         let is_stuck = |name: &&String| {
             self.check_present(name, observation, now)
-                .is_some_and(|one| {
+                .is_some_and(|readiness| {
                     // After a paused update, the replicas that were left behind may have the wanted version already.
-                    let is_replaced = one.is_outdated && replaced.contains(name.as_str());
-                    one.failure.is_some() && !one.is_unsafe_to_resume && !is_replaced
+                    let is_replaced = readiness.is_outdated && replaced.contains(name.as_str());
+                    readiness.failure.is_some() && !readiness.is_unsafe_to_resume && !is_replaced
                 })
         };
         self.services().filter(is_stuck).cloned().collect()
@@ -169,7 +169,9 @@ impl Goal {
     pub fn is_met(&self, observation: &Observation, now: u64) -> bool {
         self.services().all(|name| {
             let readiness = self.check_present(name, observation, now);
-            readiness.is_some_and(|one| one.stage == Stage::Finished && one.failure.is_none())
+            readiness.is_some_and(|readiness| {
+                readiness.stage == Stage::Finished && readiness.failure.is_none()
+            })
         })
     }
 
@@ -322,7 +324,7 @@ impl Rollout {
         let unwritten: Vec<_> = unwritten
             .filter(|(name, _)| !self.applied.contains_key(*name))
             .collect();
-        let is_finished = |(one, _): &(Readiness, bool)| one.stage == Stage::Finished;
+        let is_finished = |(readiness, _): &(Readiness, bool)| readiness.stage == Stage::Finished;
         if unwritten.is_empty() && services.values().all(is_finished) {
             return RolloutStep::Succeed;
         }
@@ -331,7 +333,7 @@ impl Rollout {
         for (name, conditions) in &unwritten {
             match conditions
                 .iter()
-                .find(|one| !holds(*one, &services) && !given_up.contains(one.0))
+                .find(|condition| !holds(*condition, &services) && !given_up.contains(condition.0))
             {
                 Some(unmet) => waiting.push(format!("{name} waits until {}", describe(unmet))),
                 None => ready.extend([(*name).clone()]),
@@ -372,14 +374,17 @@ impl Rollout {
     /// again after that, because the deploy succeeds only if all servers run.
     fn give_up_optional(&mut self, services: &mut Services) -> BTreeSet<String> {
         let is_all_applied = self.is_all_applied();
-        let failed = services.extract_if(.., |name, (one, is_job)| {
-            let has_failed =
-                one.failure.is_some() || one.crashes > 1 && one.stage < Stage::Finished;
+        let failed = services.extract_if(.., |name, (readiness, is_job)| {
+            let has_failed = readiness.failure.is_some()
+                || readiness.crashes > 1 && readiness.stage < Stage::Finished;
             has_failed && self.goal.optional.contains(name) && (*is_job || !is_all_applied)
         });
         let failed: Services = failed.collect();
-        let warnings = failed.iter().map(|(name, (one, _))| {
-            with_cause(format!("the optional dependency {name} has failed"), one)
+        let warnings = failed.iter().map(|(name, (readiness, _))| {
+            with_cause(
+                format!("the optional dependency {name} has failed"),
+                readiness,
+            )
         });
         self.warnings = warnings.collect();
         failed.into_keys().collect()
@@ -449,9 +454,9 @@ impl Rollout {
 
     /// Replicas that are healthy at the deadline get the time to prove that they are stable.
     fn is_late(&self, services: &Services, is_all_written: bool, time: Time) -> bool {
-        let is_settling = |(one, is_job): &(Readiness, bool)| {
-            one.stage == Stage::Finished
-                || one.stage == Stage::Healthy && !is_job && one.cause.is_none()
+        let is_settling = |(readiness, is_job): &(Readiness, bool)| {
+            readiness.stage == Stage::Finished
+                || readiness.stage == Stage::Healthy && !is_job && readiness.cause.is_none()
         };
         let Some(overdue) = time.unix.checked_sub(self.deadline) else {
             return false;
@@ -485,7 +490,7 @@ fn holds((dependency, condition): (&String, &Condition), services: &Services) ->
         Condition::Completed => Stage::Finished,
     };
     let found = services.get(dependency);
-    found.is_some_and(|(one, _)| one.stage >= needed)
+    found.is_some_and(|(readiness, _)| readiness.stage >= needed)
 }
 
 #[cfg(test)]

@@ -49,8 +49,10 @@ impl Evidence<'_> {
     #[must_use]
     pub fn decide(&self) -> SitesStep {
         let starting = self.unreachable.iter();
-        let starting = starting.filter(|(_, one)| one.starting && !self.is_late);
-        let mut waiting: Vec<String> = starting.map(|(node, one)| one.describe(node)).collect();
+        let starting = starting.filter(|(_, diagnosis)| diagnosis.starting && !self.is_late);
+        let mut waiting: Vec<String> = starting
+            .map(|(node, diagnosis)| diagnosis.describe(node))
+            .collect();
         let mut failing_urls = Vec::new();
         for (route, response) in self.responses {
             let Some(problem) = self.problem(route, response.as_ref()) else {
@@ -82,7 +84,9 @@ impl Evidence<'_> {
         }
         let unreachable = self.unreachable.iter();
         SitesStep::Pass {
-            warnings: unreachable.map(|(node, one)| one.describe(node)).collect(),
+            warnings: unreachable
+                .map(|(node, diagnosis)| diagnosis.describe(node))
+                .collect(),
             failing_urls,
         }
     }
@@ -90,7 +94,7 @@ impl Evidence<'_> {
     fn problem(&self, route: &Route, response: Option<&Response>) -> Option<Problem> {
         let is_good = response.is_some_and(Response::is_good);
         let mut unreachable = self.unreachable.iter();
-        let unreachable = unreachable.find(|(_, one)| one.service == route.service);
+        let unreachable = unreachable.find(|(_, diagnosis)| diagnosis.service == route.service);
         if let Some((node, one)) = unreachable.filter(|_| !is_good || route.has_forward_auth) {
             return Some(Problem {
                 text: one.describe(node),
@@ -159,7 +163,10 @@ mod tests {
             };
             let route = Route::of(&site).remove(0);
             let answered = self.has_answered.then(|| route.id()).into_iter().collect();
-            let unreachable = self.unreachable.clone().map(|one| ("s1".to_owned(), one));
+            let unreachable = self
+                .unreachable
+                .clone()
+                .map(|diagnosis| ("s1".to_owned(), diagnosis));
             let result = |second: u64| {
                 let evidence = Evidence {
                     responses: &[(route.clone(), Some(self.response.clone()))],

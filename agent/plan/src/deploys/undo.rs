@@ -33,34 +33,40 @@ pub fn plan(
     let target = history.ran_before(failed.number);
     let target = target.ok_or("no earlier deploy has succeeded")?.number;
     // The user may have repeated the deploy, so all attempts since the target count.
-    let attempts = history.deploys.iter().filter(|one| one.number > target);
+    let attempts = history
+        .deploys
+        .iter()
+        .filter(|deploy| deploy.number > target);
     let mut after_target = verdicts.0.iter().filter(|(number, _)| **number > target);
     if after_target.any(|(_, verdict)| verdict.follows_removal) {
         return Err("no deploy has succeeded since the stack was removed".to_owned());
     }
     let written = attempts.flat_map(|attempt| {
         let changes = attempt.changes.iter();
-        changes.filter(move |one| may_have_written(verdicts, attempt, &one.service))
+        changes.filter(move |change| may_have_written(verdicts, attempt, &change.service))
     });
-    let names: Vec<&str> = written.clone().map(|one| one.service.as_str()).collect();
+    let names: Vec<&str> = written
+        .clone()
+        .map(|change| change.service.as_str())
+        .collect();
     let mut irreversible = BTreeSet::from_iter(irreversible(stack, &names));
     let jobs = jobs_since(history, verdicts, target);
     irreversible.extend(jobs.map(|(job, _)| format!("the effects of job {job}")));
     let is_compatible = verdicts
         .0
         .get(&failed.number)
-        .is_some_and(|one| one.compatible_migrations);
+        .is_some_and(|verdict| verdict.compatible_migrations);
     if !irreversible.is_empty() && !is_compatible {
         return Err(cannot_revert(&Vec::from_iter(irreversible)));
     }
     let services = |fits: fn(&Changed) -> bool| {
-        let found = written.clone().filter(|one| fits(one));
-        found.map(|one| one.service.clone()).collect()
+        let found = written.clone().filter(|change| fits(change));
+        found.map(|change| change.service.clone()).collect()
     };
     Ok(Undo {
         target,
-        created: services(|one| one.act == Act::Create),
-        rescaled: services(|one| one.keys.contains("deploy.replicas:")),
+        created: services(|change| change.act == Act::Create),
+        rescaled: services(|change| change.keys.contains("deploy.replicas:")),
     })
 }
 
@@ -89,9 +95,12 @@ pub fn objection(plan: &StackPlan, target: u64, kept: Option<&BTreeSet<String>>)
     if let Some(problem) = plan.problems.iter().find(|problem| problem.fails) {
         return Some(problem.what.clone());
     }
-    let changed = plan.services.iter().filter(|one| !one.changes.is_empty());
+    let changed = plan
+        .services
+        .iter()
+        .filter(|service| !service.changes.is_empty());
     if let Some(name) = changed
-        .map(|one| &one.name)
+        .map(|service| &service.name)
         .find(|name| kept.is_some_and(|all| all.contains(*name)))
     {
         return Some(format!("that would change {name}, which may be a database"));
@@ -114,7 +123,7 @@ pub fn jobs_since<'h>(
     let later = history
         .deploys
         .iter()
-        .filter(move |one| one.number > target);
+        .filter(move |deploy| deploy.number > target);
     later.flat_map(move |deploy| {
         let jobs = deploy.jobs.iter();
         let jobs = jobs.filter(move |job| may_have_written(verdicts, deploy, job));
@@ -124,7 +133,10 @@ pub fn jobs_since<'h>(
 
 /// A 0.2.0 executor does not record which services it has written.
 fn may_have_written(verdicts: &Verdicts, deploy: &Deploy, service: &str) -> bool {
-    let attempted = verdicts.0.get(&deploy.number).map(|one| &one.attempted);
+    let attempted = verdicts
+        .0
+        .get(&deploy.number)
+        .map(|verdict| &verdict.attempted);
     let attempted = attempted.filter(|all| !all.is_empty() && deploy.progress != Progress::Done);
     attempted.is_none_or(|all| all.contains(service))
 }

@@ -152,7 +152,11 @@ pub fn pattern_of(
     of_token: Option<&str>,
 ) -> Result<Option<String>, RecordError> {
     if !is_new_stack(state, stack) {
-        return Ok(PREVIEWS.named(stack).read(state)?.0.map(|one| one.pattern));
+        return Ok(PREVIEWS
+            .named(stack)
+            .read(state)?
+            .0
+            .map(|preview| preview.pattern));
     }
     let patterns = VARIABLES.entries(state).map(|(name, ..)| name);
     let longest = patterns

@@ -198,7 +198,7 @@ impl Verdicts {
     #[must_use]
     pub fn read(state: &State, history: &History) -> Self {
         let deploys = history.deploys.iter();
-        let found = deploys.filter_map(|one| Some((one.number, verdict_of(state, one)?)));
+        let found = deploys.filter_map(|deploy| Some((deploy.number, verdict_of(state, deploy)?)));
         Self(found.collect())
     }
 
@@ -291,8 +291,8 @@ impl Verdicts {
             rollback,
             ..Report::default()
         };
-        let undoes = |one: &&Deploy| {
-            let verdict = self.0.get(&one.number);
+        let undoes = |deploy: &&Deploy| {
+            let verdict = self.0.get(&deploy.number);
             verdict.is_some_and(|verdict| verdict.undoes == Some(failed.number))
         };
         let Some(rollback) = history.deploys.iter().find(undoes) else {
@@ -337,7 +337,7 @@ fn successor(history: &History, deploy: &Deploy) -> String {
     match history
         .deploys
         .iter()
-        .find(|one| one.number > deploy.number)
+        .find(|later| later.number > deploy.number)
     {
         Some(next) => format!("deploy {} has replaced this one", next.number),
         None => "the stack was removed".to_owned(),

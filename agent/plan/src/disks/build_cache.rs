@@ -44,14 +44,14 @@ impl CacheRecord {
     /// Reads the answer to `GET /system/df`.
     #[must_use]
     pub fn parse_all(answer: &Value) -> Vec<Self> {
-        let records = super::listed(answer, "BuildCache", "BuildCacheUsage").map(|one| {
-            let created = unix_millis(&one["CreatedAt"]);
+        let records = super::listed(answer, "BuildCache", "BuildCacheUsage").map(|record| {
+            let created = unix_millis(&record["CreatedAt"]);
             Self {
-                id: string(&one["ID"]).to_owned(),
+                id: string(&record["ID"]).to_owned(),
                 created,
-                last_used: unix_millis(&one["LastUsedAt"]).max(created),
-                is_in_use: one["InUse"] == true,
-                is_shared: one["Shared"] == true,
+                last_used: unix_millis(&record["LastUsedAt"]).max(created),
+                is_in_use: record["InUse"] == true,
+                is_shared: record["Shared"] == true,
             }
         });
         // An empty ID would match every record in a request to prune.
@@ -97,7 +97,10 @@ impl Builds {
         };
         let mut unwanted: Vec<&CacheRecord> = records.iter().filter(is_unwanted).collect();
         unwanted.sort_by_key(|record| std::cmp::Reverse(record.created));
-        unwanted.into_iter().map(|one| one.id.clone()).collect()
+        unwanted
+            .into_iter()
+            .map(|record| record.id.clone())
+            .collect()
     }
 
     /// Forgets the old builds of which no record is left.

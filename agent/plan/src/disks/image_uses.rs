@@ -24,8 +24,12 @@ pub type ImageUses = BTreeMap<String, ImageUse>;
 /// Looks up a node's references, each with either a tag or a digest, among the images of services and histories.
 #[must_use]
 pub fn image_uses(references: &[String], services: &[String], histories: &[String]) -> ImageUses {
-    let [services, histories] = [services, histories]
-        .map(|images| images.iter().map(|one| key(one)).collect::<BTreeSet<_>>());
+    let [services, histories] = [services, histories].map(|images| {
+        images
+            .iter()
+            .map(|image| key(image))
+            .collect::<BTreeSet<_>>()
+    });
     let uses = references.iter().map(|reference| {
         let key = key(reference);
         let used = ImageUse {
@@ -47,7 +51,7 @@ pub fn add_previews(
 ) {
     for reference in references
         .iter()
-        .filter(|one| one.contains('@') && is_in_cluster_registry(one))
+        .filter(|reference| reference.contains('@') && is_in_cluster_registry(reference))
     {
         let stack = reference.split('/').nth(1).unwrap_or_default();
         if is_preview(stack) {

@@ -30,7 +30,7 @@ pub const BUILD_REQUEST: &str = "GET /_ping?swarmer-build=";
 /// Whether an agent of this version deletes old builds, and answers the question which images are in use.
 #[must_use]
 pub fn collects_images(version: &str) -> bool {
-    Version::parse(version).is_ok_and(|one| (one.major, one.minor) >= (0, 4))
+    Version::parse(version).is_ok_and(|version| (version.major, version.minor) >= (0, 4))
 }
 
 /// What takes space on a disk.
@@ -109,18 +109,20 @@ fn listed<'a>(
 pub fn engine_usage(answer: &Value) -> BTreeMap<Usage, u64> {
     let bytes = |value: &Value| value.as_u64().unwrap_or(0);
     let images = bytes(&answer["LayersSize"]).max(bytes(&answer["ImageUsage"]["TotalSize"]));
-    let files = listed(answer, "Containers", "ContainerUsage").map(|one| bytes(&one["SizeRw"]));
+    let files =
+        listed(answer, "Containers", "ContainerUsage").map(|container| bytes(&container["SizeRw"]));
     let volumes = listed(answer, "Volumes", "VolumeUsage");
-    let volumes = volumes.map(|one| bytes(&one["UsageData"]["Size"]));
+    let volumes = volumes.map(|volume| bytes(&volume["UsageData"]["Size"]));
     // A shared record is a layer of an image.
-    let cache = listed(answer, "BuildCache", "BuildCacheUsage").filter(|one| one["Shared"] != true);
+    let cache =
+        listed(answer, "BuildCache", "BuildCacheUsage").filter(|record| record["Shared"] != true);
     let usage = [
         (Usage::EngineImages, images),
         (Usage::ContainerFiles, files.sum()),
         (Usage::Volumes, volumes.sum()),
         (
             Usage::BuildCache,
-            cache.map(|one| bytes(&one["Size"])).sum(),
+            cache.map(|record| bytes(&record["Size"])).sum(),
         ),
     ];
     usage.into_iter().filter(|(_, bytes)| *bytes > 0).collect()

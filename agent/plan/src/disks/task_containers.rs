@@ -16,8 +16,9 @@ pub fn stopped_tasks(containers: &Value) -> Vec<&str> {
         let is_named = |name| string(name).rsplit('.').next() == Some(task);
         !task.is_empty() && items(&container["Names"]).any(is_named)
     };
-    let stopped = items(containers).filter(|one| one["State"] == "exited" && is_task(one));
-    stopped.map(|one| string(&one["Id"])).collect()
+    let stopped =
+        items(containers).filter(|container| container["State"] == "exited" && is_task(container));
+    stopped.map(|container| string(&container["Id"])).collect()
 }
 
 #[cfg(test)]

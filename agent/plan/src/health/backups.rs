@@ -88,7 +88,9 @@ fn maintenance(name: &str, health: &BackupHealth, now: u64) -> Vec<Finding> {
         findings.push(with_cause(finding.next(&retry), failure, now));
     }
     let thinned = health.thinned;
-    if let Some(thinned) = thinned.filter(|one| now.saturating_sub(one.time) < REPORTED_FOR) {
+    if let Some(thinned) =
+        thinned.filter(|thinning| now.saturating_sub(thinning.time) < REPORTED_FOR)
+    {
         let (deleted, ago) = (
             thinned.deleted,
             duration::ago(now.saturating_sub(thinned.time)),

@@ -28,7 +28,9 @@ pub(super) fn group_symptoms(status: &ClusterStatus, mut symptoms: Vec<Finding>)
             Some(node) => Some(servers::unreachable(status, node)),
             None => {
                 let mut earlier = grouped.iter();
-                earlier.find(|one| one.subject == symptom.subject).cloned()
+                earlier
+                    .find(|finding| finding.subject == symptom.subject)
+                    .cloned()
             }
         };
         grouped.push(match cause {
@@ -46,7 +48,7 @@ pub fn by_cause(findings: &[Finding]) -> Vec<(&Finding, Vec<&Finding>)> {
     causes
         .map(|cause| {
             let sentence = Some(cause.to_string());
-            let consequences = findings.iter().filter(|one| one.cause == sentence);
+            let consequences = findings.iter().filter(|finding| finding.cause == sentence);
             (cause, consequences.collect())
         })
         .collect()

@@ -248,7 +248,7 @@ pub(super) fn add_memory_kills(status: &ClusterStatus, findings: &mut Vec<Findin
     }
     kills.retain(|(age, ..)| *age < QUIET);
     kills.sort_by_key(|(age, _, kill)| (kill.service.clone(), *age));
-    kills.dedup_by(|(.., one), (.., other)| one.service == other.service);
+    kills.dedup_by(|(.., left), (.., other)| left.service == other.service);
     for (age, node, kill) in kills {
         let name = &kill.service;
         let evidence = format!("A container on {node} {} {}.", kill.problem(), ago(age));
@@ -316,7 +316,7 @@ mod tests {
         crashes
             .series
             .iter()
-            .map(|one| (one.first.task.as_str(), one.count))
+            .map(|series| (series.first.task.as_str(), series.count))
             .collect()
     }
 

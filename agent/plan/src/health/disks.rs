@@ -180,7 +180,7 @@ mod tests {
             report(&mut status.members[0], facts::DISK_FREE, &free.to_string());
             report(&mut status.members[0], facts::DISK_SIZE, &total.to_string());
             status.findings = findings(&status);
-            let severity = status.findings.first().map(|one| one.severity);
+            let severity = status.findings.first().map(|finding| finding.severity);
             assert_eq!(severity, expected, "{free} of {total}");
             let is_blocked = !upgrade_blockers(&status).is_empty();
             assert_eq!(is_blocked, expected == Some(Severity::Fails));

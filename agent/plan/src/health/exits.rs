@@ -29,16 +29,18 @@ pub struct FailedService {
 pub(super) fn findings(status: &ClusterStatus, missing: &[Finding]) -> Vec<Finding> {
     let reports = status.members.iter().filter(|member| is_heard(member));
     let mut failed: Vec<FailedService> = reports
-        .filter_map(|one| serde_json::from_str::<Vec<_>>(&one.reported(facts::SWARM_EXITS)).ok())
+        .filter_map(|member| {
+            serde_json::from_str::<Vec<_>>(&member.reported(facts::SWARM_EXITS)).ok()
+        })
         .flatten()
         .collect();
-    failed.retain(|one| {
-        one.kind != ExitKind::NotRestarted
-            || !missing.iter().any(|known| known.subject == one.service)
+    failed.retain(|service| {
+        service.kind != ExitKind::NotRestarted
+            || !missing.iter().any(|known| known.subject == service.service)
     });
     // For a moment after an election, the old and the new leader of the Swarm both report.
-    failed.sort_by(|one, other| one.service.cmp(&other.service));
-    failed.dedup_by(|one, other| one.service == other.service);
+    failed.sort_by(|left, other| left.service.cmp(&other.service));
+    failed.dedup_by(|left, other| left.service == other.service);
     failed.iter().map(finding).collect()
 }
 

@@ -28,9 +28,9 @@ impl Applications {
             longest_first.find(|stack| name_in_file(service, stack).is_some())
         };
         let users = || volumes.iter().flat_map(|volume| &volume.services);
-        let stacks: BTreeSet<&String> = users().filter_map(|one| stack_of(one)).collect();
+        let stacks: BTreeSet<&String> = users().filter_map(|service| stack_of(service)).collect();
         let affected = self.urls.iter().filter(|(service, _)| {
-            users().any(|one| one == service)
+            users().any(|user| user == service)
                 || stack_of(service).is_some_and(|stack| stacks.contains(stack))
         });
         let urls: BTreeSet<&str> = affected.map(|(_, url)| url.as_str()).collect();
@@ -54,7 +54,7 @@ pub fn explain_lost_volumes(
     }
     let (all, applications) = (pinned(status), applications());
     let mut findings = std::mem::take(&mut status.findings);
-    for finding in findings.iter_mut().filter(|one| is_about_loss(one)) {
+    for finding in findings.iter_mut().filter(|finding| is_about_loss(finding)) {
         let is_lost = |volume: &&Summary| {
             let mut members = status.members.iter();
             let owner = members.find(|member| Some(member.id) == volume.node);
@@ -106,13 +106,13 @@ fn describe_backups(volumes: &[&Summary], now: u64) -> String {
     let names = |has_backup: bool| {
         let found = volumes
             .iter()
-            .filter(|one| one.newest.is_some() == has_backup);
-        list(&Vec::from_iter(found.map(|one| one.name.as_str())))
+            .filter(|volume| volume.newest.is_some() == has_backup);
+        list(&Vec::from_iter(found.map(|volume| volume.name.as_str())))
     };
     let times = || {
         volumes
             .iter()
-            .filter_map(|one| Some(one.newest.as_ref()?.time))
+            .filter_map(|volume| Some(volume.newest.as_ref()?.time))
     };
     let age = |time: u64| duration::age(now.saturating_sub(time));
     let mut text = String::new();
@@ -126,7 +126,7 @@ fn describe_backups(volumes: &[&Summary], now: u64) -> String {
             names(true)
         );
     }
-    if volumes.iter().any(|one| one.newest.is_none()) {
+    if volumes.iter().any(|volume| volume.newest.is_none()) {
         append(
             &mut text,
             &format!(
@@ -174,7 +174,7 @@ mod tests {
                 .into(),
         });
         let mut all = status.findings.into_iter();
-        all.find(|one| one.code == code).unwrap()
+        all.find(|finding| finding.code == code).unwrap()
     }
 
     #[test]

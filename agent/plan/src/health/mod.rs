@@ -110,8 +110,8 @@ pub fn missing_machines(status: &ClusterStatus, expected: usize) -> Option<Findi
 #[must_use]
 pub fn spare_servers(status: &ClusterStatus) -> usize {
     let voters = status.voters.len();
-    let counts = |one: &&MemberSummary| {
-        one.voter && is_heard(one) && !status.rolled_back.contains_key(&one.name)
+    let counts = |member: &&MemberSummary| {
+        member.voter && is_heard(member) && !status.rolled_back.contains_key(&member.name)
     };
     let answering = status.members.iter().filter(counts);
     answering.count().saturating_sub(voters / 2 + 1)
@@ -144,7 +144,7 @@ pub fn unconfirmed(status: &ClusterStatus, waited: Duration) -> Vec<&str> {
     let members = status
         .members
         .iter()
-        .filter(|one| is_alive(one) && !is_confirmed(one));
+        .filter(|member| is_alive(member) && !is_confirmed(member));
     members.map(|member| member.name.as_str()).collect()
 }
 

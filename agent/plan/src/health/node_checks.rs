@@ -38,7 +38,11 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     }
     let mut findings = Vec::new();
     for (node, problems) in &reports {
-        findings.extend(problems.iter().filter_map(|one| dns(status, node, one)));
+        findings.extend(
+            problems
+                .iter()
+                .filter_map(|problem| dns(status, node, problem)),
+        );
         findings.extend(blocked_bridges(node, problems));
         findings.extend(blocked_ports(status, node, problems));
         let failed = failed.remove(&node.id).filter(|_| is_in_swarm(node));

@@ -26,7 +26,7 @@ pub fn backups_line(status: &ClusterStatus) -> Option<String> {
         });
     }
     let volumes = pinned(status);
-    let times = volumes.iter().filter_map(|one| one.newest.as_ref());
+    let times = volumes.iter().filter_map(|volume| volume.newest.as_ref());
     let of_volumes = match times.map(|backup| backup.time).min() {
         Some(oldest) => format!("volumes only, at most {} old; ", age(oldest)),
         None => String::new(),
@@ -109,7 +109,9 @@ fn findings_of(offsite: &Summary, is_locked: bool, now: u64) -> Vec<Finding> {
             .cost("Its backups may not restore, including new ones.")
             .next("`swarmer backup now` tries to repair it. If the damage remains, run `swarmer backup to URL` with a new address.");
         findings.push(finding);
-    } else if let Some(repaired) = repaired.filter(|one| now.abs_diff(one.time) < REPORTED_FOR) {
+    } else if let Some(repaired) =
+        repaired.filter(|repair| now.abs_diff(repair.time) < REPORTED_FOR)
+    {
         let finding = warn(
             codes::OFFSITE_REPAIRED,
             "was damaged and has been repaired",
@@ -175,14 +177,18 @@ mod tests {
         type Case = (fn(&mut Summary), bool, Option<&'static str>);
         let cases: [Case; 8] = [
             (|_| {}, false, None),
-            (|one| *one = Summary::default(), true, None),
-            (|one| one.newest = Some(9 * MINUTE), false, Some("is late")),
-            (|one| one.newest = None, false, Some("is late")),
+            (|summary| *summary = Summary::default(), true, None),
+            (
+                |summary| summary.newest = Some(9 * MINUTE),
+                false,
+                Some("is late"),
+            ),
+            (|summary| summary.newest = None, false, Some("is late")),
             (fail, false, Some("fails")),
             (lose, false, Some("taken over")),
             (|_| {}, true, Some("autolocked")),
             (
-                |one| one.health.gaps.push("A gap.".into()),
+                |summary| summary.health.gaps.push("A gap.".into()),
                 false,
                 Some("incomplete"),
             ),

@@ -51,7 +51,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let failures = failures
         .into_iter()
         .flatten()
-        .map(|one| one.set_apart(true));
+        .map(|finding| finding.set_apart(true));
     let warning = smallest.and_then(|(mtu, node)| too_large(&nodes, mtu, node));
     failures.chain(warning).collect()
 }
@@ -93,7 +93,7 @@ fn blocked(paths: &[Path<'_>], port: u16) -> Option<Finding> {
         let problems = Problem::parse_all(&node.reported(facts::HOST_PROBLEMS));
         let mut problems = problems.iter();
         problems.any(
-            |one| matches!(one, Problem::PortBlocked { port: own, .. } if *own == Port::Udp(port)),
+            |problem| matches!(problem, Problem::PortBlocked { port: own, .. } if *own == Port::Udp(port)),
         )
     };
     let closed = paths
@@ -249,7 +249,7 @@ mod tests {
             (
                 |all| {
                     all.iter_mut()
-                        .for_each(|one| lose(one, |it| it != Probe::Esp))
+                        .for_each(|node| lose(node, |it| it != Probe::Esp))
                 },
                 codes::OVERLAY_BLOCKED,
                 "Allow 4789/udp",

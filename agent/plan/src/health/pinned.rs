@@ -64,8 +64,11 @@ fn failure_code(kind: VolumeJobKind) -> &'static str {
 
 /// The findings of the leader's last review of the pins, as the cluster's leader reports them, or another server.
 fn of_pins(status: &ClusterStatus) -> Vec<Finding> {
-    let servers = status.members.iter().filter(|one| one.role == "server");
-    let reports = servers.filter_map(|one| Some((one, one.report.get(PIN_FINDINGS)?)));
+    let servers = status
+        .members
+        .iter()
+        .filter(|member| member.role == "server");
+    let reports = servers.filter_map(|server| Some((server, server.report.get(PIN_FINDINGS)?)));
     let best = reports.max_by_key(|(server, _)| (server.leader, server.status == "alive"));
     let read = best.and_then(|(_, text)| serde_json::from_str(text).ok());
     read.unwrap_or_default()
@@ -144,7 +147,7 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
     };
     Some(match (volume.node, &volume.newest) {
         (None, _) => finding.set_apart(true),
-_ if is_blocked && volume.replication.as_ref().is_some_and(|one| one.has_files) => {
+_ if is_blocked && volume.replication.as_ref().is_some_and(|replication| replication.has_files) => {
 finding.next(format!("The replica is still on {owner}, and the services start when the cause is fixed. `journalctl -u swarmer-replication` there has details."))
 }
         (_, Some(_)) => finding.next(format!("If possible, start node {owner} again with its original disk. {loss}")),

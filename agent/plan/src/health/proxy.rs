@@ -59,8 +59,10 @@ pub(super) fn failing_services(status: &ClusterStatus) -> Vec<Finding> {
     let alive = status.members.iter().filter(|member| is_alive(member));
     let diagnosed = alive.flat_map(|member| {
         let reported = Unreachable::parse(&member.reported(facts::PROXY_UNREACHABLE));
-        let lasting = reported.into_iter().filter(|one| !one.starting);
-        lasting.map(move |one| finding(one.service, member.name.as_str(), &one.error).next(one.fix))
+        let lasting = reported.into_iter().filter(|diagnosis| !diagnosis.starting);
+        lasting.map(move |diagnosis| {
+            finding(diagnosis.service, member.name.as_str(), &diagnosis.error).next(diagnosis.fix)
+        })
     });
     let failed = troubles(status)
         .into_iter()
@@ -72,11 +74,12 @@ pub(super) fn failing_services(status: &ClusterStatus) -> Vec<Finding> {
 }
 
 fn without_duplicates(findings: impl Iterator<Item = Finding>) -> Vec<Finding> {
-    let mut findings: Vec<Finding> = findings.map(|one| one.set_apart(true)).collect();
+    let mut findings: Vec<Finding> = findings.map(|finding| finding.set_apart(true)).collect();
+    findings.sort_by(|left, other| {
+        (&left.subject, &left.problem).cmp(&(&other.subject, &other.problem))
+    });
     findings
-        .sort_by(|one, other| (&one.subject, &one.problem).cmp(&(&other.subject, &other.problem)));
-    findings
-        .dedup_by(|one, other| (&one.subject, &one.problem) == (&other.subject, &other.problem));
+        .dedup_by(|left, other| (&left.subject, &left.problem) == (&other.subject, &other.problem));
     findings
 }
 

@@ -21,7 +21,7 @@ pub(super) fn findings(status: &ClusterStatus, volume: &Summary, subject: &str) 
     let causes = replication
         .problems
         .iter()
-        .chain(failure.map(|one| &one.why));
+        .chain(failure.map(|failure| &failure.why));
     let causes: String = causes.map(|cause| format!(" {cause}.")).collect();
     let mut findings = Vec::new();
     if let Some(risk) = replication.risk.as_ref().filter(|_| replication.enabled) {
@@ -34,13 +34,15 @@ pub(super) fn findings(status: &ClusterStatus, volume: &Summary, subject: &str) 
             .next(format!("The cluster resyncs or replaces the standby by itself. To choose another one now, run `swarmer volume replicate {} --standby NODE`.", volume.name));
         let mut members = status.members.iter();
         findings.push(
-            match members.find(|one| one.name == replication.standby && is_unreachable(one)) {
+            match members
+                .find(|member| member.name == replication.standby && is_unreachable(member))
+            {
                 Some(standby) => finding.caused_by(&servers::unreachable(status, standby)),
                 None => finding,
             },
         );
     } else if let Some(failure) =
-        failure.filter(|one| status.time.saturating_sub(one.time) < REPORTED)
+        failure.filter(|failure| status.time.saturating_sub(failure.time) < REPORTED)
     {
         let finding = Finding::warns(
             codes::VOLUME_REPLICATION_FAILED,
@@ -71,7 +73,8 @@ pub(super) fn promotion(status: &ClusterStatus, volume: &Summary) -> Option<Stri
     let replication = volume.replication.as_ref()?;
     let is_usable = |node: &&String| {
         let mut members = status.members.iter();
-        replication.usable.contains(*node) && members.any(|one| one.name == **node && is_alive(one))
+        replication.usable.contains(*node)
+            && members.any(|member| member.name == **node && is_alive(member))
     };
     let node = [&volume.owner, &replication.standby]
         .into_iter()

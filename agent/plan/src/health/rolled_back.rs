@@ -27,10 +27,10 @@ fn finding(status: &ClusterStatus, name: &str, rollback: &ServerRollback) -> Fin
     let mut intact = status
         .members
         .iter()
-        .filter(|one| one.role == "server" && !status.rolled_back.contains_key(&one.name));
+        .filter(|member| member.role == "server" && !status.rolled_back.contains_key(&member.name));
     let survivor = intact
         .clone()
-        .find(|one| one.name == status.node)
+        .find(|member| member.name == status.node)
         .or_else(|| intact.next());
     let next = match &rollback.obstacle {
         _ if status.leader.is_none() => format!(

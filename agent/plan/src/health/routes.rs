@@ -24,8 +24,8 @@ pub fn failing_routes(status: &ClusterStatus) -> Vec<Finding> {
     let failing = sites.values().filter(|traffic| is_failing(traffic));
     let mut findings = Vec::from_iter(failing.map(|traffic| finding(traffic, status.time)));
     findings.extend(sites.values().filter_map(failed_check));
-    findings.sort_by(|one, other| one.subject.cmp(&other.subject));
-    findings.dedup_by(|one, other| one.subject == other.subject);
+    findings.sort_by(|left, other| left.subject.cmp(&other.subject));
+    findings.dedup_by(|left, other| left.subject == other.subject);
     findings
 }
 
@@ -47,8 +47,8 @@ fn is_failing(traffic: &Traffic) -> bool {
     // One client's errors prove nothing if it repeats one request, or if the route is known to work for others.
     let clients = traffic.clients.values();
     let excused =
-        clients.filter(|one| one.repeated.is_some() || traffic.check != Check::Inconclusive);
-    let excused = excused.map(|one| one.count).max().unwrap_or(0);
+        clients.filter(|client| client.repeated.is_some() || traffic.check != Check::Inconclusive);
+    let excused = excused.map(|client| client.count).max().unwrap_or(0);
     are_most(failures.saturating_sub(excused))
         && traffic.samples_with_errors.count_ones() >= MIN_SAMPLES
 }
@@ -154,7 +154,7 @@ mod tests {
             }
             status.members[2].status = last.into();
             let findings = failing_routes(&status).into_iter();
-            findings.map(|one| one.evidence).collect::<String>()
+            findings.map(|finding| finding.evidence).collect::<String>()
         };
         let few = traffic(0, &[(2, Some(1))], Failed(Some(500)));
         let expected = "6 of the last 6 requests got a 5xx status or no response. The proxy's own request got status 500.";

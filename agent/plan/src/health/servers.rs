@@ -149,7 +149,7 @@ fn missing_voters(status: &ClusterStatus) -> Option<Finding> {
     let members = status
         .members
         .iter()
-        .filter(|one| status.voters.contains(&one.name));
+        .filter(|member| status.voters.contains(&member.name));
     let voters = members.count();
     if voters >= expect {
         return None;

@@ -44,13 +44,16 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
 /// The services with too few running tasks. Only the Swarm's leader reports them.
 pub(super) fn missing_tasks(status: &ClusterStatus) -> Vec<Finding> {
     let managers = status.members.iter();
-    let managers = managers.filter(|one| is_heard(one) && role_of(one) == EngineRole::Manager);
+    let managers =
+        managers.filter(|member| is_heard(member) && role_of(member) == EngineRole::Manager);
     managers.flat_map(services).collect()
 }
 
 fn services(manager: &MemberSummary) -> Vec<Finding> {
     let lacking = manager.reported(facts::SWARM_LACKS);
-    let lacking = lacking.split(',').filter_map(|one| one.rsplit_once('='));
+    let lacking = lacking
+        .split(',')
+        .filter_map(|entry| entry.rsplit_once('='));
     lacking
         .map(|(name, tasks)| {
             let code = match tasks.starts_with("0/") {
@@ -176,9 +179,9 @@ fn hides(managers: &[&MemberSummary]) -> Option<Finding> {
         .map(|manager| manager.reported(facts::SWARM_HIDES));
     let reported: BTreeSet<String> = reported
         .flat_map(|hides| hides.split(',').map(str::to_owned).collect::<Vec<_>>())
-        .filter(|one| !one.is_empty())
+        .filter(|entry| !entry.is_empty())
         .collect();
-    let named = reported.iter().map(|one| one.replacen('=', " has ", 1));
+    let named = reported.iter().map(|entry| entry.replacen('=', " has ", 1));
     let named: Vec<String> = named.collect();
     (!named.is_empty()).then(|| {
         Finding::warns(codes::SWARM_NETWORKS_OVERLAP, "the Swarm", "has networks that overlap with addresses used outside Docker")

@@ -11,8 +11,12 @@ use crate::volumes::{ImmovableMount, Summary, pinned};
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let places = places(status);
     let (mut in_use, pinned) = (in_use(status, &places), pinned(status));
-    in_use.retain(|used| pinned.iter().all(|one| one.name != used.here.volume.name));
-    let services = in_use.chunk_by(|one, other| one.service == other.service);
+    in_use.retain(|used| {
+        pinned
+            .iter()
+            .all(|volume| volume.name != used.here.volume.name)
+    });
+    let services = in_use.chunk_by(|left, other| left.service == other.service);
     let mut findings: Vec<Finding> = services
         .filter_map(|volumes| without_data(status, volumes, &pinned))
         .collect();
@@ -32,7 +36,10 @@ fn without_data(
     let old = volume.left.iter().max_by_key(|old| old.volume.made)?;
     let (service, name) = (&volume.service, &volume.here.volume.name);
     let (here, there) = (&volume.here.node.name, &old.node.name);
-    let command = match pinned.iter().find(|one| one.services.contains(service)) {
+    let command = match pinned
+        .iter()
+        .find(|summary| summary.services.contains(service))
+    {
         Some(pinned) => format!("swarmer volume move {} {there} --force", pinned.name),
         None => format!(
             "docker service update --constraint-add node.hostname=={} {service}",
@@ -54,7 +61,11 @@ fn without_data(
 
 /// Warns of the services that may start on another node: Swarm has a choice, or they follow a pinned volume.
 fn on_one_machine(in_use: &[InUse<'_>], pinned: &[Summary]) -> Option<Finding> {
-    let is_pinned = |service: &String| pinned.iter().any(|one| one.services.contains(service));
+    let is_pinned = |service: &String| {
+        pinned
+            .iter()
+            .any(|volume| volume.services.contains(service))
+    };
     let may_move = in_use.iter().filter(|volume| {
         (volume.nodes > 1 || is_pinned(&volume.service)) && volume.left.is_empty()
     });
@@ -88,10 +99,10 @@ fn in_anonymous_volumes(status: &ClusterStatus) -> Option<Finding> {
     });
     let mounts: BTreeSet<ImmovableMount> = reports.flatten().collect();
     let first = mounts.first()?;
-    let mut services: Vec<&str> = mounts.iter().map(|one| one.service.as_str()).collect();
+    let mut services: Vec<&str> = mounts.iter().map(|mount| mount.service.as_str()).collect();
     services.dedup();
     let paths = mounts.iter();
-    let paths = paths.map(|one| format!("{} has data in {}", one.service, one.target));
+    let paths = paths.map(|mount| format!("{} has data in {}", mount.service, mount.target));
     let finding = Finding::warns(
         codes::VOLUME_ANONYMOUS,
         format!("data of {}", list(&services)),

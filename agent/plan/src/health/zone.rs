@@ -44,10 +44,10 @@ pub struct ZoneHealth<'s>(Vec<(&'s str, ZoneReport)>);
 impl<'s> ZoneHealth<'s> {
     #[must_use]
     pub fn of(status: &'s ClusterStatus) -> Self {
-        let alive = status.members.iter().filter(|one| is_alive(one));
+        let alive = status.members.iter().filter(|member| is_alive(member));
         Self(
             alive
-                .filter_map(|one| Some((one.name.as_str(), report(one)?)))
+                .filter_map(|member| Some((member.name.as_str(), report(member)?)))
                 .collect(),
         )
     }
@@ -59,10 +59,12 @@ impl<'s> ZoneHealth<'s> {
         address: IpAddr,
         list: fn(&ZoneReport) -> &BTreeSet<IpAddr>,
     ) -> Option<bool> {
-        let others = self.0.iter().filter(|(_, one)| {
-            !one.local.contains(&address) && one.zone.addresses().contains(&address)
+        let others = self.0.iter().filter(|(_, report)| {
+            !report.local.contains(&address) && report.zone.addresses().contains(&address)
         });
-        others.map(|(_, one)| list(one).contains(&address)).min()
+        others
+            .map(|(_, report)| list(report).contains(&address))
+            .min()
     }
 
     fn of_addresses(&self, zone: &PublicZone) -> Vec<Finding> {
@@ -73,10 +75,10 @@ impl<'s> ZoneHealth<'s> {
                     .next("Add an A record with the public address of a server. A loopback address does not count.")
             }));
             for address in addresses.iter().copied() {
-                if self.fails(address, |one| &one.without_proxy) == Some(true) {
+                if self.fails(address, |report| &report.without_proxy) == Some(true) {
                     findings.push(Finding::warns(codes::ZONE_ADDRESS_FAILING, name, format!("has no healthy proxy at {address}"))
                         .next("Check the server and its port 80. If the server is gone for good, change the record at once, because the address's next owner could answer for the zone."));
-                } else if self.fails(address, |one| &one.without_dns) == Some(true) {
+                } else if self.fails(address, |report| &report.without_dns) == Some(true) {
                     findings.push(Finding::warns(codes::ZONE_DNS_UNREACHABLE, name, format!("does not answer for {} at {address}", zone.name))
                         .next("Open port 53 for UDP and TCP at your provider, and with `ufw allow 53`. The address must be that of a server with version 0.5.0 or later."));
                 }
@@ -108,15 +110,15 @@ impl<'s> ZoneHealth<'s> {
             );
         }
         // Behind NAT, no server has one of the addresses itself.
-        let local = BTreeSet::from_iter(self.0.iter().flat_map(|(_, one)| &one.local));
+        let local = BTreeSet::from_iter(self.0.iter().flat_map(|(_, report)| &report.local));
         let elsewhere = zone
             .name_servers
             .values()
-            .filter(|all| !all.iter().any(|one| local.contains(one)));
+            .filter(|all| !all.iter().any(|address| local.contains(address)));
         let unlisted = Vec::from_iter(
             self.0
                 .iter()
-                .filter(|(_, one)| one.local.is_empty())
+                .filter(|(_, report)| report.local.is_empty())
                 .map(|(name, _)| *name),
         );
         if unlisted.len() > elsewhere.count() {
@@ -135,7 +137,7 @@ impl<'s> ZoneHealth<'s> {
         }
         findings
             .into_iter()
-            .map(|one| one.set_apart(true))
+            .map(|finding| finding.set_apart(true))
             .collect()
     }
 

@@ -18,18 +18,23 @@ pub fn expired<'r>(
     services: &[Value],
 ) -> Vec<&'r str> {
     let deployed = histories.iter().flat_map(|(stack, history)| {
-        let images = history.deploys.iter().flat_map(|one| one.images.values());
+        let images = history
+            .deploys
+            .iter()
+            .flat_map(|deploy| deploy.images.values());
         images.map(move |image| (stack.as_str(), image.as_str()))
     });
     let specs = services
         .iter()
-        .flat_map(|one| [&one["Spec"], &one["PreviousSpec"]]);
+        .flat_map(|service| [&service["Spec"], &service["PreviousSpec"]]);
     let running = specs.map(|spec| (stack_of(spec), string(&container_spec(spec)["Image"])));
     let needed = deployed.chain(running).filter_map(|(stack, image)| {
         let named = repository_of_copy(image).map(str::to_owned);
         named.or_else(|| copy_repository(stack, image))
     });
     let needed: BTreeSet<String> = needed.collect();
-    let copies = repositories.filter(|one| is_copy_repository(one));
-    copies.filter(|one| !needed.contains(*one)).collect()
+    let copies = repositories.filter(|repository| is_copy_repository(repository));
+    copies
+        .filter(|repository| !needed.contains(*repository))
+        .collect()
 }

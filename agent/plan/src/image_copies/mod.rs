@@ -124,7 +124,11 @@ impl Copies {
         Self {
             host: registry_host(state),
             indexes,
-            members: members.nodes.into_values().map(|one| one.swarm).collect(),
+            members: members
+                .nodes
+                .into_values()
+                .map(|member| member.swarm)
+                .collect(),
         }
     }
 
@@ -146,7 +150,9 @@ impl Copies {
             if !is_wanted || self.name(&stack.name, &image, &needed).is_some() {
                 continue;
             }
-            let fits = |one: &String| is_repository(one) && host.len() + one.len() < LONGEST_NAME;
+            let fits = |repository: &String| {
+                is_repository(repository) && host.len() + repository.len() < LONGEST_NAME
+            };
             let missing = found.entry(image.clone()).or_insert_with(|| MissingCopy {
                 repository: copy_repository(&stack.name, &image).filter(fits),
                 image,
@@ -173,7 +179,8 @@ impl Copies {
     #[must_use]
     pub fn still_named(&self, present: &Value, wanted: &Value) -> Option<String> {
         let image = string(&container_spec(present)["Image"]);
-        let exists = repository_of_copy(image).is_some_and(|one| self.indexes.contains_key(one));
+        let exists = repository_of_copy(image)
+            .is_some_and(|repository| self.indexes.contains_key(repository));
         let is_same = original_of(present) == original_of(wanted);
         (exists && is_same && is_opted_in(wanted) && self.host.is_some()).then(|| image.to_owned())
     }
@@ -186,7 +193,10 @@ impl Copies {
 
     #[must_use]
     pub fn kept_images(&self, stack: &str, history: &History) -> KeptImages {
-        let images = history.deploys.iter().flat_map(|one| one.images.values());
+        let images = history
+            .deploys
+            .iter()
+            .flat_map(|deploy| deploy.images.values());
         let kept = images.filter(|_| self.host.is_some()).filter_map(|image| {
             let (has, _) = self.index(&copy_repository(stack, image)?, &BTreeSet::new())?;
             Some((image.clone(), has.clone()))
@@ -229,7 +239,7 @@ impl Copies {
         let qualifies = |node: &&Value| {
             let mut constraints =
                 items(&spec["TaskTemplate"]["Placement"]["Constraints"]).map(string);
-            constraints.all(|one| pinned_by(one).is_some() || meets(node, one))
+            constraints.all(|constraint| pinned_by(constraint).is_some() || meets(node, constraint))
         };
         let mut all: Vec<&Value> = nodes.iter().filter(counts).collect();
         if all.iter().any(qualifies) {
@@ -250,7 +260,9 @@ impl Copies {
     /// The architectures that both the image and a node of the service have.
     fn architectures(&self, spec: &Value, nodes: &[Value]) -> Architectures {
         let platforms = items(&spec["TaskTemplate"]["Placement"]["Platforms"]);
-        let offered: Vec<&str> = platforms.map(|one| string(&one["Architecture"])).collect();
+        let offered: Vec<&str> = platforms
+            .map(|platform| string(&platform["Architecture"]))
+            .collect();
         let is_offered = |own: &&str| {
             !own.is_empty() && (offered.is_empty() || offered.contains(&as_platform(own)))
         };
@@ -263,7 +275,7 @@ impl Copies {
 }
 
 fn registry_host(state: &State) -> Option<String> {
-    let mut servers = state.members().filter(|one| one.role == Role::Server);
+    let mut servers = state.members().filter(|member| member.role == Role::Server);
     if servers.any(|server| version_of(server) < FIRST_VERSION) {
         return None;
     }
@@ -299,7 +311,7 @@ fn as_platform(architecture: &str) -> &str {
 /// The value of `Placement.Platforms` that limits a service to these architectures.
 fn platforms(architectures: &Architectures) -> Value {
     let all = architectures.iter();
-    all.map(|one| json!({ "OS": "linux", "Architecture": as_platform(one) }))
+    all.map(|architecture| json!({ "OS": "linux", "Architecture": as_platform(architecture) }))
         .collect()
 }
 
@@ -323,7 +335,10 @@ fn stored_digest(state: &State, image: &str) -> Option<Digest> {
 
 /// Whether nodes pull the image from the cluster's registry, which can also be reached under a server's address.
 fn is_own(state: &State, image: &str) -> bool {
-    let ports = state.members().map(|one| one.ports.registry).collect();
+    let ports = state
+        .members()
+        .map(|member| member.ports.registry)
+        .collect();
     is_in_cluster_registry(image)
         || ImageRef(image).host().is_some()
             && !is_in_another_registry(image, &ports)

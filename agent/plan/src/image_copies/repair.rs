@@ -76,7 +76,9 @@ fn may_change(service: &Value) -> bool {
 fn lacking_nodes<'n>(service: &Value, tasks: &[Value], nodes: &'n [Value]) -> Vec<&'n Value> {
     let image = &container_spec(&service["Spec"])["Image"];
     let mut newest = BTreeMap::new();
-    let own = tasks.iter().filter(|one| one["ServiceID"] == service["ID"]);
+    let own = tasks
+        .iter()
+        .filter(|task| task["ServiceID"] == service["ID"]);
     let mut own: Vec<&Value> = own.collect();
     // A task in an earlier state has not finished its pull.
     own.retain(|task| TaskView::of(task).state() > TaskState::Preparing);

@@ -125,7 +125,7 @@ fn an_outside_image_is_copied_for_the_architectures_that_may_run_it() {
             copies(has).missing(&State::default(), &stack(spec.clone()), &nodes("x86 arm"));
         let found: Vec<String> = missing
             .into_iter()
-            .flat_map(|one| one.architectures)
+            .flat_map(|copy| copy.architectures)
             .collect();
         assert_eq!(found.join(" "), expected, "{spec} {has:?}");
     }

@@ -15,8 +15,8 @@ const PAUSES: Version = Version::new(0, 4, 0);
 
 /// Why a schedule cannot be paused. Any server may become the scheduler.
 pub fn pause_obstacle<'m>(members: impl Iterator<Item = &'m Arc<Member>>) -> Option<String> {
-    let old = members.filter(|one| one.role == Role::Server && version_of(one) < PAUSES);
-    let old: Vec<&str> = old.map(|one| one.name.as_str()).collect();
+    let old = members.filter(|member| member.role == Role::Server && version_of(member) < PAUSES);
+    let old: Vec<&str> = old.map(|server| server.name.as_str()).collect();
     (!old.is_empty()).then(|| {
         format!(
             "pausing a schedule needs Swarmer {PAUSES} on all servers, so first upgrade {}",

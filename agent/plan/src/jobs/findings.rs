@@ -94,7 +94,8 @@ pub fn report(state: &State) -> String {
 #[must_use]
 pub fn reported(status: &ClusterStatus) -> Vec<Finding> {
     let members = status.members.iter();
-    let reports = members.filter_map(|one| Some((one, one.report.get(facts::JOB_FINDINGS)?)));
+    let reports =
+        members.filter_map(|member| Some((member, member.report.get(facts::JOB_FINDINGS)?)));
     let best = reports.max_by_key(|(server, _)| (server.leader, server.status == "alive"));
     let problems: Option<Vec<(Finding, Option<u64>)>> =
         best.and_then(|(_, text)| serde_json::from_str(text).ok());

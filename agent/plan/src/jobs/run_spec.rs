@@ -38,8 +38,8 @@ pub fn run_spec(template: &Value, name: &str, is_pinned: impl Fn(&str) -> bool) 
     let mut task = template["TaskTemplate"].clone();
     // Without their aliases, so that the template's name never resolves to a run.
     let networks = items(task.get("Networks").unwrap_or(&template["Networks"]));
-    let networks =
-        networks.map(|one| json!({ "Target": one["Target"], "DriverOpts": one["DriverOpts"] }));
+    let networks = networks
+        .map(|network| json!({ "Target": network["Target"], "DriverOpts": network["DriverOpts"] }));
     task["Networks"] = networks.collect::<Vec<_>>().into();
     task["RestartPolicy"] = json!({ "Condition": "none" });
     let container = &mut task["ContainerSpec"];

@@ -88,12 +88,12 @@ pub enum Action<'a> {
 impl Observation {
     fn template(&self, name: &str) -> Option<&Value> {
         let mut all = self.templates.iter();
-        all.find(|one| one["Spec"]["Name"] == name)
+        all.find(|template| template["Spec"]["Name"] == name)
     }
 
     fn service(&self, job: &str, run: &Run) -> Option<&Value> {
         let mut all = self.runs.iter();
-        all.find(|one| job_of(&one["Spec"]) == Some(job) && is_service_of(run, one))
+        all.find(|service| job_of(&service["Spec"]) == Some(job) && is_service_of(run, service))
     }
 
     /// Only the first task counts, because a new Swarm leader may replace a failed task.
@@ -177,7 +177,8 @@ fn claim_due_time(name: &str, job: &mut Job, now: u64) {
         return;
     }
     let schedule = job.settings.schedule().ok();
-    let Some(due) = schedule.and_then(|one| one.last_between(job.handled_until, now)) else {
+    let Some(due) = schedule.and_then(|schedule| schedule.last_between(job.handled_until, now))
+    else {
         return;
     };
     job.handled_until = due;

@@ -101,13 +101,15 @@ impl World {
             Some(Work::Store(..)) => round.clear(),
             Some(Work::Create(spec)) => {
                 self.services_created += 1;
-                let is_free = runs.iter().all(|one| one["Spec"]["Name"] != spec["Name"]);
+                let is_free = runs
+                    .iter()
+                    .all(|service| service["Spec"]["Name"] != spec["Name"]);
                 let service = json!({ "ID": self.services_created.to_string(), "Spec": spec });
                 runs.extend(is_free.then_some(service));
             }
             // Swarm compares the versions. Any update that it accepts starts a task.
             Some(Work::Enable(seen)) => {
-                if let Some(service) = runs.iter_mut().find(|one| **one == seen) {
+                if let Some(service) = runs.iter_mut().find(|service| **service == seen) {
                     enable(&mut service["Spec"]);
                     service["Version"] = json!(service["Version"].as_u64().unwrap_or(0) + 1);
                     let service = service.clone();
@@ -116,8 +118,8 @@ impl World {
             }
             Some(Work::RemoveObsolete(seen)) => {
                 let job = self.job.as_ref();
-                for obsolete in seen.iter().filter(|one| is_obsolete(one, job)) {
-                    runs.retain(|one| one["ID"] != obsolete["ID"]);
+                for obsolete in seen.iter().filter(|service| is_obsolete(service, job)) {
+                    runs.retain(|service| service["ID"] != obsolete["ID"]);
                     let tasks = &mut self.swarm.tasks;
                     tasks.retain(|task| task["ServiceID"] != obsolete["ID"]);
                 }

@@ -108,7 +108,11 @@ pub fn error(name: &str, spec: &Value) -> Option<String> {
 
 /// Says in the plan of a deploy when each written job runs next.
 pub fn describe(stack: &Stack, plan: &mut StackPlan, now: u64) {
-    for planned in plan.services.iter_mut().filter(|one| one.is_written()) {
+    for planned in plan
+        .services
+        .iter_mut()
+        .filter(|service| service.is_written())
+    {
         let Some(spec) = stack.services.get(&planned.name) else {
             continue;
         };

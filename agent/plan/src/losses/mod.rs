@@ -65,7 +65,7 @@ pub fn losses(input: LossesInput<'_>) -> Losses {
             name: name.clone(),
             node: owner.name.clone(),
             backup: backups
-                .rfind(|one| !incomplete.contains(&one.time))
+                .rfind(|backup| !incomplete.contains(&backup.time))
                 .cloned(),
             replica: volume.active_pair().and_then(|pair| {
                 let is_usable =

@@ -102,10 +102,10 @@ fn a_lost_volume_is_listed_with_the_newest_backup_that_is_complete_for_its_group
         (&[("db", 1), ("db", 2), ("db", 3)][..], None),
     ] {
         let volumes = found(incomplete, &searched()).volumes;
-        let times = volumes.iter().map(|one| {
+        let times = volumes.iter().map(|volume| {
             (
-                one.name.as_str(),
-                one.backup.as_ref().map(|backup| backup.time),
+                volume.name.as_str(),
+                volume.backup.as_ref().map(|backup| backup.time),
             )
         });
         assert_eq!(

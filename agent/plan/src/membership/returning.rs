@@ -55,7 +55,7 @@ pub fn is_awaited(state: &State, member: &Member, voters: &BTreeSet<NodeId>) -> 
     let has_failed = |id: &&NodeId| {
         state
             .member(**id)
-            .is_none_or(|one| one.status == MemberStatus::Failed)
+            .is_none_or(|member| member.status == MemberStatus::Failed)
     };
     let working = voters.len() - voters.iter().filter(has_failed).count();
     // A server that was replaced has lost its vote. Other servers go only if that makes the quorum smaller.
@@ -108,7 +108,7 @@ impl AbsentNodes {
         self.awaited.retain(|id| {
             state
                 .member(*id)
-                .is_some_and(|one| one.status == MemberStatus::Failed)
+                .is_some_and(|member| member.status == MemberStatus::Failed)
         });
         self.nodes.retain(|id, node| {
             let holder = state.member_named(&node.name);

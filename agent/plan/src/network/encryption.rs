@@ -72,7 +72,10 @@ pub fn mtu_of(network: &Value) -> u32 {
 pub fn incompatible_engines(engines: &[(&str, &str)]) -> Option<String> {
     let differs = |version: &str| {
         let numbers = version.split(|letter: char| !letter.is_ascii_digit());
-        let numbers: Vec<u32> = numbers.take(3).filter_map(|one| one.parse().ok()).collect();
+        let numbers: Vec<u32> = numbers
+            .take(3)
+            .filter_map(|number| number.parse().ok())
+            .collect();
         matches!(
             numbers[..],
             [25, 0, 13 | 14] | [28, 2, 2] | [29, 0 | 1, _] | [29, 2, 0]

@@ -160,7 +160,7 @@ mod tests {
                 for (to, packet) in hosts[sender].packets() {
                     sent.insert((from, to));
                     if stateful.map(address) != Some(to) || sent.contains(&(to, from)) {
-                        let recipient = requests.iter().position(|one| one.address == to);
+                        let recipient = requests.iter().position(|request| request.address == to);
                         hosts[recipient.unwrap()].receive(from, &packet);
                     }
                 }

@@ -187,7 +187,7 @@ fn matching(field: &str, networks: impl Iterator<Item = IpNet>, action: &str) ->
     let rule = |(family, is_ipv4): (&str, bool)| {
         let chosen = networks
             .iter()
-            .filter(|one| one.addr().is_ipv4() == is_ipv4);
+            .filter(|network| network.addr().is_ipv4() == is_ipv4);
         let set = chosen
             .map(ToString::to_string)
             .collect::<Vec<_>>()

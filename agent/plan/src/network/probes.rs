@@ -119,12 +119,14 @@ pub fn neighbours<'m>(
     members: impl Iterator<Item = &'m Member>,
 ) -> BTreeMap<NodeId, IpAddr> {
     let mut ring: Vec<&Member> = members
-        .filter(|one| one.id != own && one.status == MemberStatus::Alive && one.ports.docker != 0)
+        .filter(|member| {
+            member.id != own && member.status == MemberStatus::Alive && member.ports.docker != 0
+        })
         .collect();
-    ring.sort_by_key(|one| (one.id < own, one.id));
+    ring.sort_by_key(|member| (member.id < own, member.id));
     let before = ring.iter().rev().take(NEIGHBOURS);
     let chosen = ring.iter().take(NEIGHBOURS).chain(before);
-    chosen.map(|one| (one.id, one.address)).collect()
+    chosen.map(|member| (member.id, member.address)).collect()
 }
 
 /// Returns the table in the syntax of `nft`. It is empty without senders.
@@ -136,7 +138,7 @@ pub fn table(senders: &BTreeSet<IpAddr>) -> String {
     let ip = if first.is_ipv4() { "ip" } else { "ip6" };
     let same_family = senders
         .iter()
-        .filter(|one| one.is_ipv4() == first.is_ipv4());
+        .filter(|sender| sender.is_ipv4() == first.is_ipv4());
     let senders: Vec<String> = same_family.map(ToString::to_string).collect();
     let (senders, seconds) = (senders.join(", "), WINDOW.as_secs());
     let key = format!("{ip} saddr . meta l4proto . meta length");

@@ -19,9 +19,9 @@ pub fn normal_address(address: &str) -> &str {
 #[must_use]
 pub fn normal_key(text: &str) -> String {
     let mut digits = text.to_ascii_lowercase();
-    digits.retain(|one| !one.is_whitespace() && !"\"'\u{feff}".contains(one));
+    digits.retain(|character| !character.is_whitespace() && !"\"'\u{feff}".contains(character));
     let digits = digits.trim_start_matches("recoverykey:");
-    match digits.len() == KEY_DIGITS && digits.bytes().all(|one| one.is_ascii_hexdigit()) {
+    match digits.len() == KEY_DIGITS && digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         true => digits.to_owned(),
         false => text.trim().to_owned(),
     }

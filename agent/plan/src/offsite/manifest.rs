@@ -69,7 +69,10 @@ pub fn can_run_job(version: &str) -> bool {
 impl Manifest {
     /// The IDs of the other snapshots in the off-site repository that belong to this backup.
     pub fn uses(&self) -> impl Iterator<Item = &str> {
-        let volumes = self.volumes.values().filter(|one| one.external.is_none());
+        let volumes = self
+            .volumes
+            .values()
+            .filter(|volume| volume.external.is_none());
         let images = self.images.iter().map(|images| images.snapshot.as_str());
         images.chain(volumes.map(|volume| volume.snapshot.as_str()))
     }

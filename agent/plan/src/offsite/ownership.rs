@@ -59,7 +59,9 @@ impl Claim {
     /// The claim that counts. Repositories that version 0.2.0 wrote have none.
     #[must_use]
     pub fn newest(snapshots: &[Snapshot]) -> Option<Self> {
-        let claims = snapshots.iter().filter(|one| one.hostname == OWNER_HOST);
+        let claims = snapshots
+            .iter()
+            .filter(|snapshot| snapshot.hostname == OWNER_HOST);
         claims.filter_map(Self::read).max()
     }
 

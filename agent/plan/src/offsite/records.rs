@@ -147,7 +147,7 @@ impl Offsite {
                 ..Summary::default()
             };
         };
-        let newest = self.progress.backups.iter().rfind(|one| one.complete);
+        let newest = self.progress.backups.iter().rfind(|backup| backup.complete);
         Summary {
             to: setting.to.shown.clone(),
             every: setting.every,
@@ -197,7 +197,11 @@ impl Offsite {
 
     /// Ends a request. A request that was cancelled meanwhile keeps its first answer.
     pub fn answer(&mut self, answer: Answer) {
-        if let Some(place) = self.requests.iter().position(|one| one.id == answer.id) {
+        if let Some(place) = self
+            .requests
+            .iter()
+            .position(|request| request.id == answer.id)
+        {
             self.requests.remove(place);
             self.answers.push(answer);
             let surplus = self.answers.len().saturating_sub(KEPT_ANSWERS);

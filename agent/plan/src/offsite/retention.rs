@@ -42,7 +42,7 @@ pub fn expired(snapshots: &[Snapshot], retention: Retention, short: bool) -> Vec
     };
     let parts = snapshots
         .iter()
-        .filter(|one| one.is_part() && !is_used(one));
+        .filter(|snapshot| snapshot.is_part() && !is_used(snapshot));
     let going = going.iter().map(|backup| backup.snapshot.clone());
     going.chain(parts.map(|part| part.id.clone())).collect()
 }

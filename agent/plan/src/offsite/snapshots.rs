@@ -54,7 +54,7 @@ impl Snapshot {
     }
 
     fn has_tag(&self, tag: &str) -> bool {
-        self.tags.iter().any(|one| one == tag)
+        self.tags.iter().any(|candidate| candidate == tag)
     }
 
     /// Whether this snapshot is useless unless a cluster snapshot names it.
@@ -110,7 +110,9 @@ pub fn backups(snapshots: &[Snapshot]) -> Vec<OffsiteBackup> {
         uses: snapshot.values("uses").map(str::to_owned).collect(),
         complete: snapshot.values("uses").all(exists),
     };
-    let of_cluster = snapshots.iter().filter(|one| one.has_tag(CLUSTER_TAG));
+    let of_cluster = snapshots
+        .iter()
+        .filter(|snapshot| snapshot.has_tag(CLUSTER_TAG));
     let mut backups: Vec<OffsiteBackup> = of_cluster.map(backup).collect();
     backups.sort_by_key(|backup| backup.time);
     backups

@@ -96,8 +96,10 @@ pub fn carry_over(
 #[must_use]
 pub fn restorable(mut snapshots: Vec<Snapshot>, recorded: &str) -> Vec<Snapshot> {
     let is_shared = !backups(&snapshots).is_empty();
-    snapshots.retain(|one| one.hostname == VOLUME_HOST && (!is_shared || one.has_id(recorded)));
-    snapshots.sort_by(|one, other| one.time.cmp(&other.time));
+    snapshots.retain(|snapshot| {
+        snapshot.hostname == VOLUME_HOST && (!is_shared || snapshot.has_id(recorded))
+    });
+    snapshots.sort_by(|left, other| left.time.cmp(&other.time));
     snapshots
 }
 
@@ -107,7 +109,7 @@ pub fn repair_may_forget(snapshot: &Snapshot, all: &Volumes, pins: &Pins) -> boo
     let volumes = all.volumes.iter();
     let mut awaited = volumes.filter_map(|(name, volume)| pins.awaited(name, volume));
     [CLUSTER_HOST, VOLUME_HOST].contains(&snapshot.hostname.as_str())
-        && !awaited.any(|one| snapshot.has_id(&one.snapshot))
+        && !awaited.any(|restore| snapshot.has_id(&restore.snapshot))
 }
 
 /// The progress of the fresh volume backups that `swarmer backup now` takes first.
@@ -127,7 +129,10 @@ pub struct Refresh {
 pub fn refresh(all: &Volumes, pins: &Pins, since: u64) -> Refresh {
     let mut refresh = Refresh::default();
     for (name, volume) in &all.volumes {
-        let is_fresh = volume.backups.last().is_some_and(|one| one.time >= since);
+        let is_fresh = volume
+            .backups
+            .last()
+            .is_some_and(|backup| backup.time >= since);
         let has_data = volume.owner.is_some() && pins.awaited(name, volume).is_none();
         if is_fresh || volume.schedule.every == 0 || !has_data {
             continue;
@@ -211,7 +216,9 @@ mod tests {
             state.health.incomplete.insert(3);
         });
         let chosen = newest_backups(&all, &states);
-        let times = chosen.iter().map(|(name, one)| (name.as_str(), one.time));
+        let times = chosen
+            .iter()
+            .map(|(name, backup)| (name.as_str(), backup.time));
         assert!(times.eq([("data", 2), ("left", 4), ("right", 5), ("wal", 2)]));
     }
 
@@ -296,7 +303,8 @@ mod tests {
 
     #[test]
     fn only_the_recorded_snapshot_is_restored_from_the_repository_of_a_cluster() {
-        let ids = |all| Vec::from_iter(restorable(all, "a").into_iter().map(|one| one.id));
+        let ids =
+            |all| Vec::from_iter(restorable(all, "a").into_iter().map(|snapshot| snapshot.id));
         let mut all = vec![snapshot("b2", VOLUME_HOST), snapshot("a1", VOLUME_HOST)];
         assert_eq!(ids(all.clone()), ["a1", "b2"]);
         all.push(snapshot("c3", CLUSTER_HOST));

@@ -314,7 +314,7 @@ pub(super) fn names_node(service: &ServiceVolumes) -> bool {
     let mut equal = service
         .constraints
         .iter()
-        .filter_map(|one| one.split_once("=="));
+        .filter_map(|constraint| constraint.split_once("=="));
     equal.any(|(key, _)| matches!(key.trim(), "node.hostname" | "node.id"))
 }
 

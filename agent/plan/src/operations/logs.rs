@@ -82,7 +82,7 @@ impl Decoder {
         let begun = self
             .unfinished
             .iter()
-            .position(|one| one.channel == channel);
+            .position(|line| line.channel == channel);
         let mut line = match begun {
             Some(index) => self.unfinished.remove(index),
             None => Line {
@@ -159,7 +159,10 @@ mod tests {
 
     fn decode(has_tty: bool, sent: &[u8]) -> Vec<String> {
         let mut decoder = Decoder::new(has_tty);
-        let mut lines: Vec<Line> = sent.chunks(5).flat_map(|one| decoder.push(one)).collect();
+        let mut lines: Vec<Line> = sent
+            .chunks(5)
+            .flat_map(|chunk| decoder.push(chunk))
+            .collect();
         lines.extend(decoder.finish());
         let show = |line: &Line| {
             format!(

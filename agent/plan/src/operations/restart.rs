@@ -29,7 +29,7 @@ pub fn progress(health: Health, reason: Option<&str>, outdated: usize) -> Progre
 pub fn is_too_early(earlier: &[Task], tasks: &[Task]) -> bool {
     let mut new = tasks
         .iter()
-        .filter(|task| earlier.iter().all(|one| one.id != task.id));
+        .filter(|task| earlier.iter().all(|old| old.id != task.id));
     new.clone()
         .all(|task| task.error.is_empty() && !task.has_ended())
         && new.any(|task| TaskState::parse(&task.state) != TaskState::Running)

@@ -89,8 +89,9 @@ impl Run<'_> {
         let task = &original["TaskTemplate"];
         let networks = task.get("Networks").unwrap_or(&original["Networks"]);
         // Without their aliases, so that the service's name never resolves to the run.
-        let networks = items(networks)
-            .map(|one| json!({ "Target": one["Target"], "DriverOpts": one["DriverOpts"] }));
+        let networks = items(networks).map(
+            |network| json!({ "Target": network["Target"], "DriverOpts": network["DriverOpts"] }),
+        );
         let mut spec = json!({
             "Name": name,
             "Labels": {
@@ -138,7 +139,7 @@ impl Run<'_> {
         set("Env", json!(self.environment(&original["Env"])));
         if !self.overrides.mounts.is_empty() {
             let added = &self.overrides.mounts;
-            let is_kept = |own: &&Value| added.iter().all(|one| one["Target"] != own["Target"]);
+            let is_kept = |own: &&Value| added.iter().all(|mount| mount["Target"] != own["Target"]);
             let kept = items(&original["Mounts"]).filter(is_kept);
             set("Mounts", kept.chain(added).cloned().collect());
         }
@@ -206,7 +207,7 @@ impl Run<'_> {
         let all = self.pinned_volumes.iter();
         let added = &self.overrides.mounts;
         all.filter(move |volume| {
-            service.uses(&volume.name) || added.iter().any(|one| one["Source"] == volume.name)
+            service.uses(&volume.name) || added.iter().any(|mount| mount["Source"] == volume.name)
         })
     }
 
@@ -228,7 +229,7 @@ impl Run<'_> {
         }
         let mut owned = self.pins().filter(|volume| !volume.owner.is_empty());
         let first = owned.next();
-        match first.zip(owned.find(|other| first.is_some_and(|one| one.owner != other.owner))) {
+        match first.zip(owned.find(|other| first.is_some_and(|first| first.owner != other.owner))) {
             Some((one, other)) => Err(Obstacle::new(
                 format!(
                     "cannot run {name}, because the volume {} is on {}, and {} is on {}",
@@ -245,7 +246,7 @@ impl Run<'_> {
         let (name, spec) = (name(self.service), &self.service["Spec"]);
         let mut constraints =
             words(&spec["TaskTemplate"]["Placement"]["Constraints"]).unwrap_or_default();
-        constraints.retain(|one| !slow_stop::is_constraint(one));
+        constraints.retain(|constraint| !slow_stop::is_constraint(constraint));
         constraints.extend(
             self.overrides
                 .node

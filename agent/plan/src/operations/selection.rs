@@ -42,9 +42,10 @@ pub fn one<'s>(
     project: Option<&str>,
     wanted: &str,
 ) -> Result<&'s Value, Obstacle> {
-    let in_project = |one: &&Value| stack(one) == project && display_name(one, project) == wanted;
+    let in_project =
+        |service: &&Value| stack(service) == project && display_name(service, project) == wanted;
     let found = services.iter().find(in_project);
-    let found = found.or_else(|| services.iter().find(|one| name(one) == wanted));
+    let found = found.or_else(|| services.iter().find(|service| name(service) == wanted));
     found.ok_or_else(|| unknown(services, project, wanted))
 }
 
@@ -56,7 +57,8 @@ pub fn several<'s>(
 ) -> Result<Vec<&'s Value>, Obstacle> {
     let of_stack = |wanted: &str| -> Vec<&'s Value> {
         let all = services.iter();
-        all.filter(|one| stack(one) == Some(wanted)).collect()
+        all.filter(|service| stack(service) == Some(wanted))
+            .collect()
     };
     let mut found = Vec::new();
     for wanted in names {
@@ -78,7 +80,7 @@ pub fn several<'s>(
             return Err(not_deployed(project));
         }
     }
-    found.sort_by(|one, other| name(one).cmp(name(other)));
+    found.sort_by(|left, other| name(left).cmp(name(other)));
     found.dedup();
     Ok(found)
 }
@@ -91,21 +93,21 @@ fn not_deployed(project: &str) -> Obstacle {
 }
 
 fn unknown(services: &[Value], project: Option<&str>, wanted: &str) -> Obstacle {
-    let is_own = |one: &Value| project.is_some() && stack(one) == project;
-    let scored = services.iter().filter(|one| !is_run(name(one)));
-    let scored = scored.filter_map(|one| {
-        let spellings = [name(one), short_name(one)].into_iter();
+    let is_own = |service: &Value| project.is_some() && stack(service) == project;
+    let scored = services.iter().filter(|service| !is_run(name(service)));
+    let scored = scored.filter_map(|service| {
+        let spellings = [name(service), short_name(service)].into_iter();
         let edits = spellings.map(|known| (distance(wanted, known), known.len()));
         let (edits, _) = edits
             .filter(|(edits, length)| *edits <= 1 + length / 5)
             .min()?;
-        Some(((!is_own(one), edits), display_name(one, project)))
+        Some(((!is_own(service), edits), display_name(service, project)))
     });
     let scored: Vec<_> = scored.collect();
     let best = scored.iter().map(|(score, _)| *score).min();
     let nearest = scored.iter().filter(|(score, _)| Some(*score) == best);
     let mut nearest: Vec<&str> = nearest.map(|(_, name)| *name).collect();
-    let own = services.iter().filter(|one| is_own(one));
+    let own = services.iter().filter(|service| is_own(service));
     let mut own: Vec<&str> = own.map(short_name).collect();
     nearest.sort_unstable();
     own.sort_unstable();

@@ -18,7 +18,11 @@ pub fn with_dependencies(mut names: BTreeSet<String>, all: &Dependencies) -> BTr
     let mut open = Vec::from_iter(names.clone());
     while let Some(name) = open.pop() {
         let needed = all.get(&name).into_iter().flatten();
-        open.extend(needed.filter(|one| names.insert((*one).clone())).cloned());
+        open.extend(
+            needed
+                .filter(|dependency| names.insert((*dependency).clone()))
+                .cloned(),
+        );
     }
     names
 }

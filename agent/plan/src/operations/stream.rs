@@ -59,7 +59,10 @@ mod tests {
         let sent = b"\x01\0\0\0\0\0\0\x03\xff\0\n\x02\0\0\0\0\0\0\x01e";
         for size in 1..=sent.len() {
             let mut frames = Demultiplexer::new(false);
-            let found: Vec<_> = sent.chunks(size).flat_map(|one| frames.push(one)).collect();
+            let found: Vec<_> = sent
+                .chunks(size)
+                .flat_map(|chunk| frames.push(chunk))
+                .collect();
             let expected = [
                 (Channel::Stdout, Bytes::from_static(b"\xff\0\n")),
                 (Channel::Stderr, Bytes::from_static(b"e")),

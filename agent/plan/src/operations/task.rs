@@ -76,7 +76,7 @@ pub fn choose_replica<'t>(
     let running = tasks.iter().filter(|task| task.is_running());
     let mut running: Vec<&Task> = running.collect();
     // The tasks of a global service have no slots, so they are counted in the order of their nodes.
-    running.sort_by(|one, other| (one.slot, &one.node).cmp(&(other.slot, &other.node)));
+    running.sort_by(|left, other| (left.slot, &left.node).cmp(&(other.slot, &other.node)));
     let numbered = running
         .into_iter()
         .zip(1..)

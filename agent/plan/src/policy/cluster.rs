@@ -98,7 +98,7 @@ impl Cluster {
     ) -> impl Iterator<Item = &'s Object> {
         self.objects
             .iter()
-            .filter(|one| one.resource.overlaps(resource))
+            .filter(|object| object.resource.overlaps(resource))
     }
 
     pub(super) fn first_version(&self, resource: &Resource) -> Resource {
@@ -114,7 +114,10 @@ impl Cluster {
     /// All stacks that exist or have left something behind. A name may be repeated.
     pub fn stacks(&self) -> impl Iterator<Item = &str> {
         let running = self.claims.iter().filter_map(|(stack, _)| stack.as_deref());
-        let labelled = self.objects.iter().filter_map(|one| one.stack.as_deref());
+        let labelled = self
+            .objects
+            .iter()
+            .filter_map(|object| object.stack.as_deref());
         running.chain(labelled).chain(self.owners.stacks())
     }
 
@@ -128,12 +131,12 @@ impl Cluster {
 
     /// Docker ignores a mount's options if the volume exists, so such a volume reaches the host in every service.
     pub(super) fn has_driver_options(&self, volume: &Resource) -> bool {
-        self.objects_named(volume).any(|one| one.reaches_host)
+        self.objects_named(volume).any(|object| object.reaches_host)
             || self
                 .services
                 .iter()
                 .flat_map(driver_volumes)
-                .any(|one| one == *volume)
+                .any(|candidate| candidate == *volume)
     }
 
     /// The running services decide first, then the record, and then what is left on the nodes and in the catalog.
@@ -176,7 +179,7 @@ impl Cluster {
     fn owner_of_objects(&self, stack: &str, resource: &Resource) -> Owner {
         let stacks: Vec<Option<&str>> = self
             .objects_named(resource)
-            .map(|one| one.stack.as_deref())
+            .map(|object| object.stack.as_deref())
             .collect();
         if stacks.iter().flatten().any(|other| *other != stack) {
             Owner::OtherStack
@@ -197,14 +200,14 @@ impl Cluster {
         let mut claimed = stack_claims(stack);
         // Docker also creates an external volume that does not exist.
         let used = stack.services.values().flat_map(uses);
-        claimed.extend(used.filter(|one| one.0 == Kind::Volume));
+        claimed.extend(used.filter(|resource| resource.0 == Kind::Volume));
         claimed.retain(|claim| {
             claim.0 != Kind::Image && self.owner(&stack.name, claim) == Owner::Free
         });
         let own = self
             .objects
             .iter()
-            .filter(|one| one.stack.as_ref() == Some(&stack.name));
+            .filter(|object| object.stack.as_ref() == Some(&stack.name));
         let running = self
             .services_of(&stack.name)
             .map(|spec| (string(&spec["Name"]), spec));
@@ -214,7 +217,7 @@ impl Cluster {
                 .map(|(name, spec)| (name.to_owned(), lasting_uses(spec)))
                 .collect(),
             claimed,
-            existing: own.map(|one| one.resource.clone()).collect(),
+            existing: own.map(|object| object.resource.clone()).collect(),
         }
     }
 }

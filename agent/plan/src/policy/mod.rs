@@ -172,7 +172,7 @@ impl<'a> Policy<'a> {
             Owner::ThisStack => true,
             Owner::OtherStack => false,
             // The Swarm may hold an operator's login for the service's repository.
-            _ => present.is_some_and(|spec| uses(spec).iter().any(|one| one.overlaps(&resource))),
+            _ => present.is_some_and(|spec| uses(spec).iter().any(|used| used.overlaps(&resource))),
         };
         (!is_trusted && !self.was_given(service, &resource)).then_some(ImageCheck::Pull)
     }
@@ -214,8 +214,8 @@ impl<'a> Policy<'a> {
                 cluster.services_of(stack).flat_map(uses),
             );
             // A deployer may itself have deployed a repository below the stack's name.
-            given.any(|(_, one)| one.overlaps(&resource))
-                || !images::is_below(stack, image) && running.any(|one| one.overlaps(&resource))
+            given.any(|(_, given)| given.overlaps(&resource))
+                || !images::is_below(stack, image) && running.any(|used| used.overlaps(&resource))
         };
         let is_outside = images::has_outside_name(image) && is_given();
         !is_outside && images::is_internal(image, &cluster.registry_ports)
@@ -290,7 +290,9 @@ impl<'a> Policy<'a> {
             );
         }
         let own_name = Resource::new(Kind::ServiceName, name);
-        let used = uses(spec).into_iter().filter(|one| *one != own_name);
+        let used = uses(spec)
+            .into_iter()
+            .filter(|resource| *resource != own_name);
         for resource in used {
             let problem = self.problem(name, &resource);
             problems.extend(problem.or_else(|| self.sharing_problem(&resource)));
@@ -345,7 +347,7 @@ impl<'a> Policy<'a> {
             Kind::Network => self
                 .cluster
                 .objects_named(resource)
-                .any(|one| one.reaches_host)
+                .any(|object| object.reaches_host)
                 .then_some("is not an ordinary overlay network"),
             _ if owner == Owner::ThisStack => None,
             Kind::Host => name.starts_with("*.").then_some("is a wildcard"),

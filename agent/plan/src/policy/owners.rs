@@ -60,7 +60,7 @@ impl Owners {
             .iter_mut()
             .filter(|(name, _)| **name != stack.name)
         {
-            holdings.retain(|one| !wanted.contains(one));
+            holdings.retain(|resource| !wanted.contains(resource));
         }
         let holdings = self.stacks.entry(stack.name.clone()).or_default();
         let left = present
@@ -68,7 +68,7 @@ impl Owners {
             .filter(|(name, _)| !stack.services.contains_key(*name));
         holdings.replace(wanted, left.map(|(_, spec)| spec));
         let with_options = BTreeSet::from_iter(stack.services.values().flat_map(driver_volumes));
-        holdings.retain(|one| !with_options.contains(one));
+        holdings.retain(|resource| !with_options.contains(resource));
         holdings.given.retain(|name, _| present.contains_key(name));
         for (name, spec) in &stack.services {
             // A service with access to its host passes nothing on to a later service of the same name.
@@ -90,7 +90,7 @@ impl Owners {
         if let Some(taken) = admission
             .claimed
             .iter()
-            .find(|one| self.is_held_outside(name, one))
+            .find(|resource| self.is_held_outside(name, resource))
         {
             return Err(format!(
                 "another stack has just taken {taken}: choose another name"
@@ -98,7 +98,8 @@ impl Owners {
         }
         let mut wanted = stack_claims(stack);
         // What an operator has only lent to a service stays with its owner.
-        wanted.retain(|one| self.owns(name, one) || !self.is_held_outside(name, one));
+        wanted
+            .retain(|resource| self.owns(name, resource) || !self.is_held_outside(name, resource));
         wanted.extend(admission.claimed.iter().cloned());
         for volume in stack.services.values().flat_map(driver_volumes) {
             wanted.remove(&volume);
@@ -117,10 +118,10 @@ impl Owners {
                     .or_insert_with(|| used.clone());
             }
         }
-        holdings.retain(|one| {
-            !matches!(one.0, Kind::Network | Kind::Secret | Kind::Config)
-                || wanted.contains(one)
-                || admission.existing.contains(one)
+        holdings.retain(|resource| {
+            !matches!(resource.0, Kind::Network | Kind::Secret | Kind::Config)
+                || wanted.contains(resource)
+                || admission.existing.contains(resource)
         });
         holdings.replace(wanted, present.values());
         holdings.claimed.extend(admission.claimed.iter().cloned());
@@ -139,14 +140,14 @@ impl Owners {
         let mut problems = Vec::new();
         for wanted in stack_claims(stack)
             .iter()
-            .filter(|one| !self.owns(&stack.name, one))
+            .filter(|resource| !self.owns(&stack.name, resource))
         {
             let mut others = self
                 .stacks
                 .iter()
                 .filter(|(other, _)| **other != stack.name);
             let Some((other, _)) = others
-                .find(|(_, holdings)| holdings.claimed.iter().any(|one| one.overlaps(wanted)))
+                .find(|(_, holdings)| holdings.claimed.iter().any(|claim| claim.overlaps(wanted)))
             else {
                 continue;
             };
@@ -170,16 +171,18 @@ impl Owners {
     /// Releases the names of a stack whose history is deleted, except for its volumes.
     pub fn forget_stack(&mut self, stack: &str) {
         self.remove_stack(stack);
-        self.release(stack, |one| one.0 != Kind::Volume);
+        self.release(stack, |resource| resource.0 != Kind::Volume);
     }
 
     pub fn forget_volume(&mut self, stack: &str, volume: &str) {
-        self.release(stack, |one| one.0 == Kind::Volume && one.1 == volume);
+        self.release(stack, |resource| {
+            resource.0 == Kind::Volume && resource.1 == volume
+        });
     }
 
     fn release(&mut self, stack: &str, is_released: impl Fn(&Resource) -> bool) {
         if let Some(holdings) = self.stacks.get_mut(stack) {
-            holdings.retain(|one| !is_released(one));
+            holdings.retain(|resource| !is_released(resource));
         }
         self.stacks
             .retain(|_, holdings| *holdings != Holdings::default());
@@ -191,15 +194,15 @@ impl Owners {
         let others = self.stacks().filter(|other| *other != stack);
         let lent: Vec<&Resource> = others
             .flat_map(|other| self.given(other))
-            .map(|(_, one)| one)
+            .map(|(_, resource)| resource)
             .collect();
         let claimed = self
             .stacks
             .get(stack)
             .into_iter()
-            .flat_map(|one| &one.claimed);
-        let own = claimed.filter(|one| one.0 == kind && !lent.contains(one));
-        own.map(|one| one.1.clone()).collect()
+            .flat_map(|holdings| &holdings.claimed);
+        let own = claimed.filter(|resource| resource.0 == kind && !lent.contains(resource));
+        own.map(|resource| resource.1.clone()).collect()
     }
 
     pub fn stacks(&self) -> impl Iterator<Item = &str> {
@@ -212,27 +215,27 @@ impl Owners {
             .stacks
             .get(stack)
             .into_iter()
-            .flat_map(|one| &one.given);
-        services.flat_map(|(name, all)| all.iter().map(move |one| (name.as_str(), one)))
+            .flat_map(|holdings| &holdings.given);
+        services.flat_map(|(name, all)| all.iter().map(move |resource| (name.as_str(), resource)))
     }
 
     pub(super) fn owns(&self, stack: &str, resource: &Resource) -> bool {
         let holdings = self.stacks.get(stack);
-        holdings.is_some_and(|one| one.owned.contains(resource))
+        holdings.is_some_and(|holdings| holdings.owned.contains(resource))
     }
 
     pub(super) fn is_held_outside(&self, stack: &str, resource: &Resource) -> bool {
         let others = self.stacks.iter().filter(|(other, _)| *other != stack);
         others
-            .flat_map(|(_, one)| &one.owned)
-            .any(|one| one.overlaps(resource))
+            .flat_map(|(_, holdings)| &holdings.owned)
+            .any(|owned| owned.overlaps(resource))
     }
 
     pub(super) fn was_given(&self, stack: &str, service: &str, resource: &Resource) -> bool {
         let given = self
             .stacks
             .get(stack)
-            .and_then(|one| one.given.get(service));
+            .and_then(|holdings| holdings.given.get(service));
         given.is_some_and(|all| all.contains(resource))
     }
 }
@@ -240,7 +243,7 @@ impl Owners {
 /// What a deployer may bring back after it has removed it from this service.
 pub(super) fn lasting_uses(spec: &Value) -> BTreeSet<Resource> {
     let mut all = uses(spec);
-    all.retain(|one| one.0 != Kind::Setting && one.0 != Kind::ServiceName);
+    all.retain(|resource| resource.0 != Kind::Setting && resource.0 != Kind::ServiceName);
     all
 }
 
@@ -255,10 +258,12 @@ impl Holdings {
         kept.extend(
             self.claimed
                 .iter()
-                .filter(|one| one.0.is_docker_object())
+                .filter(|resource| resource.0.is_docker_object())
                 .cloned(),
         );
-        self.retain(|one| one.0 == Kind::Volume || kept.contains(one) || wanted.contains(one));
+        self.retain(|resource| {
+            resource.0 == Kind::Volume || kept.contains(resource) || wanted.contains(resource)
+        });
         self.owned.extend(wanted);
     }
 
@@ -268,6 +273,6 @@ impl Holdings {
     }
 
     fn bytes(&self) -> usize {
-        self.owned.iter().map(|one| one.1.len()).sum()
+        self.owned.iter().map(|resource| resource.1.len()).sum()
     }
 }

@@ -169,7 +169,8 @@ pub(super) fn uses(spec: &Value) -> BTreeSet<Resource> {
         add(Kind::Volume, string(&mount["Source"]));
     }
     // A pin makes the agent move and stop the service together with that volume's other services.
-    for volume in items(&task["Placement"]["Constraints"]).filter_map(|one| pinned_by(string(one)))
+    for volume in items(&task["Placement"]["Constraints"])
+        .filter_map(|constraint| pinned_by(string(constraint)))
     {
         add(Kind::Volume, volume);
     }
@@ -307,7 +308,7 @@ fn settings(spec: &Value) -> Vec<String> {
             "the log driver {name:?} with these options={is_known} {options:?}"
         ));
     }
-    for network in items(&task["Networks"]).filter(|one| !is_empty(&one["DriverOpts"])) {
+    for network in items(&task["Networks"]).filter(|network| !is_empty(&network["DriverOpts"])) {
         let name = string(&network["Target"]);
         found.push(format!(
             "driver options for the network {name}={}",
@@ -327,7 +328,8 @@ fn labels(spec: &Value) -> impl Iterator<Item = (&str, &str)> {
 /// The variables and labels of a service's containers.
 pub(super) fn container_metadata(spec: &Value) -> impl Iterator<Item = (&str, &str)> {
     let container = container_spec(spec);
-    let variables = items(&container["Env"]).filter_map(|one| string(one).split_once('='));
+    let variables =
+        items(&container["Env"]).filter_map(|variable| string(variable).split_once('='));
     variables.chain(labels(container))
 }
 

@@ -29,7 +29,7 @@ pub fn limit_service_names(
         };
         let present = present
             .iter()
-            .find(|one| one["Spec"]["Name"] == *planned.name);
+            .find(|service| service["Spec"]["Name"] == *planned.name);
         let kept = present.filter(|_| !planned.replaces_tasks());
         let names = match kept {
             Some(service) => container_spec(&service["Spec"])["Labels"][ALLOWED_NAMES].clone(),

@@ -41,7 +41,8 @@ impl Policy<'_> {
         let mut given = cluster.owners.given(self.stack);
         let is_shared = present
             .any(|spec| is_ordinary(string(&spec["Name"])) && self.has(spec, resource))
-            || given.any(|(name, one)| is_ordinary(name) && cluster.is_same_object(one, resource));
+            || given
+                .any(|(name, given)| is_ordinary(name) && cluster.is_same_object(given, resource));
         (!is_shared).then(|| format!(
             "shares {resource} with {}, which has access to its host: an operator must deploy that once",
             string(&user["Name"])
@@ -74,8 +75,8 @@ impl Policy<'_> {
             {
                 let version = Resource::new(kind, string(&reference[name]));
                 let Resource(_, first) = self.cluster.first_version(&version);
-                let is_declared = items(&container_spec(wanted)[list]).any(|one| {
-                    one[name] == first && one["File"]["Name"] == reference["File"]["Name"]
+                let is_declared = items(&container_spec(wanted)[list]).any(|declared| {
+                    declared[name] == first && declared["File"]["Name"] == reference["File"]["Name"]
                 });
                 if let Some(reference) = reference.as_object_mut().filter(|_| is_declared) {
                     reference.insert(name.to_owned(), first.into());
@@ -90,7 +91,7 @@ impl Policy<'_> {
     fn has(&self, spec: &Value, resource: &Resource) -> bool {
         let used = uses(spec);
         used.iter()
-            .any(|one| self.cluster.is_same_object(one, resource))
+            .any(|used| self.cluster.is_same_object(used, resource))
     }
 }
 
@@ -101,6 +102,9 @@ fn gets_new_version(file: &Resource, plan: &StackPlan) -> bool {
         _ => "config",
     };
     let prefix = format!("{kind} {}_", file.1);
-    let mut numbers = plan.made.iter().filter_map(|one| one.strip_prefix(&prefix));
+    let mut numbers = plan
+        .made
+        .iter()
+        .filter_map(|object| object.strip_prefix(&prefix));
     numbers.any(|number| number.parse::<u64>().is_ok())
 }

@@ -18,7 +18,7 @@ pub const NAME_AMBIGUOUS: &str = "name_ambiguous";
 pub fn side_effects(stack: &Stack, services: &[Value]) -> Vec<StackProblem> {
     let before: Vec<&Value> = services
         .iter()
-        .map(|one| &one["Spec"])
+        .map(|service| &service["Spec"])
         .filter(|spec| spec["Labels"][STACK_LABEL].is_string())
         .collect();
     let (replaced, mut after): (Vec<&Value>, Vec<&Value>) = before
@@ -45,9 +45,11 @@ pub fn side_effects(stack: &Stack, services: &[Value]) -> Vec<StackProblem> {
 }
 
 fn hosts(spec: &Value) -> BTreeSet<String> {
-    let routes = claims(spec).into_iter().filter(|one| one.0 == Kind::Host);
+    let routes = claims(spec)
+        .into_iter()
+        .filter(|claim| claim.0 == Kind::Host);
     routes
-        .map(|one| one.1.split('/').next().unwrap_or_default().to_owned())
+        .map(|claim| claim.1.split('/').next().unwrap_or_default().to_owned())
         .collect()
 }
 
@@ -95,7 +97,7 @@ mod tests {
         let networks = Vec::from_iter(
             networks
                 .iter()
-                .map(|one| json!({ "Target": one, "Aliases": [alias] })),
+                .map(|network| json!({ "Target": network, "Aliases": [alias] })),
         );
         json!({ "Name": name, "Labels": { STACK_LABEL: stack, "swarmer.host": host, "swarmer.port": "80" }, "TaskTemplate": { "Networks": networks } })
     }
@@ -103,17 +105,17 @@ mod tests {
     fn codes(present: &[Value], wanted: &[Value]) -> Vec<String> {
         let services = wanted
             .iter()
-            .map(|one| (string(&one["Name"]).to_owned(), one.clone()))
+            .map(|spec| (string(&spec["Name"]).to_owned(), spec.clone()))
             .collect();
         let stack = Stack {
             name: "b".to_owned(),
             services,
             ..Stack::default()
         };
-        let present = Vec::from_iter(present.iter().map(|one| json!({ "Spec": one })));
+        let present = Vec::from_iter(present.iter().map(|spec| json!({ "Spec": spec })));
         side_effects(&stack, &present)
             .into_iter()
-            .map(|one| one.code)
+            .map(|problem| problem.code)
             .collect()
     }
 

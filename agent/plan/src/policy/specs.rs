@@ -142,7 +142,7 @@ pub(super) fn is_labelled(spec: &Value, stack: &str) -> bool {
     let volumes = items(&container["Mounts"]).map(|mount| &mount["VolumeOptions"]);
     let mut labels = volumes
         .chain([container])
-        .map(|one| &one["Labels"][STACK_LABEL]);
+        .map(|part| &part["Labels"][STACK_LABEL]);
     spec["Labels"][STACK_LABEL] == stack && labels.all(|label| label.is_null() || label == stack)
 }
 

@@ -57,7 +57,8 @@ impl Inventory {
     #[must_use]
     pub fn failing(&self) -> Vec<&str> {
         let all = self.certificates.iter();
-        let failing = all.filter(|(name, one)| one.failures > 0 && self.is_managed(name));
+        let failing =
+            all.filter(|(name, certificate)| certificate.failures > 0 && self.is_managed(name));
         failing.map(|(name, _)| name.as_str()).collect()
     }
 
@@ -83,7 +84,9 @@ impl Inventory {
     #[must_use]
     pub fn stale_failure(&self) -> Option<&str> {
         let mut all = self.certificates.iter();
-        let found = all.find(|(_, one)| one.failures > 0 && !one.has_failed_at(&self.ca));
+        let found = all.find(|(_, certificate)| {
+            certificate.failures > 0 && !certificate.has_failed_at(&self.ca)
+        });
         found.map(|(name, _)| name.as_str())
     }
 }

@@ -234,10 +234,13 @@ impl Inventory {
     #[must_use]
     pub fn due(&self) -> Due {
         let priority = |name: &&str| {
-            self.certificates.get(*name).map_or((false, 0), |one| {
-                let is_abandoned = one.has_failed_at(&self.ca) && one.ends <= self.now;
-                (is_abandoned, one.ends)
-            })
+            self.certificates
+                .get(*name)
+                .map_or((false, 0), |certificate| {
+                    let is_abandoned =
+                        certificate.has_failed_at(&self.ca) && certificate.ends <= self.now;
+                    (is_abandoned, certificate.ends)
+                })
         };
         if let Some(name) = self.due_names().min_by_key(priority) {
             return Due::Now(name.to_owned());
@@ -250,7 +253,7 @@ impl Inventory {
     #[must_use]
     pub fn has_open_order(&self) -> bool {
         let mut all = self.certificates.iter();
-        all.any(|(name, one)| one.has_order_at(&self.ca) && self.is_managed(name))
+        all.any(|(name, certificate)| certificate.has_order_at(&self.ca) && self.is_managed(name))
     }
 
     /// Whether `name` covers a wanted host name that has no valid certificate of its own, from a public CA or the
@@ -267,13 +270,15 @@ impl Inventory {
     /// needs any more.
     #[must_use]
     pub fn outdated(&self) -> Option<&str> {
-        let is_outdated = |name: &str, one: &Certificate| match one.by.as_str() {
+        let is_outdated = |name: &str, certificate: &Certificate| match certificate.by.as_str() {
             BY_HAND => false,
             REMOVED => !self.has_host_without_certificate(name),
-            _ => one.ends.max(one.next) + KEPT < self.now,
+            _ => certificate.ends.max(certificate.next) + KEPT < self.now,
         };
         let mut all = self.certificates.iter();
-        let found = all.find(|(name, one)| !self.wanted.contains(*name) && is_outdated(name, one));
+        let found = all.find(|(name, certificate)| {
+            !self.wanted.contains(*name) && is_outdated(name, certificate)
+        });
         found.map(|(name, _)| name.as_str())
     }
 }
@@ -309,7 +314,7 @@ pub(super) mod fixtures {
     pub(crate) fn inventory(wanted: &str, all: &[(&str, Certificate)], now: u64) -> Inventory {
         let all = all
             .iter()
-            .map(|(name, one)| ((*name).to_owned(), one.clone()));
+            .map(|(name, certificate)| ((*name).to_owned(), certificate.clone()));
         Inventory {
             ca: LE.to_owned(),
             wanted: wanted.split_whitespace().map(str::to_owned).collect(),

@@ -69,8 +69,8 @@ pub fn diagnose(sites: &[Site], tasks: &[Task], inspections: &Inspections) -> Ve
         })
     });
     let mut found: Vec<Unreachable> = found.collect();
-    found.sort_by_key(|one| (one.service.clone(), one.starting));
-    found.dedup_by(|one, other| one.service == other.service);
+    found.sort_by_key(|diagnosis| (diagnosis.service.clone(), diagnosis.starting));
+    found.dedup_by(|left, other| left.service == other.service);
     found
 }
 
@@ -147,8 +147,8 @@ fn not_listening(error: &str, port: u16, inspection: &Inspection) -> Problem {
     let Some(listeners) = &inspection.listeners else {
         return (error.to_owned(), general, is_young);
     };
-    let on_port = listeners.iter().filter(|one| one.port() == port);
-    match on_port.max_by_key(|one| (one.ip().is_unspecified(), one.is_ipv4())) {
+    let on_port = listeners.iter().filter(|listener| listener.port() == port);
+    match on_port.max_by_key(|listener| (listener.ip().is_unspecified(), listener.is_ipv4())) {
         Some(bound) if bound.ip().is_unspecified() && bound.is_ipv4() => {
             let fix = "The application listens on this port: check the node's firewall, and whether the application is overloaded.";
             return (error.to_owned(), fix.to_owned(), is_young);
@@ -167,7 +167,10 @@ fn not_listening(error: &str, port: u16, inspection: &Inspection) -> Problem {
         return (error, general, is_young);
     }
     // Another port may be for SSH, metrics or a debugger, and open long before the right one.
-    let fix = match listeners.iter().any(|one| !one.ip().is_loopback()) {
+    let fix = match listeners
+        .iter()
+        .any(|listener| !listener.ip().is_loopback())
+    {
         true => format!(
             "If the application should listen on port {port}, see its log: it may still be starting. Otherwise set the label swarmer.port to its HTTP port."
         ),
@@ -197,7 +200,12 @@ mod tests {
     fn inspected(listeners: &[&str], probe: Probe, seconds: u64) -> Inspection {
         Inspection {
             address: Some([172, 18, 0, 3].into()),
-            listeners: Some(listeners.iter().map(|one| one.parse().unwrap()).collect()),
+            listeners: Some(
+                listeners
+                    .iter()
+                    .map(|listener| listener.parse().unwrap())
+                    .collect(),
+            ),
             probes: [(80, probe)].into(),
             age: Duration::from_secs(seconds),
         }
@@ -211,7 +219,10 @@ mod tests {
             ..Site::default()
         };
         let found = diagnose(&[site], &[task], &[("a".to_owned(), inspection)].into());
-        found.iter().map(|one| one.describe("w1")).collect()
+        found
+            .iter()
+            .map(|diagnosis| diagnosis.describe("w1"))
+            .collect()
     }
 
     #[test]

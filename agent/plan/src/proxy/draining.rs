@@ -64,7 +64,7 @@ pub fn stopping_containers(tasks: &[Value], now: u64) -> BTreeMap<String, String
 
 fn has_overlay(task: &Value) -> bool {
     let mut networks = items(&task["NetworksAttachments"]);
-    networks.any(|one| one["Network"]["Spec"]["Name"] != "bridge")
+    networks.any(|network| network["Network"]["Spec"]["Name"] != "bridge")
 }
 
 /// The time until the tasks of an update are listed again. `unchanged`: for how long the list has been the same.

@@ -49,7 +49,7 @@ impl Outlook {
         let mut outlook = Self::default();
         let others = present
             .iter()
-            .filter(|one| !wanted.contains_key(&one.name))
+            .filter(|service| !wanted.contains_key(&service.name))
             .cloned();
         let own = wanted
             .iter()
@@ -198,9 +198,13 @@ impl Outlook {
                 .filter(|port| port["Protocol"].as_str().unwrap_or("tcp") == "tcp");
             let taken = tcp.filter_map(|port| port["PublishedPort"].as_u64());
             for port in taken.filter(|port| PORTS.contains(port)) {
-                let mut had = present.iter().filter(|one| one.name == *name);
-                let has_it =
-                    had.any(|one| one.ports.iter().any(|one| u64::from(one.published) == port));
+                let mut had = present.iter().filter(|service| service.name == *name);
+                let has_it = had.any(|service| {
+                    service
+                        .ports
+                        .iter()
+                        .any(|present_port| u64::from(present_port.published) == port)
+                });
                 let what = format!(
                     "{name} publishes port {port}, which takes that port away from the proxy and all services behind it: use the label swarmer.host instead, or disable the proxy with `swarmer proxy off`"
                 );
@@ -230,14 +234,14 @@ fn labels(spec: &Value) -> impl Iterator<Item = (&str, &str)> {
 fn service(name: &str, spec: &Value, present: &[SwarmService]) -> SwarmService {
     let labels = labels(spec).map(|(key, value)| (key.to_owned(), value.to_owned()));
     let mut labels: BTreeMap<String, String> = labels.collect();
-    let known = present.iter().find(|one| one.name == name);
-    let created = known.and_then(|one| one.labels.get(CREATED));
+    let known = present.iter().find(|service| service.name == name);
+    let created = known.and_then(|service| service.labels.get(CREATED));
     labels.insert(
         CREATED.to_owned(),
         created.map_or(NEW, String::as_str).to_owned(),
     );
     SwarmService {
-        id: known.map_or(name, |one| one.id.as_str()).to_owned(),
+        id: known.map_or(name, |service| service.id.as_str()).to_owned(),
         name: name.to_owned(),
         labels,
         ..SwarmService::default()
@@ -333,7 +337,8 @@ mod tests {
                 outlook.check_versions(&labelled(key, value), &nodes);
                 let ending = format!("remove`: w1 (0.{minor}.0)");
                 let mut problems = outlook.problems.iter();
-                let is_refused = problems.any(|one| one.fails && one.what.ends_with(&ending));
+                let is_refused =
+                    problems.any(|problem| problem.fails && problem.what.ends_with(&ending));
                 assert_eq!(is_refused, is_new && minor < 3, "{key}: {value}, {minor}");
             }
         }

@@ -146,7 +146,10 @@ mod tests {
             // A leader of version 0.2.0 is about to overwrite the certificate in service.
             (STAGING, Some(issued(LE, 0, 200)), 100, false, false),
         ] {
-            let current: Vec<_> = current.into_iter().map(|one| ("a.com", one)).collect();
+            let current: Vec<_> = current
+                .into_iter()
+                .map(|certificate| ("a.com", certificate))
+                .collect();
             let mut inventory = inventory("a.com", &current, now);
             inventory.ca = ca.to_owned();
             inventory.retained = vec![("a.com".to_owned(), issued(LE, 150, 200))];

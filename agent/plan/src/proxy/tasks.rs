@@ -221,7 +221,12 @@ mod tests {
             (&["192.168.1.1:80"], false),
         ] {
             let inspection = Inspection {
-                listeners: Some(listeners.iter().map(|one| one.parse().unwrap()).collect()),
+                listeners: Some(
+                    listeners
+                        .iter()
+                        .map(|listener| listener.parse().unwrap())
+                        .collect(),
+                ),
                 ..on_bridge(3)
             };
             let found = inspection.overlay_address(&task("a", &[80], true), 80);

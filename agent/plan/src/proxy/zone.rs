@@ -115,7 +115,7 @@ impl PublicZone {
         let name = domain(name)?;
         let servers: BTreeSet<String> = name_servers
             .iter()
-            .map(|one| domain(one))
+            .map(|server| domain(server))
             .collect::<Result<_, _>>()?;
         if name.matches('.').count() < 2 {
             return Err(format!(
@@ -129,13 +129,13 @@ impl PublicZone {
         }
         if let Some(inside) = servers
             .iter()
-            .find(|one| format!(".{one}").ends_with(&format!(".{name}")))
+            .find(|server| format!(".{server}").ends_with(&format!(".{name}")))
         {
             return Err(format!(
                 "the name server {inside} is inside the zone: choose a name outside {name}"
             ));
         }
-        if let Some(other) = earlier.as_ref().filter(|one| one.name != name) {
+        if let Some(other) = earlier.as_ref().filter(|zone| zone.name != name) {
             return Err(format!(
                 "the cluster already answers for {}: first run `swarmer proxy zone rm`",
                 other.name
@@ -144,9 +144,9 @@ impl PublicZone {
         let mut earlier = earlier.unwrap_or_default();
         let name_servers = servers
             .into_iter()
-            .map(|one| {
-                let known = earlier.name_servers.remove(&one);
-                (one, known.unwrap_or_default())
+            .map(|server| {
+                let known = earlier.name_servers.remove(&server);
+                (server, known.unwrap_or_default())
             })
             .collect();
         Ok(Self {
@@ -221,9 +221,10 @@ impl PublicZone {
             return;
         }
         let (wildcard, all) = (format!("*.{}", self.name), &inventory.certificates);
-        if all.get(&wildcard).is_none_or(|one| {
-            one.failures == 0
-                || one.is_issued_by(&inventory.ca) && one.is_valid(inventory.now + 7 * DAY)
+        if all.get(&wildcard).is_none_or(|certificate| {
+            certificate.failures == 0
+                || certificate.is_issued_by(&inventory.ca)
+                    && certificate.is_valid(inventory.now + 7 * DAY)
         }) {
             // A name's own certificate must be renewed for as long as the proxy prefers it.
             let needs_own = |host: &&String| {

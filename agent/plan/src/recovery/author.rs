@@ -103,14 +103,20 @@ mod tests {
         type Edit = fn(&mut AuthorStatus<'_>);
         let cases: [(Edit, bool); 6] = [
             (|_| {}, true),
-            (|one| one.is_working = false, false),
+            (|status| status.is_working = false, false),
             (
-                |one| (one.is_working, one.events) = (false, Some(Vec::new())),
+                |status| (status.is_working, status.events) = (false, Some(Vec::new())),
                 true,
             ),
-            (|one| one.is_fenced = false, false),
-            (|one| one.index = recovery().epoch.first_index(), false),
-            (|one| (one.is_former, one.is_fenced) = (true, false), true),
+            (|status| status.is_fenced = false, false),
+            (
+                |status| status.index = recovery().epoch.first_index(),
+                false,
+            ),
+            (
+                |status| (status.is_former, status.is_fenced) = (true, false),
+                true,
+            ),
         ];
         for (edit, expected) in cases {
             let mut author = fenced(None);

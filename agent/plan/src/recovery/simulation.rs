@@ -34,7 +34,10 @@ struct Server {
 
 impl Server {
     fn epoch(&self) -> Epoch {
-        self.known.as_ref().map(|one| one.epoch).unwrap_or_default()
+        self.known
+            .as_ref()
+            .map(|recovery| recovery.epoch)
+            .unwrap_or_default()
     }
 
     fn has_removed(&self, node: NodeId) -> bool {
@@ -150,7 +153,7 @@ impl World {
         let kept = self.servers[at]
             .known
             .iter()
-            .flat_map(|one| one.kept.keys());
+            .flat_map(|recovery| recovery.kept.keys());
         let members: BTreeSet<&NodeId> = history.voters.iter().chain(kept).collect();
         let ask = |node: &NodeId| {
             let found = self
@@ -191,7 +194,11 @@ impl World {
                 .former
                 .insert(lost.node, FormerServer { name, address });
         }
-        let kept = plan.followers.iter().map(|one| one.node).chain([me]);
+        let kept = plan
+            .followers
+            .iter()
+            .map(|follower| follower.node)
+            .chain([me]);
         let (number, id) = (plan.newest.number + 1, 0);
         (history.epoch, history.term) = (Epoch { number, time, id }, time);
         history.voters = [me].into();
@@ -215,7 +222,7 @@ impl World {
             .reachable(at)
             .into_iter()
             .filter_map(|to| self.servers[to].known.clone());
-        let Some(newest) = known.max_by_key(|one| one.epoch) else {
+        let Some(newest) = known.max_by_key(|recovery| recovery.epoch) else {
             return;
         };
         let me = &self.servers[at];
@@ -279,9 +286,16 @@ fn e3_returning_servers_never_change_the_recovered_history() {
         // The network heals, and every server restarts.
         world.servers.iter_mut().for_each(|server| server.side = 0);
         everybody.clone().for_each(|at| world.ask(at, true));
-        let known = world.servers.iter().filter_map(|one| one.known.as_ref());
-        if let Some(newest) = known.max_by_key(|one| one.epoch) {
-            for server in world.servers.iter().filter(|one| one.history.is_some()) {
+        let known = world
+            .servers
+            .iter()
+            .filter_map(|server| server.known.as_ref());
+        if let Some(newest) = known.max_by_key(|recovery| recovery.epoch) {
+            for server in world
+                .servers
+                .iter()
+                .filter(|server| server.history.is_some())
+            {
                 let is_settled = server.epoch() == newest.epoch || server.has_removed(newest.node);
                 assert!(is_settled, "seed {seed}");
             }

@@ -112,14 +112,22 @@ pub enum Refusal {
 
 /// Plans a recovery that was requested on the node `me`. `members` includes that node.
 pub fn plan_recovery(me: NodeId, members: &[Surveyed]) -> Result<Plan, Refusal> {
-    let is_server = |one: &&Surveyed| one.role == Role::Server;
-    if !members.iter().filter(is_server).any(|one| one.node == me) {
+    let is_server = |member: &&Surveyed| member.role == Role::Server;
+    if !members
+        .iter()
+        .filter(is_server)
+        .any(|server| server.node == me)
+    {
         return Err(Refusal::Worker);
     }
-    let answers = || members.iter().filter_map(|one| Some((one, standing(one)?)));
+    let answers = || {
+        members
+            .iter()
+            .filter_map(|member| Some((member, standing(member)?)))
+    };
     let first = |is: fn(&Standing) -> bool| {
         let found = answers().find(|(_, standing)| is(standing));
-        found.map(|(one, _)| one.name.clone())
+        found.map(|(member, _)| member.name.clone())
     };
     if let Some(name) = first(|standing| standing.has_removed_caller) {
         return Err(Refusal::Removed(name));
@@ -128,42 +136,52 @@ pub fn plan_recovery(me: NodeId, members: &[Surveyed]) -> Result<Plan, Refusal> 
         return Err(Refusal::HasLeader(name));
     }
     let servers = || members.iter().filter(is_server);
-    if let Some(old) = servers().find(|one| one.contact == Contact::OldVersion) {
+    if let Some(old) = servers().find(|server| server.contact == Contact::OldVersion) {
         return Err(Refusal::OldVersion(old.name.clone()));
     }
     let mut followers: Vec<Survivor> = servers().filter_map(survivor).collect();
     // Commands that run on several servers at once must all choose the same one.
-    followers.sort_by_key(|one| (one.log.epoch, one.log.last, Reverse(one.node)));
-    let source = followers.pop().filter(|one| one.log.last.1 > 0);
+    followers.sort_by_key(|follower| {
+        (
+            follower.log.epoch,
+            follower.log.last,
+            Reverse(follower.node),
+        )
+    });
+    let source = followers.pop().filter(|survivor| survivor.log.last.1 > 0);
     let source = source.ok_or(Refusal::NoState)?;
     let newest = answers().map(|(_, standing)| standing.epoch).max();
     let newest = newest.unwrap_or_default();
     let survivors = || followers.iter().chain([&source]);
     let has_majority = |voters: &BTreeSet<NodeId>| {
-        survivors().filter(|one| voters.contains(&one.node)).count() * 2 > voters.len()
+        survivors()
+            .filter(|survivor| voters.contains(&survivor.node))
+            .count()
+            * 2
+            > voters.len()
     };
     // After an interrupted recovery nobody has the newest epoch's state, and there are no elections.
     if source.log.voters.iter().all(has_majority) && source.log.epoch == newest {
         return Err(Refusal::HasQuorum(
-            survivors().map(|one| one.name.clone()).collect(),
+            survivors().map(|survivor| survivor.name.clone()).collect(),
         ));
     }
-    let is_unanswered = |one: &&Surveyed| standing(one).is_none();
-    let lost = servers().filter(is_unanswered).map(|one| LostServer {
-        node: one.node,
-        name: one.name.clone(),
-        address: one.address,
+    let is_unanswered = |member: &&Surveyed| standing(member).is_none();
+    let lost = servers().filter(is_unanswered).map(|server| LostServer {
+        node: server.node,
+        name: server.name.clone(),
+        address: server.address,
     });
     let mut lost: Vec<LostServer> = lost.collect();
-    lost.sort_by(|one, other| one.name.cmp(&other.name));
-    let workers = members.iter().filter(|one| !is_server(one));
+    lost.sort_by(|left, other| left.name.cmp(&other.name));
+    let workers = members.iter().filter(|member| !is_server(member));
     Ok(Plan {
         source,
         followers,
         lost,
         unasked_workers: workers
             .filter(is_unanswered)
-            .map(|one| one.name.clone())
+            .map(|worker| worker.name.clone())
             .collect(),
         newest,
     })
@@ -229,7 +247,11 @@ mod tests {
         let mut members = members();
         change(&mut members);
         let plan = plan_recovery(NodeId::from_u128(1), &members)?;
-        let lost: Vec<&str> = plan.lost.iter().map(|one| one.name.as_str()).collect();
+        let lost: Vec<&str> = plan
+            .lost
+            .iter()
+            .map(|server| server.name.as_str())
+            .collect();
         Ok(format!("{} without {}", plan.source.name, lost.join(" ")))
     }
 

@@ -45,14 +45,17 @@ pub struct StackContent {
 impl StackContent {
     #[must_use]
     pub fn has_blob(&self, digest: &Digest) -> bool {
-        let mut manifests = self.repositories.values().flat_map(|one| &one.manifests);
+        let mut manifests = self
+            .repositories
+            .values()
+            .flat_map(|repository| &repository.manifests);
         self.uploaded.digests.contains(digest)
             || manifests.any(|(own, record)| own == digest || record.needs.contains(digest))
     }
 
     fn has_manifest(&self, digest: &Digest) -> bool {
         let mut repositories = self.repositories.values();
-        repositories.any(|one| one.manifests.contains_key(digest))
+        repositories.any(|repository| repository.manifests.contains_key(digest))
     }
 
     /// Checks that a manifest refers to nothing but the stack's content.

@@ -105,7 +105,9 @@ pub fn restore_warning(spec: &Value, restored: &BTreeSet<String>) -> Option<Stri
 /// Returns the command that starts the service.
 pub(super) fn stop_by_constraint(spec: &mut Value, name: &str) -> String {
     let constraints = &mut spec["TaskTemplate"]["Placement"]["Constraints"];
-    let others = items(constraints).map(string).filter(|one| *one != STOPPED);
+    let others = items(constraints)
+        .map(string)
+        .filter(|constraint| *constraint != STOPPED);
     *constraints = json!(others.chain([STOPPED]).collect::<Vec<_>>());
     format!("docker service update --constraint-rm {STOPPED} {name}")
 }
@@ -176,7 +178,7 @@ pub fn could_start<'t>(tasks: &'t [Value], stopped: &BTreeSet<String>) -> BTreeS
         // Swarm still wants the tasks of a job after they have ended.
         let will_run = view.is_wanted() && (is_waiting || !view.is_job());
         let mut constraints = items(&task["Spec"]["Placement"]["Constraints"]);
-        will_run && !constraints.any(|one| one == STOPPED)
+        will_run && !constraints.any(|constraint| constraint == STOPPED)
     };
     let services = tasks
         .iter()

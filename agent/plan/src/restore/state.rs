@@ -118,7 +118,10 @@ impl NewCluster<'_> {
             if self.recovery.is_rehearsal() {
                 (volume.schedule.every, volume.schedule.to) = (0, Repository::default());
             }
-            let source = self.volumes.get(name).map(|one| &one.repository.shown);
+            let source = self
+                .volumes
+                .get(name)
+                .map(|restore| &restore.repository.shown);
             let is_there = source == Some(&volume.repository.shown);
             if let Some(listing) = self.listings.get(name).filter(|_| is_there) {
                 record_backups(volume, listing);

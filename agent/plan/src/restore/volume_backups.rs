@@ -77,7 +77,11 @@ mod tests {
                 listings.extend(times.map(|times| (name.to_owned(), listing(times))));
             }
             let chosen = choose_for_group(&group, &parts, &listings);
-            let found = Vec::from_iter(chosen.into_values().map(|one| (one.time, one.snapshot)));
+            let found = Vec::from_iter(
+                chosen
+                    .into_values()
+                    .map(|backup| (backup.time, backup.snapshot)),
+            );
             let expected = expected.map(|time| (time, (time / 1000).to_string()));
             assert_eq!(found, expected, "{data:?} {wal:?}");
         }

@@ -81,7 +81,7 @@ pub(super) fn query(url: &str) -> impl Iterator<Item = (&str, &str)> {
         .split_once('?')
         .into_iter()
         .flat_map(|(_, query)| query.split('&'));
-    parameters.map(|one| one.split_once('=').unwrap_or(("", one)))
+    parameters.map(|parameter| parameter.split_once('=').unwrap_or(("", parameter)))
 }
 
 fn is_named_credential(name: &str, value: &str) -> bool {

@@ -26,8 +26,10 @@ impl Needs {
         let reserved = |key: &str| task["Resources"]["Reservations"][key].as_u64().unwrap_or(0);
         let on_host = endpoint_ports(spec).filter(|port| port["PublishMode"] == "host");
         let host_ports = on_host.filter_map(|port| {
-            let number = port["PublishedPort"].as_u64().filter(|one| *one > 0)?;
-            let protocol = Some(string(&port["Protocol"])).filter(|one| !one.is_empty());
+            let number = port["PublishedPort"]
+                .as_u64()
+                .filter(|number| *number > 0)?;
+            let protocol = Some(string(&port["Protocol"])).filter(|protocol| !protocol.is_empty());
             Some(format!("{number}/{}", protocol.unwrap_or("tcp")))
         });
         Self {

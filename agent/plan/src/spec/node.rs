@@ -25,7 +25,7 @@ impl Availability {
 
     #[must_use]
     pub fn name(self) -> &'static str {
-        let known = Self::NAMES.iter().find(|(_, one)| *one == self);
+        let known = Self::NAMES.iter().find(|(_, candidate)| *candidate == self);
         known.map_or("", |(name, _)| name)
     }
 }

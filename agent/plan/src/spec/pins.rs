@@ -48,7 +48,7 @@ pub fn pinned_by(constraint: &str) -> Option<&str> {
 /// Replaces the constraints that pin a service's specification to the volume with `text`, or removes them.
 pub fn set_pin(spec: &mut Value, volume: &str, text: Option<&str>) {
     let present = &spec["TaskTemplate"]["Placement"]["Constraints"];
-    let others = items(present).filter(|one| pinned_by(string(one)) != Some(volume));
+    let others = items(present).filter(|constraint| pinned_by(string(constraint)) != Some(volume));
     let wanted: Vec<&str> = others.map(string).chain(text).collect();
     if text.is_some() || wanted.len() < items(present).count() {
         let wanted = json!(wanted);
@@ -258,7 +258,9 @@ pub fn groups<'a>(
     volumes: impl Iterator<Item = &'a String>,
     services: &[ServiceVolumes],
 ) -> Vec<BTreeSet<String>> {
-    let mut groups: Vec<_> = volumes.map(|one| BTreeSet::from([one.clone()])).collect();
+    let mut groups: Vec<_> = volumes
+        .map(|volume| BTreeSet::from([volume.clone()]))
+        .collect();
     for service in services {
         let joined = groups.extract_if(.., |group| !group.is_disjoint(&service.pins));
         let joined: BTreeSet<String> = joined.flatten().collect();
@@ -271,7 +273,8 @@ pub fn groups<'a>(
 #[must_use]
 pub fn misuse(volume: &str, services: &[ServiceVolumes]) -> Vec<String> {
     let (mut found, mut writers) = (Vec::new(), Vec::new());
-    let is_user = |one: &&ServiceVolumes| one.mounts.contains(volume) && !is_run(&one.name);
+    let is_user =
+        |service: &&ServiceVolumes| service.mounts.contains(volume) && !is_run(&service.name);
     for service in services.iter().filter(is_user) {
         let name = service.name.as_str();
         if !service.pins.contains(volume) {

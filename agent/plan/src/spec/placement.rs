@@ -16,9 +16,11 @@ pub fn unmet(spec: &Value, nodes: &Value) -> Option<String> {
     let mut wanted: Vec<&str> = wanted.iter().filter_map(Value::as_str).collect();
     // The agents give a node that label when they see the service, and then the rest must fit that node.
     let all = nodes.as_array()?;
-    wanted.retain(|one| pinned_by(one).is_none() || all.iter().any(|node| meets(node, one)));
+    wanted.retain(|constraint| {
+        pinned_by(constraint).is_none() || all.iter().any(|node| meets(node, constraint))
+    });
     let mut nodes = all.iter().filter(|node| NodeView(node).is_schedulable());
-    let is_met = nodes.any(|node| wanted.iter().all(|one| meets(node, one)));
+    let is_met = nodes.any(|node| wanted.iter().all(|constraint| meets(node, constraint)));
     (!is_met && !wanted.is_empty()).then(|| wanted.join(", "))
 }
 

@@ -36,7 +36,8 @@ fn constraints(template: &Value) -> impl Iterator<Item = &str> {
 /// The node and the container that a task, or a service's task template, waits for.
 #[must_use]
 pub fn awaited(template: &Value) -> Option<(&str, &str)> {
-    constraints(template).find_map(|one| one.strip_prefix(CONSTRAINT)?.split_once('-'))
+    constraints(template)
+        .find_map(|constraint| constraint.strip_prefix(CONSTRAINT)?.split_once('-'))
 }
 
 /// Whether a service waits for its previous container, and no longer than that may take to stop.
@@ -50,7 +51,8 @@ pub fn is_within_grace(service: &Value, now: u64) -> bool {
 
 pub fn set_awaited(spec: &mut Value, awaited: Option<(&str, &str)>) {
     if awaited != self::awaited(&spec["TaskTemplate"]) {
-        let others = constraints(&spec["TaskTemplate"]).filter(|one| !is_constraint(one));
+        let others =
+            constraints(&spec["TaskTemplate"]).filter(|constraint| !is_constraint(constraint));
         let own = awaited.map(|(node, container)| format!("{CONSTRAINT}{node}-{container}"));
         let all: Vec<String> = others.map(str::to_owned).chain(own).collect();
         spec["TaskTemplate"]["Placement"]["Constraints"] = json!(all);
@@ -122,7 +124,7 @@ impl Writers {
     pub fn is_up(&self, node: &str) -> bool {
         self.nodes
             .iter()
-            .any(|one| one["ID"] == node && !NodeView(one).is_down())
+            .any(|candidate| candidate["ID"] == node && !NodeView(candidate).is_down())
     }
 
     /// The newest running task that has data of `spec`. It belongs to `service`, or to a service that was removed.

@@ -22,7 +22,8 @@ fn constraints(spec: &Value) -> impl Iterator<Item = &Value> {
 #[must_use]
 pub fn stopped_replicas(spec: &Value) -> Option<u64> {
     let count = spec["Labels"][STOPPED_LABEL].as_str()?.parse().ok()?;
-    (replica_count(spec) == Some(0) || constraints(spec).any(|one| one == NO_NODE)).then_some(count)
+    (replica_count(spec) == Some(0) || constraints(spec).any(|constraint| constraint == NO_NODE))
+        .then_some(count)
 }
 
 #[must_use]

@@ -210,7 +210,7 @@ pub fn is_current(task: &Value, node: &Value, service: &Value) -> bool {
 
 fn qualifies(node: &Value, service: &Value) -> bool {
     let mut constraints = items(&service["Spec"]["TaskTemplate"]["Placement"]["Constraints"]);
-    !node.is_null() && constraints.all(|one| meets(node, string(one)))
+    !node.is_null() && constraints.all(|constraint| meets(node, string(constraint)))
 }
 
 /// Docker's error for a task, with the task's secrets masked. It quotes a command that cannot be started.

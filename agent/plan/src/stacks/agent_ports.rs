@@ -128,10 +128,12 @@ impl UsedPorts<'_> {
 pub fn allowed_nodes<'n>(spec: &Value, nodes: &'n Value) -> Vec<&'n Value> {
     let constraints = items(&spec["TaskTemplate"]["Placement"]["Constraints"]).map(string);
     // A volume that is not pinned yet may be placed on any node.
-    let is_decided =
-        |one: &&str| pinned_by(one).is_none() || items(nodes).any(|node| meets(node, one));
+    let is_decided = |constraint: &&str| {
+        pinned_by(constraint).is_none() || items(nodes).any(|node| meets(node, constraint))
+    };
     let constraints: Vec<&str> = constraints.filter(is_decided).collect();
-    let allowed = items(nodes).filter(|node| constraints.iter().all(|one| meets(node, one)));
+    let allowed =
+        items(nodes).filter(|node| constraints.iter().all(|constraint| meets(node, constraint)));
     allowed.collect()
 }
 
@@ -151,9 +153,9 @@ fn protocol(port: &Value) -> &str {
 
 fn conflict(service: &str, port: &Value, listeners: &[(&str, Listener)]) -> Option<String> {
     let (number, protocol) = (port["PublishedPort"].as_u64()?, protocol(port));
-    let mut taken = listeners
-        .iter()
-        .filter(|(_, one)| u64::from(one.port) == number && one.protocols.contains(&protocol));
+    let mut taken = listeners.iter().filter(|(_, listener)| {
+        u64::from(listener.port) == number && listener.protocols.contains(&protocol)
+    });
     let nodes = node_list(&taken.clone().map(|(node, _)| *node).collect());
     let (_, listener) = taken.next()?;
     let otherwise = listener.setting.map_or_else(String::new, |key| {
@@ -168,8 +170,11 @@ fn conflict(service: &str, port: &Value, listeners: &[(&str, Listener)]) -> Opti
 /// Whether the plan adds or changes this port. A plan shows ports as `53:53/udp` or `8080:80 (host)`.
 fn is_added(plan: &StackPlan, service: &str, port: &Value) -> bool {
     let start = format!("{}:", port["PublishedPort"]);
-    let services = plan.services.iter().filter(|one| one.name == service);
-    let changes = services.flat_map(|one| &one.changes);
+    let services = plan
+        .services
+        .iter()
+        .filter(|planned| planned.name == service);
+    let changes = services.flat_map(|planned| &planned.changes);
     let ports = changes.filter(|change| change.key == ["ports"]);
     let mut added = ports.filter_map(|change| change.to.as_deref());
     added.any(|text| text.starts_with(&start) && text.contains("/udp") == (protocol(port) == "udp"))

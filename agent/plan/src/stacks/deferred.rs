@@ -27,8 +27,9 @@ pub fn without_new_settings(present: &Value, wanted: &Value) -> Value {
     let (mut spec, old) = (wanted.clone(), container_spec(present));
     let new = &mut spec["TaskTemplate"]["ContainerSpec"];
     if let Some(variables) = new.get_mut("Env").and_then(Value::as_array_mut) {
-        variables
-            .retain(|one| string(one).contains('=') || items(&old["Env"]).any(|had| had == one));
+        variables.retain(|variable| {
+            string(variable).contains('=') || items(&old["Env"]).any(|had| had == variable)
+        });
     }
     if let Some(labels) = new.get_mut("Labels").and_then(Value::as_object_mut) {
         labels.retain(|key, value| value != "" || old["Labels"][key] == "");
@@ -80,10 +81,10 @@ fn keep_file_modes(old: &Value, new: &mut Value, is_meant: impl Fn(&Value) -> bo
             .and_then(Value::as_array_mut)
             .into_iter()
             .flatten();
-        for reference in references.filter(|one| is_shipped(string(&one[name]))) {
+        for reference in references.filter(|reference| is_shipped(string(&reference[name]))) {
             let (wanted, mut had) = (
                 &reference["File"],
-                items(&old[list]).map(|one| &one["File"]),
+                items(&old[list]).map(|reference| &reference["File"]),
             );
             let had = had.find(|file| file["Name"] == wanted["Name"] && !is_private(file));
             if let Some(file) = had.filter(|_| is_private(wanted) && is_meant(wanted)) {

@@ -28,7 +28,7 @@ pub fn mask(plan: &mut StackPlan, wanted: &Stack, deployed: Option<&Stack>) {
         let new = Source::of(Some(wanted), &service.name);
         let old = Source::of(deployed, &service.name);
         let problems = plan.problems.iter_mut();
-        for problem in problems.filter(|one| one.service.as_ref() == Some(&service.name)) {
+        for problem in problems.filter(|problem| problem.service.as_ref() == Some(&service.name)) {
             problem.what = new.mask_message(&problem.what, &service.changes);
         }
         for change in &mut service.changes {

@@ -75,7 +75,7 @@ impl<'n> Networks<'n> {
             let keys = network_differences(network, stack.networks.get(name)?);
             let specs = services.iter().map(|service| &service["Spec"]);
             let users = specs.filter(|spec| {
-                items(&spec["TaskTemplate"]["Networks"]).any(|one| one["Target"] == name)
+                items(&spec["TaskTemplate"]["Networks"]).any(|network| network["Target"] == name)
             });
             let users = users.map(|spec| string(&spec["Name"])).collect();
             (!keys.is_empty()).then_some((network, keys, users))
@@ -189,17 +189,17 @@ pub fn other_writers(stack: &Stack, services: &[Value]) -> Vec<StackProblem> {
         .collect();
     let (own, others): (Vec<_>, Vec<_>) = present
         .iter()
-        .partition(|one| one.stack.as_ref() == Some(&stack.name));
+        .partition(|service| service.stack.as_ref() == Some(&stack.name));
     let mut problems = Vec::new();
     for (name, spec) in &stack.services {
         let writes = ServiceVolumes::of(name, spec).writes;
         for volume in writes
             .iter()
-            .filter(|volume| !own.iter().any(|one| one.writes.contains(*volume)))
+            .filter(|volume| !own.iter().any(|service| service.writes.contains(*volume)))
         {
             let mut writers = others
                 .iter()
-                .filter(|one| !is_run(&one.name) && one.writes.contains(volume));
+                .filter(|service| !is_run(&service.name) && service.writes.contains(volume));
             problems.extend(writers.next().map(|other| StackProblem::warning(StackProblem::VOLUME_OF_OTHER_STACK, format!(
                 "{name} would write to volume {volume}, which {} uses too. Two writers corrupt most databases: remove the volume's fixed `name:`, or put a variable into it",
                 other.name

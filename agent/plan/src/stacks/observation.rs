@@ -26,7 +26,9 @@ impl Observation {
     }
 
     pub fn service(&self, name: &str) -> Option<&Value> {
-        self.services.iter().find(|one| one["Spec"]["Name"] == name)
+        self.services
+            .iter()
+            .find(|service| service["Spec"]["Name"] == name)
     }
 
     /// The ID of a running task of this service.

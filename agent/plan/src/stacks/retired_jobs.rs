@@ -95,7 +95,9 @@ pub fn failed(present: &Observation) -> Vec<&str> {
         let tasks = present.tasks_of(service).map(|task| task.json);
         retired(service, tasks).is_some_and(|spec| failed_run(&spec).is_some())
     });
-    failed.map(|one| string(&one["Spec"]["Name"])).collect()
+    failed
+        .map(|service| string(&service["Spec"]["Name"]))
+        .collect()
 }
 
 /// Runs before the stack is compared with the Swarm, so that the retirement of a job is no change.
@@ -105,7 +107,7 @@ pub fn before_plan(stack: &mut Stack, present: &Observation) {
         reactivate(spec);
         let label = present
             .service(name)
-            .and_then(|one| retirement(&one["Spec"]));
+            .and_then(|service| retirement(&service["Spec"]));
         if let Some(label) = label.filter(|_| task_count(spec).is_some()) {
             retire(spec, label);
         }
@@ -114,7 +116,7 @@ pub fn before_plan(stack: &mut Stack, present: &Observation) {
 
 /// Reactivates the jobs that the complete plan runs again.
 pub fn after_plan(stack: &mut Stack, plan: &StackPlan) {
-    for planned in plan.services.iter().filter(|one| one.is_written()) {
+    for planned in plan.services.iter().filter(|service| service.is_written()) {
         if let Some(spec) = stack.services.get_mut(&planned.name) {
             reactivate(spec);
         }

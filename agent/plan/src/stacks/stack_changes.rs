@@ -74,10 +74,11 @@ impl StackPlan {
         let is_kept = |name: &String| {
             self.services
                 .iter()
-                .any(|one| one.name == *name && one.act == Act::Keep)
+                .any(|service| service.name == *name && service.act == Act::Keep)
         };
-        let unplaced = self.problems.iter_mut().filter(|one| {
-            one.code == StackProblem::PLACEMENT_UNMET && one.service.as_ref().is_some_and(is_kept)
+        let unplaced = self.problems.iter_mut().filter(|problem| {
+            problem.code == StackProblem::PLACEMENT_UNMET
+                && problem.service.as_ref().is_some_and(is_kept)
         });
         unplaced
             .filter_map(|problem| {
@@ -92,16 +93,16 @@ impl StackPlan {
         let replaced = self
             .services
             .iter()
-            .filter(|one| one.act == Act::Update && one.restarts_tasks());
-        let warnings =
-            replaced.filter_map(|one| slow_stop::warning(stack.services.get(&one.name)?, can_wait));
+            .filter(|service| service.act == Act::Update && service.restarts_tasks());
+        let warnings = replaced
+            .filter_map(|service| slow_stop::warning(stack.services.get(&service.name)?, can_wait));
         self.problems
             .extend(warnings.map(|what| StackProblem::warning("slow_stop", what)));
     }
 
     #[must_use]
     pub fn changes(&self) -> bool {
-        let stays = |one: &ServiceChanges| matches!(one.act, Act::Keep | Act::Leave);
+        let stays = |service: &ServiceChanges| matches!(service.act, Act::Keep | Act::Leave);
         !self.made.is_empty() || !self.services.iter().all(stays)
     }
 }
@@ -198,7 +199,11 @@ impl ServiceChanges {
     /// The changed keys of the Compose file, such as `environment.DEBUG`.
     #[must_use]
     pub fn keys(&self) -> Vec<String> {
-        let mut keys: Vec<String> = self.changes.iter().map(|one| one.key.join(".")).collect();
+        let mut keys: Vec<String> = self
+            .changes
+            .iter()
+            .map(|change| change.key.join("."))
+            .collect();
         keys.dedup();
         keys
     }

@@ -214,9 +214,9 @@ impl Graphs {
 
     fn add(&mut self, kind: Kind, mut lines: Vec<Line>) {
         let omitted = lines.len().saturating_sub(MAX_LINES);
-        lines.sort_by(|one, other| other.summary.total_cmp(&one.summary));
+        lines.sort_by(|left, other| other.summary.total_cmp(&left.summary));
         lines.truncate(MAX_LINES);
-        lines.sort_by(|one, other| one.name.cmp(&other.name));
+        lines.sort_by(|left, other| left.name.cmp(&other.name));
         for value in lines.iter_mut().flat_map(|line| &mut line.values).flatten() {
             *value = (*value * 100.0).round() / 100.0;
         }

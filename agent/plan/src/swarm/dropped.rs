@@ -26,9 +26,9 @@ pub(super) fn is_dropped(view: &SwarmInput<'_>) -> bool {
     let certificate = engine
         .certificate
         .as_ref()
-        .filter(|one| one.cluster == record.cluster);
+        .filter(|certificate| certificate.cluster == record.cluster);
     let is_ours = view.has_recorded_node() || engine.node.is_empty() && certificate.is_some();
-    let has_expired = certificate.is_some_and(|one| one.has_expired);
+    let has_expired = certificate.is_some_and(|certificate| certificate.has_expired);
     if !is_ours
         || view.swarm.is_some()
         || matches!(engine.local, EngineState::Inactive | EngineState::Locked)

@@ -167,9 +167,15 @@ pub(super) fn steps(view: &SwarmInput<'_>, swarm: &SwarmView, nodes: &Nodes) -> 
         },
         declined: Vec::new(),
     };
-    let changes = seen.services.iter().filter_map(|one| planner.change(one));
+    let changes = seen
+        .services
+        .iter()
+        .filter_map(|service| planner.change(service));
     let changes: Vec<TemporaryReplicas> = changes.collect();
-    let services = changes.iter().map(|one| one.service.clone()).collect();
+    let services = changes
+        .iter()
+        .map(|change| change.service.clone())
+        .collect();
     let mut steps = Vec::new();
     if services != changing.services {
         steps.push(SwarmStep::RecordChanging(Changing { services }));

@@ -123,7 +123,7 @@ impl SwarmServices {
     /// Also lists the services of which only the name is recorded. Their name serves as their ID.
     #[must_use]
     pub fn all(mut self) -> Vec<SwarmService> {
-        let is_recorded = |name: &String| self.services.iter().any(|one| one.name == *name);
+        let is_recorded = |name: &String| self.services.iter().any(|service| service.name == *name);
         self.names.retain(|name| !is_recorded(name));
         let plain = self.names.into_iter().map(|name| SwarmService {
             id: name.clone(),

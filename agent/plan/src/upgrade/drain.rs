@@ -51,7 +51,7 @@ pub fn next(
     // Their last instances would stop.
     let lacking = moving
         .iter()
-        .filter(|one| !one.has_data && one.running <= one.here);
+        .filter(|service| !service.has_data && service.running <= service.here);
     let mut waits = false;
     for service in lacking {
         match more.get(&service.name) {

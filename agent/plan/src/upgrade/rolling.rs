@@ -180,11 +180,12 @@ impl RollingUpgrade {
         for machine in self
             .machines
             .iter_mut()
-            .filter(|one| one.step == UpgradeStep::Waits)
+            .filter(|machine| machine.step == UpgradeStep::Waits)
         {
-            let is_there = status.members.iter().any(|one| one.id == machine.id);
+            let is_there = status.members.iter().any(|member| member.id == machine.id);
             let mut others = status.members.iter();
-            let same = |one: &&MemberSummary| one.name == machine.name && !new.contains(&one.id);
+            let same =
+                |member: &&MemberSummary| member.name == machine.name && !new.contains(&member.id);
             if let Some(member) = others.find(same).filter(|_| !is_there) {
                 machine.id = member.id;
                 machine.version.clone_from(&member.version);
@@ -197,9 +198,9 @@ impl RollingUpgrade {
         for machine in self
             .machines
             .iter_mut()
-            .filter(|one| one.step == UpgradeStep::Waits)
+            .filter(|machine| machine.step == UpgradeStep::Waits)
         {
-            if !status.members.iter().any(|one| one.id == machine.id) {
+            if !status.members.iter().any(|member| member.id == machine.id) {
                 let why = "it is no longer in the cluster".to_owned();
                 machine.step = UpgradeStep::LeftOut { why };
             }
@@ -234,8 +235,8 @@ impl RollingUpgrade {
     /// The names of the machines at this step, in their order.
     #[must_use]
     pub fn names_at(&self, step: &UpgradeStep) -> Vec<&str> {
-        let machines = self.machines.iter().filter(|one| one.step == *step);
-        machines.map(|one| one.name.as_str()).collect()
+        let machines = self.machines.iter().filter(|machine| machine.step == *step);
+        machines.map(|machine| machine.name.as_str()).collect()
     }
 
     /// The machines that are being upgraded now, in upgrade order.
@@ -259,24 +260,27 @@ impl RollingUpgrade {
         let waiting = self
             .machines
             .iter()
-            .filter(|one| one.step == UpgradeStep::Waits);
-        let answering = waiting.filter(|one| member(one).is_some_and(cluster_status::is_alive));
+            .filter(|machine| machine.step == UpgradeStep::Waits);
+        let answering =
+            waiting.filter(|machine| member(machine).is_some_and(cluster_status::is_alive));
         let mut answering: Vec<&Machine> = answering.collect();
-        let is_local = |one: &Machine| Some(one.id) == self.local_node;
-        answering.sort_by_key(|one| {
+        let is_local = |machine: &Machine| Some(machine.id) == self.local_node;
+        answering.sort_by_key(|machine| {
             (
-                is_local(one),
-                member(one).is_some_and(|member| member.leader),
+                is_local(machine),
+                member(machine).is_some_and(|member| member.leader),
             )
         });
-        let together = |one: &Machine| {
-            one.role != "server" && !is_local(one) && !self.names_at(&UpgradeStep::Done).is_empty()
+        let together = |machine: &Machine| {
+            machine.role != "server"
+                && !is_local(machine)
+                && !self.names_at(&UpgradeStep::Done).is_empty()
         };
         let most = match answering.first() {
             Some(first) if together(first) => most.max(1),
             _ => 1,
         };
-        answering.retain(|one| most == 1 || together(one));
+        answering.retain(|machine| most == 1 || together(machine));
         answering.truncate(most);
         answering
     }
@@ -285,8 +289,9 @@ impl RollingUpgrade {
     /// are upgraded in parallel, so they wait for it.
     #[must_use]
     pub fn is_waited_for(&self) -> Option<&Machine> {
-        let is_away =
-            |one: &&Machine| !matches!(one.step, UpgradeStep::Joins | UpgradeStep::IsWatched);
+        let is_away = |machine: &&Machine| {
+            !matches!(machine.step, UpgradeStep::Joins | UpgradeStep::IsWatched)
+        };
         self.in_hand().find(is_away)
     }
 
@@ -294,15 +299,18 @@ impl RollingUpgrade {
     #[must_use]
     pub fn has_other_name(&self, member: &MemberSummary) -> bool {
         let mut machines = self.machines.iter();
-        machines.any(|one| one.successor == Some(member.id) && one.name != member.name)
+        machines.any(|machine| machine.successor == Some(member.id) && machine.name != member.name)
     }
 
     /// The engines' versions, as far as they are known.
     #[must_use]
     pub fn engines(&self) -> BTreeMap<NodeId, EngineVersion> {
-        let old = self.machines.iter().map(|one| (one.id, &one.engine));
+        let old = self
+            .machines
+            .iter()
+            .map(|machine| (machine.id, &machine.engine));
         let new = self.machines.iter();
-        let new = new.filter_map(|one| Some((one.successor?, &one.new_engine)));
+        let new = new.filter_map(|machine| Some((machine.successor?, &machine.new_engine)));
         let known = old.chain(new).filter(|(_, engine)| !engine.is_empty());
         known
             .map(|(id, engine)| (id, EngineVersion::of(engine)))
@@ -312,9 +320,12 @@ impl RollingUpgrade {
     /// Whether a machine got an older engine than it had.
     #[must_use]
     pub fn has_older_engines(&self) -> bool {
-        let both = |one: &&Machine| !one.engine.is_empty() && !one.new_engine.is_empty();
+        let both =
+            |candidate: &&Machine| !candidate.engine.is_empty() && !candidate.new_engine.is_empty();
         let mut known = self.machines.iter().filter(both);
-        known.any(|one| EngineVersion::of(&one.new_engine) < EngineVersion::of(&one.engine))
+        known.any(|machine| {
+            EngineVersion::of(&machine.new_engine) < EngineVersion::of(&machine.engine)
+        })
     }
 
     /// The failures that are new since the upgrade began.
@@ -340,13 +351,21 @@ impl RollingUpgrade {
         }
         let taken = |member: &MemberSummary| {
             let mut all = self.machines.iter();
-            all.any(|one| {
-                one.id == member.id || (one.id != machine.id && one.successor == Some(member.id))
+            all.any(|other| {
+                other.id == member.id
+                    || (other.id != machine.id && other.successor == Some(member.id))
             })
         };
-        let new: Vec<_> = status.members.iter().filter(|one| !taken(one)).collect();
-        let named =
-            |member: &MemberSummary| self.machines.iter().any(|one| one.name == member.name);
+        let new: Vec<_> = status
+            .members
+            .iter()
+            .filter(|member| !taken(member))
+            .collect();
+        let named = |member: &MemberSummary| {
+            self.machines
+                .iter()
+                .any(|machine| machine.name == member.name)
+        };
         let mut same = new.iter().filter(|member| member.name == machine.name);
         let other = || {
             let mut others = new.iter();

@@ -130,7 +130,9 @@ impl From<Settings> for Compact {
         let all: BTreeSet<&String> = all.collect();
         let fields: Vec<String> = all.into_iter().cloned().collect();
         let numbers = |own: &BTreeSet<String>| {
-            let numbers = own.iter().filter_map(|one| fields.binary_search(one).ok());
+            let numbers = own
+                .iter()
+                .filter_map(|field| fields.binary_search(field).ok());
             numbers.collect()
         };
         let services = settings.services.iter();

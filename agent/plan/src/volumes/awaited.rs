@@ -65,8 +65,10 @@ fn decide(view: &VolumesInput<'_>, names: &BTreeSet<String>) -> Option<Next> {
         let all = view.volumes.volumes.iter();
         all.filter(|(name, _)| names.contains(*name))
     };
-    let awaited =
-        || volumes().filter_map(|(name, one)| Some((name, one, view.pins.awaited(name, one)?)));
+    let awaited = || {
+        volumes()
+            .filter_map(|(name, volume)| Some((name, volume, view.pins.awaited(name, volume)?)))
+    };
     let (name, volume, backup) = awaited().next()?;
     let blocked = |why: &str| Next::Blocked(format!("{AWAITS_RESTORE}, because {why}"));
     let failure = volume.failures.get(&VolumeJobKind::Restore);
@@ -83,10 +85,10 @@ fn decide(view: &VolumesInput<'_>, names: &BTreeSet<String>) -> Option<Next> {
     let Some(server) = server.filter(|_| view.nodes.iter().any(is_ready)) else {
         return Some(Next::Nothing);
     };
-    let bytes = awaited().fold(0_u64, |sum, (.., one)| sum.saturating_add(one.bytes));
+    let bytes = awaited().fold(0_u64, |sum, (.., backup)| sum.saturating_add(backup.bytes));
     // Volumes of the group that are already restored decide the node.
     let mut nodes = view.nodes.iter();
-    let beside = nodes.find(|node| volumes().any(|(_, one)| one.is_on(node.id)));
+    let beside = nodes.find(|node| volumes().any(|(_, volume)| volume.is_on(node.id)));
     let candidates = view.nodes.iter().filter(|node| {
         let is_allowed = beside.is_none_or(|beside| beside.id == node.id);
         is_allowed && is_ready(node)

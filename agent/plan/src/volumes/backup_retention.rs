@@ -142,7 +142,7 @@ pub fn kept_or_held(
     held: &[Shrinkage],
 ) -> Vec<Backup> {
     let usual = kept(backups, retention, short);
-    let is_held = |backup: &Backup| held.iter().any(|one| one.backup == backup.time);
+    let is_held = |backup: &Backup| held.iter().any(|shrinkage| shrinkage.backup == backup.time);
     let stays = |backup: &&Backup| usual.contains(backup) || is_held(backup);
     backups.iter().filter(stays).cloned().collect()
 }
@@ -164,8 +164,8 @@ pub fn kept(backups: &[Backup], retention: Retention, short: bool) -> Vec<Backup
     let recent = recent.chain(of_deploys.take(last));
     let mut staying: BTreeSet<_> = recent.map(|copy| &copy.snapshot).collect();
     for (length, count) in retention.counts().into_iter().enumerate() {
-        let periods =
-            backups.chunk_by(|one, next| periods(one.time)[length] == periods(next.time)[length]);
+        let periods = backups
+            .chunk_by(|backup, next| periods(backup.time)[length] == periods(next.time)[length]);
         let lasts = periods
             .rev()
             .take(count.min(most))
@@ -237,8 +237,8 @@ mod tests {
                 false,
             );
         }
-        let date = |one: &Backup| {
-            jiff::Timestamp::from_millisecond(one.time.cast_signed())
+        let date = |backup: &Backup| {
+            jiff::Timestamp::from_millisecond(backup.time.cast_signed())
                 .unwrap()
                 .strftime("%m-%d")
                 .to_string()

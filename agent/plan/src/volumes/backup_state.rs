@@ -181,7 +181,10 @@ impl BackupState {
         backups.push(backup.clone());
         let staying = kept_or_held(&backups, retention, short, &self.health.held);
         let usual = kept(&backups, retention, false);
-        let deleted = usual.iter().filter(|one| !staying.contains(one)).count();
+        let deleted = usual
+            .iter()
+            .filter(|backup| !staying.contains(backup))
+            .count();
         if deleted > 0 {
             let time = backup.time;
             self.health.thinned = Some(Thinning { time, deleted });

@@ -21,7 +21,7 @@ pub fn missing_pins(service: &ServiceVolumes) -> Vec<String> {
 /// The warnings of a deploy plan about the stack's named volumes and bind mounts.
 #[must_use]
 pub fn warnings(services: &[ServiceVolumes]) -> Vec<String> {
-    let pinned: BTreeSet<&String> = services.iter().flat_map(|one| &one.pins).collect();
+    let pinned: BTreeSet<&String> = services.iter().flat_map(|service| &service.pins).collect();
     let misused = pinned
         .into_iter()
         .flat_map(|volume| misuse(volume, services));
@@ -31,7 +31,8 @@ pub fn warnings(services: &[ServiceVolumes]) -> Vec<String> {
         found.extend(missing_pins(service).iter().map(|pin| {
             format!("{name} has a volume that is not pinned, so its data neither moves with the service nor is backed up: `swarmer deploy --pin` adds the constraint `{pin}`")
         }));
-        let is_mounted = |pin: &&String| services.iter().any(|one| one.mounts.contains(*pin));
+        let is_mounted =
+            |pin: &&String| services.iter().any(|service| service.mounts.contains(*pin));
         found.extend(service.pins.iter().filter(|pin| !is_mounted(pin)).map(|pin| {
             format!("{name} is pinned to the volume {pin}, but no service of this stack mounts that volume: volume names begin with the stack's name, as in STACK_VOLUME")
         }));
@@ -39,7 +40,10 @@ pub fn warnings(services: &[ServiceVolumes]) -> Vec<String> {
         found.extend(binds.map(|directory| {
             format!("{name} can move to another node with its pinned volumes, but the bind-mounted host directory {directory} would stay behind")
         }));
-        let host = service.constraints.iter().find(|one| names_a_host(one));
+        let host = service
+            .constraints
+            .iter()
+            .find(|constraint| names_a_host(constraint));
         let host = host.filter(|_| !service.pins.is_empty());
         found.extend(host.map(|host| {
             format!("{name} and its volumes cannot move to another node while it has the constraint `{host}`")
@@ -69,7 +73,9 @@ pub fn with_pins(text: &str, service: &str, pins: &[String]) -> Option<String> {
     }
     let present = list.as_sequence().into_iter().flatten();
     let present = present.filter_map(Value::as_str);
-    let staying = present.filter(|one| !names_a_host(one)).map(str::to_owned);
+    let staying = present
+        .filter(|constraint| !names_a_host(constraint))
+        .map(str::to_owned);
     let all: Vec<String> = staying.chain(pins.iter().cloned()).collect();
     *list = all.clone().into();
     let changed = edited(text, service, &all, pins)?;

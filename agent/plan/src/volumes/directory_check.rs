@@ -94,7 +94,7 @@ pub(super) fn mistaken_mounts<'s>(
     let mut siblings = services.iter().filter(is_sibling);
     // A run has the mounts and constraints of its original service, but belongs to no stack.
     let is_exempt = is_run(&service.name) || !service.pins.contains(pin);
-    if is_exempt || siblings.any(|one| one.mounts.contains(pin)) {
+    if is_exempt || siblings.any(|sibling| sibling.mounts.contains(pin)) {
         return Vec::new();
     }
     let unpinned = service.writes.difference(&service.pins);
@@ -108,7 +108,8 @@ impl DirectoryCheck<'_> {
     #[must_use]
     pub fn needs_services(&self, directory: &Directory) -> bool {
         let mut all = self.volumes.volumes.values();
-        let may_be_mistaken = directory.service.is_some() && all.any(|one| one.is_on(self.node));
+        let may_be_mistaken =
+            directory.service.is_some() && all.any(|volume| volume.is_on(self.node));
         !self.volumes.volumes.contains_key(&directory.volume)
             && !directory.has_options
             && (may_be_mistaken || directory.is_quarantined)
@@ -142,7 +143,7 @@ impl DirectoryCheck<'_> {
         let is_chosen =
             owner.node == self.node && volume.request == Some(VolumeRequest::Move(self.node));
         let mut contested = state.conflicts.values().flatten();
-        if is_chosen || service.is_some_and(|one| state.conflicts.contains_key(one)) {
+        if is_chosen || service.is_some_and(|service| state.conflicts.contains_key(service)) {
             Verdict::Allowed
         } else if contested.any(|id| id == self.swarm_id) {
             Verdict::Contested
@@ -163,7 +164,7 @@ impl DirectoryCheck<'_> {
         };
         let users = services
             .iter()
-            .filter(|one| one.mounts.contains(&directory.volume));
+            .filter(|service| service.mounts.contains(&directory.volume));
         let (mistaken, others): (Vec<&ServiceVolumes>, Vec<&ServiceVolumes>) =
             users.partition(is_mistaken);
         let Some(name) = &directory.service else {
@@ -173,7 +174,8 @@ impl DirectoryCheck<'_> {
                 (false, true) => Verdict::Wrong,
             };
         };
-        let is_stopped = |one: &&ServiceVolumes| one.name == *name && self.is_new(directory, one);
+        let is_stopped =
+            |service: &&ServiceVolumes| service.name == *name && self.is_new(directory, service);
         match (mistaken.iter().any(is_stopped), others.is_empty()) {
             (false, _) => Verdict::Allowed,
             (true, false) => Verdict::Contested,

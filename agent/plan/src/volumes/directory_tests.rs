@@ -97,7 +97,7 @@ impl World {
     fn review(&mut self) -> String {
         self.pins.reviewed = review(&self.view()).states;
         let findings = self.pins.findings(&self.volumes).into_iter();
-        let texts = findings.flat_map(|one| [&*one.problem, &*one.evidence]);
+        let texts = findings.flat_map(|finding| [&*finding.problem, &*finding.evidence]);
         texts.collect()
     }
 

@@ -40,9 +40,14 @@ pub fn review(view: &VolumesInput<'_>) -> Review {
         let known = view.pins.state(name, volume).cloned();
         let mut state = known.unwrap_or_else(|| pin.first_state());
         pin.track_strays(&mut state);
-        let constrained = view.services.iter().filter(|one| one.pins.contains(name));
-        let constrained: BTreeSet<&String> = constrained.map(|one| &one.name).collect();
-        state.tolerated.retain(|one| constrained.contains(one));
+        let constrained = view
+            .services
+            .iter()
+            .filter(|service| service.pins.contains(name));
+        let constrained: BTreeSet<&String> = constrained.map(|service| &service.name).collect();
+        state
+            .tolerated
+            .retain(|service| constrained.contains(service));
         state.findings = pin.findings(&state, &home.name);
         state
             .findings
@@ -58,11 +63,11 @@ pub fn review(view: &VolumesInput<'_>) -> Review {
                 ))
                 .next(format!("Run `swarmer volume replicate {name}`."))
             }));
-        let is_due = |one: &&ServiceVolumes| {
+        let is_due = |service: &&ServiceVolumes| {
             !view.pins.unpinning.contains(name)
-                && !state.conflicts.contains_key(&one.name)
-                && !view.volumes.are_apart(&one.mounts)
-                && pin.may_constrain(one)
+                && !state.conflicts.contains_key(&service.name)
+                && !view.volumes.are_apart(&service.mounts)
+                && pin.may_constrain(service)
         };
         for service in pin.unconstrained().filter(is_due) {
             let volumes = review.constraints.entry(service.name.clone()).or_default();
@@ -84,7 +89,9 @@ struct Pin<'a> {
 impl Pin<'_> {
     fn unconstrained(&self) -> impl Iterator<Item = &ServiceVolumes> {
         let all = self.view.services.iter();
-        all.filter(|one| one.mounts.contains(self.name) && !one.pins.contains(self.name))
+        all.filter(|service| {
+            service.mounts.contains(self.name) && !service.pins.contains(self.name)
+        })
     }
 
     fn node(&self, id: &str) -> Option<&Node> {
@@ -239,7 +246,7 @@ impl Pin<'_> {
                     "To keep the directory that {service} uses, run `swarmer volume unpin {name}`, then `swarmer volume pin {name}`. To use the pinned data instead, run `docker service update --constraint-add '{pin}' {service}`."
                 )));
         }
-        for (id, stray) in state.strays.iter().filter(|(_, one)| one.is_reported) {
+        for (id, stray) in state.strays.iter().filter(|(_, stray)| stray.is_reported) {
             let (node, service) = (node_name(id), &stray.service);
             let problem =
                 format!("is on {owner}, but a task of {service} used another directory on {node}");
@@ -273,7 +280,10 @@ impl Pin<'_> {
                 )),
             );
         }
-        found.into_iter().map(|one| one.set_apart(true)).collect()
+        found
+            .into_iter()
+            .map(|finding| finding.set_apart(true))
+            .collect()
     }
 }
 

@@ -36,19 +36,23 @@ impl IdleRound {
         swarm_nodes: &[Value],
         view: &VolumesInput<'_>,
     ) -> Option<Self> {
-        let is_idle = |one: &Volume| {
-            one.owner.is_some()
-                && one.job.is_none()
-                && one.request.is_none()
-                && one.failures.is_empty()
-                && one
+        let is_idle = |volume: &Volume| {
+            volume.owner.is_some()
+                && volume.job.is_none()
+                && volume.request.is_none()
+                && volume.failures.is_empty()
+                && volume
                     .pair
                     .as_ref()
                     .is_none_or(|pair| pair.state == PairState::InSync)
         };
         let is_idle = view.volumes.volumes.values().all(is_idle)
             && view.pins.unpinning.is_empty()
-            && view.pins.reviewed.values().all(|one| one.strays.is_empty())
+            && view
+                .pins
+                .reviewed
+                .values()
+                .all(|state| state.strays.is_empty())
             && view.nodes.iter().all(|node| node.holdings.is_some());
         is_idle.then(|| Self {
             indexes,

@@ -85,7 +85,7 @@ mod tests {
                 free: 10 - u64::try_from(number).unwrap(),
                 volumes: all
                     .iter()
-                    .map(|one| ((*one).to_owned(), filled.clone()))
+                    .map(|name| ((*name).to_owned(), filled.clone()))
                     .collect(),
                 ..Holdings::default()
             }),
@@ -111,7 +111,10 @@ mod tests {
         for (on_second, constraints, expected) in cases {
             let service = ServiceVolumes {
                 pins: ["data".to_owned(), "logs".to_owned()].into(),
-                constraints: constraints.iter().map(|one| (*one).to_owned()).collect(),
+                constraints: constraints
+                    .iter()
+                    .map(|constraint| (*constraint).to_owned())
+                    .collect(),
                 ..ServiceVolumes::default()
             };
             let view = VolumesInput {

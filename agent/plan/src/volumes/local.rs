@@ -77,7 +77,7 @@ pub(crate) fn places(status: &ClusterStatus) -> Vec<Place<'_>> {
     let members = status.members.iter();
     let reported = members.flat_map(|node| {
         let volumes = node.reported(facts::VOLUMES);
-        let volumes = volumes.split(',').filter_map(|one| one.parse().ok());
+        let volumes = volumes.split(',').filter_map(|entry| entry.parse().ok());
         let volumes: Vec<Volume> = volumes.collect();
         volumes.into_iter().map(move |volume| (node, volume))
     });
@@ -111,10 +111,12 @@ pub(crate) fn left_behind_by_drain(status: &ClusterStatus, node: NodeId) -> Vec<
     let is_left_behind = |used: &InUse<'_>| {
         let follows_pin = pinned
             .iter()
-            .any(|one| one.services.contains(&used.service));
+            .any(|volume| volume.services.contains(&used.service));
         used.here.node.id == node
             && (used.nodes > 1 || follows_pin)
-            && pinned.iter().all(|one| one.name != used.here.volume.name)
+            && pinned
+                .iter()
+                .all(|volume| volume.name != used.here.volume.name)
     };
     let volumes = in_use(status, &places).into_iter().filter(is_left_behind);
     volumes.map(|used| used.here.volume.name.clone()).collect()
@@ -129,8 +131,8 @@ fn single_services(status: &ClusterStatus) -> Vec<(String, usize)> {
         .map(|manager| manager.reported(facts::SWARM_SINGLE))
         .collect();
     let services = reported.iter().flat_map(|services| services.split(','));
-    let services = services.filter_map(|one| {
-        let (name, nodes) = one.split_once('=')?;
+    let services = services.filter_map(|entry| {
+        let (name, nodes) = entry.split_once('=')?;
         Some((name.to_owned(), nodes.parse().ok()?))
     });
     services.collect()
@@ -148,7 +150,7 @@ pub(crate) fn only_on(status: &ClusterStatus, node: &str) -> Vec<String> {
     let moves = |name: &str| {
         pinned
             .iter()
-            .any(|one| one.name == name && one.owner == node)
+            .any(|volume| volume.name == name && volume.owner == node)
     };
     let places = places(status);
     let in_use = in_use(status, &places);

@@ -49,7 +49,11 @@ pub fn required_host_paths(spec: &Value) -> Vec<String> {
     let binds = items(&container_spec(spec)["Mounts"]).filter(|mount| {
         mount["Type"] == "bind" && mount["BindOptions"]["CreateMountpoint"] != true
     });
-    let is_private = |path: &str| PRIVATE.iter().any(|one| Path::new(path).starts_with(one));
+    let is_private = |path: &str| {
+        PRIVATE
+            .iter()
+            .any(|prefix| Path::new(path).starts_with(prefix))
+    };
     binds
         .map(|mount| string(&mount["Source"]))
         .filter(|path| !path.contains("{{") && !is_private(path))

@@ -106,7 +106,10 @@ impl World {
 
     fn problems(&self) -> String {
         let findings = self.pins.findings(&self.volumes);
-        findings.iter().map(|one| one.problem.as_str()).collect()
+        findings
+            .iter()
+            .map(|finding| finding.problem.as_str())
+            .collect()
     }
 
     /// Plans `file` over the `present` specification. Returns the plan, and whether the service is pinned.
@@ -266,7 +269,7 @@ fn a_service_is_not_stopped_for_an_update_while_its_node_cannot_start_the_next_t
         let (plan, _) = world.deploy(Some(spec(&[PIN])), file.clone(), false);
         plan.problems
             .iter()
-            .any(|one| one.fails && one.what.contains("agent is unreachable"))
+            .any(|problem| problem.fails && problem.what.contains("agent is unreachable"))
     };
     assert!(!is_refused(&world, &changed));
     world.nodes[0].swarm["Spec"]["Availability"] = json!("pause");

@@ -36,15 +36,22 @@ impl PlannedService {
     pub fn all_of(stack: &Stack, volumes: &Volumes) -> Vec<Self> {
         let services = stack.services.iter();
         let services = services.map(|(name, spec)| ServiceVolumes::of(name, spec));
-        let pinned = services.filter(|one| !one.pins.is_empty()).map(|one| Self {
-            name: one.name,
-            pins: one.pins,
-            constraints: one.constraints,
-            needs: one.needs,
-        });
+        let pinned = services
+            .filter(|service| !service.pins.is_empty())
+            .map(|service| Self {
+                name: service.name,
+                pins: service.pins,
+                constraints: service.constraints,
+                needs: service.needs,
+            });
         let pinned: Vec<Self> = pinned.collect();
-        let has_owner = |name| (volumes.volumes.get(name)).is_some_and(|one| one.owner.is_some());
-        match pinned.iter().flat_map(|one| &one.pins).all(has_owner) {
+        let has_owner =
+            |name| (volumes.volumes.get(name)).is_some_and(|volume| volume.owner.is_some());
+        match pinned
+            .iter()
+            .flat_map(|service| &service.pins)
+            .all(has_owner)
+        {
             true => Vec::new(),
             false => pinned,
         }
@@ -53,7 +60,8 @@ impl PlannedService {
     /// Returns `None` if the service is among the `present` ones, with the same volumes.
     #[must_use]
     pub fn unless_in(self, stack: &str, present: &[ServiceVolumes]) -> Option<ServiceVolumes> {
-        let is_same = |one: &ServiceVolumes| one.name == self.name && one.pins == self.pins;
+        let is_same =
+            |candidate: &ServiceVolumes| candidate.name == self.name && candidate.pins == self.pins;
         (!present.iter().any(is_same)).then(|| ServiceVolumes {
             name: self.name,
             stack: Some(stack.to_owned()),
@@ -86,7 +94,7 @@ struct Group<'a> {
 
 impl Group<'_> {
     fn spreads(&self) -> bool {
-        self.services.iter().any(|one| one.needs.spreads)
+        self.services.iter().any(|service| service.needs.spreads)
     }
 }
 
@@ -109,8 +117,11 @@ fn location(view: &VolumesInput<'_>, name: &str) -> Option<NodeId> {
 
 /// Whether Swarm refuses to run the two services on one node.
 fn clash(one: &ServiceVolumes, other: &ServiceVolumes) -> bool {
-    let avoids = |one: &ServiceVolumes, other: &ServiceVolumes| {
-        let negated = one.constraints.iter().map(|text| text.replace("!=", "=="));
+    let avoids = |service: &ServiceVolumes, other: &ServiceVolumes| {
+        let negated = service
+            .constraints
+            .iter()
+            .map(|text| text.replace("!=", "=="));
         negated
             .into_iter()
             .any(|text| pinned_by(&text).is_some_and(|name| other.pins.contains(name)))
@@ -130,7 +141,7 @@ impl<'a> Placement<'a> {
     pub(super) fn new(view: &'a VolumesInput<'a>, names: &BTreeSet<String>) -> Self {
         let services = || view.services.iter().chain(view.planned);
         let group = |names: BTreeSet<String>| Group {
-            services: (services().filter(|one| !one.pins.is_disjoint(&names))).collect(),
+            services: (services().filter(|service| !service.pins.is_disjoint(&names))).collect(),
             node: names.iter().find_map(|name| location(view, name)),
             names,
         };
@@ -140,13 +151,18 @@ impl<'a> Placement<'a> {
         let stacks = stacks.filter_map(|(_, volume)| volume.stack.as_ref());
         let mut stacks: BTreeSet<&String> = stacks.collect();
         if stacks.is_empty() {
-            stacks.extend(own.services.iter().filter_map(|one| one.stack.as_ref()));
+            stacks.extend(
+                own.services
+                    .iter()
+                    .filter_map(|service| service.stack.as_ref()),
+            );
         }
-        let is_member = |stack: Option<&String>| stack.is_some_and(|one| stacks.contains(one));
-        let members = services().filter(|one| is_member(one.stack.as_ref()));
+        let is_member = |stack: Option<&String>| stack.is_some_and(|stack| stacks.contains(stack));
+        let members = services().filter(|service| is_member(service.stack.as_ref()));
         let members: Vec<ServiceVolumes> = members.cloned().collect();
         let others = recorded().filter(|(_, volume)| is_member(volume.stack.as_ref()));
-        let others = (others.map(|(name, _)| name)).chain(members.iter().flat_map(|one| &one.pins));
+        let others =
+            (others.map(|(name, _)| name)).chain(members.iter().flat_map(|service| &service.pins));
         let others: BTreeSet<&String> = others.filter(|name| !names.contains(*name)).collect();
         let siblings = groups(others.into_iter(), &members).into_iter().map(group);
         Self {
@@ -186,8 +202,12 @@ impl<'a> Placement<'a> {
 
     /// Whether the node can run the services of these groups in addition to its own, and can store their data.
     fn has_room(&self, node: &Node, groups: &[&Group<'_>]) -> bool {
-        let names: BTreeSet<&String> = groups.iter().flat_map(|one| &one.names).collect();
-        let arriving = || groups.iter().flat_map(|one| one.services.iter().copied());
+        let names: BTreeSet<&String> = groups.iter().flat_map(|group| &group.names).collect();
+        let arriving = || {
+            groups
+                .iter()
+                .flat_map(|group| group.services.iter().copied())
+        };
         let residents = self.view.services.iter().filter(|service| {
             let is_here = match service.pins.first() {
                 Some(name) => location(self.view, name) == Some(node.id),
@@ -199,14 +219,14 @@ impl<'a> Placement<'a> {
         let all: Vec<&ServiceVolumes> = residents.chain(arriving()).collect();
         let can_start = |service: &ServiceVolumes| {
             let has_image = |node: &Node| node.images.contains(&service.image);
-            (service.constraints.iter()).all(|one| meets(&node.swarm, one))
+            (service.constraints.iter()).all(|constraint| meets(&node.swarm, constraint))
                 && (has_image(node) || !self.view.nodes.iter().any(has_image))
                 && !all.iter().any(|other| clash(service, other))
         };
         let has_enough = |resource: &str, amount: fn(&Needs) -> u64| {
-            let sum = all.iter().map(|one| reserved(one, amount));
+            let sum = all.iter().map(|service| reserved(service, amount));
             let total = node.swarm["Description"]["Resources"][resource].as_u64();
-            arriving().all(|one| amount(&one.needs) == 0)
+            arriving().all(|service| amount(&service.needs) == 0)
                 || total.is_none_or(|total| sum.fold(0, u64::saturating_add) <= total)
         };
         arriving().all(can_start)
@@ -223,7 +243,7 @@ impl<'a> Placement<'a> {
         let bytes = incoming.filter_map(|(_, volume)| volume.bytes);
         let bytes = bytes.fold(0, u64::saturating_add);
         let usable = self.view.nodes.iter();
-        let usable = usable.filter(|one| one.stays() && one.takes_tasks());
+        let usable = usable.filter(|node| node.stays() && node.takes_tasks());
         let most = usable.map(Node::free).max().unwrap_or(0);
         let left = node.free().checked_sub(bytes);
         left.is_some_and(|left| left >= ROOMY.min(most.saturating_sub(bytes) / 2))

@@ -93,8 +93,10 @@ pub fn pre_backup_services(
     volume: &Volume,
     services: &[ServiceVolumes],
 ) -> BTreeSet<String> {
-    let writers = services.iter().filter(|one| one.writes.contains(name));
-    let mut found: BTreeSet<String> = writers.map(|one| one.name.clone()).collect();
+    let writers = services
+        .iter()
+        .filter(|service| service.writes.contains(name));
+    let mut found: BTreeSet<String> = writers.map(|service| service.name.clone()).collect();
     if found.iter().all(|service| is_run(service)) {
         found.clone_from(&volume.services);
     }
@@ -278,7 +280,7 @@ impl Volumes {
     pub fn is_at_rest(&self, name: &str, before: &Self) -> bool {
         let [now, before] = [self, before].map(|all| all.volumes.get(name));
         let [request, earlier] = [now, before].map(|volume| volume?.request.as_ref());
-        request == earlier && now.iter().chain(&before).all(|one| one.job.is_none())
+        request == earlier && now.iter().chain(&before).all(|volume| volume.job.is_none())
     }
 
     /// Drops the jobs with these IDs. The next job repeats a request that is left. Without one, a move or a
@@ -305,14 +307,18 @@ impl Volumes {
 
     /// Removes the failures that [`Self::drop_jobs`] has recorded, for the volumes whose services run.
     pub fn clear_interruptions(&mut self, services: &[ServiceVolumes]) {
-        let is_settled = |one: &ServiceVolumes| {
-            let has_started = !one.tasks.started.is_empty() || one.tasks.have_completed;
-            has_started || one.is_job || one.replicas == Some(0)
+        let is_settled = |service: &ServiceVolumes| {
+            let has_started = !service.tasks.started.is_empty() || service.tasks.have_completed;
+            has_started || service.is_job || service.replicas == Some(0)
         };
         for (name, volume) in &mut self.volumes {
-            let mut users = services.iter().filter(|one| one.pins.contains(name));
+            let mut users = services
+                .iter()
+                .filter(|service| service.pins.contains(name));
             if !volume.stopped && users.all(is_settled) {
-                volume.failures.retain(|_, one| one.why != INTERRUPTED);
+                volume
+                    .failures
+                    .retain(|_, failure| failure.why != INTERRUPTED);
             }
         }
     }

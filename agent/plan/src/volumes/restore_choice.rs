@@ -81,10 +81,14 @@ impl RestoreChoice {
                 continue;
             };
             let group = backup_group(name, &summaries);
-            let common = newest_common(group.iter().filter_map(|one| complete.get(one)));
+            let common = newest_common(group.iter().filter_map(|name| complete.get(name)));
             let time = common.unwrap_or(*newest);
             choice.times.insert(name.clone(), time);
-            if let Some(stack) = all.volumes.get(name).and_then(|one| one.stack.as_ref()) {
+            if let Some(stack) = all
+                .volumes
+                .get(name)
+                .and_then(|volume| volume.stack.as_ref())
+            {
                 moments.entry(stack).or_default().insert(time);
             }
         }

@@ -93,8 +93,8 @@ fn v4_restores_are_undone_from_the_newest_to_the_oldest_and_only_once() {
         restores.before_change(&db(on_w1(before)), new.as_ref());
         let state = restores.undo_state("db", &db(on_w1(after))["db"]);
         let times = (
-            state.next.map(|one| one.time),
-            state.undone.map(|one| one.time),
+            state.next.map(|point| point.time),
+            state.undone.map(|point| point.time),
         );
         assert_eq!(times, expected, "{what}");
     }

@@ -64,7 +64,7 @@ impl BackupState {
 
 /// The decision for a group with a volume that was rolled back.
 pub(super) fn next(volumes: &[(&str, &Volume)], request: Option<&VolumeRequest>) -> Option<Next> {
-    let (name, volume) = volumes.iter().find(|(_, one)| one.is_rolled_back)?;
+    let (name, volume) = volumes.iter().find(|(_, volume)| volume.is_rolled_back)?;
     let owner = volume.owner.as_ref()?;
     let why = format!(
         "the volume is older than its newest backup, because the disk of {0} was rolled back. To continue from the backup, run `swarmer volume restore {name}`. To continue with the older data, run `swarmer volume move {name} {0}`",

@@ -95,7 +95,9 @@ struct Group<'a> {
 pub fn next(view: &VolumesInput<'_>, names: &BTreeSet<String>) -> Next {
     let recorded = |name| view.volumes.volumes.get_key_value::<String>(name);
     let volumes = names.iter().filter_map(recorded);
-    let volumes = volumes.map(|(name, one)| (name.as_str(), one)).collect();
+    let volumes = volumes
+        .map(|(name, volume)| (name.as_str(), volume))
+        .collect();
     let group = Group {
         view,
         names,
@@ -118,8 +120,8 @@ pub fn backup_that_delays_start(view: &VolumesInput<'_>, names: &BTreeSet<String
             .filter_map(|name| view.volumes.volumes.get(name))
     };
     let job @ (kind, id) = volumes().next()?.job?;
-    let is_backup =
-        kind == VolumeJobKind::Backup && volumes().all(|one| one.job == Some(job) && !one.stopped);
+    let is_backup = kind == VolumeJobKind::Backup
+        && volumes().all(|volume| volume.job == Some(job) && !volume.stopped);
     (is_backup && next(view, names) == Next::Start(Job::Label)).then_some(id)
 }
 
@@ -291,15 +293,16 @@ impl Group<'_> {
         // A running service that is about to get the constraint must keep the directory that it writes to.
         let writers = || {
             let all = self.view.services.iter();
-            all.filter(|one| one.writes.contains(name) && !one.pins.contains(name))
+            all.filter(|service| service.writes.contains(name) && !service.pins.contains(name))
         };
-        let written = nodes(&|node| writers().any(|one| one.tasks.nodes.contains(node.swarm_id())));
+        let written =
+            nodes(&|node| writers().any(|service| service.tasks.nodes.contains(node.swarm_id())));
         // If a service has the constraint already, its data may be on another node than that of these writers.
         let is_constrained = self
             .view
             .services
             .iter()
-            .any(|one| one.pins.contains(name) && one.mounts.contains(name));
+            .any(|service| service.pins.contains(name) && service.mounts.contains(name));
         if let ([only], None, false) = (&written[..], request, is_constrained)
             && (only.holding(name).in_use || only.holdings.is_none())
         {
@@ -324,13 +327,21 @@ impl Group<'_> {
             _ if !silent.is_empty() => {
                 ask("the volume may have data on the unreachable nodes", &silent)
             }
-            _ => match self.volumes.iter().find_map(|(_, one)| one.owner.as_ref()) {
+            _ => match self
+                .volumes
+                .iter()
+                .find_map(|(_, volume)| volume.owner.as_ref())
+            {
                 Some(beside) => Ok(beside.node),
                 None => self.view.best_owner(self.names, None, |node| {
-                    let mut users = self.view.services.iter().filter(|one| one.uses(name));
+                    let mut users = self
+                        .view
+                        .services
+                        .iter()
+                        .filter(|service| service.uses(name));
                     node.holding(name).in_use
                         || node.has_label(name)
-                        || users.any(|one| one.tasks.nodes.contains(node.swarm_id()))
+                        || users.any(|service| service.tasks.nodes.contains(node.swarm_id()))
                 }),
             },
         }
@@ -360,7 +371,9 @@ impl Group<'_> {
             return None;
         }
         let mut services = self.view.services_of(self.names);
-        if let Some(run) = services.find(|one| is_run(&one.name) && !one.tasks.nodes.is_empty()) {
+        if let Some(run) =
+            services.find(|service| is_run(&service.name) && !service.tasks.nodes.is_empty())
+        {
             return Some(format!(
                 "a scheduled job or `swarmer run` is using the volume, as the service {}: wait until its command has ended, or add --force to stop that command",
                 run.name
@@ -384,9 +397,9 @@ impl Group<'_> {
         let has_backup = |volume: &Volume| volume.backups.iter().any(|copy| copy.time == time);
         let all = || self.volumes.iter();
         let (name, volume) = all()
-            .find(|(_, one)| has_backup(one))
+            .find(|(_, volume)| has_backup(volume))
             .ok_or("the requested backup no longer exists")?;
-        let is_owner = |node: &Node| all().any(|(_, one)| one.is_on(node.id));
+        let is_owner = |node: &Node| all().any(|(_, volume)| volume.is_on(node.id));
         let to = match to {
             Some(to) => self.view.checked(self.names, to)?,
             None => self.view.best_owner(self.names, None, is_owner)?,
@@ -406,7 +419,8 @@ impl Group<'_> {
             let state = self.view.pins.state(name, volume);
             let node = others.find(|node| {
                 let holding = node.holding(name);
-                let is_stray = state.is_some_and(|one| one.strays.contains_key(node.swarm_id()));
+                let is_stray =
+                    state.is_some_and(|state| state.strays.contains_key(node.swarm_id()));
                 let is_left = holding.quarantine.is_some() || is_stray && holding.has_data;
                 holding.mark.is_some() || is_left && !holding.in_use
             })?;
@@ -422,7 +436,7 @@ impl Group<'_> {
     /// Starts a job that pins or labels. While such a job keeps failing, requests are refused instead of waiting.
     fn pin(&self, job: Job, request: Option<&VolumeRequest>) -> Next {
         let mut all = self.volumes.iter();
-        match request.zip(all.find_map(|(_, one)| one.failures.get(&VolumeJobKind::Pin))) {
+        match request.zip(all.find_map(|(_, volume)| volume.failures.get(&VolumeJobKind::Pin))) {
             _ if self.may_try(VolumeJobKind::Pin) => Next::Start(job),
             Some((request, failure)) => Next::Refuse(request.kind(), failure.why.clone()),
             None => Next::Nothing,

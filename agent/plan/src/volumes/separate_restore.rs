@@ -106,7 +106,10 @@ impl SeparateRestore {
         check_separate_name(name, view.volumes)?;
         let volume = view.volumes.volumes.get(&self.volume);
         let volume = volume.ok_or_else(|| format!("volume {} is no longer pinned", self.volume))?;
-        let backup = volume.backups.iter().find(|one| one.time == self.backup);
+        let backup = volume
+            .backups
+            .iter()
+            .find(|backup| backup.time == self.backup);
         let backup = backup.ok_or("the requested backup no longer exists")?;
         let server = view.backup_server(&self.volume, volume)?;
         let to = match self.to.map(|id| view.node(id)) {

@@ -38,10 +38,10 @@ impl StackPins<'_> {
             let present = self.service(name);
             for volume in self.missing(name, spec, &pinned) {
                 // The present spelling is kept, because another one would count as a change.
-                let constraints =
-                    present.map(|one| &one["Spec"]["TaskTemplate"]["Placement"]["Constraints"]);
+                let constraints = present
+                    .map(|service| &service["Spec"]["TaskTemplate"]["Placement"]["Constraints"]);
                 let mut constraints = constraints.into_iter().flat_map(items).map(string);
-                match constraints.find(|one| pinned_by(one) == Some(&volume)) {
+                match constraints.find(|constraint| pinned_by(constraint) == Some(&volume)) {
                     Some(text) => set_pin(spec, &volume, Some(text)),
                     None if present.is_some() && jobs.contains(name) => {}
                     None => set_pin(spec, &volume, Some(&constraint(&volume))),
@@ -53,7 +53,11 @@ impl StackPins<'_> {
     /// Constrains the jobs that run again anyway, and adds the problems of the stack's pins to the plan.
     pub fn after_plan(&self, stack: &mut Stack, plan: &mut StackPlan) {
         let pinned = self.pinned(stack);
-        for planned in plan.services.iter_mut().filter(|one| one.is_written()) {
+        for planned in plan
+            .services
+            .iter_mut()
+            .filter(|service| service.is_written())
+        {
             let Some(spec) = stack.services.get_mut(&planned.name) else {
                 continue;
             };
@@ -70,19 +74,25 @@ impl StackPins<'_> {
         }
         let services = services(stack);
         plan.problems.extend(self.renamed(&services));
-        let replaced = plan.services.iter().filter(|one| one.replaces_tasks());
+        let replaced = plan
+            .services
+            .iter()
+            .filter(|service| service.replaces_tasks());
         let stranded: Vec<_> = replaced
-            .filter_map(|one| self.on_unreachable_node(&one.name))
+            .filter_map(|service| self.on_unreachable_node(&service.name))
             .collect();
         plan.problems.extend(stranded);
         for (name, volume) in &self.volumes.volumes {
-            let is_mounted = services.iter().any(|one| one.mounts.contains(name));
+            let is_mounted = services.iter().any(|service| service.mounts.contains(name));
             let state = self.pins.state(name, volume).filter(|_| is_mounted);
             let findings = state.into_iter().flat_map(|state| &state.findings);
-            plan.problems.extend(findings.map(|one| {
+            plan.problems.extend(findings.map(|finding| {
                 StackProblem::warning(
                     "volume_finding",
-                    format!("{} {}: see `swarmer status`", one.subject, one.problem),
+                    format!(
+                        "{} {}: see `swarmer status`",
+                        finding.subject, finding.problem
+                    ),
                 )
             }));
         }
@@ -90,7 +100,7 @@ impl StackPins<'_> {
 
     fn service(&self, name: &str) -> Option<&Value> {
         let mut all = self.present.services.iter();
-        all.find(|one| one["Spec"]["Name"] == name)
+        all.find(|service| service["Spec"]["Name"] == name)
     }
 
     /// The volumes that are pinned already, or that this stack pins.
@@ -100,7 +110,7 @@ impl StackPins<'_> {
         let services = services(stack);
         let own = services
             .iter()
-            .flat_map(|one| one.pins.intersection(&one.mounts));
+            .flat_map(|service| service.pins.intersection(&service.mounts));
         recorded.chain(own).cloned().collect()
     }
 
@@ -121,12 +131,12 @@ impl StackPins<'_> {
     /// Whether the constraint might take the service away from data that only it has.
     fn uses_other_data(&self, service: &str, volume: &str) -> bool {
         let recorded = self.volumes.volumes.get(volume);
-        if let Some(state) = recorded.and_then(|one| self.pins.state(volume, one)) {
+        if let Some(state) = recorded.and_then(|recorded| self.pins.state(volume, recorded)) {
             return state.conflicts.contains_key(service);
         }
         let present = self.service(service);
-        let unconstrained = present.filter(|one| {
-            !ServiceVolumes::of(service, &one["Spec"])
+        let unconstrained = present.filter(|present| {
+            !ServiceVolumes::of(service, &present["Spec"])
                 .pins
                 .contains(volume)
         });
@@ -169,9 +179,9 @@ impl StackPins<'_> {
     fn renamed(&self, services: &[ServiceVolumes]) -> Vec<StackProblem> {
         let new = services
             .iter()
-            .filter(|one| self.service(&one.name).is_none());
+            .filter(|service| self.service(&service.name).is_none());
         let problems = new.filter_map(|service| {
-            let is_mounted = |pin: &&String| services.iter().any(|one| one.mounts.contains(*pin));
+            let is_mounted = |pin: &&String| services.iter().any(|service| service.mounts.contains(*pin));
             let pin = service.pins.iter().find(|pin| !is_mounted(pin))?;
             let (name, own) = (&service.name, service.unpinned_write()?);
             Some(StackProblem {

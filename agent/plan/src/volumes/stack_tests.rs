@@ -87,7 +87,11 @@ impl World {
             backups: vec![backup(0)],
             ..Volume::default()
         };
-        if let Some(owner) = self.nodes.iter_mut().find(|one| one.id == id(node)) {
+        if let Some(owner) = self
+            .nodes
+            .iter_mut()
+            .find(|candidate| candidate.id == id(node))
+        {
             volume.owner = Some(Owner {
                 node: owner.id,
                 name: owner.name.clone(),
@@ -138,7 +142,7 @@ impl World {
                 let node = self
                     .nodes
                     .iter()
-                    .find(|one| Some(one.id) == job.destination());
+                    .find(|node| Some(node.id) == job.destination());
                 nodes.push(node.unwrap().name.clone());
             }
         }
@@ -396,8 +400,9 @@ fn an_undo_of_a_stack_takes_back_only_its_latest_restore() {
 #[test]
 fn the_backups_of_deploys_stay_for_a_week_and_displace_no_requested_backup() {
     let mut backups = Vec::new();
-    let has =
-        |backups: &[Backup], minute: u64| backups.iter().any(|one| one.time == minute * MINUTE);
+    let has = |backups: &[Backup], minute: u64| {
+        backups.iter().any(|backup| backup.time == minute * MINUTE)
+    };
     for minute in 0..8 * 24 * 60 {
         backups.push(Backup {
             asked: minute <= 5,

@@ -17,9 +17,12 @@ impl Volumes {
     /// or else to one that writes to it. A volume stays in its stack when its services are removed.
     pub fn assign_stacks(&mut self, services: &[ServiceVolumes]) {
         for (name, volume) in &mut self.volumes {
-            let users = services.iter().filter(|one| one.mounts.contains(name));
-            let stacks =
-                users.filter_map(|one| Some((one.stack.as_ref()?, one.writes.contains(name))));
+            let users = services
+                .iter()
+                .filter(|service| service.mounts.contains(name));
+            let stacks = users.filter_map(|service| {
+                Some((service.stack.as_ref()?, service.writes.contains(name)))
+            });
             let previous = volume.stack.as_ref();
             let prefix = |stack: &str| name_in_file(name, stack).map_or(0, |_| stack.len());
             let namer = previous.filter(|stack| prefix(stack) > 0);
@@ -83,7 +86,7 @@ impl Volumes {
         to: Option<NodeId>,
     ) -> Result<BTreeMap<String, VolumeRequest>, String> {
         let mut volumes = self.select(names);
-        if let Some((name, _)) = volumes.iter().find(|(_, one)| one.owner.is_none()) {
+        if let Some((name, _)) = volumes.iter().find(|(_, volume)| volume.owner.is_none()) {
             return Err(format!(
                 "volume {name} has no node yet: `swarmer volume ls` shows why"
             ));
@@ -142,23 +145,28 @@ pub fn joins_backup(
 ) -> Option<NodeId> {
     let (firsts, others) = (view.volumes.members(first), view.volumes.members(other));
     let (firsts, others) = (firsts.as_slice(), others.as_slice());
-    let is_sibling = |one: &&Volume| firsts.iter().any(|first| first.stack == one.stack);
-    let is_requested = |all: &[&Volume]| all.iter().any(|one| one.request.is_some());
-    let has_failed = |one: &&Volume| one.failures.contains_key(&VolumeJobKind::Backup);
+    let is_sibling = |volume: &&Volume| firsts.iter().any(|first| first.stack == volume.stack);
+    let is_requested = |all: &[&Volume]| all.iter().any(|volume| volume.request.is_some());
+    let has_failed = |volume: &&Volume| volume.failures.contains_key(&VolumeJobKind::Backup);
     if !others
         .iter()
-        .any(|one| one.stack.is_some() && is_sibling(one))
+        .any(|volume| volume.stack.is_some() && is_sibling(volume))
         || is_requested(firsts) != is_requested(others)
         || !is_requested(firsts) && firsts.iter().chain(others).any(has_failed)
     {
         return None;
     }
-    let due = firsts.iter().filter(|one| is_backup_due(one, view.now));
-    let interval = due.map(|one| one.schedule.every).max().unwrap_or(0);
-    let is_frequent = |one: &&Volume| (1..=interval).contains(&one.schedule.every);
+    let due = firsts
+        .iter()
+        .filter(|volume| is_backup_due(volume, view.now));
+    let interval = due.map(|volume| volume.schedule.every).max().unwrap_or(0);
+    let is_frequent = |volume: &&Volume| (1..=interval).contains(&volume.schedule.every);
     let is_in_place = |name: &String| {
         view.volumes.volumes.get(name).is_some_and(|volume| {
-            let owner = volume.owner.as_ref().and_then(|one| view.node(one.node));
+            let owner = volume
+                .owner
+                .as_ref()
+                .and_then(|owner| view.node(owner.node));
             !volume.stopped && owner.is_some_and(|owner| owner.has(name, volume))
         })
     };

@@ -112,9 +112,9 @@ impl Volumes {
     #[must_use]
     pub fn summaries(&self) -> Vec<Summary> {
         let all = self.volumes.iter();
-        all.map(|(name, one)| Summary {
+        all.map(|(name, volume)| Summary {
             replication: self.replication(name),
-            ..Summary::of(name, one)
+            ..Summary::of(name, volume)
         })
         .collect()
     }
@@ -141,7 +141,7 @@ pub(super) fn linked(name: &str, all: &[(&String, &BTreeSet<String>)]) -> BTreeS
         let members = all.iter().filter(|(name, _)| group.contains(*name));
         let services: BTreeSet<&String> = members.flat_map(|(_, services)| *services).collect();
         let mut others = all.iter().filter(|(name, _)| !group.contains(*name));
-        match others.find(|(_, own)| own.iter().any(|one| services.contains(one))) {
+        match others.find(|(_, own)| own.iter().any(|service| services.contains(service))) {
             Some((linked, _)) => group.insert((*linked).clone()),
             None => return group,
         };
@@ -158,7 +158,7 @@ pub fn pinned(status: &ClusterStatus) -> Vec<Summary> {
 pub fn refresh_pinned(status: &mut ClusterStatus, recorded: &Volumes) {
     let fact = recorded.to_fact();
     let members = status.members.iter_mut();
-    for reported in members.filter_map(|one| one.report.get_mut(facts::VOLUMES_PINNED)) {
+    for reported in members.filter_map(|member| member.report.get_mut(facts::VOLUMES_PINNED)) {
         reported.clone_from(&fact);
     }
 }
@@ -171,8 +171,11 @@ pub fn backup_health(status: &ClusterStatus) -> BTreeMap<String, BackupHealth> {
 
 /// Reads a fact from the report of the cluster's leader, or else of another server.
 pub(crate) fn reported<T: DeserializeOwned + Default>(status: &ClusterStatus, fact: &str) -> T {
-    let servers = status.members.iter().filter(|one| one.role == "server");
-    let reports = servers.filter_map(|one| Some((one, one.report.get(fact)?)));
+    let servers = status
+        .members
+        .iter()
+        .filter(|member| member.role == "server");
+    let reports = servers.filter_map(|server| Some((server, server.report.get(fact)?)));
     let best = reports.max_by_key(|(server, _)| (server.leader, server.status == "alive"));
     let read = best.and_then(|(_, text)| serde_json::from_str(text).ok());
     read.unwrap_or_default()

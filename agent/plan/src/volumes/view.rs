@@ -50,12 +50,12 @@ pub fn unresolved_images(volumes: &Volumes, services: &[ServiceVolumes]) -> Vec<
         volumes
             .volumes
             .iter()
-            .filter(|(_, one)| one.owner.is_none())
+            .filter(|(_, volume)| volume.owner.is_none())
     };
     let users = services
         .iter()
-        .filter(|one| new().any(|(name, _)| one.uses(name)));
-    let images: BTreeSet<&String> = users.map(|one| &one.image).collect();
+        .filter(|service| new().any(|(name, _)| service.uses(name)));
+    let images: BTreeSet<&String> = users.map(|service| &service.image).collect();
     let unresolved = images.into_iter().filter(|image| !image.contains('@'));
     unresolved.cloned().collect()
 }
@@ -120,7 +120,7 @@ impl<'a> VolumesInput<'a> {
     /// The services that use the volume and are not scaled to zero.
     pub(super) fn active_users(&self, name: &str) -> impl Iterator<Item = &'a ServiceVolumes> {
         let all = self.services.iter();
-        all.filter(move |one| one.uses(name) && one.replicas != Some(0))
+        all.filter(move |service| service.uses(name) && service.replicas != Some(0))
     }
 
     /// The volume that a service mounts instead of the volume `name`, which its constraint names.
@@ -147,8 +147,10 @@ impl<'a> VolumesInput<'a> {
         node: &'n Node,
     ) -> Vec<&'n ImmovableMount> {
         let mounts = node.holdings.iter().flat_map(|all| &all.immovable);
-        let is_used =
-            |mount: &&ImmovableMount| self.services_of(group).any(|one| one.name == mount.service);
+        let is_used = |mount: &&ImmovableMount| {
+            self.services_of(group)
+                .any(|service| service.name == mount.service)
+        };
         mounts.filter(is_used).collect()
     }
 
@@ -201,12 +203,12 @@ impl<'a> VolumesInput<'a> {
             services.extend(
                 self.services
                     .iter()
-                    .filter(|one| !one.mounts.is_disjoint(group)),
+                    .filter(|service| !service.mounts.is_disjoint(group)),
             );
         }
         services.into_iter().find_map(|service| {
             let mut all = service.constraints.iter();
-            let unmet = all.find(|one| !meets(&node.swarm, one))?;
+            let unmet = all.find(|constraint| !meets(&node.swarm, constraint))?;
             Some(format!(
                 "{name} does not meet the constraint `{unmet}` of {}",
                 service.name
@@ -239,7 +241,7 @@ impl<'a> VolumesInput<'a> {
             let count = all.filter(|volume| volume.is_on(node.id)).count();
             let services = self.services_of(group);
             let images = services
-                .filter(|one| node.images.contains(&one.image))
+                .filter(|service| node.images.contains(&service.image))
                 .count();
             let mirrors = group
                 .iter()
@@ -248,7 +250,7 @@ impl<'a> VolumesInput<'a> {
             let moving = group.iter().filter(|_| not.is_some());
             let unfit = moving.filter_map(|name| self.volumes.volumes.get(name));
             let unfit =
-                unfit.filter_map(|one| one.unfit_nodes.iter().position(|id| *id == node.id));
+                unfit.filter_map(|volume| volume.unfit_nodes.iter().position(|id| *id == node.id));
             let first = (Reverse(unfit.max()), is_preferred(node));
             (first, images, placement.rate(node), by_load)
         });
@@ -268,7 +270,7 @@ impl<'a> VolumesInput<'a> {
             let is_other = !volume.is_on(node.id);
             let failure = volume.failures.get(&VolumeJobKind::Backup);
             let has_failed =
-                failure.is_some_and(|one| one.why.starts_with(&format!("{}: ", node.name)));
+                failure.is_some_and(|failure| failure.why.starts_with(&format!("{}: ", node.name)));
             (
                 is_other,
                 !has_failed,

@@ -28,7 +28,7 @@ async fn errors_are_counted_once_by_the_proxy_that_the_client_uses() {
     let monitor = &mut Monitor::default();
     let repeats = |traffic: &Traffic| {
         let clients = traffic.clients.values();
-        Vec::from_iter(clients.map(|one| (one.count, one.repeated.is_some())))
+        Vec::from_iter(clients.map(|errors| (errors.count, errors.repeated.is_some())))
     };
     let traffic = sample(monitor, &near);
     assert_eq!((traffic.errors, repeats(&traffic)), (2, vec![(2, true)]));
@@ -64,7 +64,7 @@ async fn hanging_and_abandoned_requests_are_counted_before_their_timeout() {
         while unanswered < 2 {
             tokio::time::sleep(crate::metrics::STALL / 50).await;
             let samples = proxy.shared.counters.take().into_values();
-            unanswered += samples.map(|one| one.unanswered).sum::<u64>();
+            unanswered += samples.map(|sample| sample.unanswered).sum::<u64>();
         }
         unanswered
     };

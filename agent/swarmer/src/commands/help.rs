@@ -278,7 +278,9 @@ mod tests {
     #[test]
     fn every_visible_command_is_in_one_group_and_fits_on_a_line() {
         let root = command_line::command();
-        let visible = root.get_subcommands().filter(|one| !one.is_hide_set());
+        let visible = root
+            .get_subcommands()
+            .filter(|command| !command.is_hide_set());
         let mut visible: Vec<&str> = visible.map(Command::get_name).collect();
         let mut grouped: Vec<&str> = GROUPS
             .iter()

@@ -92,7 +92,11 @@ async fn restore_offline(
             "Set `name` and `admin_network` in that file, or delete the file.",
         ));
     }
-    if arguments.rehearse && existing.as_ref().is_some_and(|one| !one.join.is_empty()) {
+    if arguments.rehearse
+        && existing
+            .as_ref()
+            .is_some_and(|config| !config.join.is_empty())
+    {
         return Err(Failure::not(
             "this machine's configuration has `join`, which could lead a rehearsal to the original cluster",
             "Remove that key.",
@@ -132,7 +136,9 @@ async fn restore_offline(
 
 fn selects_public_address(admin_network: &str) -> bool {
     let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
-    let own = interfaces.iter().map(|one| (one.name.clone(), one.ip()));
+    let own = interfaces
+        .iter()
+        .map(|interface| (interface.name.clone(), interface.ip()));
     let own: Vec<_> = own.collect();
     let address = AdminNetwork::read(admin_network).and_then(|network| network.pick(&own));
     address.is_some_and(is_public)

@@ -157,7 +157,9 @@ fn swarmer_arguments(command: &str) -> Option<Vec<String>> {
 fn invocations(code: &str) -> Vec<Vec<String>> {
     let commands = simple_commands(code);
     let commands = commands.iter();
-    commands.filter_map(|one| swarmer_arguments(one)).collect()
+    commands
+        .filter_map(|command| swarmer_arguments(command))
+        .collect()
 }
 
 /// Returns the parser's error, unless it only prints help or a sentence has left arguments out.
@@ -241,7 +243,13 @@ fn snippets_include_indented_blocks_and_leave_out_output() {
     let page = "1. Run `a`:\n   ```\n   b \\\n     c\n   ```\n```console\n$ d\noutput `e`\n```";
     let found = snippets(page);
     let found = found.iter();
-    let found = found.map(|one| (one.line_number, one.code.as_str(), one.is_in_sentence));
+    let found = found.map(|snippet| {
+        (
+            snippet.line_number,
+            snippet.code.as_str(),
+            snippet.is_in_sentence,
+        )
+    });
     let expected = [(1, "a", true), (3, "b c", false), (7, "d", false)];
     assert_eq!(found.collect::<Vec<_>>(), expected);
 }

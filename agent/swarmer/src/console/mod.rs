@@ -99,7 +99,7 @@ async fn stage(file: &Path, connect: &Connect<'_>) -> Stage {
 fn agent_problem(failure: &Failure) -> String {
     match failure {
         Failure::Client(ClientError::Unreachable(failed))
-            if failed.iter().any(|one| one.denied) =>
+            if failed.iter().any(|failure| failure.denied) =>
         {
             "permission denied on the agent's socket: run this command as root".to_owned()
         }

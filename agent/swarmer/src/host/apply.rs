@@ -24,7 +24,7 @@ pub(super) fn run(request: &Apply, runtime: &Runtime) -> Result<(), Failure> {
         report::step(change.to_string());
         if let Err(failure) = make(change, request, runtime, &mut record) {
             // The user's containers must not stay stopped, or without DNS, until the next run.
-            let is_restart = |one: &Change| matches!(one, Change::RestartDocker { .. });
+            let is_restart = |change: &Change| matches!(change, Change::RestartDocker { .. });
             if *change == Change::StartAgent && request.changes.iter().any(is_restart) {
                 report::step(
                     "Restore daemon.json and restart Docker, because the agent did not start",

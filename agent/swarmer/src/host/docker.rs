@@ -244,7 +244,9 @@ pub(super) fn restart(runtime: &Runtime, record: &mut Record) -> Result<(), Fail
     }
     ignore_interruptions(runtime);
     let mut running = containers(runtime)?;
-    running.retain(|one| needs_start(one) && !record.stopped_containers.contains(one));
+    running.retain(|container| {
+        needs_start(container) && !record.stopped_containers.contains(container)
+    });
     record.stopped_containers.extend(running);
     record.save()?;
     program::start("restart", UNIT).map_err(|why| roll_back(&why, record))

@@ -124,7 +124,8 @@ fn addresses() -> Result<Vec<Address>, Failure> {
 }
 
 fn is_dockers(interface: &str) -> bool {
-    let is_network_id = |id: &str| id.len() == 12 && id.bytes().all(|one| one.is_ascii_hexdigit());
+    let is_network_id =
+        |id: &str| id.len() == 12 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
     ["docker0", "docker_gwbridge"].contains(&interface)
         || interface.strip_prefix("br-").is_some_and(is_network_id)
 }
@@ -176,7 +177,8 @@ mod tests {
 udp UNCONN 0 0 0.0.0.0:4789 0.0.0.0:*
 tcp LISTEN 0 4096 *:2377 *:* users:(("dockerd",pid=9,fd=3))
 tcp LISTEN 0 50 [::ffff:127.0.0.1]:8500 *:* users:(("java",pid=7,fd=3))"#;
-        let describe = |one: &Socket| format!("{} {} {}", one.address, one.port, one.process);
+        let describe =
+            |socket: &Socket| format!("{} {} {}", socket.address, socket.port, socket.process);
         let found: Vec<String> = sockets(listing).iter().map(describe).collect();
         let expected = [
             "127.0.0.53 53/udp systemd-resolve",

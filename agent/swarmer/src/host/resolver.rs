@@ -54,7 +54,7 @@ fn resolved_conf() -> String {
     let mut paths: Vec<_> = entries.map(|entry| entry.path()).collect();
     paths.retain(|path| path.extension().is_some_and(|end| end == "conf"));
     paths.retain(|path| path != Path::new(RESOLVED_DROP_IN));
-    paths.sort_by(|one, other| one.file_name().cmp(&other.file_name()));
+    paths.sort_by(|left, other| left.file_name().cmp(&other.file_name()));
     paths.insert(0, "/etc/systemd/resolved.conf".into());
     let texts: Vec<String> = paths.iter().map(files::lossy).collect();
     texts.join("\n")
@@ -146,7 +146,7 @@ pub(super) fn keep_registry() -> Result<(), Failure> {
     let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
     let own: Vec<_> = interfaces
         .iter()
-        .map(|one| (one.name.clone(), one.ip()))
+        .map(|interface| (interface.name.clone(), interface.ip()))
         .collect();
     let (stack, dc) = (config.stack.as_str(), config.dc.as_str());
     let change = |file: &[u8]| match config.admin_network.pick(&own) {

@@ -32,7 +32,8 @@ pub(super) async fn describe(source: BackupSource) -> Result<(), Failure> {
     let is_named = source.backup.is_some();
     let download = Box::pin(restore::begin(source, work, &|_| {})).await?;
     let installed = Installed::load(Path::new(DATA_DIR)).map_err(unchanged)?;
-    if installed.is_some_and(|one| is_named && one.backup_time != download.backup.time) {
+    if installed.is_some_and(|installed| is_named && installed.backup_time != download.backup.time)
+    {
         return Err(Failure::not(
             "this host has already restored another backup",
             "Run the command without --backup to finish that restore, or use blank hosts.",

@@ -118,9 +118,12 @@ impl Step {
 
 /// The list of interrupted containers is shortened, but each one that is lost is named.
 fn restart_and_losses_text(containers: &[Container]) -> String {
-    let names: Vec<String> = containers.iter().map(|one| one.name.clone()).collect();
-    let lost = containers.iter().filter(|one| one.auto_remove);
-    let lost: Vec<&str> = lost.map(|one| one.name.as_str()).collect();
+    let names: Vec<String> = containers
+        .iter()
+        .map(|container| container.name.clone())
+        .collect();
+    let lost = containers.iter().filter(|container| container.auto_remove);
+    let lost: Vec<&str> = lost.map(|container| container.name.as_str()).collect();
     let text = restart_text(&names);
     match lost.is_empty() {
         true => text,

@@ -117,7 +117,9 @@ async fn serve(data_dir: &Path) -> Result {
             }
             checked = clock::now();
         }
-        let stored = ReplicaPaths::all(&root).into_iter().map(|one| one.volume);
+        let stored = ReplicaPaths::all(&root)
+            .into_iter()
+            .map(|paths| paths.volume);
         let listed = cluster.list().await;
         running.retain(|_, task| !task.is_finished());
         for name in stored.chain(

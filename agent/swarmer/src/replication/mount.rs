@@ -137,7 +137,7 @@ pub(super) async fn evict(device: Drbd, paths: &ReplicaPaths) -> Result {
         let mount_point = paths.mount_point();
         let is_frozen_and_gone = async {
             while is_mounted(device).unwrap_or(true)
-                || !device.listed().is_some_and(|one| one.is_frozen)
+                || !device.listed().is_some_and(|status| status.is_frozen)
             {
                 tokio::time::sleep(POLL).await;
             }
@@ -171,7 +171,7 @@ pub(super) async fn evict(device: Drbd, paths: &ReplicaPaths) -> Result {
         }
         killed.extend(new);
     }
-    if device.listed().is_some_and(|one| one.is_frozen) {
+    if device.listed().is_some_and(|status| status.is_frozen) {
         device.disconnect().await?;
         device.set("resume-io", "").await?;
     }

@@ -50,7 +50,7 @@ async fn demote(device: Drbd, paths: &ReplicaPaths) -> Result {
     let mut demoted = Ok(());
     for _ in 0..DEMOTION_TRIES {
         mount::evict(device, paths).await?;
-        if !device.listed().is_some_and(|one| one.is_primary) {
+        if !device.listed().is_some_and(|status| status.is_primary) {
             return Ok(());
         }
         demoted = unless_frozen(device, device.set("secondary", "")).await;
@@ -69,7 +69,7 @@ pub(super) async fn take_down(device: Drbd, paths: &ReplicaPaths) -> Result {
 /// Stops waiting for `work` when the device freezes, because only a later round can thaw it.
 pub(super) async fn unless_frozen(device: Drbd, work: impl Future<Output = Result>) -> Result {
     let frozen = async {
-        while !device.listed().is_some_and(|one| one.is_frozen) {
+        while !device.listed().is_some_and(|status| status.is_frozen) {
             tokio::time::sleep(POLL).await;
         }
     };
@@ -144,7 +144,7 @@ impl LocalReplica {
     async fn without_cluster(&mut self) -> Result {
         let frozen = self
             .device()
-            .filter(|device| device.listed().is_some_and(|one| one.is_frozen));
+            .filter(|device| device.listed().is_some_and(|status| status.is_frozen));
         match frozen {
             Some(device) if !self.cluster.has_agent().await => {
                 if self.attended.elapsed() > FROZEN_WITHOUT_AGENT {
@@ -192,7 +192,10 @@ impl LocalReplica {
 
     /// Returns whether it has taken a step, after which the next round follows at once.
     async fn round(&mut self, reply: ExchangeReply) -> Result<bool> {
-        let wanted = reply.assignment.as_ref().map(|one| one.replicas().0.id);
+        let wanted = reply
+            .assignment
+            .as_ref()
+            .map(|assignment| assignment.replicas().0.id);
         if let Some(saved) = self.saved.filter(|saved| Some(saved.id) != wanted) {
             take_down(Drbd(saved.minor), &self.paths).await?;
             self.paths.unlink()?;

@@ -120,7 +120,7 @@ pub(super) async fn wait_for_volumes(
             match installed
                 .volumes
                 .get(&volume.name)
-                .map(|one| VolumeResult::of(&volume, one))
+                .map(|awaited| VolumeResult::of(&volume, awaited))
             {
                 Some(Some(result)) => results.push(result),
                 Some(None) => pending.push(volume.name),

@@ -41,7 +41,7 @@ pub(crate) fn plan(download: &Download, machine: Option<&Machine>) -> Vec<String
     parts.extend(volumes.map(|(name, part)| format!("volume {name} ({})", size(part.bytes))));
     let members = download.state().members();
     let mut members: Vec<String> = members
-        .map(|one| format!("{} ({})", one.name, one.address))
+        .map(|member| format!("{} ({})", member.name, member.address))
         .collect();
     members.sort();
     let mut lines = vec![

@@ -65,7 +65,7 @@ pub(crate) async fn starting(arguments: &Arguments, connect: &Connect<'_>) -> Re
     let config = arguments.read();
     load_firewall(&config).await;
     let configured = config.as_ref().ok().and_then(Option::as_ref);
-    let data_dir = configured.map_or(Path::new(connect::DATA_FOLDER), |one| &one.data_dir);
+    let data_dir = configured.map_or(Path::new(connect::DATA_FOLDER), |config| &config.data_dir);
     if let Err(error) = firewall::isolation::load_saved(data_dir).await {
         eprintln!("swarmer: cannot isolate this rehearsal: {}", Chain(&error));
     }

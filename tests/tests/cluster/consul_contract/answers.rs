@@ -166,7 +166,7 @@ impl Agent {
                 text => text.into(),
             },
             Value::Array(all) => {
-                let mut all: Vec<_> = all.into_iter().map(|one| self.steady("", one)).collect();
+                let mut all: Vec<_> = all.into_iter().map(|item| self.steady("", item)).collect();
                 if !key.is_empty() || all.iter().all(Value::is_object) {
                     // Consul sorts sessions by their random IDs, and most other lists not at all.
                     all.sort_by_cached_key(Value::to_string);
@@ -176,7 +176,7 @@ impl Agent {
             Value::Object(all) => {
                 let mut all: Vec<_> = all.into_iter().collect();
                 all.retain(|(key, _)| !LEFT_OUT.contains(&key.as_str()));
-                all.sort_by(|(one, _), (other, _)| one.cmp(other));
+                all.sort_by(|(left, _), (other, _)| left.cmp(other));
                 let all = all.into_iter().map(|(key, value)| {
                     let value = self.steady(&key, value);
                     (key, value)
@@ -226,7 +226,7 @@ fn same(one: &str, other: &str) -> bool {
         let body = serde_json::from_str(body).ok()?;
         Some((status.to_owned(), without_empty(body)))
     };
-    one == other || parsed(one).is_some_and(|one| Some(one) == parsed(other))
+    one == other || parsed(one).is_some_and(|left| Some(left) == parsed(other))
 }
 
 fn is_id(text: &str) -> bool {

@@ -45,7 +45,7 @@ pub(crate) fn conforms(through: &str) -> Result<()> {
     eprintln!("    {:?} passed", count("Pass."));
     let problems: Vec<&str> = printed
         .lines()
-        .filter(|one| !one.ends_with("Pass"))
+        .filter(|line| !line.ends_with("Pass"))
         .collect();
     ensure!(
         (failed, skipped) == (Some(0), Some(0)) && output.status.success(),

@@ -245,7 +245,10 @@ fn without_numbers(text: &str) -> String {
         text.split_inclusive(|letter: char| !letter.is_ascii_alphanumeric() && letter != '-')
     {
         let id = word.trim_end_matches(|letter: char| !letter.is_ascii_alphanumeric());
-        let is_id = id.len() >= 16 && id.chars().all(|one| one.is_ascii_hexdigit() || one == '-');
+        let is_id = id.len() >= 16
+            && id
+                .chars()
+                .all(|letter| letter.is_ascii_hexdigit() || letter == '-');
         // The first and the last part of a time such as 2026-12-26T06:10:33Z.
         let is_time = match id.split_once('T') {
             Some((date, hour)) => date.len() == 10 && hour.parse::<u8>().is_ok(),
@@ -253,7 +256,7 @@ fn without_numbers(text: &str) -> String {
                 .strip_suffix('Z')
                 .is_some_and(|seconds| seconds.parse::<u8>().is_ok()),
         };
-        if is_id || is_time || !id.is_empty() && id.chars().all(|one| one.is_ascii_digit()) {
+        if is_id || is_time || !id.is_empty() && id.chars().all(|letter| letter.is_ascii_digit()) {
             out.push('#');
             out.push_str(&word[id.len()..]);
         } else {

@@ -55,7 +55,7 @@ pub(crate) fn database(volume: &str, port: u16) -> Value {
         "/usr/lib64:/lib64",
         "/etc/passwd:/etc/passwd",
     ]
-    .map(|one| format!("{one}:ro"))
+    .map(|mount| format!("{mount}:ro"))
     .to_vec();
     mounts.push(format!("{volume}:/data"));
     // Without this setting, PostgreSQL syncs each file on its own after a crash.

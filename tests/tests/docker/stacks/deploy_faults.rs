@@ -70,8 +70,8 @@ impl Shop {
     fn is_of_one(&self) -> Result<u64> {
         let services = swarm::ask(self.0.node("s1"), "/services")?;
         let services = services.as_array().context("no list")?;
-        let attempts = |one: &Value| {
-            let policy = &one["Spec"]["TaskTemplate"]["RestartPolicy"];
+        let attempts = |service: &Value| {
+            let policy = &service["Spec"]["TaskTemplate"]["RestartPolicy"];
             policy["MaxAttempts"].as_u64().unwrap_or(0)
         };
         let all: Vec<u64> = services.iter().map(attempts).collect();

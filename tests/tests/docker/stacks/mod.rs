@@ -63,12 +63,12 @@ fn look(server: &Node) -> Result<BTreeMap<String, Value>> {
     let name = |id: &Value| {
         networks
             .iter()
-            .find(|one| one["Id"] == *id)
-            .map(|one| &one["Name"])
+            .find(|network| network["Id"] == *id)
+            .map(|network| &network["Name"])
     };
     for network in networks
         .iter()
-        .filter(|one| one["Labels"][STACK_LABEL].is_string())
+        .filter(|network| network["Labels"][STACK_LABEL].is_string())
     {
         ensure!(network["Driver"] != "", "{network:#} is new");
         let mut options = network["Options"].clone();
@@ -166,7 +166,7 @@ fn is_the_same_as_a_file(server: &Node, service: &Value) -> Result<()> {
     let plan = ask("PUT", &path, &file.to_string())?;
     let services = plan["services"].as_array();
     let services = services.with_context(|| format!("{plan:#}\n{file:#}"))?;
-    let own = services.iter().find(|one| one["name"] == name);
+    let own = services.iter().find(|service| service["name"] == name);
     ensure!(
         own.is_some_and(is_unchanged) && plan["made"] == json!([]),
         "{own:#?}\n{}",

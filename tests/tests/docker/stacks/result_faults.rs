@@ -130,7 +130,7 @@ impl<'c> Operator<'c> {
     fn first_server(&self) -> Result<&'c Node> {
         let files = fs::read_dir(&self.login)?.flatten();
         let text: String = files
-            .filter_map(|one| fs::read_to_string(one.path()).ok())
+            .filter_map(|entry| fs::read_to_string(entry.path()).ok())
             .collect();
         let listed = |node: &'c Node| Some((text.find(&format!("{}:8501", node.address()))?, node));
         let first = self
@@ -175,7 +175,9 @@ impl<'c> Operator<'c> {
         let code = deploy.cli.exit(5 * TAKES)?.code();
         let result = self.cluster.wait("the deploy has ended", 4 * TAKES, || {
             let history = self.history(deploy.stack)?;
-            let own = history.iter().find(|one| one["number"] == deploy.number);
+            let own = history
+                .iter()
+                .find(|entry| entry["number"] == deploy.number);
             let result = own.map_or(Some("not accepted"), |own| own["result"].as_str());
             ensure!(result != Some("in_progress"), "{own:?}");
             Ok(result.context("no result")?.to_owned())
@@ -256,7 +258,10 @@ impl<'c> Operator<'c> {
         let mut deploys = deploys.collect::<Result<Vec<_>>>()?;
         if victim == Victim::Cli {
             // A command that dies before the cluster has its deploy would test nothing.
-            for deploy in deploys.iter().filter(|one| one.kind != Kind::MissingImage) {
+            for deploy in deploys
+                .iter()
+                .filter(|deploy| deploy.kind != Kind::MissingImage)
+            {
                 self.cluster.wait("the deploy is accepted", TAKES, || {
                     ensure!(
                         self.history(deploy.stack)?.len() >= deploy.number,

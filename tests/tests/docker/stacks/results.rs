@@ -59,7 +59,7 @@ impl Stack<'_> {
         let results = history
             .iter()
             .rev()
-            .filter_map(|one| one["result"].as_str());
+            .filter_map(|deploy| deploy["result"].as_str());
         Ok(results.map(str::to_owned).collect())
     }
 
@@ -76,11 +76,16 @@ impl Stack<'_> {
         let all = harness::wait::until("Docker lists the services", TAKES, || {
             swarm::ask(self.cluster.node("s1"), "/services")
         })?;
-        let own = all.as_array().context("no list")?.iter().filter_map(|one| {
-            let name = one["Spec"]["Name"].as_str()?.strip_prefix(self.name)?;
-            let script = one["Spec"]["TaskTemplate"]["ContainerSpec"]["Args"][2].as_str()?;
-            Some(format!("{}={script}", name.strip_prefix('_')?))
-        });
+        let own = all
+            .as_array()
+            .context("no list")?
+            .iter()
+            .filter_map(|service| {
+                let name = service["Spec"]["Name"].as_str()?.strip_prefix(self.name)?;
+                let script =
+                    service["Spec"]["TaskTemplate"]["ContainerSpec"]["Args"][2].as_str()?;
+                Some(format!("{}={script}", name.strip_prefix('_')?))
+            });
         let mut own: Vec<String> = own.collect();
         own.sort();
         ensure!(own == expected, "{own:?}, not {expected:?}");

@@ -69,15 +69,18 @@ fn cached_layers(node: &Node) -> Result<BTreeSet<String>> {
     )?;
     let usage: Value = serde_json::from_str(&usage)?;
     let records = usage["BuildCache"].as_array().into_iter().flatten();
-    let layers = records.filter(|one| one["Type"] == "regular");
-    Ok(layers.map(|one| one["ID"].to_string()).collect())
+    let layers = records.filter(|record| record["Type"] == "regular");
+    Ok(layers.map(|layer| layer["ID"].to_string()).collect())
 }
 
 /// The findings of this kind, as the operator's node sees them.
 fn findings(project: &Project<'_>, code: &str) -> Result<Vec<Value>> {
     let status = json_of(project, &["status"])?;
     let all = status["findings"].as_array().into_iter().flatten();
-    Ok(all.filter(|one| one["code"] == code).cloned().collect())
+    Ok(all
+        .filter(|finding| finding["code"] == code)
+        .cloned()
+        .collect())
 }
 
 /// Other data takes all of the directory's disk but `mib` MiB.

@@ -94,9 +94,9 @@ fn project<'c>(cluster: &'c Cluster, name: &str, compose: &str) -> Result<Projec
 fn codes(cluster: &Cluster, service: &str) -> Result<Vec<String>> {
     let status: Value = cluster.node("s1").http_get("/v1/swarmer/status")?.json()?;
     let findings = status["findings"].as_array().context("no findings")?.iter();
-    let own = findings.filter(|one| one["subject"] == service);
+    let own = findings.filter(|finding| finding["subject"] == service);
     Ok(own
-        .filter_map(|one| one["code"].as_str().map(str::to_owned))
+        .filter_map(|finding| finding["code"].as_str().map(str::to_owned))
         .collect())
 }
 
@@ -104,11 +104,13 @@ fn codes(cluster: &Cluster, service: &str) -> Result<Vec<String>> {
 fn wait_for(cluster: &Cluster, service: &str, health: &str, code: Option<&str>) -> Result<()> {
     until(cluster, &format!("{service} is {health}"), || {
         let codes = codes(cluster, service)?;
-        let is_found = code.map_or(codes.is_empty(), |code| codes.iter().any(|one| one == code));
+        let is_found = code.map_or(codes.is_empty(), |code| {
+            codes.iter().any(|candidate| candidate == code)
+        });
         ensure!(is_found, "{codes:?}");
         let mut ps = cluster.node("s1").swarmer_as_root(&["ps", "--json"])?;
         let all: Vec<Value> = serde_json::from_str(&harness::process::run(&mut ps)?)?;
-        let own = all.iter().find(|one| one["name"] == service);
+        let own = all.iter().find(|listed| listed["name"] == service);
         ensure!(own.is_some_and(|one| one["health"] == health), "{own:?}");
         Ok(())
     })
@@ -189,7 +191,7 @@ fn check_routes(cluster: &Cluster, target: &Receiver) -> Result<()> {
     let polled = target
         .received()
         .into_iter()
-        .find(|one| one.json["subject"] == "sites_polled");
+        .find(|message| message.json["subject"] == "sites_polled");
     ensure!(polled.is_none(), "{polled:?}");
     Ok(())
 }

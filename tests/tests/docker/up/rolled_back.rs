@@ -45,7 +45,10 @@ fn roll_back(project: &Project<'_>, stack: &str, node: &str) -> Result<()> {
         directories(stack)
     );
     sh(cluster.node(node), &script)?;
-    let other = cluster.servers().find(|one| one.name() != node).unwrap();
+    let other = cluster
+        .servers()
+        .find(|server| server.name() != node)
+        .unwrap();
     until(cluster, "the node is paused", || {
         sh(other, &format!("docker node ls | grep ' {node} .*Pause'"))
     })?;

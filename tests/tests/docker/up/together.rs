@@ -47,8 +47,8 @@ fn data(shop: &Project<'_>) -> Result<String> {
 fn restore_command(text: &str) -> Result<String> {
     let mut quoted = text
         .split('`')
-        .filter_map(|one| one.strip_prefix("swarmer "));
-    let command = quoted.find(|one| one.starts_with("volume restore"));
+        .filter_map(|part| part.strip_prefix("swarmer "));
+    let command = quoted.find(|command| command.starts_with("volume restore"));
     Ok(format!("{} --yes", command.context("no restore command")?))
 }
 
@@ -193,7 +193,7 @@ fn lose_the_node(shop: &Project<'_>) -> Result<()> {
         let mut all = target
             .received()
             .into_iter()
-            .map(|one| one.json.to_string());
+            .map(|message| message.json.to_string());
         all.find(|text| text.contains("w2 is unreachable"))
             .context("no alert")
     })?;

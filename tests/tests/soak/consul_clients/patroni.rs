@@ -113,7 +113,9 @@ fn row_24_patroni_fails_over_and_dns_follows() -> Result<()> {
     };
     let mut databases = [start(("w1", 1))?, start(("w2", 2))?];
     let logs = |databases: &[Database]| {
-        let logs = databases.iter().map(|one| one.machine.log_end(30));
+        let logs = databases
+            .iter()
+            .map(|database| database.machine.log_end(30));
         logs.collect::<Vec<_>>().join("\n")
     };
     let replicated = cluster.wait("a primary has a replica", STARTS_WITHIN, || {
@@ -125,7 +127,7 @@ fn row_24_patroni_fails_over_and_dns_follows() -> Result<()> {
         Ok(first)
     });
     let first = replicated.with_context(|| logs(&databases))?;
-    databases.sort_by_key(|one| one.address != first);
+    databases.sort_by_key(|database| database.address != first);
     let [old, new] = &mut databases;
     old.sql("CREATE TABLE kept AS SELECT 24 AS number")?;
     wait::until("the replica has the row", ROUNDS, || {

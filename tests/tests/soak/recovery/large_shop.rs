@@ -33,9 +33,11 @@ fn a_shop_with_1_gb_recovers_from_the_loss_of_two_servers() -> Result<()> {
     let (cluster, certificate) = (&site.cluster, site.deploy_shop()?);
     let database = start_database(cluster)?;
     let database_node = owner(cluster, "data")?;
-    let survivor = cluster.servers().find(|one| one.name() != database_node);
+    let survivor = cluster
+        .servers()
+        .find(|server| server.name() != database_node);
     let survivor = survivor.context("no server is left")?;
-    let is_lost = |one: &&Node| one.name() != survivor.name();
+    let is_lost = |node: &&Node| node.name() != survivor.name();
     let lost: Vec<&Node> = cluster.servers().filter(is_lost).collect();
     wait_for_replication(cluster, survivor, &lost)?;
     let services = swarm::services(survivor)?.len();
@@ -43,7 +45,7 @@ fn a_shop_with_1_gb_recovers_from_the_loss_of_two_servers() -> Result<()> {
 
     phases.phase("the other two servers lose power");
     lost.iter()
-        .try_for_each(|one| cluster.power_off(one.name()))?;
+        .try_for_each(|node| cluster.power_off(node.name()))?;
     until(cluster, "nobody sees a leader", || {
         swarmer(cluster, "recover --dry-run")
     })?;

@@ -67,7 +67,7 @@ fn replace_owner(site: &mut Site, phases: &Phases) -> Result<()> {
     let guest = site
         .guests
         .iter_mut()
-        .find(|one| one.name() == owner)
+        .find(|guest| guest.name() == owner)
         .unwrap();
     guest.sh("sync")?;
     guest.power_off()?;

@@ -105,7 +105,7 @@ fn the_cost_of_replication_and_the_time_of_a_failover() -> Result<()> {
             let cut = SystemTime::UNIX_EPOCH.elapsed()?.as_secs_f64();
             site.power_off(&owner)?;
             site.fails_over_from(&owner)?;
-            let others: Vec<&str> = site.guests.iter().map(|one| one.name()).filter(|name| *name != owner).collect();
+            let others: Vec<&str> = site.guests.iter().map(|guest| guest.name()).filter(|name| *name != owner).collect();
             let (stateless, database) = (started_after(site, &others, &web, cut)?, started_after(site, &others, "shop_db", cut)?);
             eprintln!("started after {database:.1} s, the stateless service after {stateless:.1} s; the node led the Swarm: {}", leads.trim());
             print_timeline(site, others[0], cut)?;

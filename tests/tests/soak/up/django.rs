@@ -203,8 +203,12 @@ class Migration(migrations.Migration):
     }
 
     fn messages(&self, status: &str) -> Vec<Value> {
-        let all = self.webhook.received().into_iter().map(|one| one.json);
-        all.filter(|one| one["status"] == status).collect()
+        let all = self
+            .webhook
+            .received()
+            .into_iter()
+            .map(|message| message.json);
+        all.filter(|message| message["status"] == status).collect()
     }
 
     fn failed_deploys(&self) -> usize {
@@ -214,8 +218,14 @@ class Migration(migrations.Migration):
     /// The titles of the alerts that have not been resolved.
     fn open_alerts(&self) -> Vec<String> {
         let (mut open, resolved) = (self.messages("firing"), self.messages("resolved"));
-        open.retain(|one| resolved.iter().all(|it| it["incident"] != one["incident"]));
-        open.iter().map(|one| one["title"].to_string()).collect()
+        open.retain(|message| {
+            resolved
+                .iter()
+                .all(|it| it["incident"] != message["incident"])
+        });
+        open.iter()
+            .map(|message| message["title"].to_string())
+            .collect()
     }
 
     fn wait_for_alert(&self, fact: &str, is_true: impl Fn() -> bool) -> Result<()> {

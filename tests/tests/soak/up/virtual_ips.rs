@@ -74,7 +74,11 @@ fn ten_releases_behind_nginx_fail_no_request() -> Result<()> {
     let mut guests = uml::start_cluster(&lab, 1, 1, &token)?;
     let operator = Operator(uml::Operator::log_in(&lab, &guests[0], &token)?);
     let released = release(&phases, &lab, &operator, &guests);
-    released.inspect_err(|_| guests.iter().for_each(|one| eprintln!("{}", one.logs())))?;
+    released.inspect_err(|_| {
+        guests
+            .iter()
+            .for_each(|guest| eprintln!("{}", guest.logs()))
+    })?;
 
     phases.phase("the application's node loses its power, and starts again");
     guests[1].power_off()?;

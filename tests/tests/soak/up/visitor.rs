@@ -42,7 +42,9 @@ impl Visitor {
         curl.args(["--write-out", "%{errormsg}\x1f%{http_code}\x1e"]);
         let output = process::output(curl.arg(format!("{}{paths}", self.origin)))?;
         let text = process::printed(&output);
-        let records = text.split('\x1e').filter_map(|one| one.split_once('\x1f'));
+        let records = text
+            .split('\x1e')
+            .filter_map(|record| record.split_once('\x1f'));
         let answers = records.map(|(page, status)| {
             Ok(Answer {
                 status: status.parse()?,
@@ -59,7 +61,7 @@ impl Visitor {
 pub(super) fn all_get(visitors: &[Visitor], page: &str) -> Result<()> {
     visitors.iter().try_for_each(|visitor| {
         let answers = visitor.request("GET", "/")?;
-        let is_right = |one: &Answer| one.status == 200 && one.page == page;
+        let is_right = |answer: &Answer| answer.status == 200 && answer.page == page;
         ensure!(
             answers.iter().all(is_right),
             "{} gets {answers:?} instead of {page:?}",

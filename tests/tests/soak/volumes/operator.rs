@@ -270,7 +270,8 @@ impl Operator<'_> {
         let cluster = self.cluster;
         until(cluster, "the only task runs on the volume's node", || {
             let service = docker(cluster, "service inspect shop_db")?;
-            let is_updating = ["\"updating\"", "rollback_started"].map(|one| service.contains(one));
+            let is_updating =
+                ["\"updating\"", "rollback_started"].map(|state| service.contains(state));
             ensure!(
                 service.contains(PIN) && is_updating == [false; 2],
                 "{service}"

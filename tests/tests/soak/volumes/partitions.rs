@@ -20,7 +20,7 @@ fn web_on(cluster: &Cluster, node: &str) -> Result<usize> {
     let all = swarm::ask(cluster.node(node), "/containers/json")?;
     let all = all.as_array().into_iter().flatten();
     Ok(all
-        .filter(|one| one["Labels"]["com.docker.swarm.service.name"] == "web")
+        .filter(|container| container["Labels"]["com.docker.swarm.service.name"] == "web")
         .count())
 }
 

@@ -68,7 +68,12 @@ pub(super) fn add_an_encrypted_network(manager: &BootedMachine) -> Result<()> {
 fn findings(site: &Site) -> Result<Vec<String>> {
     let status: Value = serde_json::from_str(&site.run("swarmer status --json")?)?;
     let all = status["findings"].as_array().into_iter().flatten();
-    let texts = all.map(|one| format!("{} {} {}", one["code"], one["evidence"], one["next"]));
+    let texts = all.map(|finding| {
+        format!(
+            "{} {} {}",
+            finding["code"], finding["evidence"], finding["next"]
+        )
+    });
     Ok(texts
         .filter(|text| text.starts_with("\"overlay_"))
         .collect())
@@ -116,7 +121,7 @@ pub(super) fn faults_are_named(site: &Site, hosts: &[BootedMachine], init: &str)
     ] {
         let is_named = found
             .iter()
-            .any(|one| parts.iter().all(|part| one.contains(part)));
+            .any(|finding| parts.iter().all(|part| finding.contains(part)));
         ensure!(is_named, "{parts:?} is not in {found:#?}");
     }
     site.fails("swarmer status --check")?;

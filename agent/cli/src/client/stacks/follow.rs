@@ -74,7 +74,7 @@ impl StackClient {
     pub(crate) async fn finish(&self, plan: &StackPlan, success: &str) -> Result<(), Failure> {
         let (detach, name) = (self.options.detach, &self.stack.name);
         let problems = plan.problems.iter();
-        for problem in problems.filter(|one| one.code == StackProblem::IMAGE_NOT_COPIED) {
+        for problem in problems.filter(|problem| problem.code == StackProblem::IMAGE_NOT_COPIED) {
             output::note(&format!("warning: {}", clean(&problem.what)));
         }
         let mut reached = match plan.number {
@@ -213,7 +213,7 @@ impl StackClient {
             (Some(DeployResult::RolledBack), _) => {
                 let rollback = all
                     .iter()
-                    .find(|one| Some(one.number) == report.rollback_deploy);
+                    .find(|deploy| Some(deploy.number) == report.rollback_deploy);
                 let to = rollback.and_then(|rollback| rollback.back_to);
                 output::note(&explain(deploy));
                 if self.options.compatible_migrations {

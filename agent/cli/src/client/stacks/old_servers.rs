@@ -50,8 +50,8 @@ impl StackClient {
         // A rollback leaves a failed job as it is.
         let is_verified = |act| act == Act::Keep && plan.back_to.is_none();
         let services = plan.services.iter();
-        let services = services.filter(|one| one.is_written() || is_verified(one.act));
-        let services = services.map(|one| (one.name.as_str(), one.is_written()));
+        let services = services.filter(|service| service.is_written() || is_verified(service.act));
+        let services = services.map(|service| (service.name.as_str(), service.is_written()));
         wait(&self.client, &services.collect(), self.options.timeout()).await
     }
 
@@ -118,10 +118,10 @@ async fn wait(
             }
         }
         let own = all.iter();
-        let own = own.filter(|one| services.contains_key(one.name.as_str()));
+        let own = own.filter(|service| services.contains_key(service.name.as_str()));
         let waiting: Vec<String> = own
             .clone()
-            .filter_map(|one| waits_for(one, &mut reported).transpose())
+            .filter_map(|service| waits_for(service, &mut reported).transpose())
             .collect::<Result<_, _>>()?;
         let now = clock::now();
         for one in own {

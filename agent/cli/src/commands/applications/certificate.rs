@@ -119,8 +119,8 @@ fn removal_costs(proxy: &Value, in_service: &[Value], name: &str) -> Vec<String>
     let found = in_service
         .iter()
         .chain(retained)
-        .find(|one| one["Name"] == *name);
-    let Some(one) = found.filter(|one| is_valid_and_public(one)) else {
+        .find(|certificate| certificate["Name"] == *name);
+    let Some(one) = found.filter(|certificate| is_valid_and_public(certificate)) else {
         return Vec::new();
     };
     let mut costs = vec![format!(
@@ -150,13 +150,15 @@ pub(super) fn replaced_by<'c>(ca: &str, proxy: &Value, in_service: &'c [Value]) 
     {
         return Vec::new();
     }
-    let replaced = in_service.iter().filter(|one| {
-        let issuer = one["By"].as_str().unwrap_or_default();
+    let replaced = in_service.iter().filter(|certificate| {
+        let issuer = certificate["By"].as_str().unwrap_or_default();
         // While the proxy is disabled, no certificate is in use.
-        let is_used = one["InUse"] != false || proxy["Setting"].is_null();
-        is_used && is_valid_and_public(one) && issuer != BY_HAND && !is_same_ca(issuer, ca)
+        let is_used = certificate["InUse"] != false || proxy["Setting"].is_null();
+        is_used && is_valid_and_public(certificate) && issuer != BY_HAND && !is_same_ca(issuer, ca)
     });
-    replaced.filter_map(|one| one["Name"].as_str()).collect()
+    replaced
+        .filter_map(|certificate| certificate["Name"].as_str())
+        .collect()
 }
 
 /// Stores a certificate, and returns its names.
@@ -206,11 +208,11 @@ fn of_traefik(text: &str) -> Result<Vec<Certificate>, Failure> {
         let bytes = BASE64_STANDARD.decode(value.as_str()?).ok()?;
         String::from_utf8(bytes).ok()
     };
-    let found = all.flatten().filter_map(|one| {
+    let found = all.flatten().filter_map(|entry| {
         Some(Certificate {
-            name: one["domain"]["main"].as_str().unwrap_or("?").to_owned(),
-            chain: decoded(&one["certificate"])?,
-            key: decoded(&one["key"])?,
+            name: entry["domain"]["main"].as_str().unwrap_or("?").to_owned(),
+            chain: decoded(&entry["certificate"])?,
+            key: decoded(&entry["key"])?,
         })
     });
     let found: Vec<Certificate> = found.collect();

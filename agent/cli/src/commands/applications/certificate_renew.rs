@@ -53,12 +53,14 @@ pub(super) async fn run(
     if json {
         output::json(&all)?;
     }
-    let failed: Vec<Value> = all.extract_if(.., |one| has_failed(one)).collect();
+    let failed: Vec<Value> = all
+        .extract_if(.., |certificate| has_failed(certificate))
+        .collect();
     if !json && !all.is_empty() {
         output::raw(table("NAME", &all).as_bytes())?;
     }
-    let reasons = failed.iter().map(|one| {
-        let text = |key: &str| one[key].as_str().unwrap_or_default();
+    let reasons = failed.iter().map(|certificate| {
+        let text = |key: &str| certificate[key].as_str().unwrap_or_default();
         format!(
             "cannot get a certificate for {}: {}",
             text("Name"),
@@ -99,10 +101,10 @@ fn has_failed(certificate: &Value) -> bool {
 
 /// The list's entries for `names`, once each order has succeeded or failed.
 fn results(names: &[String], mut all: Vec<Value>) -> Poll<Vec<Value>> {
-    all.retain(|one| names.iter().any(|name| one["Name"] == **name));
+    all.retain(|certificate| names.iter().any(|name| certificate["Name"] == **name));
     let is_done = |name: &str| {
-        let mut own = all.iter().filter(|one| one["Name"] == name);
-        own.any(|one| has_failed(one) || one["Ordering"] == false)
+        let mut own = all.iter().filter(|certificate| certificate["Name"] == name);
+        own.any(|certificate| has_failed(certificate) || certificate["Ordering"] == false)
     };
     match names.iter().find(|name| !is_done(name)) {
         Some(name) => Poll::Waiting(format!("waiting for the certificate for {name}")),

@@ -107,8 +107,11 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         };
     }
     stack.confirm_conversion(&plan, Command::Deploy, arguments.yes)?;
-    let removed = plan.services.iter().filter(|one| one.act == Act::Remove);
-    let removed: Vec<String> = removed.map(|one| one.name.clone()).collect();
+    let removed = plan
+        .services
+        .iter()
+        .filter(|service| service.act == Act::Remove);
+    let removed: Vec<String> = removed.map(|service| service.name.clone()).collect();
     if !removed.is_empty() {
         let act = format!("Remove {}", removed.join(", "));
         consent::confirm(&act, &[], arguments.yes, connect.json())?;

@@ -63,7 +63,9 @@ pub(crate) fn pinned_volumes(stack: &Stack) -> Vec<String> {
         .services
         .iter()
         .map(|(name, spec)| ServiceVolumes::of(name, spec));
-    services.flat_map(|one| &one.pins & &one.mounts).collect()
+    services
+        .flat_map(|service| &service.pins & &service.mounts)
+        .collect()
 }
 
 /// In the encoding that the file has.

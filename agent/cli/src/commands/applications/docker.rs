@@ -177,7 +177,7 @@ async fn engines(
     let status = cluster_status::fetch(connect).await;
     match (&arguments.node, status) {
         (Some(name), Ok((_, status))) => {
-            named(&status, name, connect.required_cluster()?).map(|one| vec![one])
+            named(&status, name, connect.required_cluster()?).map(|member| vec![member])
         }
         (Some(_), Err(failure)) => Err(failure),
         (None, Ok((_, status))) => Ok(by_preference(&status)),
@@ -304,7 +304,7 @@ mod tests {
         };
         let ports: Vec<u16> = by_preference(&status)
             .iter()
-            .map(|one| one.at.port())
+            .map(|member| member.at.port())
             .collect();
         assert_eq!(ports, [4, 3, 1, 2]);
         assert_eq!(named(&status, "w1", "a:b").unwrap().at.port(), 1);

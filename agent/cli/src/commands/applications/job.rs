@@ -165,7 +165,7 @@ async fn find(client: &AgentClient, wanted: &JobName) -> Result<JobOverview, Fai
         let services = connect::read(client, "/v1/swarmer/swarm/services/").await;
         let services: Vec<ServiceOverview> = services.unwrap_or_default();
         let mut services = services.iter();
-        match services.find(|one| is_meant(&one.status.name, one.stack.as_ref())) {
+        match services.find(|service| is_meant(&service.status.name, service.stack.as_ref())) {
             Some(service) if service.schedule.is_some() => Ok(Poll::Waiting(format!(
                 "the leader has not scheduled {} yet",
                 service.status.name

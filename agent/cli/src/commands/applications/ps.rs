@@ -56,14 +56,14 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         complete_from_older_server(&client, &mut services).await;
     }
     let given = arguments.name.as_deref();
-    let exists = |name: &str| services.iter().any(|one| is_meant(one, name));
+    let exists = |name: &str| services.iter().any(|service| is_meant(service, name));
     let in_project = given.filter(|name| !exists(name)).and_then(full_name);
-    let is_own = |one: &ServiceOverview| {
-        let short = one
+    let is_own = |service: &ServiceOverview| {
+        let short = service
             .stack
             .as_deref()
-            .and_then(|stack| name_in_file(&one.status.name, stack));
-        short == given && Some(&one.status.name) == in_project.as_ref()
+            .and_then(|stack| name_in_file(&service.status.name, stack));
+        short == given && Some(&service.status.name) == in_project.as_ref()
     };
     let name = in_project
         .as_deref()
@@ -135,7 +135,7 @@ fn select(
     let Some(name) = name else {
         return Ok(services);
     };
-    let is_meant = |one: &ServiceOverview| is_meant(one, name);
+    let is_meant = |service: &ServiceOverview| is_meant(service, name);
     if !services.iter().any(is_meant) {
         let found = format!("there is no stack or service {name:?}");
         return Err(Failure::not(found, hint(&services, name)));
@@ -148,9 +148,11 @@ fn hint(services: &[ServiceOverview], name: &str) -> String {
     if is_cluster(name) {
         return format!("To list the services of another cluster, use --cluster {name}.");
     }
-    let stacks = services.iter().filter_map(|one| one.stack.as_deref());
+    let stacks = services
+        .iter()
+        .filter_map(|service| service.stack.as_deref());
     let stacks: BTreeSet<&str> = stacks.collect();
-    let names = services.iter().map(|one| one.status.name.as_str());
+    let names = services.iter().map(|service| service.status.name.as_str());
     // A Compose file names its services without the stack's prefix.
     let similar = names.filter(|known| known.to_lowercase().contains(&name.to_lowercase()));
     let similar: Vec<String> = similar.map(str::to_owned).collect();
@@ -198,7 +200,7 @@ fn render(listed: &[Listed], now: u64) -> String {
             let _ = writeln!(reasons, "{}", clean(&line));
         }
     }
-    let tasks = listed.iter().filter_map(|one| one.tasks.as_deref());
+    let tasks = listed.iter().filter_map(|service| service.tasks.as_deref());
     let tasks = tasks.filter(|tasks| !tasks.is_empty());
     let mut parts = vec![table.render(), reasons];
     parts.extend(tasks.map(|tasks| task_table(tasks, now).render()));
@@ -282,7 +284,7 @@ mod tests {
     fn a_name_selects_a_stack_or_a_service() {
         let selected = |name| -> Vec<String> {
             let selected = select(services(), name).unwrap().into_iter();
-            selected.map(|one| one.status.name).collect()
+            selected.map(|service| service.status.name).collect()
         };
         assert_eq!(selected(None).len(), 4);
         assert_eq!(selected(Some("shop")), ["shop_db", "shop_web"]);

@@ -164,7 +164,7 @@ async fn repositories(connect: &Connect<'_>) -> Result<(), Failure> {
         return output::line("The registry has no images yet. Add one with `docker push`.");
     }
     let mut table = Table::new(&["REPOSITORY", "TAGS", "LARGEST", "LAST PUSH"]);
-    for images in images.chunk_by(|one, next| one.repository == next.repository) {
+    for images in images.chunk_by(|image, next| image.repository == next.repository) {
         let tags = images.iter().filter(|image| image.tag.is_some()).count();
         let largest = images.iter().map(|image| image.bytes).max();
         let last = images.iter().map(|image| image.pushed).max();
@@ -222,11 +222,11 @@ fn named(mut images: Vec<ImageSummary>, image: &str) -> Vec<ImageSummary> {
     let Some(image) = ImageName::parse_own(image) else {
         return Vec::new();
     };
-    images.retain(|one| {
-        let is_tag = image.tag.is_none() || image.tag == one.tag;
+    images.retain(|listed| {
+        let is_tag = image.tag.is_none() || image.tag == listed.tag;
         let is_content =
-            image.tag.is_some() || image.digest.as_ref().is_none_or(|it| *it == one.digest);
-        one.repository == image.repository && is_tag && is_content
+            image.tag.is_some() || image.digest.as_ref().is_none_or(|it| *it == listed.digest);
+        listed.repository == image.repository && is_tag && is_content
     });
     images
 }

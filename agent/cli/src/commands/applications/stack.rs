@@ -217,12 +217,12 @@ async fn history(name: &str, connect: &Connect<'_>) -> Result<(), Failure> {
     // If the newest deploy is an automatic rollback, the deploy that it undoes says more.
     let undone = deploys
         .iter()
-        .find(|one| one.report.rollback_deploy == Some(newest.number));
+        .find(|deploy| deploy.report.rollback_deploy == Some(newest.number));
     let mut details = details(undone.unwrap_or(newest));
     // The backup of a rollback or a retry may already contain the damage that the user wants to undo.
-    let releases = deploys.iter().filter(|one| {
-        one.back_to.is_none()
-            && one
+    let releases = deploys.iter().filter(|deploy| {
+        deploy.back_to.is_none()
+            && deploy
                 .report
                 .backup
                 .as_ref()
@@ -230,7 +230,7 @@ async fn history(name: &str, connect: &Connect<'_>) -> Result<(), Failure> {
     });
     if let Some(advice) = releases
         .chain(&deploys)
-        .find_map(|one| backup_advice(name, one))
+        .find_map(|deploy| backup_advice(name, deploy))
     {
         details = format!("{details}\n{advice}\n");
     }
@@ -256,12 +256,12 @@ async fn history(name: &str, connect: &Connect<'_>) -> Result<(), Failure> {
             deploy
                 .report
                 .commit
-                .map(|one| {
+                .map(|commit| {
                     clean(&format!(
                         "{:.7}{} {:.40}",
-                        one.id,
-                        if one.is_modified { "+" } else { "" },
-                        one.message
+                        commit.id,
+                        if commit.is_modified { "+" } else { "" },
+                        commit.message
                     ))
                 })
                 .unwrap_or_default(),

@@ -74,7 +74,7 @@ fn find<'s>(servers: &'s Servers, arguments: &Arguments) -> Result<&'s Machine, 
     let name = Name::new(&arguments.node).ok();
     let machine = name.and_then(|name| servers.machine(&name));
     machine.ok_or_else(|| {
-        let names = servers.servers.iter().map(|one| one.name.as_str());
+        let names = servers.servers.iter().map(|server| server.name.as_str());
         Failure::usage(
             format!(
                 "{} has no machine named {:?}",

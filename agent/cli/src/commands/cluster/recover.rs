@@ -51,7 +51,11 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
             false => output::line(&describe(&plan).join("\n")),
         };
     }
-    let names: Vec<&str> = plan.lost.iter().map(|one| one.name.as_str()).collect();
+    let names: Vec<&str> = plan
+        .lost
+        .iter()
+        .map(|server| server.name.as_str())
+        .collect();
     let question = match names[..] {
         [] => "Recover the cluster".to_owned(),
         _ => format!(
@@ -83,7 +87,7 @@ async fn wait_for_writes(
     server: &str,
     timeout: Duration,
 ) -> Result<Recovered, Failure> {
-    let is_new = |one: &Recovered| one.writable && one.number >= number;
+    let is_new = |recovered: &Recovered| recovered.writable && recovered.number >= number;
     let poll = async || {
         let newest: Option<Recovered> = connect::read(client, NEWEST).await?;
         let waiting = || Poll::Waiting("Waiting for the recovered cluster's leader".to_owned());
@@ -118,7 +122,7 @@ async fn recent_recovery(client: &AgentClient) -> Option<Recovered> {
 
 fn describe(plan: &Plan) -> Vec<String> {
     let mut table = Table::new(&["SERVER", "ADDRESS", "LOG INDEX", "KEYS", "PLAN"]);
-    let followers = plan.followers.iter().map(|one| (one, "follows"));
+    let followers = plan.followers.iter().map(|follower| (follower, "follows"));
     for (one, part) in [(&plan.source, "has the most complete log")]
         .into_iter()
         .chain(followers)

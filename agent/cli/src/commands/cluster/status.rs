@@ -68,8 +68,11 @@ fn check(status: ClusterStatus) -> Result<(), Failure> {
 async fn fetch(arguments: &Arguments, connect: &Connect<'_>) -> Result<ClusterStatus, Failure> {
     let (_, mut status) = cluster_status::fetch(connect).await?;
     // Agents of 0.1.0 send no findings, which must not pass the check.
-    let asked = status.members.iter().find(|one| one.name == status.node);
-    if arguments.check && asked.is_some_and(|one| one.version.starts_with("0.1.")) {
+    let asked = status
+        .members
+        .iter()
+        .find(|member| member.name == status.node);
+    if arguments.check && asked.is_some_and(|member| member.version.starts_with("0.1.")) {
         status.findings = health::findings(&status);
     }
     let missing = arguments

@@ -116,23 +116,35 @@ async fn read_events(
 async fn services_meant(connect: &Connect<'_>, name: &str) -> Vec<String> {
     let listed = async { connect::read(&connect.operator()?, "/v1/swarmer/swarm/services/").await };
     let services: Vec<ServiceOverview> = listed.await.unwrap_or_default();
-    let (names, full) = (services.iter().map(|one| &one.status.name), full_name(name));
-    let exact = names.clone().find(|one| *one == name);
-    match exact.or_else(|| names.clone().find(|one| Some(*one) == full.as_ref())) {
+    let (names, full) = (
+        services.iter().map(|service| &service.status.name),
+        full_name(name),
+    );
+    let exact = names.clone().find(|candidate| *candidate == name);
+    match exact.or_else(|| {
+        names
+            .clone()
+            .find(|candidate| Some(*candidate) == full.as_ref())
+    }) {
         Some(service) => vec![service.clone()],
         None => {
             let of_stack = services
                 .iter()
-                .filter(|one| one.stack.as_deref() == Some(name));
-            of_stack.map(|one| one.status.name.clone()).collect()
+                .filter(|service| service.stack.as_deref() == Some(name));
+            of_stack
+                .map(|service| service.status.name.clone())
+                .collect()
         }
     }
 }
 
 /// The findings about the subjects, with their causes and their consequences.
 fn about(mut findings: Vec<Finding>, subjects: &[String]) -> Vec<Finding> {
-    let is_meant = |one: &Finding| {
-        let names = [Some(one.subject.as_str()), one.subject.strip_prefix("job ")];
+    let is_meant = |finding: &Finding| {
+        let names = [
+            Some(finding.subject.as_str()),
+            finding.subject.strip_prefix("job "),
+        ];
         let is_named = |name: &str| {
             subjects
                 .iter()
@@ -142,12 +154,13 @@ fn about(mut findings: Vec<Finding>, subjects: &[String]) -> Vec<Finding> {
     };
     let meant: Vec<Finding> = findings
         .iter()
-        .filter(|one| is_meant(one))
+        .filter(|finding| is_meant(finding))
         .cloned()
         .collect();
     let causes = |cause: &Finding, other: &Finding| other.cause == Some(cause.to_string());
-    findings.retain(|one| {
-        is_meant(one) || (meant.iter()).any(|meant| causes(one, meant) || causes(meant, one))
+    findings.retain(|finding| {
+        is_meant(finding)
+            || (meant.iter()).any(|meant| causes(finding, meant) || causes(meant, finding))
     });
     findings
 }

@@ -101,9 +101,15 @@ fn subject<'n>(name: &'n str, status: &ClusterStatus) -> Option<Subject<'n>> {
 
 fn of_instance(instance: &Instance, tag: Option<&str>) -> Candidate {
     let tags = &instance.service.tags;
-    let tagged = |tag: &&str| tags.iter().any(|one| one.eq_ignore_ascii_case(tag));
+    let tagged = |tag: &&str| {
+        tags.iter()
+            .any(|candidate| candidate.eq_ignore_ascii_case(tag))
+    };
     let untagged = tag.filter(|tag| !tagged(tag));
-    let failed = instance.checks.iter().find(|one| one.status == "critical");
+    let failed = instance
+        .checks
+        .iter()
+        .find(|check| check.status == "critical");
     Candidate {
         node: instance.node.node.clone(),
         id: instance.service.id.clone(),
@@ -134,8 +140,8 @@ fn critical(check: &Check) -> String {
 
 fn show(name: &str, by: &str, candidates: &[Candidate], json: bool) -> Result<(), Failure> {
     if json {
-        let rows = candidates.iter().map(|one| {
-            json!({"node": one.node, "id": one.id, "address": one.address, "left_out": one.left_out})
+        let rows = candidates.iter().map(|candidate| {
+            json!({"node": candidate.node, "id": candidate.id, "address": candidate.address, "left_out": candidate.left_out})
         });
         return output::json(&rows.collect::<Vec<_>>());
     }
@@ -144,7 +150,9 @@ fn show(name: &str, by: &str, candidates: &[Candidate], json: bool) -> Result<()
 
 fn render(name: &str, by: &str, candidates: &[Candidate]) -> String {
     let all = candidates.len();
-    let answered = candidates.iter().filter(|one| one.left_out.is_none());
+    let answered = candidates
+        .iter()
+        .filter(|candidate| candidate.left_out.is_none());
     let verdict = match (answered.count(), all) {
         (_, 0) => "NXDOMAIN, because no service or node has this name".to_owned(),
         (0, _) => format!("NXDOMAIN, because all {all} addresses are excluded"),

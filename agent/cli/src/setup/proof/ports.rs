@@ -79,7 +79,7 @@ async fn closed_ports(part: &Part<'_>) -> Result<Vec<u16>, Failure> {
     // Visitors probably use the address that SSH uses, even if the cluster has a private network.
     let dialed = host.shell.dialed().iter().copied();
     let mut public: Vec<IpAddr> = dialed
-        .filter(|one| !one.is_loopback() && one.is_ipv4() == own.is_ipv4())
+        .filter(|address| !address.is_loopback() && address.is_ipv4() == own.is_ipv4())
         .collect();
     public.extend(public.is_empty().then_some(address));
     let of_node = [address, own];

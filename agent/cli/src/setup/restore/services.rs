@@ -71,8 +71,8 @@ pub async fn wait(
             // A task that crashes at once is running for a moment.
             Ok(found) if found.is_empty() && was_empty => return Ok(found),
             Ok(found) => {
-                let names: Vec<String> = found.iter().map(|one| one.name.clone()).collect();
-                if names != last || found.iter().any(|one| one.is_starting) {
+                let names: Vec<String> = found.iter().map(|service| service.name.clone()).collect();
+                if names != last || found.iter().any(|service| service.is_starting) {
                     (last, since) = (names, now);
                 }
                 was_empty = found.is_empty();
@@ -94,7 +94,7 @@ pub fn lines(services: &[NotRunning]) -> Vec<String> {
         .map(|_| "\nThese services should run, but do not:".to_owned());
     let each = services
         .iter()
-        .map(|one| format!("  {}: {}", one.name, one.reason));
+        .map(|service| format!("  {}: {}", service.name, service.reason));
     heading.into_iter().chain(each).collect()
 }
 
@@ -102,8 +102,8 @@ pub fn lines(services: &[NotRunning]) -> Vec<String> {
 pub fn verdict(services: &[NotRunning], expects_nodes: bool) -> Result<(), Failure> {
     let down = services
         .iter()
-        .filter(|one| one.is_down && !(expects_nodes && one.awaits_node));
-    let down: Vec<&str> = down.map(|one| one.name.as_str()).collect();
+        .filter(|service| service.is_down && !(expects_nodes && service.awaits_node));
+    let down: Vec<&str> = down.map(|service| service.name.as_str()).collect();
     match down.first() {
         None => Ok(()),
         Some(first) => Err(Failure::not(

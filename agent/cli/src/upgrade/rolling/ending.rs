@@ -22,7 +22,8 @@ impl Orchestrator<'_> {
     /// Once a new server is whole, its engine is to lead the Swarm, and not an older one. True: the managers are
     /// changing.
     pub(super) async fn hand_over(&mut self, status: &ClusterStatus) -> Result<bool, Failure> {
-        let is_new = |one: &Machine| one.role == "server" && one.step == UpgradeStep::Done;
+        let is_new =
+            |machine: &Machine| machine.role == "server" && machine.step == UpgradeStep::Done;
         let since = *self.leads_since.get_or_insert_with(clock::now);
         if since.elapsed() > LEADS_WITHIN || !self.roll.machines.iter().any(is_new) {
             return Ok(false);

@@ -25,7 +25,7 @@ impl Orchestrator<'_> {
         status: &ClusterStatus,
         took: Duration,
     ) -> Result<Option<StepOutcome>, Failure> {
-        let Some(member) = status.members.iter().find(|one| one.id == machine.id) else {
+        let Some(member) = status.members.iter().find(|member| member.id == machine.id) else {
             let why =
                 "the node is no longer a member of the cluster; resuming the upgrade skips it";
             return Ok(Some(StepOutcome::Stops(why.to_owned())));
@@ -59,9 +59,9 @@ impl Orchestrator<'_> {
         let updating = self
             .roll
             .in_hand()
-            .filter(|one| one.step == UpgradeStep::Updates);
+            .filter(|machine| machine.step == UpgradeStep::Updates);
         for machine in updating.cloned().collect::<Vec<_>>() {
-            if let Some(member) = status.members.iter().find(|one| one.id == machine.id) {
+            if let Some(member) = status.members.iter().find(|member| member.id == machine.id) {
                 let obstacle = Some("waiting for the cluster");
                 let outcome = self.update(&machine, member, status, obstacle).await?;
                 self.follow(&machine, outcome, status).await?;
@@ -104,12 +104,14 @@ impl Orchestrator<'_> {
         let (unchanged, exit) = (hand.unchanged_for(command, host), hand.exit_text());
         let took = Duration::from_millis(clock::unix_millis().saturating_sub(machine.since));
         if command == CommandState::Succeeded && machine.update.progress != Progress::Succeeded {
-            self.change(machine, |one| one.update.progress = Progress::Succeeded);
+            self.change(machine, |machine| {
+                machine.update.progress = Progress::Succeeded
+            });
             self.keep(status).await?;
         }
         if (command, host) == (CommandState::Running, HostState::SameBoot) {
             // The timeout is for the reboot. A package installation is never interrupted.
-            self.change(machine, |one| one.since = clock::unix_millis());
+            self.change(machine, |machine| machine.since = clock::unix_millis());
         }
         let decision = in_place::decide(command, host, unchanged, took >= self.options.joins);
         Ok(match decision {
@@ -133,7 +135,7 @@ impl Orchestrator<'_> {
                 StepOutcome::To(UpgradeStep::Returns)
             }
             Decision::CommandFailed => {
-                self.change(machine, |one| one.update.progress = Progress::Due);
+                self.change(machine, |machine| machine.update.progress = Progress::Due);
                 StepOutcome::Stops(match command {
                     CommandState::Disconnected => format!(
                         "the --in-place command failed ({exit}), and the host did not reboot. If the command uses ssh, check that ssh can log in"
@@ -177,9 +179,9 @@ impl Orchestrator<'_> {
             return Ok(StepOutcome::Stops(why.to_owned()));
         };
         // The boot ID is saved first, so that a resumed upgrade can tell whether the host has rebooted.
-        self.change(machine, |one| {
-            (one.update.boot_id, one.update.progress) = (boot_id, Progress::Started);
-            one.since = clock::unix_millis();
+        self.change(machine, |machine| {
+            (machine.update.boot_id, machine.update.progress) = (boot_id, Progress::Started);
+            machine.since = clock::unix_millis();
         });
         self.keep(status).await?;
         if self.roll.state == UpgradeState::Ended {
@@ -206,7 +208,7 @@ impl Orchestrator<'_> {
         }
         let acts = NodeActions::of(self.connect, status, &self.roll);
         let machine = self.roll.machine(member.id);
-        if let Some(machine) = machine.filter(|one| one.update.availability.is_some()) {
+        if let Some(machine) = machine.filter(|machine| machine.update.availability.is_some()) {
             if !NodeActions::is_in_swarm(member) || acts.swarm_node(member).await?.state != "ready"
             {
                 let why = "waiting for the node's Docker Engine to rejoin the Swarm";

@@ -41,7 +41,11 @@ impl Orchestrator<'_> {
             }
             _ => {
                 // From a new machine it need not move again.
-                let new = self.roll.machines.iter().filter_map(|one| one.successor);
+                let new = self
+                    .roll
+                    .machines
+                    .iter()
+                    .filter_map(|machine| machine.successor);
                 let new: Vec<String> = new.map(|id| id.to_string()).collect();
                 let path = format!("{}?prefer={}", path("-move", name), new.join(","));
                 connect::ask(&server, Request::put(&path, "")).await?;

@@ -87,8 +87,10 @@ impl Credentials {
         let token = self.session_token.as_ref().map(Secret::expose);
         let secrets = [Some(self.secret_access_key.expose()), token];
         let secrets = secrets.into_iter().flatten();
-        let secrets = secrets.filter(|one| one.len() >= MIN_REDACTED);
-        secrets.fold(text.to_owned(), |text, one| text.replace(one, "[secret]"))
+        let secrets = secrets.filter(|secret| secret.len() >= MIN_REDACTED);
+        secrets.fold(text.to_owned(), |text, secret| {
+            text.replace(secret, "[secret]")
+        })
     }
 
     fn is_valid_for(&self, time: Duration) -> bool {

@@ -174,7 +174,7 @@ impl Vcenter {
         let token = body.split("<token>").nth(1);
         let token = token.map(|rest| rest.split('<').next().unwrap());
         let requested = |id: &&String| match token {
-            Some(token) => token.split(' ').any(|one| one == *id),
+            Some(token) => token.split(' ').any(|listed_id| listed_id == *id),
             None => body.contains(&format!(">{id}<")),
         };
         let continued = token.is_some();

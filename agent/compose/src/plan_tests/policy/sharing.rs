@@ -25,7 +25,7 @@ fn rotated(stack: &Stack) -> Swarm {
         .services
         .values_mut()
         .filter_map(|spec| spec.pointer_mut("/TaskTemplate/ContainerSpec/Secrets/0"));
-    for reference in references.filter(|one| one["SecretName"] == "shop_pw") {
+    for reference in references.filter(|reference| reference["SecretName"] == "shop_pw") {
         reference["SecretName"] = json!("shop_pw_2");
         reference["SecretID"] = json!("id2");
     }

@@ -8,7 +8,10 @@ use swarmer_plan::volumes::warnings;
 use super::*;
 
 fn volume_names(done: &Translation) -> Vec<&str> {
-    done.volumes.iter().map(|one| one.name.as_str()).collect()
+    done.volumes
+        .iter()
+        .map(|volume| volume.name.as_str())
+        .collect()
 }
 
 /// The warnings that the server's plan would add about volumes.
@@ -162,11 +165,11 @@ fn a_directory_is_shipped_file_by_file_over_a_tmpfs() {
         json!([{ "Type": "tmpfs", "Target": "/c", "ReadOnly": true }])
     );
     let configs = done.at("web", "/C/Configs");
-    let files = context::items(&configs).map(|one| {
-        let config = &done.stack.configs[one["ConfigName"].as_str().unwrap()];
+    let files = context::items(&configs).map(|reference| {
+        let config = &done.stack.configs[reference["ConfigName"].as_str().unwrap()];
         json!([
-            one["File"]["Name"],
-            one["File"]["Mode"],
+            reference["File"]["Name"],
+            reference["File"]["Mode"],
             config.spec["Templating"].is_object()
         ])
     });

@@ -30,11 +30,15 @@ fn instances_are_sorted_and_have_the_checks_of_their_node_and_their_own() {
         .catalog()
         .instances("wEB")
         .iter()
-        .map(|one| {
-            let checks: Vec<_> = one.checks.iter().map(|row| row.check_id.clone()).collect();
+        .map(|instance| {
+            let checks: Vec<_> = instance
+                .checks
+                .iter()
+                .map(|row| row.check_id.clone())
+                .collect();
             (
-                one.node.name.clone(),
-                one.service.id.clone(),
+                instance.node.name.clone(),
+                instance.service.id.clone(),
                 checks.join(" "),
             )
         })

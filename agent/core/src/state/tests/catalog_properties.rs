@@ -118,9 +118,15 @@ fn blocking_reads(catalog: &Catalog) -> BTreeMap<Topic, (u64, Seen)> {
     for name in SERVICES.map(str::to_lowercase) {
         let all = catalog.instances(&name);
         let seen = (
-            all.iter().map(|one| Arc::clone(&one.node)).collect(),
-            all.iter().map(|one| Arc::clone(&one.service)).collect(),
-            all.into_iter().flat_map(|one| one.checks).collect(),
+            all.iter()
+                .map(|instance| Arc::clone(&instance.node))
+                .collect(),
+            all.iter()
+                .map(|instance| Arc::clone(&instance.service))
+                .collect(),
+            all.into_iter()
+                .flat_map(|instance| instance.checks)
+                .collect(),
         );
         readings.insert(
             Topic::Service(name.clone()),

@@ -188,7 +188,7 @@ fn overviews(
     let statuses = statuses(typed("service ls", services)?, tasks, &names(nodes));
     let nodes = node_states(nodes, members);
     let tasks = TasksByService::new(tasks);
-    let by_name = items(services).map(|one| (string(&one["Spec"]["Name"]), one));
+    let by_name = items(services).map(|service| (string(&service["Spec"]["Name"]), service));
     let by_name: HashMap<&str, &Value> = by_name.collect();
     let overviews = statuses.into_iter().filter_map(|status| {
         let found = *by_name.get(status.name.as_str())?;
@@ -198,7 +198,9 @@ fn overviews(
         }
         let mut service = service(found, &tasks, &nodes);
         service.replicas = service.replicas.saturating_sub(status.stand_ins);
-        let route = failing_routes.iter().find(|one| one.subject == status.name);
+        let route = failing_routes
+            .iter()
+            .find(|finding| finding.subject == status.name);
         service.failing_requests = route.map(|finding| finding.problem.clone());
         let mut verdict = service.verdict(now);
         if is_finished(&found["Spec"]) || retired_at(&found["Spec"]).is_some() {
@@ -264,7 +266,7 @@ fn service(found: &Value, tasks: &TasksByService<'_>, nodes: &NodeStates<'_>) ->
     } else {
         (Mode::Replicated, modes["Replicated"]["Replicas"].as_u64())
     };
-    let own = tasks.of(found).map(|one| task(one, found, nodes));
+    let own = tasks.of(found).map(|listed| task(listed, found, nodes));
     Service {
         mode,
         replicas: replicas.unwrap_or(1),

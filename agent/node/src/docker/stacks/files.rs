@@ -141,7 +141,7 @@ impl LocalEngine {
         let path = format!("{}?filters={}", kind.path(), with_label(STACK_LABEL, stack));
         let all = self.get_all("config ls", &path).await?;
         let all: Vec<&Value> = all.iter().collect();
-        let names = all.iter().map(|one| &one["Spec"]["Labels"][VERSION_OF]);
+        let names = all.iter().map(|file| &file["Spec"]["Labels"][VERSION_OF]);
         let mut names: Vec<String> = names.map(text).filter(|name| !name.is_empty()).collect();
         names.sort();
         names.dedup();
@@ -166,14 +166,14 @@ impl LocalEngine {
 
 /// With their numbers, the newest last.
 fn versions<'v>(all: &[&'v Value], name: &str) -> Vec<(u64, &'v Value)> {
-    let number = |one: &Value| {
-        let (own, of) = (&one["Spec"]["Name"], &one["Spec"]["Labels"][VERSION_OF]);
+    let number = |file: &Value| {
+        let (own, of) = (&file["Spec"]["Name"], &file["Spec"]["Labels"][VERSION_OF]);
         match of.as_str() {
             Some(of) if of == name => own.as_str()?.rsplit_once('_')?.1.parse().ok(),
             _ => (own == name).then_some(1),
         }
     };
-    let numbered = all.iter().filter_map(|one| Some((number(one)?, *one)));
+    let numbered = all.iter().filter_map(|file| Some((number(file)?, *file)));
     let mut versions: Vec<_> = numbered.collect();
     versions.sort_by_key(|(number, _)| *number);
     versions

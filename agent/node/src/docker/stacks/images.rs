@@ -32,7 +32,9 @@ impl LocalEngine {
         plan: &mut StackPlan,
     ) {
         let is_asked = |(name, spec): &(&String, &mut Value)| {
-            let stays = found.service(name).is_some_and(|one| one["Spec"] == **spec);
+            let stays = found
+                .service(name)
+                .is_some_and(|service| service["Spec"] == **spec);
             let image = &container_spec(spec)["Image"];
             // The executor of a deploy keeps the digest that the plan has resolved.
             let is_known = options.context.may_continue.is_some() && text(image).contains('@');
@@ -43,7 +45,7 @@ impl LocalEngine {
         };
         let asked = stack.services.iter_mut().filter(is_asked);
         let pinned = asked.map(async |(name, spec)| {
-            let present = found.service(name).map(|one| &one["Spec"]);
+            let present = found.service(name).map(|service| &service["Spec"]);
             if keeps_image(name, spec, present, options) {
                 keep_digest(spec, present);
                 return (name, spec, None);

@@ -35,7 +35,7 @@ pub(in crate::docker) fn problems(
     for (name, spec) in &stack.services {
         for (kind, placed) in FILES.into_iter().zip(&found.files) {
             let (list, key, _) = kind.keys();
-            let wanted = items(&container_spec(spec)[list]).map(|one| text(&one[key]));
+            let wanted = items(&container_spec(spec)[list]).map(|reference| text(&reference[key]));
             for file in wanted.filter(|file| !placed.contains_key(file)) {
                 let kind = list.trim_end_matches('s').to_lowercase();
                 fails.push(format!(
@@ -108,7 +108,9 @@ fn unmet_constraints(stack: &Stack, found: &Found, options: &StackOptions) -> Ve
 fn late_ports(stack: &Stack, found: &Found) -> Vec<StackProblem> {
     let mut problems = Vec::new();
     for (giver, conditions) in &stack.depends_on {
-        let held = found.service(giver).map(|one| wanted_ports(&one["Spec"]));
+        let held = found
+            .service(giver)
+            .map(|service| wanted_ports(&service["Spec"]));
         let takers = stack.services.iter().filter(|(taker, _)| {
             let own = stack.depends_on.get(*taker);
             !conditions.is_empty()
@@ -155,7 +157,7 @@ fn memory(stack: &Stack, found: &Found) -> Option<StackProblem> {
         };
         task.as_u64().unwrap_or(0).saturating_mul(count)
     };
-    let others = found.services.iter().map(|one| &one["Spec"]);
+    let others = found.services.iter().map(|service| &service["Spec"]);
     let others = others.filter(|spec| !stack.services.contains_key(&text(&spec["Name"])));
     let needed: u64 = others.chain(stack.services.values()).map(reserved).sum();
     let has: u64 = sizes.iter().sum();

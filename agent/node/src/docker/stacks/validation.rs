@@ -73,17 +73,17 @@ fn without(wanted: &Value, later: &Later<'_>) -> Value {
             list.retain(is_there);
         }
     };
-    keep("/TaskTemplate/Networks", &|one| {
-        let name = string(&one["Target"]);
+    keep("/TaskTemplate/Networks", &|attachment| {
+        let name = string(&attachment["Target"]);
         !later.networks.contains(&name)
     });
-    keep("/EndpointSpec/Ports", &|one| {
-        published(one).is_none_or(|port| !later.ports.contains(&port))
+    keep("/EndpointSpec/Ports", &|port_config| {
+        published(port_config).is_none_or(|port| !later.ports.contains(&port))
     });
     for kind in [FileKind::Config, FileKind::Secret] {
         let (list, _, id) = kind.keys();
         let path = format!("/TaskTemplate/ContainerSpec/{list}");
-        keep(&path, &|one| !one[id].is_null());
+        keep(&path, &|reference| !reference[id].is_null());
     }
     spec
 }

@@ -202,13 +202,15 @@ impl LocalEngine {
         let mut spec = stack.services.get(name).cloned().unwrap_or_default();
         refer(&mut spec, &found.files);
         let mut planned = found.service(name);
-        if let Some(old) = planned.take_if(|one| options.recreates(Some(&one["Spec"]), &spec)) {
+        if let Some(old) =
+            planned.take_if(|service| options.recreates(Some(&service["Spec"]), &spec))
+        {
             self.remove_listed(old, options).await?;
         }
         // Swarm would send the stored login, which may be an operator's, to whichever registry the image names.
         let source = |spec: &Value| repository(string(&container_spec(spec)["Image"]));
-        let drops_login =
-            options.by_deployer && planned.is_some_and(|one| source(&one["Spec"]) != source(&spec));
+        let drops_login = options.by_deployer
+            && planned.is_some_and(|service| source(&service["Spec"]) != source(&spec));
         let login = options.login(&spec).or(drops_login.then_some(NO_LOGIN));
         let mut image = options.context.copies.get(name).map(|copy| json!(copy));
         let (mut present, mut replaces_tasks) = (Value::Null, false);

@@ -47,17 +47,17 @@ async fn of_removal_now(api: &Api, node: &str, how: Removal) -> Impact {
     let is_server = status
         .members
         .iter()
-        .any(|one| one.name == node && one.role == "server");
+        .any(|member| member.name == node && member.role == "server");
     let unconfirmed = |status: &ClusterStatus, waited| -> Vec<NodeId> {
         let names = health::unconfirmed(status, waited);
         let servers = status
             .members
             .iter()
-            .filter(|one| one.role == "server" && one.name != node);
-        let unheard = servers.filter(|one| {
-            is_server && status.problem.is_none() && names.contains(&one.name.as_str())
+            .filter(|member| member.role == "server" && member.name != node);
+        let unheard = servers.filter(|server| {
+            is_server && status.problem.is_none() && names.contains(&server.name.as_str())
         });
-        unheard.map(|one| one.id).collect()
+        unheard.map(|server| server.id).collect()
     };
     while !unconfirmed(&status, waited).is_empty() && waited < RENEWS_WITHIN {
         tokio::time::sleep(POLL).await;
@@ -78,10 +78,10 @@ async fn of_removal_now(api: &Api, node: &str, how: Removal) -> Impact {
     }
     let state = api.store().state();
     let mut impact = removal::impact(&status, node, &only_on(&state, node), how);
-    let member = status.members.iter().find(|one| one.name == node);
-    impact
-        .costs
-        .extend(member.and_then(|one| health::zone::ZoneHealth::of(&status).removal_cost(one)));
+    let member = status.members.iter().find(|member| member.name == node);
+    impact.costs.extend(
+        member.and_then(|member| health::zone::ZoneHealth::of(&status).removal_cost(member)),
+    );
     impact
 }
 

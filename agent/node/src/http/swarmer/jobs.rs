@@ -169,7 +169,7 @@ pub(crate) async fn stop(api: Api, request: Request) -> Outcome {
     let stopped = job
         .runs
         .iter()
-        .find(|one| one.id == run.id && one.was_stopped);
+        .find(|candidate| candidate.id == run.id && candidate.was_stopped);
     if stopped.is_some() {
         let what = format!("run {} of job {name} was stopped", run.id);
         record_event(
@@ -231,7 +231,7 @@ pub(crate) async fn log(api: Api, request: Request) -> Outcome {
     if found.run.state.has_ended() {
         let deploys = api.parts().deploys()?;
         let stored = jobs::output(&api.store().state(), &found.run);
-        let output = stored.and_then(|one| deploys.open_value::<Output>(&one.encrypted));
+        let output = stored.and_then(|stored| deploys.open_value::<Output>(&stored.encrypted));
         if let Some(output) = output {
             (found.text, found.is_cut) = (output.text, output.is_cut);
         }
@@ -276,8 +276,10 @@ async fn read_live_output(api: &Api, found: &mut RunOutput) -> Result<(), Proble
 pub(super) fn add_results(state: &State, services: &mut [ServiceOverview]) {
     let now = clock::unix_millis();
     for (name, job) in jobs::all(state) {
-        let mut scheduled = services.iter_mut().filter(|one| one.schedule.is_some());
-        if let Some(service) = scheduled.find(|one| one.status.name == name) {
+        let mut scheduled = services
+            .iter_mut()
+            .filter(|service| service.schedule.is_some());
+        if let Some(service) = scheduled.find(|service| service.status.name == name) {
             let (health, reason) = verdict(&job, now);
             (service.health, service.reason) = (Some(health), reason);
             service.nodes = Vec::from_iter(job.active().and_then(|run| run.node.clone()));

@@ -37,7 +37,7 @@ pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
     let member = api.store().state().member(id).cloned();
     // The leader may be removing the member at this moment, which would allow it to join again.
     if let Some(member) =
-        member.filter(|one| one.status == MemberStatus::Failed && api.store().is_replica())
+        member.filter(|member| member.status == MemberStatus::Failed && api.store().is_replica())
     {
         let bar = |absent: &mut AbsentNodes| {
             absent.add(&member).is_barred = true;

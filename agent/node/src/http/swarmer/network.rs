@@ -41,7 +41,9 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
     let settings = NetworkSettings {
         encryption: encryption.enabled,
         firewall: firewall.is_some(),
-        allow: firewall.map(|one| one.allow.clone()).unwrap_or_default(),
+        allow: firewall
+            .map(|firewall| firewall.allow.clone())
+            .unwrap_or_default(),
         data_port: swarm.data_port,
         swarm_nodes: swarm.nodes,
     };

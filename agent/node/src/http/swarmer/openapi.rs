@@ -23,7 +23,7 @@ fn document() -> Value {
     let table = router::table();
     for one in table
         .iter()
-        .filter(|one| one.path.starts_with("/v1/swarmer/"))
+        .filter(|endpoint| endpoint.path.starts_with("/v1/swarmer/"))
     {
         let mut acts = Map::new();
         for act in &one.acts {

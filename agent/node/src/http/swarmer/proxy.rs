@@ -86,13 +86,13 @@ pub(crate) async fn challenge(api: Api, request: Request) -> Outcome {
 
 /// The certificates in service, without their keys. Times are in Unix seconds.
 fn in_service(inventory: &Inventory) -> Vec<Value> {
-    let all = inventory.certificates.iter().map(|(name, one)| {
+    let all = inventory.certificates.iter().map(|(name, certificate)| {
         json!({
             "Name": name,
-            "By": one.by,
-            "Ends": one.is_there().then_some(one.ends),
-            "Error": one.error,
-            "Next": (one.failures > 0).then_some(one.next),
+            "By": certificate.by,
+            "Ends": certificate.is_there().then_some(certificate.ends),
+            "Error": certificate.error,
+            "Next": (certificate.failures > 0).then_some(certificate.next),
             "InUse": inventory.is_in_use(name),
             "Ordering": inventory.due_at(name).is_some_and(|at| at <= inventory.now),
         })
@@ -104,8 +104,8 @@ fn retained(inventory: &Inventory) -> Vec<Value> {
     let valid = inventory
         .retained
         .iter()
-        .filter(|(_, one)| one.is_valid(inventory.now));
-    let all = valid.map(|(name, one)| json!({ "Name": name, "By": one.by, "Ends": one.ends }));
+        .filter(|(_, certificate)| certificate.is_valid(inventory.now));
+    let all = valid.map(|(name, certificate)| json!({ "Name": name, "By": certificate.by, "Ends": certificate.ends }));
     all.collect()
 }
 

@@ -83,7 +83,7 @@ impl<'r> Scope<'r> {
                 first
                     .chars()
                     .zip(last.chars())
-                    .map_while(|(one, other)| (one == other).then_some(one))
+                    .map_while(|(left, other)| (left == other).then_some(left))
                     .collect()
             }),
         };
@@ -93,7 +93,7 @@ impl<'r> Scope<'r> {
             .store()
             .state()
             .members()
-            .filter(|one| is_asked(one.name.as_str()))
+            .filter(|member| is_asked(member.name.as_str()))
             .cloned()
             .collect();
         let (mut frames, missing) = collector(api)?

@@ -26,10 +26,10 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
 
 fn check_cluster(api: &Api, zone: &str) -> Result<(), Problem> {
     let (state, node) = (api.store().state(), api.node());
-    let mut servers = state.members().filter(|one| one.role == Role::Server);
+    let mut servers = state.members().filter(|member| member.role == Role::Server);
     let own = format!(".{}.{}", node.dc, node.stack);
     let why = if let Some(unfit) =
-        servers.find(|one| version_of(one) < INTRODUCED || one.ports.dns != 53)
+        servers.find(|server| version_of(server) < INTRODUCED || server.ports.dns != 53)
     {
         format!(
             "a public zone needs version {INTRODUCED} and DNS port 53 on all servers, but {} has {} and {}",
@@ -37,12 +37,12 @@ fn check_cluster(api: &Api, zone: &str) -> Result<(), Problem> {
         )
     } else if state
         .members()
-        .filter(|one| one.role == Role::Server)
+        .filter(|member| member.role == Role::Server)
         .count()
         < 2
     {
         "a public zone needs at least two servers: for one server, use an A record".to_owned()
-    } else if proxy::setting(&state)?.is_none_or(|one| one.certificates_only) {
+    } else if proxy::setting(&state)?.is_none_or(|setting| setting.certificates_only) {
         "a public zone needs the proxy's health path: first run `swarmer proxy on`, without --certificates-only".to_owned()
     } else if [&own, ".consul"]
         .iter()
@@ -66,7 +66,7 @@ pub(crate) async fn set(api: Api, request: Request) -> Outcome {
     );
     let has_served = earlier
         .as_ref()
-        .is_some_and(|one| !one.addresses().is_empty());
+        .is_some_and(|zone| !zone.addresses().is_empty());
     let mut zone = PublicZone::new(&new.name, &new.name_servers, earlier).map_err(Problem::Bad)?;
     check_cluster(&api, &zone.name)?;
     let lookups = dns.look_up(&zone).await;

@@ -101,7 +101,7 @@ async fn a_query_finds_the_instances_that_it_describes() {
         let seen = agent.get(&format!("/v1/query/{name}/execute")).await.json();
         let found = seen["Nodes"].as_array().unwrap().iter();
         let mut found: Vec<_> = found
-            .map(|one| one["Node"]["Node"].as_str().unwrap())
+            .map(|instance| instance["Node"]["Node"].as_str().unwrap())
             .collect();
         found.sort_unstable();
         assert_eq!(found.concat(), nodes, "{name}");
@@ -114,7 +114,7 @@ async fn a_query_finds_the_instances_that_it_describes() {
         .as_array()
         .unwrap()
         .iter()
-        .map(|one| &one["Node"]["Node"])
+        .map(|instance| &instance["Node"]["Node"])
         .collect();
     assert_eq!(names, ["c"]);
     let template = r#"{"Name":"my-","Template":{"Type":"name_prefix_match"},"Service":{"Service":"${name.suffix}"}}"#;

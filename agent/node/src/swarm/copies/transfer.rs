@@ -22,7 +22,7 @@ pub async fn serve(
 ) -> Result<(), RpcError> {
     let mut found = stored
         .iter()
-        .filter_map(|one| one.get(digest).ok().flatten());
+        .filter_map(|copies| copies.get(digest).ok().flatten());
     let sealed = found.next().unwrap_or_default();
     for part in sealed.chunks(PART) {
         stream.sink.send(part.to_vec()).await?;

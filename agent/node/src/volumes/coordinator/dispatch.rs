@@ -33,15 +33,15 @@ pub(super) fn planned_services(
     all: &Volumes,
     present: &[ServiceVolumes],
 ) -> Vec<ServiceVolumes> {
-    let new = all.volumes.values().filter(|one| one.owner.is_none());
-    let stacks: BTreeSet<&String> = new.filter_map(|one| one.stack.as_ref()).collect();
+    let new = all.volumes.values().filter(|volume| volume.owner.is_none());
+    let stacks: BTreeSet<&String> = new.filter_map(|volume| volume.stack.as_ref()).collect();
     let of_stack = |stack: &String| {
         let history = DEPLOYS.named(stack).read(state).ok()?.0?;
         let newest = history.deploys.last().filter(|_| history.removed.is_none());
-        let verdict = verdict_of(state, newest?).filter(|one| one.outcome.is_none())?;
+        let verdict = verdict_of(state, newest?).filter(|verdict| verdict.outcome.is_none())?;
         let services = verdict.pinned_services.into_iter();
         Some(Vec::from_iter(
-            services.filter_map(|one| one.unless_in(stack, present)),
+            services.filter_map(|service| service.unless_in(stack, present)),
         ))
     };
     stacks.into_iter().filter_map(of_stack).flatten().collect()
@@ -60,14 +60,17 @@ impl Coordinator {
         let mut all = volumes.join_stack_requests(groups(volumes.volumes.keys(), view.services));
         let is_unpinning = |name: &String| {
             view.pins.unpinning.contains(name)
-                && volumes.volumes.get(name).is_some_and(|one| !one.stopped)
+                && volumes
+                    .volumes
+                    .get(name)
+                    .is_some_and(|volume| !volume.stopped)
         };
         all.retain(|group| !group.iter().any(is_unpinning));
         let is_new = |name: &String| {
             volumes
                 .volumes
                 .get(name)
-                .is_some_and(|one| one.owner.is_none())
+                .is_some_and(|volume| volume.owner.is_none())
         };
         all.retain(|group| !(lacks_node && group.iter().any(is_new)));
         // The group with the oldest backup comes first.
@@ -79,14 +82,17 @@ impl Coordinator {
                 ..*view
             };
             let is_at_rest =
-                |group: &Group| group.iter().all(|one| volumes.is_at_rest(one, recorded));
+                |group: &Group| group.iter().all(|name| volumes.is_at_rest(name, recorded));
             if !is_at_rest(group) {
                 self.label_during_backup(&view, group);
                 continue;
             }
             let (decision, mut companions) = (self.within_limits(&view, group), Vec::new());
             if matches!(decision, Next::Start(Job::Backup { .. })) {
-                for other in all.iter().filter(|one| *one != group && is_at_rest(one)) {
+                for other in all
+                    .iter()
+                    .filter(|candidate| *candidate != group && is_at_rest(candidate))
+                {
                     companions
                         .extend(joins_backup(&view, group, other).map(|server| (other, server)));
                 }
@@ -145,7 +151,7 @@ impl Coordinator {
         let recorded = record::change(&self.context.store, |all| {
             if before
                 .iter()
-                .any(|(name, one)| all.volumes.get(name) != Some(one))
+                .any(|(name, volume)| all.volumes.get(name) != Some(volume))
             {
                 return Err(VolumeError::Replaced);
             }

@@ -12,8 +12,8 @@ use crate::volumes::survey::is_reachable;
 
 impl Coordinator {
     pub(super) async fn end_waits(&mut self, members: &Nodes, services: &[ServiceVolumes]) {
-        self.awaits_stop = services.iter().any(|one| one.awaits_stop);
-        for service in services.iter().filter(|one| one.awaits_stop) {
+        self.awaits_stop = services.iter().any(|service| service.awaits_stop);
+        for service in services.iter().filter(|service| service.awaits_stop) {
             if let Err(error) = self.end_wait(members, &service.name).await {
                 tracing::warn!(service = service.name, %error, "cannot start the service after its previous container");
             }
@@ -32,7 +32,9 @@ impl Coordinator {
         };
         // Swarm forgets a stopping task whose service was scaled to 0, so the node's agent is asked too.
         if let Some((id, _)) = members.nodes.iter().find(|(_, entry)| entry.swarm == node)
-            && let Some(member) = state.member(*id).filter(|one| confirms_containers(one))
+            && let Some(member) = state
+                .member(*id)
+                .filter(|member| confirms_containers(member))
             && is_reachable(&state, *id)
             && inventory::unconfirmed(store, member, vec![container.to_owned()])
                 .await

@@ -145,7 +145,7 @@ impl Host {
         blocking(move || {
             let directories = VolumeDir::all(&root)
                 .into_iter()
-                .filter(|one| !one.is_scratch());
+                .filter(|directory| !directory.is_scratch());
             let directories =
                 directories.map(|directory| (directory.volume.clone(), directory.holding()));
             let mut found: BTreeMap<_, _> = directories.collect();

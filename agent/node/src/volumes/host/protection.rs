@@ -45,8 +45,14 @@ impl<'a> Protection<'a> {
         // `docker volume prune` often follows `docker container prune` at once, so this does not wait for a server.
         let mut restored = Ok(());
         if let Some(protected) = &mut self.protected {
-            let is_marked = |one: &Directory, name: &str| one.volume == name && one.mark.is_some();
-            protected.retain(|name| directories.iter().any(|one| is_marked(one, name)));
+            let is_marked = |directory: &Directory, name: &str| {
+                directory.volume == name && directory.mark.is_some()
+            };
+            protected.retain(|name| {
+                directories
+                    .iter()
+                    .any(|directory| is_marked(directory, name))
+            });
             restored = engine.set_placeholders(protected).await;
         }
         let request = DirectoryRequest::Check(directories.clone());
@@ -61,7 +67,8 @@ impl<'a> Protection<'a> {
                     .await?;
             }
         }
-        let is_busy = !protected.is_empty() || directories.iter().any(|one| one.is_quarantined);
+        let is_busy =
+            !protected.is_empty() || directories.iter().any(|directory| directory.is_quarantined);
         if self.protected.replace(protected.clone()).as_ref() != Some(&protected) {
             restored = engine.set_placeholders(&protected).await;
         }
@@ -83,14 +90,14 @@ impl<'a> Protection<'a> {
 }
 
 fn marked_or_quarantined(all: &[VolumeDir]) -> Vec<Directory> {
-    let directories = all.iter().map(|one| Directory {
-        volume: one.volume.clone(),
-        mark: one.replica_mark().or_else(|| one.mark()),
-        is_quarantined: one.quarantined().is_some(),
+    let directories = all.iter().map(|directory| Directory {
+        volume: directory.volume.clone(),
+        mark: directory.replica_mark().or_else(|| directory.mark()),
+        is_quarantined: directory.quarantined().is_some(),
         ..Directory::default()
     });
     directories
-        .filter(|one| one.mark.is_some() || one.is_quarantined)
+        .filter(|directory| directory.mark.is_some() || directory.is_quarantined)
         .collect()
 }
 

@@ -43,7 +43,7 @@ impl ReplicaPaths {
             .flatten();
         let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
         let all = names.map(|name| Self::new(root, &name));
-        all.filter(|one| one.files().exists()).collect()
+        all.filter(|paths| paths.files().exists()).collect()
     }
 
     /// The directory with the disk image and DRBD's metadata.

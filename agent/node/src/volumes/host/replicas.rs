@@ -30,7 +30,9 @@ impl Host {
 
     /// Starts the service for the replicas of a node whose own data directory was replaced.
     pub(super) fn resume_replication(&self, root: &Path, directories: &[VolumeDir]) {
-        if directories.iter().any(|one| one.replica().files().exists())
+        if directories
+            .iter()
+            .any(|directory| directory.replica().files().exists())
             && let Err(error) = self.start_replication(root)
         {
             tracing::warn!(%error, "cannot start the replication service");

@@ -187,7 +187,7 @@ impl<'h> Restic<'h> {
         let is_short = self.own.map(Images::is_short_of_space).transpose()?;
         let device = |path: &Path| {
             path.ancestors()
-                .find_map(|one| Some(one.metadata().ok()?.dev()))
+                .find_map(|ancestor| Some(ancestor.metadata().ok()?.dev()))
         };
         let path = self.local_path();
         if let Some(path) = path.filter(|path| device(path) == device(Path::new("/"))) {
@@ -245,9 +245,9 @@ impl<'h> Restic<'h> {
     async fn keep(&self, snapshots: &[String], since: u64, prune: bool) -> Result {
         let since = clock::utc(since).replace(' ', "T");
         let mut others = self.check_volume_owner().await?;
-        others.retain(|one| one.hostname == VOLUME_HOST && one.time >= since);
-        others.retain(|one| !snapshots.iter().any(|kept| one.id.starts_with(kept)));
-        let ids: Vec<String> = others.into_iter().map(|one| one.id).collect();
+        others.retain(|snapshot| snapshot.hostname == VOLUME_HOST && snapshot.time >= since);
+        others.retain(|snapshot| !snapshots.iter().any(|kept| snapshot.id.starts_with(kept)));
+        let ids: Vec<String> = others.into_iter().map(|snapshot| snapshot.id).collect();
         self.forget(&ids).await?;
         if prune {
             if !ids.is_empty() {

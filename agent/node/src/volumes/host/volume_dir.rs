@@ -138,7 +138,7 @@ impl VolumeDir {
             self.live
                 .ancestors()
                 .skip(is_linked.into())
-                .find_map(|one| one.metadata().ok()),
+                .find_map(|ancestor| ancestor.metadata().ok()),
         );
         match dockers.is_some_and(|dockers| dockers.dev() != own.dev()) {
             true => Err(refused(format!(

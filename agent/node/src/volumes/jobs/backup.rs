@@ -68,7 +68,7 @@ impl Work {
         }
         let volume = self.volume(attempt.volume);
         let has_backups =
-            volume.is_ok_and(|one| !one.backups.is_empty() && !one.changes_repository());
+            volume.is_ok_and(|volume| !volume.backups.is_empty() && !volume.changes_repository());
         let open = ResticCommand::Open { first: false };
         if has_backups && self.ask_restic::<bool>(attempt, open).await.is_ok() {
             self.verify(attempt).await;

@@ -53,7 +53,11 @@ impl Work {
     }
 
     async fn try_change_to_copy(&self, name: &str) -> Result<bool, EngineError> {
-        let Some(owner) = self.volumes.values().find_map(|one| one.owner.as_ref()) else {
+        let Some(owner) = self
+            .volumes
+            .values()
+            .find_map(|volume| volume.owner.as_ref())
+        else {
             return Ok(false);
         };
         let Some((service, copy)) = self.unused_copy(name, owner.node).await? else {

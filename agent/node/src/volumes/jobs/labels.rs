@@ -39,7 +39,7 @@ impl Work {
             .into_iter();
         let node = self.nodes.iter().find(|node| node.id == link.node);
         let now = node.and_then(|node| {
-            let swarm = listed.find(|one| one["ID"] == node.swarm["ID"])?;
+            let swarm = listed.find(|swarm_node| swarm_node["ID"] == node.swarm["ID"])?;
             Some(Node {
                 swarm,
                 ..node.clone()
@@ -57,7 +57,7 @@ impl Work {
     }
 
     fn is_pinned(&self, service: &str) -> bool {
-        self.services.iter().any(|one| one.name == service)
+        self.services.iter().any(|pinned| pinned.name == service)
     }
 
     /// Fails if a container uses the volume that removing the label would not stop. It first waits for the
@@ -66,7 +66,8 @@ impl Work {
         let deadline = clock::now() + REMOVED_ENDS_WITHIN;
         loop {
             let users: Vec<(String, String)> = owner.containers(ContainerCommand::List).await?;
-            let Some((name, service)) = users.iter().find(|(_, one)| !self.is_pinned(one)) else {
+            let Some((name, service)) = users.iter().find(|(_, service)| !self.is_pinned(service))
+            else {
                 return Ok(());
             };
             if service.is_empty() || clock::now() > deadline || !self.is_removed(service).await {
@@ -87,7 +88,7 @@ impl Work {
 
     /// Afterwards no container runs on the directories of these owners, and none can start (V2).
     pub(super) async fn stop_services(&mut self, owners: Vec<&mut Link>) -> Result {
-        for job in self.services.iter().filter(|one| one.is_job) {
+        for job in self.services.iter().filter(|service| service.is_job) {
             // The job may have been removed meanwhile, and an evacuation must not fail over it.
             if let Err(error) = in_sequence(|| self.context.engine.retire_job(&job.name)).await {
                 tracing::warn!(service = job.name, %error, "cannot keep Swarm from repeating the job");
@@ -196,7 +197,10 @@ impl Work {
         self.check_job_id().await?;
         let mut changes = Vec::new();
         for node in &listed {
-            let member = self.nodes.iter().find(|one| one.swarm["ID"] == node["ID"]);
+            let member = self
+                .nodes
+                .iter()
+                .find(|candidate| candidate.swarm["ID"] == node["ID"]);
             let labels = self.volumes.iter().filter_map(|(name, volume)| {
                 let is_owner = member.is_some_and(|member| volume.is_on(member.id));
                 let is_here = is_owner && on_owner == OwnerLabel::Set;

@@ -204,12 +204,18 @@ impl Work {
             return Some(service.name.clone());
         }
         let all = self.context.engine.services_with_volumes(|_| false).await;
-        let is_user =
-            |one: &ServiceVolumes| self.volumes.keys().any(|name| one.mounts.contains(name));
+        let is_user = |service: &ServiceVolumes| {
+            self.volumes
+                .keys()
+                .any(|name| service.mounts.contains(name))
+        };
         let all = all.inspect_err(|error| {
             tracing::debug!(volumes = self.names(), %error, "cannot find the service for a volume's event");
         });
-        all.ok()?.into_iter().find(is_user).map(|one| one.name)
+        all.ok()?
+            .into_iter()
+            .find(is_user)
+            .map(|service| service.name)
     }
 
     async fn adopt(&mut self, name: &str, node: NodeId) -> Result {
@@ -254,7 +260,12 @@ impl Work {
             .directory(DirectoryCommand::SetAside { moved: false })
             .await?;
         self.tell_aside(name, &link.name, place.clone()).await;
-        if let Some((node, place)) = self.nodes.iter().find(|one| one.id == node).zip(place) {
+        if let Some((node, place)) = self
+            .nodes
+            .iter()
+            .find(|candidate| candidate.id == node)
+            .zip(place)
+        {
             let id = node.swarm_id();
             pinning::change(&self.context.store, |pins| {
                 pins.name_stray_data(name, id, &place)

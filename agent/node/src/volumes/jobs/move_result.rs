@@ -41,7 +41,10 @@ impl Work {
     /// Whether a move may be refused. The data of a node that goes in any case must be saved, even on a node where
     /// its services cannot run. The owners are asked again, because a node may have begun to leave a moment ago.
     pub(super) async fn owners_can_stay(&self) -> bool {
-        let owners = self.volumes.values().filter_map(|one| one.owner.as_ref());
+        let owners = self
+            .volumes
+            .values()
+            .filter_map(|volume| volume.owner.as_ref());
         for owner in owners.map(|owner| owner.node).collect::<BTreeSet<_>>() {
             let holdings = survey::look(&self.context.store, &self.context.tls, owner).await;
             if !holdings.is_some_and(|all| !all.leaving || all.can_stay) {
@@ -72,7 +75,11 @@ impl Work {
 
     /// Fails if the node lacks an image or a host path. `volume` is any of the job's volumes.
     pub(super) async fn check_services(&self, to: NodeId, volume: &str) -> Result {
-        for service in self.services.iter().filter(|one| one.replicas != Some(0)) {
+        for service in self
+            .services
+            .iter()
+            .filter(|service| service.replicas != Some(0))
+        {
             unless_old(
                 self.check_service(service, self.link(to, volume).await?)
                     .await,
@@ -108,7 +115,9 @@ impl Work {
     pub(super) async fn running_services(&self) -> Result<RunningServices> {
         let mut running = RunningServices::new();
         let restarted = self.services.iter();
-        for service in restarted.filter(|one| one.replicas.is_some() && !is_run(&one.name)) {
+        for service in
+            restarted.filter(|service| service.replicas.is_some() && !is_run(&service.name))
+        {
             let tasks = self
                 .context
                 .engine
@@ -179,7 +188,7 @@ impl Work {
             let owner = self.nodes.iter().find(|node| node.id == transfer.from.node);
             let home = previous
                 .get(&transfer.volume)
-                .and_then(|one| one.owner.as_ref());
+                .and_then(|volume| volume.owner.as_ref());
             let Some(home) = home.filter(|_| owner.is_some_and(Node::takes_tasks)) else {
                 return Ok(false);
             };
@@ -191,8 +200,13 @@ impl Work {
         if transfers.len() != previous.len() || !self.is_unwritten().await {
             return Ok(false);
         }
-        self.stop_services(transfers.iter_mut().map(|one| &mut one.to).collect())
-            .await?;
+        self.stop_services(
+            transfers
+                .iter_mut()
+                .map(|transfer| &mut transfer.to)
+                .collect(),
+        )
+        .await?;
         // Only this second check is final, because no container can write any more.
         let goes_back = self.is_unwritten().await;
         if goes_back {

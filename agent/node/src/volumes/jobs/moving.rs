@@ -92,7 +92,13 @@ impl Work {
                 ))
             };
             if moved_back.map_err(failed)? {
-                retire(transfers.iter_mut().map(|one| &mut one.to).collect()).await;
+                retire(
+                    transfers
+                        .iter_mut()
+                        .map(|transfer| &mut transfer.to)
+                        .collect(),
+                )
+                .await;
                 self.commit(|_, volume| volume.note_unfit(to)).await?;
                 self.record_event(format!("{what}, and back again"), why.clone())
                     .await;
@@ -101,7 +107,13 @@ impl Work {
                 )));
             }
         }
-        retire(transfers.iter_mut().map(|one| &mut one.from).collect()).await;
+        retire(
+            transfers
+                .iter_mut()
+                .map(|transfer| &mut transfer.from)
+                .collect(),
+        )
+        .await;
         self.record_event(what, format!("its services were stopped for {away}"))
             .await;
         self.report_left_behind(&previous).await;
@@ -114,8 +126,13 @@ impl Work {
 
     /// Stops the services, copies what is left, and takes the old directories away from them.
     pub(super) async fn final_pass(&mut self, transfers: &mut [Transfer]) -> Result {
-        self.stop_services(transfers.iter_mut().map(|one| &mut one.from).collect())
-            .await?;
+        self.stop_services(
+            transfers
+                .iter_mut()
+                .map(|transfer| &mut transfer.from)
+                .collect(),
+        )
+        .await?;
         for transfer in transfers {
             transfer.pass(false).await?;
             // Fails if a container was just starting when the directory was taken away.
@@ -188,7 +205,7 @@ impl Work {
             volume
                 .request
                 .take_if(|request| request.kind() != VolumeJobKind::Backup);
-            if let Some(transfer) = transfers.iter().find(|one| one.volume == name) {
+            if let Some(transfer) = transfers.iter().find(|transfer| transfer.volume == name) {
                 let (node, name) = (transfer.to.node, transfer.to.name.clone());
                 volume.owner = Some(Owner { node, name, mark });
                 volume.bytes = Some(transfer.bytes);

@@ -26,7 +26,7 @@ impl Work {
         let requested = self
             .volumes
             .iter()
-            .filter_map(|(name, one)| Some((name.clone(), one.requested_size?)));
+            .filter_map(|(name, volume)| Some((name.clone(), volume.requested_size?)));
         let requested: Vec<(String, u64)> = requested.collect();
         self.commit(|_, volume| volume.requested_size = None)
             .await?;
@@ -49,7 +49,11 @@ impl Work {
         let node = self.context.store.state().name_of(standby);
         tracing::info!(volumes = self.names(), node, "chose the standby");
         self.replace_standby(standby, renew).await?;
-        if self.volumes.values().any(|one| one.active_pair().is_none()) {
+        if self
+            .volumes
+            .values()
+            .any(|volume| volume.active_pair().is_none())
+        {
             self.convert(standby, &sizes).await?;
         }
         self.pull_on_standby(standby).await?;
@@ -196,7 +200,7 @@ impl Work {
         for (name, _) in self
             .volumes
             .iter()
-            .filter(|(_, one)| one.replicate || !one.obsolete_replicas.is_empty())
+            .filter(|(_, volume)| volume.replicate || !volume.obsolete_replicas.is_empty())
         {
             loop {
                 match self.link_owner(name).await {
@@ -253,7 +257,7 @@ impl Work {
         for (name, _) in self
             .volumes
             .iter()
-            .filter(|(_, one)| one.active_pair().is_none())
+            .filter(|(_, volume)| volume.active_pair().is_none())
         {
             let (from, to) = (self.link_owner(name).await?, self.link_owner(name).await?);
             transfers.push(Transfer::into_replica(name, from, to).await?);
@@ -296,7 +300,7 @@ impl Work {
         for (name, _) in self
             .volumes
             .iter()
-            .filter(|(_, one)| one.active_pair().is_some())
+            .filter(|(_, volume)| volume.active_pair().is_some())
         {
             let mut owner = self.link_owner(name).await?;
             self.check_users(&mut owner).await?;

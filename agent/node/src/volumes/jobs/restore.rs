@@ -83,12 +83,14 @@ impl Work {
         let (pins, _) = PINS.read_or_default(&self.context.store.state())?;
         let (key, mut sources) = (&self.context.key, BTreeMap::new());
         let mut waiting = self.volumes.iter();
-        let is_awaited =
-            waiting.any(|(name, one)| pins.awaited(name, one).is_some_and(|one| one.time == time));
+        let is_awaited = waiting.any(|(name, volume)| {
+            pins.awaited(name, volume)
+                .is_some_and(|backup| backup.time == time)
+        });
         for (name, volume) in &self.volumes {
             // The awaited backups of a group may be from different times.
             let awaited = pins.awaited(name, volume).filter(|_| is_awaited);
-            let recorded = volume.backups.iter().find(|one| one.time == time);
+            let recorded = volume.backups.iter().find(|backup| backup.time == time);
             let source = match (awaited, recorded.filter(|_| !is_awaited)) {
                 (Some(awaited), _) => (
                     record::stored_environment(key, &awaited.repository)?,
@@ -114,7 +116,7 @@ impl Work {
             .store
             .state()
             .member(node)
-            .map(|one| one.status);
+            .map(|member| member.status);
         status == Some(MemberStatus::Alive)
     }
 

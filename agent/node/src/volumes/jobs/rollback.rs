@@ -53,7 +53,9 @@ impl Work {
     pub(super) async fn count_backup(&self, name: &str) -> Option<BackupCounter> {
         let volume = self.volumes.get(name)?;
         let mark = volume.owner.as_ref()?.mark;
-        let recorded = volume.expected_counter().map_or(0, |one| one.number);
+        let recorded = volume
+            .expected_counter()
+            .map_or(0, |counter| counter.number);
         let log = |error: &VolumeError| {
             tracing::debug!(volume = name, %error, "the owner cannot count the backup");
         };

@@ -37,7 +37,8 @@ impl SeparateRestores {
         let requests = RESTORES.read_or_default(state)?.0.separate;
         self.0.retain(|&job, task| {
             let mut all = requests.values();
-            !task.is_finished() && all.any(|one| one.progress == RestoreProgress::Running { job })
+            !task.is_finished()
+                && all.any(|restore| restore.progress == RestoreProgress::Running { job })
         });
         Ok(())
     }

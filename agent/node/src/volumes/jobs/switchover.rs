@@ -25,7 +25,7 @@ impl Work {
     pub(super) fn can_switch_to(&self, to: NodeId) -> bool {
         self.volumes
             .values()
-            .all(|one| one.active_pair().is_some() && !one.is_on(to))
+            .all(|volume| volume.active_pair().is_some() && !volume.is_on(to))
     }
 
     /// Makes the node the standby, and waits until it is in sync.
@@ -49,7 +49,7 @@ impl Work {
         }
         let old = owners
             .first()
-            .map(|one| one.name.clone())
+            .map(|owner| owner.name.clone())
             .unwrap_or_default();
         let (running, previous) = (self.running_services().await?, self.volumes.clone());
         let stopped = clock::now();
@@ -69,7 +69,7 @@ impl Work {
         let has_ended = |pair: &Pair| !pair.is_handed_over(clock::unix_millis());
         self.wait_for_pairs("change roles", has_ended).await?;
         let new = self.context.store.state().name_of(to);
-        if !self.volumes.values().all(|one| one.is_on(to)) {
+        if !self.volumes.values().all(|volume| volume.is_on(to)) {
             return Err(refused(format!("the standby {new} did not take over")));
         }
         self.commit(|_, volume| volume.unfit_nodes.clear()).await?;
@@ -97,7 +97,10 @@ impl Work {
         let former = |node: &&Node| pairs().any(|pair| pair.standby.node == node.id);
         for node in self.nodes.iter().filter(former) {
             let (engine, id) = (&self.context.engine, node.swarm_id());
-            let has_task = self.services.iter().any(|one| one.tasks.nodes.contains(id));
+            let has_task = self
+                .services
+                .iter()
+                .any(|service| service.tasks.nodes.contains(id));
             if !has_task || self.is_reachable(node.id) {
                 continue;
             }

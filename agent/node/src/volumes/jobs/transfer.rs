@@ -152,7 +152,10 @@ pub(super) async fn catch_up_for_move(transfers: &mut [Transfer], urgent: bool) 
         return Ok(());
     };
     // The owner remembers only one mirror. Sealing a new one would invalidate the mirror of the backups.
-    for transfer in transfers.iter_mut().filter(|one| one.reuses_mirror) {
+    for transfer in transfers
+        .iter_mut()
+        .filter(|transfer| transfer.reuses_mirror)
+    {
         transfer.seal().await?;
     }
     Err(refused(why))
@@ -178,12 +181,12 @@ async fn live_pass(transfers: &mut [Transfer]) -> Result<Duration> {
 }
 
 fn activity(transfers: &[Transfer]) -> WriteActivity {
-    let all = transfers.iter().map(|one| one.latest.activity);
+    let all = transfers.iter().map(|transfer| transfer.latest.activity);
     all.min().unwrap_or_default()
 }
 
 fn files(transfers: &[Transfer]) -> u64 {
-    let all = transfers.iter().map(|one| one.latest.files);
+    let all = transfers.iter().map(|transfer| transfer.latest.files);
     all.fold(0, u64::saturating_add)
 }
 

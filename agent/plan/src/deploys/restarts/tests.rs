@@ -71,7 +71,7 @@ impl Case {
         let written = plan
             .services
             .iter()
-            .filter(|one| one.is_written() && one.name != edited);
+            .filter(|service| service.is_written() && service.name != edited);
         assert!(written.map(|one| &one.name).eq(&restarted));
         (Vec::from_iter(restarted).join(" "), plan.problems.len())
     }

@@ -9,9 +9,9 @@ const INITIALIZATION: u64 = 60_000;
 
 impl Rollout {
     pub(super) fn judge_crashes(&mut self, services: &mut Services, elapsed: u64) {
-        let crashing = services.iter().filter(|(name, (one, is_job))| {
-            one.crashes > 0
-                && one.stage < Stage::Finished
+        let crashing = services.iter().filter(|(name, (readiness, is_job))| {
+            readiness.crashes > 0
+                && readiness.stage < Stage::Finished
                 && !is_job
                 && self.goal.updated.contains(*name)
         });
@@ -19,7 +19,9 @@ impl Rollout {
         let mut others = services
             .iter()
             .filter(|(name, _)| !self.crashed.contains(*name));
-        if self.crashed.is_empty() || others.any(|(_, (one, _))| one.stage < Stage::Finished) {
+        if self.crashed.is_empty()
+            || others.any(|(_, (readiness, _))| readiness.stage < Stage::Finished)
+        {
             self.only_crashes_since = None;
             return;
         }

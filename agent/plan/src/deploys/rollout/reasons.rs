@@ -19,30 +19,32 @@ fn blame(name: &str, readiness: &Readiness, failure: Failure) -> Failure {
 }
 
 pub(super) fn failure(services: &Services) -> Option<Failure> {
-    let failures = services.iter().filter_map(|(name, (one, _))| {
-        let what = one.failure?;
+    let failures = services.iter().filter_map(|(name, (readiness, _))| {
+        let what = readiness.failure?;
         let failure = Failure {
             is_outside_change: [CHANGED_OUTSIDE, REMOVED_OUTSIDE, STOPPED_OUTSIDE].contains(&what),
-            ..Failure::new(with_cause(format!("{name} {what}"), one))
+            ..Failure::new(with_cause(format!("{name} {what}"), readiness))
         };
-        Some(blame(name, one, failure))
+        Some(blame(name, readiness, failure))
     });
     failures.min_by_key(|failure| !failure.is_outside_change)
 }
 
 pub(super) fn missing(services: &Services) -> Vec<String> {
     // Services that only have to keep running are not worth mentioning while the deploy waits for others.
-    let is_settling = |(one, is_job): &(Readiness, bool)| {
-        one.stage >= Stage::Healthy && !is_job && one.cause.is_none()
+    let is_settling = |(readiness, is_job): &(Readiness, bool)| {
+        readiness.stage >= Stage::Healthy && !is_job && readiness.cause.is_none()
     };
     let has_others = services
         .values()
-        .any(|one| one.0.stage < Stage::Finished && !is_settling(one));
+        .any(|service| service.0.stage < Stage::Finished && !is_settling(service));
     let unfinished = services.iter();
-    let unfinished = unfinished
-        .filter(|(_, one)| one.0.stage < Stage::Finished && !(has_others && is_settling(one)));
-    let texts =
-        unfinished.map(|(name, (one, _))| with_cause(format!("{name}: {}", one.missing), one));
+    let unfinished = unfinished.filter(|(_, service)| {
+        service.0.stage < Stage::Finished && !(has_others && is_settling(service))
+    });
+    let texts = unfinished.map(|(name, (readiness, _))| {
+        with_cause(format!("{name}: {}", readiness.missing), readiness)
+    });
     texts.collect()
 }
 
@@ -52,8 +54,9 @@ pub(super) fn timeout(services: &Services, waiting: &[String]) -> Failure {
         false => Failure::timeout(&waiting.join("; ")),
     };
     let unfinished = services.iter();
-    let unfinished = unfinished.filter(|(_, (one, _))| one.stage < Stage::Finished);
-    match unfinished.min_by_key(|(_, (one, _))| (one.cause.is_none(), one.stage)) {
+    let unfinished = unfinished.filter(|(_, (readiness, _))| readiness.stage < Stage::Finished);
+    match unfinished.min_by_key(|(_, (readiness, _))| (readiness.cause.is_none(), readiness.stage))
+    {
         Some((name, (one, _))) => blame(name, one, failure),
         None => failure,
     }

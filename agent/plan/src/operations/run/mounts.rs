@@ -87,7 +87,7 @@ mod tests {
             let found = text.parse::<Mount>().ok();
             let found = found
                 .as_ref()
-                .map(|one| (&*one.source, &*one.target, one.is_read_only));
+                .map(|mount| (&*mount.source, &*mount.target, mount.is_read_only));
             assert_eq!(found, expected, "{text}");
         }
     }

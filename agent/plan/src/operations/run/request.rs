@@ -82,7 +82,7 @@ fn is_own_file(file: &str, run: &str) -> bool {
 #[must_use]
 pub fn own_files(run: &Value) -> Vec<String> {
     let paths = FILES.iter().flat_map(|(list, key, _, path)| {
-        let names = items(&container_spec(run)[list]).map(move |one| string(&one[key]));
+        let names = items(&container_spec(run)[list]).map(move |reference| string(&reference[key]));
         let own = names.filter(|name| is_own_file(name, string(&run["Name"])));
         own.map(move |name| format!("/{path}/{name}"))
     });
@@ -131,7 +131,7 @@ pub fn run_stack(mut spec: Value, project: &Stack) -> Stack {
 
 /// The names or IDs of a service's networks.
 fn targets(spec: &Value) -> impl Iterator<Item = &str> {
-    items(&spec["TaskTemplate"]["Networks"]).map(|one| string(&one["Target"]))
+    items(&spec["TaskTemplate"]["Networks"]).map(|network| string(&network["Target"]))
 }
 
 /// What a run of the deployed service would get, as far as the service's specification has only its ID.
@@ -164,7 +164,12 @@ impl Deployed<'_> {
         let files = |spec: &Value, list: &str| -> BTreeMap<String, Value> {
             let references = items(&container_spec(spec)[list]);
             references
-                .map(|one| (string(&one["File"]["Name"]).to_owned(), one.clone()))
+                .map(|reference| {
+                    (
+                        string(&reference["File"]["Name"]).to_owned(),
+                        reference.clone(),
+                    )
+                })
                 .collect()
         };
         let has_other_paths = |list| files(self.spec, list).keys().ne(files(wanted, list).keys());
@@ -172,7 +177,7 @@ impl Deployed<'_> {
         let has_other_content = files(wanted, "Configs").iter().any(|(path, reference)| {
             let now = deployed
                 .get(path)
-                .and_then(|one| self.configs.get(string(&one["ConfigID"])));
+                .and_then(|config| self.configs.get(string(&config["ConfigID"])));
             let file = configs.get(string(&reference["ConfigName"]));
             file.is_some_and(|file| Some(&file.content) != now)
         });

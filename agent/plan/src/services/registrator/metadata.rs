@@ -74,7 +74,7 @@ pub fn given_routes<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> BTre
 pub(super) fn is_allowed(key: &str, value: &str, allowed: Option<&String>) -> bool {
     allowed.is_none_or(|allowed| {
         let mut given = given_names([(key, value)].into_iter());
-        given.all(|(_, name)| allowed.split(',').any(|one| one == name))
+        given.all(|(_, name)| allowed.split(',').any(|allowed_name| allowed_name == name))
     })
 }
 

@@ -77,7 +77,7 @@ pub fn desired(view: &RegistratorInput<'_>) -> Desired {
     let mut containers: Vec<&Container> = containers
         .filter(|container| !view.stopping.contains(&container.id))
         .collect();
-    containers.sort_by(|one, other| Container::by_age(one, other));
+    containers.sort_by(|left, other| Container::by_age(left, other));
     for container in &containers {
         builder.container(container);
     }

@@ -27,8 +27,11 @@ pub(super) fn published(
     all: &BTreeMap<String, Container>,
 ) -> Vec<ReachablePort> {
     let mapped = container.mapped.iter().filter_map(|(exposed, bindings)| {
-        let is_ipv6_only =
-            |one: &&Binding| one.address.is_some_and(|address| address.is_unspecified());
+        let is_ipv6_only = |binding: &&Binding| {
+            binding
+                .address
+                .is_some_and(|address| address.is_unspecified())
+        };
         let first = bindings.iter().min_by_key(is_ipv6_only)?;
         Some(ReachablePort {
             exposed: *exposed,

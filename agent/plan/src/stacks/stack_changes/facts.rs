@@ -106,7 +106,7 @@ pub(super) fn facts(spec: &Value) -> Facts {
     let mut facts = Facts::new();
     walk("", &canonical(spec), name, &mut facts);
     for list in facts.values_mut() {
-        list.sort_by(|one, other| one.text.cmp(&other.text));
+        list.sort_by(|left, other| left.text.cmp(&other.text));
     }
     facts
 }

@@ -58,7 +58,9 @@ impl WantedTask {
     #[must_use]
     pub fn read(task: &Value, service: Option<&ReplicatedService>, overdue: bool) -> Self {
         let mut demand = Demand::read(&task["Spec"], &task["Status"]["PortStatus"]["Ports"]);
-        let ports = service.iter().flat_map(|one| &one.demand.host_ports);
+        let ports = service
+            .iter()
+            .flat_map(|service| &service.demand.host_ports);
         demand.host_ports.extend(ports.cloned());
         Self {
             service: string(&task["ServiceID"]).to_owned(),
@@ -178,7 +180,7 @@ impl Load<'_> {
             total.unwrap_or(0).saturating_sub(used)
         };
         let limit = placement["MaxReplicas"].as_u64().filter(|most| *most > 0);
-        items(&placement["Constraints"]).all(|one| meets(self.node, string(one)))
+        items(&placement["Constraints"]).all(|constraint| meets(self.node, string(constraint)))
             && has_platform(self.node, &placement["Platforms"])
             && limit.is_none_or(|most| self.count(&service.id) < most)
             && demand.host_ports.is_disjoint(&self.used.host_ports)

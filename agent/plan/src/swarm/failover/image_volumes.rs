@@ -44,7 +44,10 @@ pub(super) fn learn(
     let reports = seen.volume_reports.iter();
     let reports = reports.filter_map(|fact| serde_json::from_str(fact).ok());
     let reports: Vec<BTreeMap<String, bool>> = reports.collect();
-    let services = seen.services.iter().filter(|one| one.obstacle.is_none());
+    let services = seen
+        .services
+        .iter()
+        .filter(|service| service.obstacle.is_none());
     let answers = services.filter_map(|service| {
         let key = &service.image_key;
         let reported = reports.iter().filter_map(|report| report.get(key)).max();

@@ -42,42 +42,46 @@ fn s2_a_manager_leaves_by_force_only_if_a_working_swarm_has_dropped_it() {
     type Change = fn(&mut Scenario);
     let cases: [(&str, Change, bool); 9] = [
         ("removed", |_| {}, true),
-        ("removed, and failed", |one| fail(one, "S", false), true),
+        (
+            "removed, and failed",
+            |scenario| fail(scenario, "S", false),
+            true,
+        ),
         (
             "failed in another Swarm",
-            |one| fail(one, "other", true),
+            |scenario| fail(scenario, "other", true),
             false,
         ),
         ("still a node", list_again, false),
         (
             "failed, and still a node",
-            |one| {
-                list_again(one);
-                fail(one, "S", false);
+            |scenario| {
+                list_again(scenario);
+                fail(scenario, "S", false);
             },
             false,
         ),
         (
             "expired",
-            |one| {
-                list_again(one);
-                fail(one, "S", true);
+            |scenario| {
+                list_again(scenario);
+                fail(scenario, "S", true);
             },
             true,
         ),
         (
             "no other manager works",
-            |one| one.outlook = Some(Outlook::default()),
+            |scenario| scenario.outlook = Some(Outlook::default()),
             false,
         ),
         (
             "another node",
-            |one| one.engine.node = "other".into(),
+            |scenario| scenario.engine.node = "other".into(),
             false,
         ),
         (
             "never recorded",
-            |one| one.record.as_mut().unwrap().listed = false,
+            |scenario| scenario.record.as_mut().unwrap().listed = false,
             false,
         ),
     ];

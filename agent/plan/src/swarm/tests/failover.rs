@@ -132,7 +132,7 @@ impl World {
         services[0].surplus = self.surplus;
         services[0].is_recent = !self.starting.is_empty();
         let tasks = self.tasks.iter().map(|(id, slot, node)| {
-            let at = services.iter().position(|one| one.id == *id).unwrap();
+            let at = services.iter().position(|service| service.id == *id).unwrap();
             let spec = &self.services[at]["Spec"]["TaskTemplate"];
             let state = if self.starting.contains(slot) { "starting" } else { "running" }; let task = json!({ "Status": { "State": state }, "ServiceID": id, "Slot": slot, "NodeID": node, "Spec": spec });
             WantedTask::read(&task, Some(&services[at]), true)

@@ -228,9 +228,14 @@ pub fn can_drain(status: &ClusterStatus, node: NodeId) -> bool {
         let role = EngineRole::reported(&member.report);
         member.report.is_empty() || matches!(role, Some(EngineRole::Manager | EngineRole::Worker))
     };
-    let members = || status.members.iter().filter(|one| may_be_in_swarm(one));
-    members().any(|one| one.id == node)
-        && members().any(|one| one.id != node && cluster_status::is_alive(one))
+    let members = || {
+        status
+            .members
+            .iter()
+            .filter(|member| may_be_in_swarm(member))
+    };
+    members().any(|member| member.id == node)
+        && members().any(|member| member.id != node && cluster_status::is_alive(member))
 }
 
 /// The availability that a node gets back after the upgrade. It is `current`, unless the agents paused the node.
@@ -283,15 +288,15 @@ impl RollingUpgrade {
     /// The nodes that stay drained because the upgrade has failed.
     #[must_use]
     pub fn left_drained(&self) -> Vec<String> {
-        let drained = self.machines.iter().filter(|one| {
+        let drained = self.machines.iter().filter(|machine| {
             matches!(self.state, UpgradeState::Stopped { .. })
                 && matches!(
-                    one.step,
+                    machine.step,
                     UpgradeStep::Empties | UpgradeStep::Updates | UpgradeStep::Returns
                 )
-                && one.update.availability.is_some()
+                && machine.update.availability.is_some()
         });
-        drained.map(|one| one.name.clone()).collect()
+        drained.map(|machine| machine.name.clone()).collect()
     }
 
     /// The nodes that may be rebooting. The leader does not remove them, however long they are unreachable.
@@ -324,7 +329,11 @@ impl RollingUpgrade {
 
     /// Skips the hosts that an operator has removed from the cluster while the upgrade was stopped.
     pub fn skip_removed_hosts(&mut self, status: &ClusterStatus) {
-        for machine in self.machines.iter_mut().filter(|one| one.is_in_hand()) {
+        for machine in self
+            .machines
+            .iter_mut()
+            .filter(|machine| machine.is_in_hand())
+        {
             if status.members.iter().all(|member| member.id != machine.id) {
                 let why = "it is no longer in the cluster".to_owned();
                 machine.step = UpgradeStep::LeftOut { why };

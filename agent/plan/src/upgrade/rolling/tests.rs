@@ -44,7 +44,7 @@ fn plan(status: &ClusterStatus) -> RollingUpgrade {
 
 fn next(roll: &RollingUpgrade, status: &ClusterStatus, most: usize) -> Vec<String> {
     let next = roll.next(status, most).into_iter();
-    next.map(|one| one.name.clone()).collect()
+    next.map(|machine| machine.name.clone()).collect()
 }
 
 #[test]
@@ -56,7 +56,7 @@ fn workers_come_first_and_the_leader_last_whoever_that_is() {
         let machine = roll
             .machines
             .iter_mut()
-            .find(|one| one.name == next)
+            .find(|machine| machine.name == next)
             .unwrap();
         machine.step = UpgradeStep::Done;
         order.push(next);
@@ -107,7 +107,7 @@ fn nobody_is_watched_until_all_in_hand_are_there() {
         (UpgradeStep::Done, false),
     ] {
         roll.machines[1].step = step;
-        let other = roll.is_waited_for().map(|one| one.name.as_str());
+        let other = roll.is_waited_for().map(|machine| machine.name.as_str());
         assert_eq!(other, waits.then_some("w2"), "{:?}", roll.machines[1].step);
     }
 }
@@ -157,7 +157,11 @@ fn a_silent_node_has_to_wait() {
     status.members[3].status = "failed".into();
     let mut roll = plan(&status);
     assert_eq!(next(&roll, &status, 1), ["w2"]);
-    for machine in roll.machines.iter_mut().filter(|one| one.name != "w1") {
+    for machine in roll
+        .machines
+        .iter_mut()
+        .filter(|machine| machine.name != "w1")
+    {
         machine.step = UpgradeStep::Done;
     }
     assert!(next(&roll, &status, 1).is_empty());
@@ -187,7 +191,11 @@ fn a_successor_has_the_same_name_or_a_new_one() {
     let mut status = status();
     let mut roll = plan(&status);
     let of = |roll: &RollingUpgrade, status: &ClusterStatus, name: &str| {
-        let machine = roll.machines.iter().find(|one| one.name == name).unwrap();
+        let machine = roll
+            .machines
+            .iter()
+            .find(|machine| machine.name == name)
+            .unwrap();
         roll.successor(machine, status)
             .map(|member| member.id.0.as_u128())
     };
@@ -197,7 +205,11 @@ fn a_successor_has_the_same_name_or_a_new_one() {
     status.members.push(member(9, "ip-10-0-0-9", "worker"));
     assert_eq!(of(&roll, &status, "w1"), Some(9));
     assert_eq!(of(&roll, &status, "s2"), None);
-    for machine in roll.machines.iter_mut().filter(|one| one.name == "w1") {
+    for machine in roll
+        .machines
+        .iter_mut()
+        .filter(|machine| machine.name == "w1")
+    {
         machine.successor = Some(NodeId::from_u128(9));
     }
     assert_eq!(of(&roll, &status, "w1"), Some(9));
@@ -237,7 +249,7 @@ fn only_new_machines_get_the_old_image_again() {
     let names: Vec<&str> = undoing
         .machines
         .iter()
-        .map(|one| one.name.as_str())
+        .map(|machine| machine.name.as_str())
         .collect();
     assert_eq!(names, ["w1"]);
 }
@@ -250,7 +262,11 @@ fn data_that_only_one_node_has_is_left_alone_until_somebody_accepts_it() {
         .report
         .insert(facts::VOLUMES.to_owned(), volumes);
     let step = |roll: &RollingUpgrade| {
-        let machine = roll.machines.iter().find(|one| one.name == "w2").unwrap();
+        let machine = roll
+            .machines
+            .iter()
+            .find(|machine| machine.name == "w2")
+            .unwrap();
         machine.step.clone()
     };
     let UpgradeStep::LeftOut { why } = step(&plan(&status)) else {
@@ -327,7 +343,10 @@ fn a_roll_that_goes_on_tries_again_what_has_failed() {
     };
     let accepted = BTreeSet::from([roll.machines[1].name.clone()]);
     let mut roll = roll.goes_on(driver("b", 9), &accepted);
-    let steps: Vec<&UpgradeStep> = roll.machines[..2].iter().map(|one| &one.step).collect();
+    let steps: Vec<&UpgradeStep> = roll.machines[..2]
+        .iter()
+        .map(|machine| &machine.step)
+        .collect();
     assert_eq!(steps, [&UpgradeStep::IsReplaced, &UpgradeStep::Waits]);
     assert_eq!(roll.machines[0].since, 9, "it has its whole time");
     roll.has_slept(100);

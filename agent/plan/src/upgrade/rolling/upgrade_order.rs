@@ -112,9 +112,9 @@ impl RollingUpgrade {
             let waiting = self
                 .machines
                 .iter()
-                .filter(|one| one.step == UpgradeStep::Waits);
+                .filter(|machine| machine.step == UpgradeStep::Waits);
             waiting
-                .filter(|one| (one.role == "server") == is_server)
+                .filter(|machine| (machine.role == "server") == is_server)
                 .count()
         };
         let (workers, servers) = (waiting(false), waiting(true));
@@ -130,7 +130,7 @@ impl RollingUpgrade {
     pub fn stops<'s>(&self, status: &ClusterStatus, single: &'s [String]) -> Vec<&'s str> {
         let is_replaced = |node: &MemberSummary| {
             let mut machines = self.machines.iter();
-            machines.any(|one| one.id == node.id && one.step == UpgradeStep::Waits)
+            machines.any(|machine| machine.id == node.id && machine.step == UpgradeStep::Waits)
         };
         let places = local::places(status);
         let pinned = crate::volumes::pinned(status);
@@ -152,7 +152,10 @@ fn left_out(status: &ClusterStatus, member: &MemberSummary, accepted: bool) -> O
     if accepted {
         return None;
     }
-    let servers = status.members.iter().filter(|one| one.role == "server");
+    let servers = status
+        .members
+        .iter()
+        .filter(|member| member.role == "server");
     if member.role == "server" && servers.count() == 1 {
         return Some(
             "it is the only server: keys, tokens and the CA would be lost with it".to_owned(),

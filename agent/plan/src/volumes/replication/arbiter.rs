@@ -35,7 +35,7 @@ impl Arbiter<'_> {
         let here = all
             .volumes
             .iter()
-            .filter(|(_, one)| one.pair.as_ref().is_some_and(is_here));
+            .filter(|(_, volume)| volume.pair.as_ref().is_some_and(is_here));
         here.map(|(name, _)| name.clone()).collect()
     }
 
@@ -63,8 +63,8 @@ impl Arbiter<'_> {
         }
         self.follow_owner(all, name);
         reply.assignment = self.assignment(all, name);
-        reply.is_obsolete =
-            (all.volumes.get(name)).is_some_and(|one| one.obsolete_replicas.contains(&saved.id));
+        reply.is_obsolete = (all.volumes.get(name))
+            .is_some_and(|volume| volume.obsolete_replicas.contains(&saved.id));
         reply
     }
 
@@ -99,7 +99,7 @@ impl Arbiter<'_> {
         }
         let own = [&mut pair.owner, &mut pair.standby]
             .into_iter()
-            .find(|one| one.node == self.node);
+            .find(|replica| replica.node == self.node);
         let Some(own) = own else { return };
         if report.resync > own.report.resync {
             pair.progressed = self.now;
@@ -218,7 +218,11 @@ impl Arbiter<'_> {
     /// Makes the node's replicas of these volumes the owners, at an operator's request. The other replicas are set aside.
     pub fn promote(&self, all: &mut Volumes, name: &str) -> Result<(), String> {
         for name in all.linked(name) {
-            let Some(pair) = all.volumes.get_mut(&name).and_then(|one| one.pair.as_mut()) else {
+            let Some(pair) = all
+                .volumes
+                .get_mut(&name)
+                .and_then(|volume| volume.pair.as_mut())
+            else {
                 return Err(format!("volume {name} is not replicated"));
             };
             if pair.owner.node == self.node
@@ -252,7 +256,7 @@ impl Arbiter<'_> {
         }
         let Some(own) = [owner, standby]
             .into_iter()
-            .find(|one| one.node == self.node)
+            .find(|replica| replica.node == self.node)
         else {
             return Err(format!(
                 "only {} and {} have a replica",

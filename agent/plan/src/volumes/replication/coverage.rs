@@ -10,10 +10,12 @@ use crate::volumes::Volumes;
 /// The volumes of these services that are or will be replicated. Volumes that share a service are replicated together.
 fn replicated(services: &[ServiceVolumes], all: &Volumes) -> BTreeSet<String> {
     let is_asked = |name: &String| {
-        all.volumes.get(name).is_some_and(|one| one.replicate)
-            || services.iter().any(|one| one.replicated.contains(name))
+        all.volumes.get(name).is_some_and(|volume| volume.replicate)
+            || services
+                .iter()
+                .any(|service| service.replicated.contains(name))
     };
-    let pinned: BTreeSet<&String> = services.iter().flat_map(|one| &one.pins).collect();
+    let pinned: BTreeSet<&String> = services.iter().flat_map(|service| &service.pins).collect();
     let groups = groups(pinned.into_iter(), services).into_iter();
     groups
         .filter(|group| group.iter().any(is_asked))
@@ -30,18 +32,22 @@ pub fn unreplicated<'s>(
     let replicated = replicated(services, all);
     let users = services
         .iter()
-        .filter(|one| !one.pins.is_disjoint(&replicated));
-    let stacks: BTreeSet<&String> = users.filter_map(|one| one.stack.as_ref()).collect();
-    let affected = services.iter().filter(|one| {
-        !one.is_job
-            && one.replicas != Some(0)
-            && one
+        .filter(|service| !service.pins.is_disjoint(&replicated));
+    let stacks: BTreeSet<&String> = users.filter_map(|service| service.stack.as_ref()).collect();
+    let affected = services.iter().filter(|service| {
+        !service.is_job
+            && service.replicas != Some(0)
+            && service
                 .stack
                 .as_ref()
                 .is_some_and(|stack| stacks.contains(stack))
     });
-    let needs =
-        affected.flat_map(|one| one.pins.iter().map(|pin| (pin.as_str(), one.name.as_str())));
+    let needs = affected.flat_map(|service| {
+        service
+            .pins
+            .iter()
+            .map(|pin| (pin.as_str(), service.name.as_str()))
+    });
     needs
         .filter(|(volume, _)| !replicated.contains(*volume))
         .collect()
@@ -60,11 +66,17 @@ pub fn plan_notes(
         .map(|(name, spec)| ServiceVolumes::of(name, spec));
     let wanted: Vec<ServiceVolumes> = wanted.collect();
     let has_label = |services: &[ServiceVolumes], name: &str| {
-        services.iter().any(|one| one.replicated.contains(name))
+        services
+            .iter()
+            .any(|service| service.replicated.contains(name))
     };
     let (mut made, mut warnings) = (Vec::new(), Vec::new());
     for name in replicated(&wanted, all) {
-        if all.volumes.get(&name).is_none_or(|one| !one.replicate) {
+        if all
+            .volumes
+            .get(&name)
+            .is_none_or(|volume| !volume.replicate)
+        {
             made.push(format!("replicated volume {name}"));
         } else if has_label(present, &name) && !has_label(&wanted, &name) {
             let what = format!(

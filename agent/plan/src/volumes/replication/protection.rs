@@ -78,7 +78,9 @@ impl Pair {
 
     /// A replica without its files still allows a failover, but does not survive a reboot.
     fn deletion(&self, volume: &str) -> Option<String> {
-        match [&self.owner, &self.standby].map(|one| one.report.is_deleted.then_some(&one.name)) {
+        match [&self.owner, &self.standby]
+            .map(|replica| replica.report.is_deleted.then_some(&replica.name))
+        {
             [Some(_), Some(_)] => Some(format!(
                 "the files of both replicas were deleted: run `swarmer volume replicate {volume} --off` before either node reboots"
             )),
@@ -92,8 +94,13 @@ impl Pair {
     #[must_use]
     pub fn problems(&self) -> Vec<String> {
         let replicas = [&self.owner, &self.standby].into_iter();
-        let problems = replicas
-            .filter_map(|one| Some(format!("{}: {}", one.name, one.report.problem.as_ref()?)));
+        let problems = replicas.filter_map(|replica| {
+            Some(format!(
+                "{}: {}",
+                replica.name,
+                replica.report.problem.as_ref()?
+            ))
+        });
         problems.collect()
     }
 }
@@ -102,7 +109,10 @@ impl Volumes {
     /// `name` and the volumes that must be on the same node, because they share services, directly or through others.
     #[must_use]
     pub fn linked(&self, name: &str) -> BTreeSet<String> {
-        let services = self.volumes.iter().map(|(name, one)| (name, &one.services));
+        let services = self
+            .volumes
+            .iter()
+            .map(|(name, volume)| (name, &volume.services));
         crate::volumes::summary::linked(name, &services.collect::<Vec<_>>())
     }
 
@@ -119,10 +129,10 @@ impl Volumes {
         };
         pair.risk().or_else(|| {
             let mut linked = self.linked(name).into_iter();
-            let other = linked.find(|one| {
+            let other = linked.find(|name| {
                 !self
                     .volumes
-                    .get(one)
+                    .get(name)
                     .and_then(Volume::active_pair)
                     .is_some_and(can_follow)
             })?;
@@ -144,7 +154,7 @@ impl Volumes {
             let pair = self
                 .volumes
                 .get_mut(&name)
-                .and_then(|one| one.pair.as_mut());
+                .and_then(|volume| volume.pair.as_mut());
             if let Some(pair) = pair.filter(|pair| Some(pair.owner.node) == owner) {
                 pair.hand_over(now);
             }
@@ -174,8 +184,8 @@ impl Volumes {
         if let Some(pair) = volume.active_pair() {
             let usable = [&pair.owner, &pair.standby]
                 .into_iter()
-                .filter(|one| pair.is_usable(one));
-            found.usable = usable.map(|one| one.name.clone()).collect();
+                .filter(|replica| pair.is_usable(replica));
+            found.usable = usable.map(|replica| replica.name.clone()).collect();
             found.risk = pair.deletion(name).or(found.risk);
             found.standby.clone_from(&pair.standby.name);
             (found.size, found.used_percent) = (pair.owner.report.size, pair.owner.report.used);
@@ -202,7 +212,7 @@ pub fn unprotected(volumes: Vec<Summary>) -> Vec<String> {
     let describe = |volume: Summary| {
         let risk = volume
             .replication
-            .filter(|one| !one.standby.is_empty())?
+            .filter(|replication| !replication.standby.is_empty())?
             .risk?;
         Some(format!(
             "volume {} cannot fail over, because {risk}",

@@ -28,7 +28,7 @@ fn volumes<'a>(view: &VolumesInput<'a>, group: &Group) -> Vec<(&'a String, &'a V
 
 fn pairs<'a>(view: &VolumesInput<'a>, group: &Group) -> Vec<&'a Pair> {
     let all = volumes(view, group).into_iter();
-    all.filter_map(|(_, one)| one.active_pair()).collect()
+    all.filter_map(|(_, volume)| volume.active_pair()).collect()
 }
 
 /// The decision while a replicated volume of the group is not mounted on its owner. No job may give it a directory.
@@ -66,7 +66,8 @@ pub(in crate::volumes) fn unavailable(
 #[must_use]
 pub fn is_failing_over(all: &Volumes, now: u64) -> bool {
     let is_recent = |pair: &Pair| now.abs_diff(pair.progressed) < TAKEOVER_TAKES;
-    (all.volumes.values()).any(|one| one.stopped && one.active_pair().is_some_and(is_recent))
+    (all.volumes.values())
+        .any(|volume| volume.stopped && volume.active_pair().is_some_and(is_recent))
 }
 
 /// The job for an operator's request to replicate the group, with this standby or any.
@@ -102,7 +103,7 @@ pub(in crate::volumes) fn before_first_start(
     let is_possible = |(_, volume): &(&String, &Volume)| {
         volume.is_on(owner.id) && !volume.failures.contains_key(&VolumeJobKind::Replicate)
     };
-    let is_due = all.iter().any(|(_, one)| one.replicate)
+    let is_due = all.iter().any(|(_, volume)| volume.replicate)
         && all.iter().any(is_new)
         && all.iter().all(is_possible);
     is_due.then(|| requested(view, group, owner, None))
@@ -115,7 +116,7 @@ pub(in crate::volumes) fn maintenance(
     owner: &Node,
 ) -> Option<Next> {
     let (all, pairs) = (volumes(view, group), pairs(view, group));
-    if !all.iter().any(|(_, one)| one.replicate)
+    if !all.iter().any(|(_, volume)| volume.replicate)
         || pairs.iter().any(|pair| pair.replacement.is_some())
     {
         return None;
@@ -172,7 +173,7 @@ fn candidates(view: &VolumesInput<'_>, group: &Group, owner: &Node) -> Result<Ve
     let own = volumes(view, group);
     let is_sibling = |other: &Volume| {
         own.iter()
-            .any(|(_, one)| one.stack.is_some() && one.stack == other.stack)
+            .any(|(_, volume)| volume.stack.is_some() && volume.stack == other.stack)
     };
     let is_standby = |volume: &Volume, node| {
         volume
@@ -186,9 +187,9 @@ fn candidates(view: &VolumesInput<'_>, group: &Group, owner: &Node) -> Result<Ve
         .filter(|node| node.id != owner.id && view.checked(group, node.id).is_ok());
     let mut fit: Vec<NodeId> = fit.map(|node| node.id).collect();
     fit.sort_by_key(|&node| {
-        let has_failed = own.iter().any(|(_, one)| is_standby(one, node));
-        let has_sibling =
-            (view.volumes.volumes.values()).any(|one| is_sibling(one) && is_standby(one, node));
+        let has_failed = own.iter().any(|(_, volume)| is_standby(volume, node));
+        let has_sibling = (view.volumes.volumes.values())
+            .any(|volume| is_sibling(volume) && is_standby(volume, node));
         (has_failed, !has_sibling, node != best)
     });
     Ok(fit)
@@ -201,11 +202,15 @@ pub fn review_pairs(view: &VolumesInput<'_>, all: &mut Volumes) {
         .volumes
         .volumes
         .iter()
-        .filter(|(_, one)| one.pair.is_some())
+        .filter(|(_, volume)| volume.pair.is_some())
     {
         let group = all.linked(name);
         let meeting_place = meeting_place(all, &group);
-        let Some(pair) = all.volumes.get_mut(name).and_then(|one| one.pair.as_mut()) else {
+        let Some(pair) = all
+            .volumes
+            .get_mut(name)
+            .and_then(|volume| volume.pair.as_mut())
+        else {
             continue;
         };
         let Some(standby) = view.node(pair.standby.node) else {
@@ -231,8 +236,9 @@ pub fn review_pairs(view: &VolumesInput<'_>, all: &mut Volumes) {
 fn meeting_place(all: &Volumes, group: &Group) -> Option<NodeId> {
     let mut volumes = group.iter().filter_map(|name| all.volumes.get(name));
     let first = volumes.clone().next()?.owner.as_ref()?.node;
-    let is_settled =
-        |one: &Volume| one.job.is_none() && one.active_pair().is_some_and(Pair::is_in_sync);
+    let is_settled = |volume: &Volume| {
+        volume.job.is_none() && volume.active_pair().is_some_and(Pair::is_in_sync)
+    };
     (all.are_apart(group) && volumes.all(is_settled)).then_some(first)
 }
 
@@ -247,7 +253,7 @@ impl Pair {
     pub fn images_of<'s>(
         services: impl Iterator<Item = &'s crate::spec::pins::ServiceVolumes>,
     ) -> BTreeSet<String> {
-        let services = services.filter(|one| !is_run(&one.name));
-        services.map(|one| one.image.clone()).collect()
+        let services = services.filter(|service| !is_run(&service.name));
+        services.map(|service| service.image.clone()).collect()
     }
 }

@@ -82,7 +82,7 @@ impl Cluster {
         let dead = self.dead.map(node);
         let member = |id| {
             (1..=3)
-                .any(|one| node(one) == id)
+                .any(|number| node(number) == id)
                 .then_some((Ipv4Addr::LOCALHOST.into(), Some(id) != dead))
         };
         let arbiter = Arbiter {

@@ -82,8 +82,10 @@ impl Site {
         let lab = Arc::new(Lab::new()?);
         let plan = Cluster::of(servers + fresh).workers(1).in_lab(&lab);
         let cluster = plan.docker().registry().prepare()?;
-        let mut originals: Vec<String> =
-            cluster.servers().map(|one| one.name().to_owned()).collect();
+        let mut originals: Vec<String> = cluster
+            .servers()
+            .map(|server| server.name().to_owned())
+            .collect();
         let fresh = originals.split_off(servers);
         originals.push("w1".to_owned());
         for node in cluster.nodes() {

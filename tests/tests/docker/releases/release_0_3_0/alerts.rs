@@ -58,7 +58,10 @@ fn stored_incidents() -> Result<Vec<String>> {
 fn wait_for(server: &Server, webhook: &Receiver, status: &str) -> Result<Vec<Value>> {
     server.wait(&format!("both incidents are {status}"), || {
         let found = messages(webhook, status);
-        let by_subject: BTreeMap<_, _> = found.iter().map(|one| (subject(one), one)).collect();
+        let by_subject: BTreeMap<_, _> = found
+            .iter()
+            .map(|message| (subject(message), message))
+            .collect();
         ensure!(
             by_subject.len() == SUBJECTS.len(),
             "{:#?}",

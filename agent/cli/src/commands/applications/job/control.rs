@@ -35,7 +35,10 @@ pub(crate) async fn stop_run(client: &AgentClient, name: &str) -> Result<Option<
         let services: Vec<ServiceOverview> =
             connect::read(client, "/v1/swarmer/swarm/services/").await?;
         Ok(
-            match services.iter().any(|one| one.status.name == run.service) {
+            match services
+                .iter()
+                .any(|service| service.status.name == run.service)
+            {
                 true => Poll::Waiting(format!("the leader has not removed {} yet", run.service)),
                 false => Poll::Done(()),
             },

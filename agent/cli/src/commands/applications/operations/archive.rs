@@ -279,7 +279,7 @@ mod tests {
             let state = || {
                 [&other, &key].map(|path| {
                     fs::metadata(path)
-                        .map(|one| (one.mode(), one.nlink()))
+                        .map(|metadata| (metadata.mode(), metadata.nlink()))
                         .unwrap()
                 })
             };

@@ -166,7 +166,7 @@ async fn download(
         let present = fs::metadata(&destination).ok();
         if present
             .as_ref()
-            .is_some_and(|one| !one.is_dir() && !one.is_file())
+            .is_some_and(|metadata| !metadata.is_dir() && !metadata.is_file())
         {
             return Err(io::Error::other(format!(
                 "{destination} is neither a file nor a directory"

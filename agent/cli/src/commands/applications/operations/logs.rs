@@ -153,11 +153,16 @@ async fn sources(
     selected: &[&Value],
     index: Option<u64>,
 ) -> Result<Vec<Source>, Failure> {
-    let ids: Vec<&str> = selected.iter().map(|one| string(&one["ID"])).collect();
+    let ids: Vec<&str> = selected
+        .iter()
+        .map(|service| string(&service["ID"]))
+        .collect();
     let mut tasks = services.tasks(&ids).await?;
     tasks.retain(|task| !task.container.is_empty() && index.is_none_or(|index| task.slot == index));
     let sources = tasks.into_iter().filter_map(|task| {
-        let service = selected.iter().find(|one| one["ID"] == task.service_id)?;
+        let service = selected
+            .iter()
+            .find(|service| service["ID"] == task.service_id)?;
         let (short, node) = (
             display_name(service, services.project()),
             services.engines.node_name(&task.node),

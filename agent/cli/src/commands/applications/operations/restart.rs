@@ -122,7 +122,7 @@ pub(crate) async fn restart(
         let is_named = arguments
             .services
             .iter()
-            .any(|one| one == name || one == short);
+            .any(|candidate| candidate == name || candidate == short);
         let summary = ServiceVolumes::of(name, &service["Spec"]);
         let previous = services.tasks(&[name]).await?;
         let has_finished = previous.last().is_some_and(|task| task.state == "complete");
@@ -293,8 +293,12 @@ pub(super) async fn carry_out(
         }
         for change in changes {
             if !options.detach || change.changes_order {
-                let service = services.all.iter().find(|one| name(one) == change.name);
-                let stop_time = service.and_then(|one| stop_time(container_spec(&one["Spec"])));
+                let service = services
+                    .all
+                    .iter()
+                    .find(|service| name(service) == change.name);
+                let stop_time =
+                    service.and_then(|service| stop_time(container_spec(&service["Spec"])));
                 let extra = stop_time
                     .filter(|_| timeout == DEFAULT_TIMEOUT)
                     .unwrap_or_default();
@@ -377,12 +381,15 @@ async fn wait(services: &Services, change: &Change<'_>, timeout: Duration) -> Re
     let poll = async || {
         let tasks = services.tasks(&[name]).await?;
         let remaining = tasks.iter().filter(|task| {
-            let ran_before = change.previous.iter().any(|one| one.id == task.id);
+            let ran_before = change
+                .previous
+                .iter()
+                .any(|previous| previous.id == task.id);
             ran_before && task.is_running() && services.is_reachable(&task.node)
         });
         let outdated = remaining.count().saturating_sub(change.kept);
         let all: Vec<ServiceOverview> = connect::read(&services.engines.agent, SERVICES).await?;
-        let overview = all.into_iter().find(|one| one.status.name == name);
+        let overview = all.into_iter().find(|service| service.status.name == name);
         let overview = overview.ok_or_else(|| Failure::not(format!("{name} was removed"), ""))?;
         let health = overview.health.ok_or_else(|| {
             let problem = format!(

@@ -40,7 +40,7 @@ impl Placement {
             .all
             .iter()
             .map(name)
-            .filter(|one| *one == name(service));
+            .filter(|candidate| *candidate == name(service));
         let tasks = services.tasks(&Vec::from_iter(deployed)).await?;
         let nodes = services.list("/nodes").await?;
         let active = nodes.iter().filter(|node| NodeView(node).is_active());

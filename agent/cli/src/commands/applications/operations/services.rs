@@ -44,8 +44,9 @@ impl Services {
     /// Lists the services that this command may select.
     pub(super) async fn current(&self) -> Result<Vec<Value>, Failure> {
         let mut all = self.list("/services").await?;
-        all.retain(|one| {
-            let stack = selection::stack(one).or(one["Spec"]["Labels"][RUN_STACK_LABEL].as_str());
+        all.retain(|service| {
+            let stack =
+                selection::stack(service).or(service["Spec"]["Labels"][RUN_STACK_LABEL].as_str());
             !self.is_confined || stack == self.project()
         });
         Ok(all)

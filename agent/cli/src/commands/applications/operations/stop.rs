@@ -62,7 +62,7 @@ pub(crate) async fn stop(arguments: &StopArguments, connect: &Connect<'_>) -> Re
         let is_named = arguments
             .services
             .iter()
-            .any(|one| one == name || one == short);
+            .any(|candidate| candidate == name || candidate == short);
         let (spec, previous) = (&service["Spec"], services.tasks(&[name]).await?);
         if !is_active(spec, &previous) {
             output::note(&format!("{name} is not running."));
@@ -119,9 +119,9 @@ pub(crate) async fn abort_job(
         return Ok(false);
     };
     let found = services.one(wanted).ok();
-    let Some(service) =
-        found.filter(|one| !is_template(&one["Spec"]) && unstoppable(&one["Spec"]).is_some())
-    else {
+    let Some(service) = found.filter(|service| {
+        !is_template(&service["Spec"]) && unstoppable(&service["Spec"]).is_some()
+    }) else {
         return Ok(false);
     };
     let name = name(service);
@@ -170,9 +170,13 @@ pub(crate) async fn start(
         Vec::new(),
     );
     let selected = services.several(&arguments.services)?.into_iter();
-    let selected: BTreeSet<String> = selected.map(|one| name(one).to_owned()).collect();
+    let selected: BTreeSet<String> = selected.map(|service| name(service).to_owned()).collect();
     let needed = with_dependencies(selected.clone(), &dependencies);
-    for service in services.all.iter().filter(|one| needed.contains(name(one))) {
+    for service in services
+        .all
+        .iter()
+        .filter(|service| needed.contains(name(service)))
+    {
         let (name, spec) = (name(service), &service["Spec"]);
         if !is_stopped(spec) {
             if selected.contains(name) {

@@ -106,7 +106,7 @@ fn records(zone: &PublicZone, health: &ZoneHealth<'_>) -> String {
             row([name, "A", "(a server's public address)", "missing"]);
         }
         for address in addresses {
-            let state = match health.fails(*address, |one| &one.without_proxy) {
+            let state = match health.fails(*address, |report| &report.without_proxy) {
                 _ if zone.unresolved.contains(name) => "missing",
                 _ if zone.aliases.contains(name) => "replaces the CNAME",
                 Some(true) => "unhealthy",

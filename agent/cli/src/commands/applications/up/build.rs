@@ -142,7 +142,7 @@ fn refuse_built_bases(build: &Build, context: &Context, all: &[Build]) -> Result
 
 fn data_directories(translation: &Translation, project: &Path) -> Vec<PathBuf> {
     let volumes = translation.volumes.iter();
-    let with_files = volumes.filter_map(|one| Some(PathBuf::from(&one.local.as_ref()?.path)));
+    let with_files = volumes.filter_map(|volume| Some(PathBuf::from(&volume.local.as_ref()?.path)));
     let mounts = translation.choices.mounts.iter();
     let chosen = mounts
         .filter(|(key, kind)| **kind == MountKind::Data && translation.mount_keys.contains(*key))

@@ -136,13 +136,13 @@ fn of_server(arguments: &Arguments, name: &str, plan: &mut StackPlan) -> Vec<Str
             .choices
             .no_host
             .iter()
-            .any(|one| Some(one.as_str()) == name_in_file(service, name))
+            .any(|short_name| Some(short_name.as_str()) == name_in_file(service, name))
     };
-    let of_server = plan.problems.extract_if(.., |one| {
-        [HOST_DROPPED, StackProblem::HOST_TAKEN, NAME_AMBIGUOUS].contains(&one.code.as_str())
+    let of_server = plan.problems.extract_if(.., |problem| {
+        [HOST_DROPPED, StackProblem::HOST_TAKEN, NAME_AMBIGUOUS].contains(&problem.code.as_str())
     });
     of_server
-        .filter(|one| !one.service.as_ref().is_some_and(is_asked_for))
-        .map(|one| one.what)
+        .filter(|problem| !problem.service.as_ref().is_some_and(is_asked_for))
+        .map(|problem| problem.what)
         .collect()
 }

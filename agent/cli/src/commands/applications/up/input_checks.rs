@@ -107,7 +107,7 @@ pub(super) fn confirm(
     if plan
         .problems
         .iter()
-        .any(|one| one.code == StackProblem::VOLUME_OF_OTHER_STACK)
+        .any(|problem| problem.code == StackProblem::VOLUME_OF_OTHER_STACK)
     {
         consent::confirm(
             &format!("Let {name} write to a volume of another stack"),

@@ -52,7 +52,7 @@ impl OneService {
         if let Some(mount) = first
             .mounts
             .iter()
-            .find(|one| one.services.contains(&service))
+            .find(|mount| mount.services.contains(&service))
         {
             let key = &mount.key;
             return Err(Failure::not(

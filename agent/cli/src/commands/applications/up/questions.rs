@@ -146,8 +146,9 @@ impl ChoiceOptions {
         ] {
             for path in paths {
                 let key = mount_key(path, directory, home.as_deref());
-                if let Some((other, _)) =
-                    mounts.insert(key, (flag, kind)).filter(|one| one.0 != flag)
+                if let Some((other, _)) = mounts
+                    .insert(key, (flag, kind))
+                    .filter(|previous| previous.0 != flag)
                 {
                     return Err(Failure::usage(
                         format!("{path} is given to both {other} and {flag}"),

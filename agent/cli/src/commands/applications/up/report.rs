@@ -46,10 +46,10 @@ impl Report<'_> {
             .plan
             .problems
             .iter()
-            .filter(|one| one.code == StackProblem::NOTE);
+            .filter(|problem| problem.code == StackProblem::NOTE);
         notes
             .map(Note::to_string)
-            .chain(problems.map(|one| one.what.clone()))
+            .chain(problems.map(|problem| problem.what.clone()))
     }
 
     /// What the stack remembers about the warnings.
@@ -62,7 +62,7 @@ impl Report<'_> {
             .plan
             .services
             .iter()
-            .filter_map(|one| self.service(one))
+            .filter_map(|service| self.service(service))
             .collect();
         lines.extend(
             self.plan
@@ -80,8 +80,8 @@ impl Report<'_> {
             .plan
             .problems
             .iter()
-            .filter(|one| !one.fails && one.code != StackProblem::NOTE);
-        lines.extend(current.map(|one| warning(&one.what)));
+            .filter(|problem| !problem.fails && problem.code != StackProblem::NOTE);
+        lines.extend(current.map(|problem| warning(&problem.what)));
         lines.extend(self.news.iter().map(note_line));
         lines
     }
@@ -89,11 +89,11 @@ impl Report<'_> {
     fn service(&self, service: &ServiceChanges) -> Option<String> {
         let name = name_in_file(&service.name, self.stack).unwrap_or(&service.name);
         let is_removed = |key: &String| {
-            service.changes.iter().any(|one| {
-                one.key.len() > 1
-                    && one.key[0] == "environment"
-                    && one.to.is_none()
-                    && one.key.join(".") == *key
+            service.changes.iter().any(|change| {
+                change.key.len() > 1
+                    && change.key[0] == "environment"
+                    && change.to.is_none()
+                    && change.key.join(".") == *key
             })
         };
         let (removed, changed): (Vec<_>, Vec<_>) = service.keys().into_iter().partition(is_removed);

@@ -42,12 +42,15 @@ impl Session {
         let mut state = projects::state(&client, &project.name).await?;
         let previous = state.settings.clone();
         let (_, status) = cluster_status::fetch(connect).await?;
-        let engines = status.members.iter().filter(|one| one.ports.docker != 0);
+        let engines = status
+            .members
+            .iter()
+            .filter(|member| member.ports.docker != 0);
         let known = std::mem::take(&mut state.settings.without_ipvs);
-        let lacking = engines.clone().filter(|one| lacks_ipvs(one, &known));
-        state.settings.without_ipvs = lacking.map(|one| one.name.clone()).collect();
-        let agents = engines.flat_map(|one| {
-            let ports = one.ports;
+        let lacking = engines.clone().filter(|member| lacks_ipvs(member, &known));
+        state.settings.without_ipvs = lacking.map(|member| member.name.clone()).collect();
+        let agents = engines.flat_map(|member| {
+            let ports = member.ports;
             [
                 ports.dns,
                 ports.rpc,
@@ -70,7 +73,7 @@ impl Session {
             previous,
             reserved_ports,
             has_old_servers: (status.members.iter())
-                .any(|one| one.role == "server" && is_too_old(&one.version)),
+                .any(|member| member.role == "server" && is_too_old(&member.version)),
             selected: None,
             variables: 0,
         })
@@ -141,7 +144,7 @@ impl Session {
             let candidates = [format!("{stack}_{name}"), name.clone()];
             let Some(full) = candidates
                 .into_iter()
-                .find(|one| whole.stack.services.contains_key(one))
+                .find(|candidate| whole.stack.services.contains_key(candidate))
             else {
                 let known: Vec<String> = whole.stack.services.keys().filter_map(short).collect();
                 return Err(Failure::usage(
@@ -211,7 +214,7 @@ impl Session {
             translation
                 .volumes
                 .iter()
-                .map(|one| (one.name.clone(), one.services.clone())),
+                .map(|volume| (volume.name.clone(), volume.services.clone())),
         );
         Settings {
             choices,

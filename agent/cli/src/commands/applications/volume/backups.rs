@@ -35,8 +35,8 @@ pub(super) async fn with_companions(
     let mut all: Vec<Summary> = connect::read(client, VOLUMES).await?;
     let groups = volumes.iter().flat_map(|name| backup_group(name, &all));
     let linked: BTreeSet<String> = groups.collect();
-    all.retain(|one| linked.contains(&one.name));
-    all.sort_by_key(|one| !volumes.contains(&&one.name));
+    all.retain(|volume| linked.contains(&volume.name));
+    all.sort_by_key(|volume| !volumes.contains(&&volume.name));
     Ok(all)
 }
 
@@ -90,7 +90,7 @@ pub(super) async fn release(
         [&details.summary]
             .into_iter()
             .chain(&others)
-            .map(|one| &one.name),
+            .map(|volume| &volume.name),
     );
     let held: BTreeSet<u64> = health.held.iter().map(|held| held.backup).collect();
     let expiring = held.iter().map(|time| {

@@ -77,13 +77,13 @@ fn has_replicas(volume: &Summary) -> bool {
     volume
         .replication
         .as_ref()
-        .is_some_and(|one| !one.standby.is_empty())
+        .is_some_and(|replication| !replication.standby.is_empty())
 }
 
 fn costs(arguments: &ReplicateArguments, volumes: &[Summary]) -> Vec<String> {
     let (replicated, plain): (Vec<&Summary>, Vec<&Summary>) =
-        volumes.iter().partition(|one| has_replicas(one));
-    let named = |volumes: &[&Summary]| names(volumes.iter().map(|one| &one.name));
+        volumes.iter().partition(|volume| has_replicas(volume));
+    let named = |volumes: &[&Summary]| names(volumes.iter().map(|volume| &volume.name));
     let mut costs = Vec::new();
     if arguments.off {
         costs.extend((!replicated.is_empty()).then(|| format!(
@@ -103,16 +103,16 @@ fn costs(arguments: &ReplicateArguments, volumes: &[Summary]) -> Vec<String> {
         let standby = volume.replication.as_ref().zip(arguments.standby.as_ref());
         standby.is_some_and(|(present, wanted)| !present.standby.eq_ignore_ascii_case(wanted))
     };
-    costs.extend(replicated.iter().filter(moves).map(|one| {
+    costs.extend(replicated.iter().filter(moves).map(|volume| {
         format!(
             "{} cannot fail over until its new standby is in sync.",
-            one.name
+            volume.name
         )
     }));
     if !plain.is_empty() {
         let space = plain
             .iter()
-            .map(|one| initial_size(one.bytes.unwrap_or(0)))
+            .map(|volume| initial_size(volume.bytes.unwrap_or(0)))
             .sum();
         costs.extend([
             format!("The services of {} restart once.", named(&plain)),
@@ -132,16 +132,16 @@ pub(super) async fn run(
 ) -> Result<(), Failure> {
     let name = &arguments.volume;
     let mut volumes: Vec<Summary> = connect::read(client, VOLUMES).await?;
-    let is_named = |one: &&Summary| match arguments.stack {
-        true => one.stack.as_ref() == Some(name),
-        false => one.name == *name,
+    let is_named = |volume: &&Summary| match arguments.stack {
+        true => volume.stack.as_ref() == Some(name),
+        false => volume.name == *name,
     };
     let selected = volumes
         .iter()
         .filter(is_named)
-        .flat_map(|one| backup_group(&one.name, &volumes));
+        .flat_map(|volume| backup_group(&volume.name, &volumes));
     let selected: Vec<String> = selected.collect();
-    volumes.retain(|one| selected.contains(&one.name));
+    volumes.retain(|volume| selected.contains(&volume.name));
     let (costs, stack) = (
         costs(arguments, &volumes),
         if arguments.stack { "&stack" } else { "" },
@@ -165,7 +165,13 @@ pub(super) async fn run(
     let mut done = Vec::new();
     for volume in &changed {
         let found = wait(client, volume, arguments.off).await?;
-        if volume == name && found.replication.as_ref().map(|one| one.size) < arguments.size {
+        if volume == name
+            && found
+                .replication
+                .as_ref()
+                .map(|replication| replication.size)
+                < arguments.size
+        {
             return Err(Failure::not(
                 format!("{volume} is replicated, but has not grown"),
                 "--size needs version 0.5.0 on all servers. If they have it, run the command again.",
@@ -258,7 +264,10 @@ pub(super) async fn promote(
     connect::ask(client, Request::put(&route, String::new())).await?;
     let poll = async || {
         let found: Summary = connect::read(client, &path("", volume)).await?;
-        let is_mounted = found.replication.as_ref().is_some_and(|one| one.mounted);
+        let is_mounted = found
+            .replication
+            .as_ref()
+            .is_some_and(|replication| replication.mounted);
         Ok(match &found.blocked {
             None if is_mounted && found.doing.is_none() => Poll::Done(found),
             why => Poll::Waiting(

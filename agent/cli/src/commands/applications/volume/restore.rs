@@ -117,7 +117,7 @@ async fn print_nodes(client: &AgentClient, done: &Summary) -> Result<(), Failure
     // The operation has succeeded, even if the list cannot be read now.
     let others = companions(client, &done.name).await.unwrap_or_default();
     let mut all = [done].into_iter().chain(&others);
-    all.try_for_each(|one| output::line(&format!("{} is on {}", one.name, one.owner)))
+    all.try_for_each(|volume| output::line(&format!("{} is on {}", volume.name, volume.owner)))
 }
 
 /// Names the jobs, such as migrations, whose changes the restored data lacks. A restore runs none of them.
@@ -217,7 +217,7 @@ pub(super) async fn undo_state(client: &AgentClient, volume: &str) -> Result<Und
 pub(super) fn undo_effects(point: &UndoPoint, group: &[Summary]) -> Vec<String> {
     let (affected, others): (Vec<_>, Vec<_>) = group
         .iter()
-        .partition(|one| point.previous.contains_key(&one.name));
+        .partition(|volume| point.previous.contains_key(&volume.name));
     let mut lines = vec![
         format!("The restore was made at {}.", when(point.time)),
         format!(
@@ -237,17 +237,17 @@ pub(super) fn undo_effects(point: &UndoPoint, group: &[Summary]) -> Vec<String> 
             ));
         }
     }
-    let services: BTreeSet<&String> = group.iter().flat_map(|one| &one.services).collect();
+    let services: BTreeSet<&String> = group.iter().flat_map(|volume| &volume.services).collect();
     if !services.is_empty() {
         lines.push(format!(
             "These services are restarted: {}.",
             names(services)
         ));
     }
-    lines.extend(others.iter().map(|one| {
+    lines.extend(others.iter().map(|volume| {
         format!(
             "{} has no data from before that restore, and stays as it is.",
-            one.name
+            volume.name
         )
     }));
     lines

@@ -82,11 +82,11 @@ pub(super) async fn suggest_flag(
     };
     let all: Vec<Summary> = connect::read(client, VOLUMES).await.unwrap_or_default();
     let is_restore = matches!(command, VolumeCommand::Restore(_));
-    let advice = if all.iter().any(|one| one.name == *name) {
+    let advice = if all.iter().any(|volume| volume.name == *name) {
         return failure;
-    } else if all.iter().any(|one| one.stack.as_ref() == Some(name)) {
+    } else if all.iter().any(|volume| volume.stack.as_ref() == Some(name)) {
         format!("{name} is a stack. To use all its volumes, add --stack.")
-    } else if is_restore && all.iter().any(|one| one.owner == *name) {
+    } else if is_restore && all.iter().any(|volume| volume.owner == *name) {
         format!("{name} is a node. If it is lost, add --from-node to restore all its volumes.")
     } else {
         return failure;
@@ -214,7 +214,10 @@ impl Several<'_> {
             .carry_out(&format!("{route}?to={to}"), &choice.times)
             .await?;
         if !self.json && !results.done.is_empty() {
-            let services = results.done.iter().flat_map(|one| one.services.clone());
+            let services = results
+                .done
+                .iter()
+                .flat_map(|volume| volume.services.clone());
             print_undone_jobs(self.client, &services.collect()).await?;
             output::line(&match arguments.stack {
                 true => format!(

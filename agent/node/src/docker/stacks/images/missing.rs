@@ -33,7 +33,10 @@ fn spec_of<'s>(problem: &StackProblem, stack: &'s Stack) -> Option<&'s Value> {
 /// The images that the plan reports as missing from their registries.
 #[must_use]
 pub fn images(plan: &StackPlan, stack: &Stack) -> Vec<String> {
-    let specs = plan.problems.iter().filter_map(|one| spec_of(one, stack));
+    let specs = plan
+        .problems
+        .iter()
+        .filter_map(|problem| spec_of(problem, stack));
     let images: BTreeSet<&str> = specs
         .map(|spec| string(&container_spec(spec)["Image"]))
         .collect();
@@ -63,7 +66,7 @@ pub fn refuse_unavailable(
             node_list(&names.collect())
         });
         let mut planned = plan.services.iter();
-        let starts_tasks = planned.any(|one| one.name == service && one.is_written())
+        let starts_tasks = planned.any(|planned| planned.name == service && planned.is_written())
             && spec["Mode"]["Replicated"]["Replicas"] != 0;
         let consequence = if !having.is_empty() && !lacking.is_empty() {
             format!(

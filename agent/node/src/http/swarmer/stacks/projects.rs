@@ -69,7 +69,8 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
     let mut pinned = BTreeSet::from_iter(VOLUMES.read_or_default(&state)?.0.volumes.into_keys());
     if request.caller.deployer_stack().is_some() {
         let mounted = BTreeSet::from_iter(present.services.values().flat_map(volumes));
-        pinned.retain(|one| record.volumes.contains(one) || mounted.contains(one.as_str()));
+        pinned
+            .retain(|volume| record.volumes.contains(volume) || mounted.contains(volume.as_str()));
     }
     let unedited = record.unedited(present.services.values());
     let services = present.services.into_iter();
@@ -252,7 +253,7 @@ async fn on_nodes(api: &Api, image: &str) -> Result<Option<ImageFacts>, Problem>
     let inventories = inventory::collect_within(api.store(), &images, INVENTORY_TIMEOUT).await;
     let volumes = inventories
         .into_values()
-        .find_map(|mut one| one.images.remove(image)?);
+        .find_map(|mut inventory| inventory.images.remove(image)?);
     Ok(volumes.map(|volumes| ImageFacts {
         volumes: volumes.into_iter().collect(),
         ..ImageFacts::default()

@@ -76,7 +76,7 @@ pub(crate) async fn disable(api: Api, request: Request) -> Outcome {
         .await?;
     if let Some(name) = replication::labelled(&services)
         .into_iter()
-        .find(|one| names.contains(*one))
+        .find(|name| names.contains(*name))
     {
         return Err(Problem::Bad(format!(
             "volume {name} has the label {REPLICATE_LABEL}: first remove the label from the Compose file, and deploy"

@@ -134,11 +134,11 @@ pub(crate) async fn separate(api: Api, request: Request) -> Outcome {
     };
     record::change_restores(api.store(), |all| {
         all.separate
-            .retain(|_, one| !one.has_expired(wanted.requested));
+            .retain(|_, restore| !restore.has_expired(wanted.requested));
         if !all
             .separate
             .get(new)
-            .is_some_and(|one| one.is_repeated_by(&wanted))
+            .is_some_and(|restore| restore.is_repeated_by(&wanted))
         {
             all.separate.insert(new.to_owned(), wanted.clone());
         }

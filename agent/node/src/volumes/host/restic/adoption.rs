@@ -20,11 +20,11 @@ struct Statistics {
 fn backups(snapshots: Vec<Snapshot>) -> Vec<Backup> {
     let own = snapshots
         .into_iter()
-        .filter(|one| one.hostname == VOLUME_HOST);
-    let backups = own.filter_map(|one| {
+        .filter(|snapshot| snapshot.hostname == VOLUME_HOST);
+    let backups = own.filter_map(|snapshot| {
         Some(Backup {
-            time: one.unix_seconds()?.checked_mul(1000)?,
-            snapshot: one.id,
+            time: snapshot.unix_seconds()?.checked_mul(1000)?,
+            snapshot: snapshot.id,
             paused: 0,
             asked: false,
             before_deploy: false,
@@ -78,7 +78,7 @@ mod tests {
         let found = backups(serde_json::from_str(listed).unwrap());
         let found: Vec<_> = found
             .iter()
-            .map(|one| (one.snapshot.as_str(), one.time))
+            .map(|backup| (backup.snapshot.as_str(), backup.time))
             .collect();
         assert_eq!(found, [("a", 2000), ("b", 60_000)]);
     }

@@ -69,7 +69,10 @@ impl Restic<'_> {
     pub(super) async fn replace_damaged_claims(&self) -> Result {
         let snapshots = self.snapshots().await?;
         let mut damaged = Vec::new();
-        for claim in snapshots.iter().filter(|one| one.hostname == OWNER_HOST) {
+        for claim in snapshots
+            .iter()
+            .filter(|snapshot| snapshot.hostname == OWNER_HOST)
+        {
             if !self.is_complete(&claim.id).await? {
                 damaged.push(claim.id.clone());
             }

@@ -81,7 +81,7 @@ impl Work {
         let new = volume
             .backups
             .iter()
-            .find(|one| one.time == attempt.time)
+            .find(|backup| backup.time == attempt.time)
             .cloned();
         let slice = state.verification.due(volume.schedule.every, now);
         let slice = slice.filter(|_| new.is_some());
@@ -216,13 +216,16 @@ impl Work {
             snapshots: volume
                 .backups
                 .iter()
-                .map(|one| one.snapshot.clone())
+                .map(|backup| backup.snapshot.clone())
                 .collect(),
             since: state.forget_since.unwrap_or(attempt.time),
             prune: is_intact && (prune || health.cleanup_failure.is_some()),
         };
         self.ask_restic::<()>(attempt, order).await?;
-        let oldest = volume.backups.first().map_or(attempt.time, |one| one.time);
+        let oldest = volume
+            .backups
+            .first()
+            .map_or(attempt.time, |backup| backup.time);
         let is_replaced =
             !volume.repository.is_own() && attempt.time.saturating_sub(oldest) > REPLACED_AFTER;
         if let (Some(images), true) = (&self.context.images, is_replaced && is_intact) {

@@ -96,7 +96,7 @@ async fn capture(parts: &mut [Part], may_skip_pause: bool) -> u64 {
 async fn in_turn(parts: &mut Vec<Part>, step: Step) {
     let mut volumes = parts.iter().flat_map(|part| part.before.values());
     let is_small = parts.len() <= SMALL_PARTS
-        && volumes.all(|one| one.bytes.is_some_and(|bytes| bytes <= SMALL_BYTES));
+        && volumes.all(|volume| volume.bytes.is_some_and(|bytes| bytes <= SMALL_BYTES));
     if is_small {
         at_once(parts, step).await;
     }
@@ -142,7 +142,7 @@ impl Part {
             volume,
             server: self.server,
             time,
-            requested: self.before.values().any(|one| one.request.is_some()),
+            requested: self.before.values().any(|volume| volume.request.is_some()),
         }
     }
 
@@ -198,7 +198,10 @@ impl Part {
     }
 
     async fn pause(&mut self) -> Result {
-        let is_needed = self.transfers.iter().any(|one| !one.from.skips_pause);
+        let is_needed = self
+            .transfers
+            .iter()
+            .any(|transfer| !transfer.from.skips_pause);
         self.paused_at = is_needed.then(clock::now);
         for transfer in &mut self.transfers {
             transfer.pause().await?;
@@ -276,7 +279,10 @@ impl Part {
     /// Records an event for the first of a series of backups without the pre-backup command.
     async fn report_skipped_commands(&self) {
         for (name, volume) in &self.before {
-            let is_known = volume.backups.last().is_some_and(|one| one.skipped_command);
+            let is_known = volume
+                .backups
+                .last()
+                .is_some_and(|backup| backup.skipped_command);
             if self.skipped_commands.contains(name) && !is_known {
                 let what = format!("volume {name} was backed up without its pre-backup command");
                 let seen = "no container that could run the command was running".to_owned();

@@ -55,7 +55,11 @@ impl Kernel {
 
     /// A primary freezes unless it knows that its peer is inconsistent.
     pub(super) fn cut(&mut self) {
-        for Replica { device, .. } in self.0.iter_mut().filter(|one| one.device.has_peer()) {
+        for Replica { device, .. } in self
+            .0
+            .iter_mut()
+            .filter(|replica| replica.device.has_peer())
+        {
             device.is_frozen = device.is_primary
                 && device.disk != Disk::Missing
                 && device.peer_disk != Disk::Inconsistent;
@@ -155,13 +159,13 @@ impl Kernel {
 
     /// Connects two waiting devices. Returns the node into which a resync begins.
     pub(super) fn handshake(&mut self) -> Option<usize> {
-        let is_ready = |one: &Replica| {
-            one.device.connection == Connection::Waiting && one.device.disk != Disk::Missing
+        let is_ready = |replica: &Replica| {
+            replica.device.connection == Connection::Waiting && replica.device.disk != Disk::Missing
         };
         if !self.0.iter().all(is_ready) {
             return None;
         }
-        let rank = |one: &Replica| (!one.is_torn, one.is_ahead, one.has_crashed);
+        let rank = |replica: &Replica| (!replica.is_torn, replica.is_ahead, replica.has_crashed);
         let [first, second] = &self.0;
         let is_split = first.is_ahead && second.is_ahead;
         let target = match is_split {

@@ -151,7 +151,7 @@ impl World {
             for process in self
                 .processes
                 .iter_mut()
-                .filter(|one| matches!(one, Process::Asking(..)))
+                .filter(|process| matches!(process, Process::Asking(..)))
             {
                 *process = Process::Idle;
             }
@@ -170,8 +170,8 @@ impl World {
         }
         self.delayed
             .iter_mut()
-            .filter(|one| one.0 == node)
-            .for_each(|one| age(&mut one.1));
+            .filter(|delayed| delayed.0 == node)
+            .for_each(|delayed| age(&mut delayed.1));
         if let Process::Asking(ReplicaStep::Ask(request) | ReplicaStep::Connect(request), _) =
             &mut self.processes[node]
         {
@@ -337,9 +337,10 @@ fn explore(flaw: Flaw, mut is_wrong: impl FnMut(World) -> bool) -> Result<usize,
     let (mut events, mut pending) = (vec![(0, ("start", 0))], VecDeque::from([(0, World::new())]));
     while let Some((number, world)) = pending.pop_front() {
         if is_wrong(world) {
-            let numbers =
-                std::iter::successors(Some(number), |&one| (one > 0).then(|| events[one].0));
-            let history: Vec<_> = numbers.map(|one| events[one].1).collect();
+            let numbers = std::iter::successors(Some(number), |&number| {
+                (number > 0).then(|| events[number].0)
+            });
+            let history: Vec<_> = numbers.map(|number| events[number].1).collect();
             return Err(format!(
                 "{:?}\n{world:?}",
                 Vec::from_iter(history.into_iter().rev())

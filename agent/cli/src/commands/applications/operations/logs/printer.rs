@@ -63,7 +63,7 @@ impl Printer {
             as_json,
             width: sources
                 .iter()
-                .map(|one| one.replica.len())
+                .map(|source| source.replica.len())
                 .max()
                 .unwrap_or(0),
             styles: BTreeMap::new(),

@@ -78,10 +78,12 @@ impl Reader<'_> {
     async fn services(&self) -> Result<Vec<Value>, Failure> {
         let mut all: Vec<ServiceOverview> =
             connect::read(&self.client, "/v1/swarmer/swarm/services/").await?;
-        all.retain(|one| self.arguments.project.name.is_none() || one.stack == self.project);
-        let listed = all.into_iter().map(|one| {
-            let labels = json!({ STACK_LABEL: one.stack, CRON_LABEL: one.schedule });
-            json!({ "Spec": { "Name": one.status.name, "Labels": labels } })
+        all.retain(|service| {
+            self.arguments.project.name.is_none() || service.stack == self.project
+        });
+        let listed = all.into_iter().map(|service| {
+            let labels = json!({ STACK_LABEL: service.stack, CRON_LABEL: service.schedule });
+            json!({ "Spec": { "Name": service.status.name, "Labels": labels } })
         });
         Ok(listed.collect())
     }
@@ -128,7 +130,9 @@ impl Reader<'_> {
         }
         let short = display_name(service, self.project.as_deref());
         let lines = log.lines.into_iter();
-        let mut lines: Vec<_> = lines.filter_map(|one| convert(name, short, one)).collect();
+        let mut lines: Vec<_> = lines
+            .filter_map(|line| convert(name, short, line))
+            .collect();
         lines.retain(|(source, line)| {
             let cursor = self.cursors.get(&source.task.id);
             cursor.is_none_or(|cursor| line.time > *cursor)

@@ -147,11 +147,11 @@ impl Sources<'_> {
         let text = |value: &Value| string(value).to_owned();
         let networks = networks?
             .into_iter()
-            .map(|one| (text(&one["Id"]), text(&one["Name"])));
-        let configs = configs?.into_iter().filter_map(|one| {
+            .map(|network| (text(&network["Id"]), text(&network["Name"])));
+        let configs = configs?.into_iter().filter_map(|config| {
             Some((
-                text(&one["ID"]),
-                STANDARD.decode(string(&one["Spec"]["Data"])).ok()?,
+                text(&config["ID"]),
+                STANDARD.decode(string(&config["Spec"]["Data"])).ok()?,
             ))
         });
         let deployed = Deployed {

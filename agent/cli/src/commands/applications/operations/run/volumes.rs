@@ -68,7 +68,10 @@ impl Volumes<'_> {
     }
 
     fn is_pinned(&self, volume: &str) -> bool {
-        self.placement.pinned.iter().any(|one| one.name == volume)
+        self.placement
+            .pinned
+            .iter()
+            .any(|pinned| pinned.name == volume)
     }
 
     /// Docker would create a missing volume on any node, where nobody finds its data again.
@@ -101,7 +104,8 @@ impl Volumes<'_> {
     fn options_for_any_node(&self, volume: &str) -> Option<&Value> {
         self.services.all.iter().find_map(|service| {
             let mut mounts = items(&container_spec(&service["Spec"])["Mounts"]);
-            let mount = mounts.find(|one| one["Type"] == "volume" && one["Source"] == volume)?;
+            let mount =
+                mounts.find(|mount| mount["Type"] == "volume" && mount["Source"] == volume)?;
             let local = ServiceVolumes::of("", &service["Spec"]);
             (!local.mounts.contains(volume) || local.caches.contains(volume))
                 .then(|| &mount["VolumeOptions"])

@@ -193,7 +193,7 @@ pub(super) async fn remove_earlier_builds(node: &Engine, image: &str) {
         let other = ImageRef(name);
         *name != image && other.repository() == repository && other.tag().is_some_and(is_build_tag)
     };
-    let names = items(&listed).flat_map(|one| items(&one["RepoTags"]).map(string));
+    let names = items(&listed).flat_map(|image| items(&image["RepoTags"]).map(string));
     for name in names.filter(is_earlier_build) {
         let path = format!("/images/{}", escape_path(name));
         let _ = node.call(Request::delete(&path)).await;

@@ -39,9 +39,17 @@ impl Registry {
     pub(super) async fn find(connect: &Connect<'_>, is_dry_run: bool) -> Result<Self, Failure> {
         let agent = connect.operator()?;
         let (_, status) = cluster_status::fetch_from(&agent).await?;
-        let servers = status.members.iter().filter(|one| one.role == "server");
+        let servers = status
+            .members
+            .iter()
+            .filter(|member| member.role == "server");
         let mut servers: Vec<_> = servers
-            .filter_map(|one| Some((one.status != "alive", one.address_of(|it| it.registry)?)))
+            .filter_map(|server| {
+                Some((
+                    server.status != "alive",
+                    server.address_of(|it| it.registry)?,
+                ))
+            })
             .collect();
         servers.sort_unstable();
         let Some((_, first)) = servers.first() else {
