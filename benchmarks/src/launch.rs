@@ -188,9 +188,10 @@ fn swarmer(
     for (index, address) in addresses.iter().enumerate() {
         let name = format!("n{}", index + 1);
         let server = index < shape.servers;
-        let (role, token) = match server {
-            true => (Role::Server, server_token),
-            false => (Role::Worker, worker_token),
+        let (role, token) = if server {
+            (Role::Server, server_token)
+        } else {
+            (Role::Worker, worker_token)
         };
         let settings = Settings {
             stack: "bench".to_owned(),

@@ -169,9 +169,10 @@ pub fn load_rejoin(disk: &DataDir) -> Result<Option<BTreeSet<SocketAddr>>, DiskE
 }
 
 pub fn end_rejoin(disk: &DataDir) -> Result<(), DiskError> {
-    match disk.path(REJOIN).exists() {
-        true => disk.remove(REJOIN),
-        false => Ok(()),
+    if disk.path(REJOIN).exists() {
+        disk.remove(REJOIN)
+    } else {
+        Ok(())
     }
 }
 

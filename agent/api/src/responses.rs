@@ -140,9 +140,10 @@ impl VolumeDetails {
                 notes.push(format!("This backup of {name} is incomplete, so the restore will fail. Choose another one."));
             }
             services.extend(summary.services.iter().map(String::as_str));
-            match backups.iter().any(|backup| backup.time == time) {
-                true => restored.push(name),
-                false => notes.push(RestoreChoice::stays(name)),
+            if backups.iter().any(|backup| backup.time == time) {
+                restored.push(name)
+            } else {
+                notes.push(RestoreChoice::stays(name))
             }
         }
         let mut lines = vec![format!(

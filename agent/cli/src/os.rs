@@ -8,8 +8,9 @@ pub(crate) enum Os {
 }
 
 impl Os {
-    pub(crate) const CURRENT: Self = match cfg!(target_os = "macos") {
-        true => Self::Mac,
-        false => Self::Linux,
+    pub(crate) const CURRENT: Self = if cfg!(target_os = "macos") {
+        Self::Mac
+    } else {
+        Self::Linux
     };
 }

@@ -82,9 +82,10 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         hosts: [at.to_string(), format!("localhost:{}", at.port())],
     };
     let address = format!("http://{at}/ui/{query}#key={}", page.key);
-    match as_json {
-        true => output::json(&json!({ "address": address }))?,
-        false => output::line(&format!("{address}\n{rights}"))?,
+    if as_json {
+        output::json(&json!({ "address": address }))?
+    } else {
+        output::line(&format!("{address}\n{rights}"))?
     }
     serve(&listener, &page).await
 }
@@ -99,9 +100,10 @@ async fn access(agent: &AgentClient, connect: &Connect<'_>) -> Result<(String, S
         return Ok((format!("?{role}"), has(&role)));
     }
     let answer = agent.send(http_client::Request::get(OPERATORS_ONLY));
-    match answer.await?.status == StatusCode::FORBIDDEN.as_u16() {
-        true => Ok(("?view".to_owned(), NO_OPERATOR.to_owned())),
-        false => Ok((String::new(), has("operator"))),
+    if answer.await?.status == StatusCode::FORBIDDEN.as_u16() {
+        Ok(("?view".to_owned(), NO_OPERATOR.to_owned()))
+    } else {
+        Ok((String::new(), has("operator")))
     }
 }
 

@@ -274,9 +274,10 @@ fn capabilities(keys: &mut Keys<'_, '_>) -> (Vec<String>, Vec<String>) {
         let mut names: Vec<String> = names.collect();
         names.sort();
         names.dedup();
-        match names.iter().any(|name| name == "ALL") {
-            true => vec!["ALL".to_owned()],
-            false => names,
+        if names.iter().any(|name| name == "ALL") {
+            vec!["ALL".to_owned()]
+        } else {
+            names
         }
     };
     let (add, mut drop) = (read("cap_add"), read("cap_drop"));

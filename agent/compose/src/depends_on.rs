@@ -54,9 +54,10 @@ pub(super) fn read(
                     .or_default()
                     .insert(name.clone());
             }
-            match dependency.is_required {
-                true => required.insert(name.clone()),
-                false => stack.optional.insert(name.clone()),
+            if dependency.is_required {
+                required.insert(name.clone())
+            } else {
+                stack.optional.insert(name.clone())
             };
             stack
                 .depends_on

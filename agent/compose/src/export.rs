@@ -152,9 +152,10 @@ fn image(spec: &Value) -> String {
     let given = string(&spec["Labels"][IMAGE_LABEL]);
     let named = ImageRef(image).without_digest();
     let is_given = image == given || named.strip_suffix(":latest").unwrap_or(named) == given;
-    match is_given {
-        true => given.to_owned(),
-        false => ImageRef(image).short().to_owned(),
+    if is_given {
+        given.to_owned()
+    } else {
+        ImageRef(image).short().to_owned()
     }
 }
 

@@ -87,9 +87,10 @@ impl ComposeFile<'_> {
         let mut stack = self.stack(&root, &filled, &errors);
         let mut errors = errors.into_inner();
         stack.notes = self.notes(errors.take_notes());
-        match errors.is_empty() {
-            true => Ok(stack),
-            false => Err(errors.locate(self.name, self.text, &[])),
+        if errors.is_empty() {
+            Ok(stack)
+        } else {
+            Err(errors.locate(self.name, self.text, &[]))
         }
     }
 

@@ -285,9 +285,10 @@ impl<'a> Sections<'a> {
                 }
             },
         };
-        let names = match names.is_empty() {
-            true => vec![("default".to_owned(), None)],
-            false => names,
+        let names = if names.is_empty() {
+            vec![("default".to_owned(), None)]
+        } else {
+            names
         };
         let mut attached = Vec::new();
         for (name, field) in names {

@@ -21,9 +21,10 @@ pub fn read_parts(
         let item = postcard::to_io(&changes, Vec::new()).map_err(io::Error::other)?;
         part = postcard::to_io(&Bytes::from(item), std::mem::take(&mut part))
             .map_err(io::Error::other)?;
-        match part.len() >= PART_BYTES {
-            true => upload(std::mem::take(&mut part)),
-            false => Ok(()),
+        if part.len() >= PART_BYTES {
+            upload(std::mem::take(&mut part))
+        } else {
+            Ok(())
         }
     };
     sender.pass(directory, true, &mut add)?;

@@ -123,9 +123,10 @@ impl Sender {
         }
         let begun = clock::now();
         let changed = changed_paths(&root, &self.entries)?;
-        let activity = match changed.is_empty() {
-            true => WriteActivity::Unchanged,
-            false => WriteActivity::Settled,
+        let activity = if changed.is_empty() {
+            WriteActivity::Unchanged
+        } else {
+            WriteActivity::Settled
         };
         let mut walk = Walk {
             zeros_hash: XxHash3_128::oneshot_with_seed(self.seed, &ZEROS),
@@ -173,9 +174,10 @@ fn has_vanished(error: &io::Error) -> bool {
 
 fn reopen(root: &File, path: &[u8], about: &Metadata) -> io::Result<File> {
     let file = open_in(root, path, OFlags::RDONLY)?;
-    match file.metadata()?.ino() == about.ino() {
-        true => Ok(file),
-        false => Err(Errno::NOENT.into()),
+    if file.metadata()?.ino() == about.ino() {
+        Ok(file)
+    } else {
+        Err(Errno::NOENT.into())
     }
 }
 
@@ -384,9 +386,10 @@ impl Walk<'_> {
                 _ => 0,
             };
         self.batch.0.push(change);
-        match self.batch.1 < BATCH {
-            true => Ok(()),
-            false => (self.send)(std::mem::take(&mut self.batch).0),
+        if self.batch.1 < BATCH {
+            Ok(())
+        } else {
+            (self.send)(std::mem::take(&mut self.batch).0)
         }
     }
 }

@@ -9,9 +9,10 @@ use rustix::fs::{Dir, Mode, OFlags, ResolveFlags, openat2};
 
 /// Opens a path below `root` without following symbolic links. A named pipe does not block the call.
 pub(super) fn open_in(root: &File, path: &[u8], flags: OFlags) -> io::Result<File> {
-    let flags = match flags.contains(OFlags::PATH) {
-        true => flags,
-        false => flags | OFlags::NONBLOCK | OFlags::NOCTTY,
+    let flags = if flags.contains(OFlags::PATH) {
+        flags
+    } else {
+        flags | OFlags::NONBLOCK | OFlags::NOCTTY
     };
     let flags = flags | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let inside = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;

@@ -72,9 +72,10 @@ impl ZoneLookup<'_> {
             return LookupResult::Answer(self.services(zone, subject, asked));
         }
         let Some(places) = self.view.places(subject, asked) else {
-            let code = match self.view.has_names_below(subject) {
-                true => ResponseCode::NoError,
-                false => ResponseCode::NXDomain,
+            let code = if self.view.has_names_below(subject) {
+                ResponseCode::NoError
+            } else {
+                ResponseCode::NXDomain
             };
             return LookupResult::Answer(self.negative(zone, code));
         };

@@ -107,9 +107,10 @@ impl Responder {
     ) -> Response {
         let view = self.public.view.read().clone();
         let is_stranger = self.is_stranger(view.as_deref(), client);
-        let admission = match is_stranger {
-            true => self.public.admit(client, transport, clock::now()),
-            false => Admission::Answer,
+        let admission = if is_stranger {
+            self.public.admit(client, transport, clock::now())
+        } else {
+            Admission::Answer
         };
         let read = match admission {
             Admission::Drop => Err(Unreadable::Ignored),

@@ -152,10 +152,13 @@ pub fn code_of(finding: &Finding) -> &str {
         "is unreachable" => NODE_UNREACHABLE,
         "are unreachable" => WORKERS_UNREACHABLE,
         "has no leader" if finding.subject == "the Swarm" => SWARM_NO_LEADER,
-        problem if problem.ends_with(" tasks running") => match problem.starts_with("has 0 ") {
-            true => SERVICE_NO_TASKS,
-            false => SERVICE_TASKS_MISSING,
-        },
+        problem if problem.ends_with(" tasks running") => {
+            if problem.starts_with("has 0 ") {
+                SERVICE_NO_TASKS
+            } else {
+                SERVICE_TASKS_MISSING
+            }
+        }
         problem if problem.ends_with(" voting servers") => VOTERS_MISSING,
         _ => "",
     }

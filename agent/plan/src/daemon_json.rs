@@ -53,9 +53,10 @@ impl DaemonJson {
             Some(Value::Array(servers)) => servers.iter().all(Value::is_string),
             Some(_) => false,
         };
-        match is_list {
-            true => Ok(Self { text, settings }),
-            false => Err("\"dns\" is not a list of addresses".to_owned()),
+        if is_list {
+            Ok(Self { text, settings })
+        } else {
+            Err("\"dns\" is not a list of addresses".to_owned())
         }
     }
 
@@ -87,9 +88,10 @@ impl DaemonJson {
     /// The text with the additions. Log settings of the user are kept.
     #[must_use]
     pub fn with(&self, additions: Additions) -> String {
-        let text = match additions.log_limit && !self.has_log_settings() {
-            true => self.with_setting("log-opts", LOG_OPTIONS),
-            false => self.text.clone(),
+        let text = if additions.log_limit && !self.has_log_settings() {
+            self.with_setting("log-opts", LOG_OPTIONS)
+        } else {
+            self.text.clone()
         };
         match (additions.server, Self::parse(Some(&text))) {
             (Some(server), Ok(file)) => file.with_dns(server),
@@ -239,9 +241,10 @@ impl DaemonJson {
             return self.text.clone();
         };
         servers.remove(ours);
-        match servers.is_empty() {
-            true => self.replaced(self.with_comma(&member), ""),
-            false => self.replaced(member.value, &Value::Array(servers).to_string()),
+        if servers.is_empty() {
+            self.replaced(self.with_comma(&member), "")
+        } else {
+            self.replaced(member.value, &Value::Array(servers).to_string())
         }
     }
 
@@ -249,9 +252,10 @@ impl DaemonJson {
     fn with_comma(&self, member: &Member) -> Range<usize> {
         let before = self.text.get(..member.start).unwrap_or_default().trim_end();
         let after = member.value.end + self.space_at(member.value.end).len();
-        match self.rest(after).starts_with(',') {
-            true => before.len()..after + 1,
-            false => before.strip_suffix(',').unwrap_or(before).len()..member.value.end,
+        if self.rest(after).starts_with(',') {
+            before.len()..after + 1
+        } else {
+            before.strip_suffix(',').unwrap_or(before).len()..member.value.end
         }
     }
 

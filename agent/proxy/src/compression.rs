@@ -197,9 +197,10 @@ impl hyper::body::Body for Gzip {
             let Some(source) = &mut this.source else {
                 return Poll::Ready(this.trailers.take().map(Ok));
             };
-            let next = match this.input.is_empty() {
-                true => Pin::new(source).poll_frame(context),
-                false => Poll::Ready(Some(Ok(Frame::data(std::mem::take(&mut this.input))))),
+            let next = if this.input.is_empty() {
+                Pin::new(source).poll_frame(context)
+            } else {
+                Poll::Ready(Some(Ok(Frame::data(std::mem::take(&mut this.input)))))
             };
             match next {
                 Poll::Pending if !this.needs_flush => return Poll::Pending,

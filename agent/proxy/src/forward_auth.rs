@@ -139,9 +139,10 @@ fn check_headers(request: &Parts, host: &str) -> Option<HeaderMap> {
 }
 
 fn copy_identity(auth: &ForwardAuth, response: &HeaderMap, request: &mut HeaderMap) {
-    let names: Vec<&str> = match auth.headers.is_empty() {
-        true => DEFAULT_IDENTITY.into(),
-        false => auth.headers.iter().map(String::as_str).collect(),
+    let names: Vec<&str> = if auth.headers.is_empty() {
+        DEFAULT_IDENTITY.into()
+    } else {
+        auth.headers.iter().map(String::as_str).collect()
     };
     remove_all_spellings(request, &names);
     for (name, value) in response {

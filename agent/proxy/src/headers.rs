@@ -236,9 +236,10 @@ fn set_forwarded(headers: &mut HeaderMap, authority: HeaderValue, host: &str, cl
         .ok()
         .and_then(|authority| split_port(authority).1);
     let port = port.map_or(HeaderValue::from_static("443"), HeaderValue::from);
-    let name = match authority == host {
-        true => Ok(authority.clone()),
-        false => HeaderValue::from_str(host),
+    let name = if authority == host {
+        Ok(authority.clone())
+    } else {
+        HeaderValue::from_str(host)
     };
     headers.insert(HOST, authority);
     if let Some(client) = address_value(client) {

@@ -37,9 +37,10 @@ impl TaskId {
     pub(crate) fn of(node: Option<NodeId>, address: SocketAddr) -> Self {
         let node = node.map(|node| node.to_string()).unwrap_or_default();
         // Only backends on the loopback interface share an IP address.
-        match address.ip().is_loopback() {
-            true => Self::hash_of(&format!("{node} {address}")),
-            false => Self::hash_of(&format!("{node} {}", address.ip())),
+        if address.ip().is_loopback() {
+            Self::hash_of(&format!("{node} {address}"))
+        } else {
+            Self::hash_of(&format!("{node} {}", address.ip()))
         }
     }
 

@@ -26,9 +26,10 @@ pub(crate) fn normalize(path: &str) -> Result<Cow<'_, str>, &'static str> {
         .split(['/', '\\'])
         .filter_map(|part| part.split(';').next());
     let segments: Vec<&str> = segments.filter(|part| !part.is_empty()).collect();
-    match segments.iter().any(|part| matches!(*part, "." | "..")) {
-        true => Err("the path must not contain . or .. segments"),
-        false => Ok(Cow::Owned(format!("/{}", segments.join("/")))),
+    if segments.iter().any(|part| matches!(*part, "." | "..")) {
+        Err("the path must not contain . or .. segments")
+    } else {
+        Ok(Cow::Owned(format!("/{}", segments.join("/"))))
     }
 }
 

@@ -91,9 +91,10 @@ pub(crate) async fn serve(shared: Arc<Shared>, own: Own, stream: TcpStream, plac
     let mut updates = shared.view.subscribe();
     // The caller loses access when its proxy is disabled, or when it is removed from the cluster.
     let refused = async {
-        match is_allowed {
-            true => drop(updates.wait_for(|view| !may_call(view, caller)).await),
-            false => tokio::time::sleep(REFUSAL).await,
+        if is_allowed {
+            drop(updates.wait_for(|view| !may_call(view, caller)).await)
+        } else {
+            tokio::time::sleep(REFUSAL).await
         }
     };
     tokio::select! {

@@ -231,9 +231,10 @@ impl Streaming {
                 if let Some(data) = frame.data_ref() {
                     self.scanner.scan(data);
                 } else if let Some(trailers) = frame.trailers_mut() {
-                    match self.drops_trailers {
-                        true => trailers.clear(),
-                        false => headers::remove_forged(trailers),
+                    if self.drops_trailers {
+                        trailers.clear()
+                    } else {
+                        headers::remove_forged(trailers)
                     }
                 }
                 Some(Ok(frame))

@@ -111,9 +111,10 @@ impl TrafficWindow {
 
     fn check(&self) -> Check {
         let failures = || self.checks.iter().filter(|check| check.has_failed());
-        let result = match failures().count() >= FAILED_CHECKS {
-            true => failures().next(),
-            false => self.checks.iter().find(|check| !check.has_failed()),
+        let result = if failures().count() >= FAILED_CHECKS {
+            failures().next()
+        } else {
+            self.checks.iter().find(|check| !check.has_failed())
         };
         result.copied().unwrap_or_default()
     }

@@ -170,9 +170,10 @@ fn check(view: &RoutingTable, site: &str) -> Result<(), NoTask> {
     if view.site(site).ok_or(NoTask::Gone)?.stopped {
         return Err(NoTask::Stopped);
     }
-    match view.is_cut_off() && !view.expects_local_task(site) {
-        true => Err(NoTask::CutOff),
-        false => Ok(()),
+    if view.is_cut_off() && !view.expects_local_task(site) {
+        Err(NoTask::CutOff)
+    } else {
+        Ok(())
     }
 }
 

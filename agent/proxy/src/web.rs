@@ -201,9 +201,10 @@ fn with_headers(site: &Site, mut reply: Reply) -> Reply {
         else {
             continue;
         };
-        match value.is_empty() {
-            true => reply.headers_mut().remove(name),
-            false => reply.headers_mut().insert(name, value),
+        if value.is_empty() {
+            reply.headers_mut().remove(name)
+        } else {
+            reply.headers_mut().insert(name, value)
         };
     }
     reply

@@ -190,10 +190,7 @@ impl Setup {
     /// because Docker lists the previous specification too, which doubles the size of its responses.
     pub(super) fn grow_to(&mut self, services: usize) -> Result<()> {
         // The engines of a small machine would miss the Swarm's heartbeats if 180 containers started at once.
-        let at_once = match services > 50 {
-            true => 2,
-            false => STACKS.len(),
-        };
+        let at_once = if services > 50 { 2 } else { STACKS.len() };
         self.services = services;
         for stacks in STACKS.chunks(at_once) {
             self.deploy_together(stacks)?;

@@ -171,9 +171,10 @@ impl<'f> Setup<'f> {
             Ok(UnixStream::connect(self.files.path(&socket))?)
         })?;
         let (chain, key) = (self.files.read("site.crt")?, self.files.read("site.key")?);
-        let instances = match has_task {
-            true => json!({"app": [backend::ADDRESS]}),
-            false => json!({}),
+        let instances = if has_task {
+            json!({"app": [backend::ADDRESS]})
+        } else {
+            json!({})
         };
         let messages = [
             json!({"certificate": [HOST, {"chain": chain, "key": key}]}),

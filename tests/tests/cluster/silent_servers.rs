@@ -86,9 +86,10 @@ fn l3_no_healthy_node_leaves_dns_when_a_server_loses_power() -> Result<()> {
     for server in followers.chain([leader]) {
         renew_through(&cluster, server.name(), &workers)?;
         all_in_dns()?;
-        let role = match cluster.leader()?.name() == server.name() {
-            true => "the leader",
-            false => "a follower",
+        let role = if cluster.leader()?.name() == server.name() {
+            "the leader"
+        } else {
+            "a follower"
         };
         phases.phase(&format!(
             "{}, {role}, loses power; all workers renewed their leases through it",

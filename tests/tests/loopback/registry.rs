@@ -43,9 +43,10 @@ impl Client {
         stream.set_read_timeout(Some(SERVES_WITHIN))?;
         let tls = ClientConnection::new(self.tls.clone(), node.address().into())?;
         let host = address.to_string();
-        let content_type = match path.contains("/manifests/") {
-            true => MANIFEST_TYPE,
-            false => "application/octet-stream",
+        let content_type = if path.contains("/manifests/") {
+            MANIFEST_TYPE
+        } else {
+            "application/octet-stream"
         };
         let headers = [
             ("Host", host.as_str()),

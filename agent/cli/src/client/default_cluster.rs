@@ -67,12 +67,13 @@ impl Logins {
 /// Stores the user's choice, and returns it as stored.
 pub(crate) fn choose(cluster: &str) -> Result<String, Failure> {
     let files = OperatorFiles::find(cluster)?;
-    let cluster = match cluster.contains('/') {
-        true => fs::canonicalize(files.directory())
+    let cluster = if cluster.contains('/') {
+        fs::canonicalize(files.directory())
             .map_err(|error| Failure::file("find", cluster, error))?
             .display()
-            .to_string(),
-        false => name_of(files.directory()).unwrap_or_default(),
+            .to_string()
+    } else {
+        name_of(files.directory()).unwrap_or_default()
     };
     let root = operator_files::root()?;
     let path = root.join(FILE);

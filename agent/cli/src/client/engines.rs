@@ -47,9 +47,10 @@ impl Engine {
     /// Returns a response's body as it arrives.
     pub(crate) async fn stream(&self, request: Request<'_>) -> Result<Incoming, Failure> {
         let response = self.client.stream(request, false).await?;
-        match response.status().is_success() {
-            true => Ok(response.into_body()),
-            false => Err(self.read_refusal(response).await),
+        if response.status().is_success() {
+            Ok(response.into_body())
+        } else {
+            Err(self.read_refusal(response).await)
         }
     }
 

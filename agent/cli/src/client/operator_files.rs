@@ -199,18 +199,20 @@ impl OperatorFiles {
 
     /// Logins of versions before 0.3.0, and those with `--no-renew`, have no token.
     pub(super) fn token(&self) -> Result<Option<Token>, Failure> {
-        match self.path(TOKEN).exists() {
-            true => Ok(Some(self.read(TOKEN)?.trim().parse()?)),
-            false => Ok(None),
+        if self.path(TOKEN).exists() {
+            Ok(Some(self.read(TOKEN)?.trim().parse()?))
+        } else {
+            Ok(None)
         }
     }
 
     pub(super) fn restricted_token(&self) -> Result<Option<RestrictedToken>, Failure> {
-        match self.path(RESTRICTED_TOKEN).exists() {
-            true => Ok(Some(RestrictedToken::parse(
+        if self.path(RESTRICTED_TOKEN).exists() {
+            Ok(Some(RestrictedToken::parse(
                 self.read(RESTRICTED_TOKEN)?.trim(),
-            )?)),
-            false => Ok(None),
+            )?))
+        } else {
+            Ok(None)
         }
     }
 
@@ -260,9 +262,10 @@ impl OperatorFiles {
     }
 
     pub(crate) fn save_nat(&self, table: &BTreeMap<IpAddr, IpAddr>) -> Result<(), Failure> {
-        match *table == self.nat() {
-            true => Ok(()),
-            false => self.write(NAT, &format!("{:#}\n", serde_json::json!(table)), 0o644),
+        if *table == self.nat() {
+            Ok(())
+        } else {
+            self.write(NAT, &format!("{:#}\n", serde_json::json!(table)), 0o644)
         }
     }
 

@@ -212,9 +212,10 @@ pub(crate) fn refuse(plan: &StackPlan, file: Option<&Path>) -> Result<(), Failur
         _ => problem.what.clone(),
     });
     let fails: Vec<String> = fails.collect();
-    match fails.is_empty() {
-        true => Ok(()),
-        false => Err(Failure::not(fails.join("\n"), "Nothing was changed.")),
+    if fails.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::not(fails.join("\n"), "Nothing was changed."))
     }
 }
 

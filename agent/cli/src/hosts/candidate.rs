@@ -226,9 +226,12 @@ pub(crate) fn names(hosts: &[Candidate], taken: &[&str]) -> Result<Vec<String>, 
 
 fn from_hostname(hostname: &str) -> String {
     let label = hostname.split('.').next().unwrap_or_default();
-    let valid = |letter: char| match letter.is_ascii_alphanumeric() {
-        true => letter.to_ascii_lowercase(),
-        false => '-',
+    let valid = |letter: char| {
+        if letter.is_ascii_alphanumeric() {
+            letter.to_ascii_lowercase()
+        } else {
+            '-'
+        }
     };
     let name: String = label.chars().map(valid).take(LONGEST_NAME).collect();
     match name.trim_matches('-') {

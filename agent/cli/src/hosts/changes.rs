@@ -245,12 +245,13 @@ pub(crate) fn overriding_flag(engine: &Engine) -> Option<&'static str> {
     let words: Vec<&str> = words.flat_map(|word| word.splitn(2, '=')).collect();
     let is_other_file =
         |pair: &[&str]| matches!(pair, ["--config-file", path] if *path != daemon_json::PATH);
-    match words.contains(&"--dns") {
-        true => Some("--dns"),
-        false => words
+    if words.contains(&"--dns") {
+        Some("--dns")
+    } else {
+        words
             .windows(2)
             .any(is_other_file)
-            .then_some("--config-file"),
+            .then_some("--config-file")
     }
 }
 
@@ -316,13 +317,14 @@ pub fn config_text(setup: &Setup, daemon_json: Option<&str>) -> String {
             .filter(|address| !own.contains(address));
         servers.extend(others.map(|server| format!("\"{server}\"")));
     }
-    match servers.is_empty() {
-        true => setup.config.clone(),
-        false => format!(
+    if servers.is_empty() {
+        setup.config.clone()
+    } else {
+        format!(
             "{}\ndns:\n  container_recursors: [{}]\n",
             setup.config.trim_end(),
             servers.join(", ")
-        ),
+        )
     }
 }
 

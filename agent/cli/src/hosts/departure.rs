@@ -55,9 +55,10 @@ pub(crate) fn plan(
 ) -> Result<Departures, Problem> {
     let statuses: Vec<&ClusterStatus> = hosts.iter().filter_map(|(_, status)| *status).collect();
     let (mut warnings, mut ends_cluster) = (Vec::new(), false);
-    let mut accept = |problem: Problem| match problem.is_fatal && !force {
-        true => Err(problem),
-        false => {
+    let mut accept = |problem: Problem| {
+        if problem.is_fatal && !force {
+            Err(problem)
+        } else {
             warnings.push(accepted(problem));
             Ok(())
         }
@@ -143,9 +144,10 @@ pub(crate) fn resume(hosts: &[(&Candidate, Option<bool>, bool)]) -> Option<Depar
 
 /// Turns a problem that `--force` has overridden into a warning.
 fn accepted(problem: Problem) -> Problem {
-    match problem.is_fatal {
-        true => warning(problem.text, ""),
-        false => problem,
+    if problem.is_fatal {
+        warning(problem.text, "")
+    } else {
+        problem
     }
 }
 

@@ -110,9 +110,12 @@ fn found(hosts: &[Candidate], addresses: &[IpAddr], options: &Options) -> Result
     let mut order: Vec<(usize, &Candidate)> = hosts.iter().enumerate().collect();
     order.sort_by_key(|(_, host)| (!is_manager(host), host.swarm().is_some()));
     let chosen: Vec<usize> = order.iter().take(count).map(|(index, _)| *index).collect();
-    let role = |index, _| match chosen.contains(&index) {
-        true => Role::Server,
-        false => Role::Worker,
+    let role = |index, _| {
+        if chosen.contains(&index) {
+            Role::Server
+        } else {
+            Role::Worker
+        }
     };
     let nodes = nodes(hosts, addresses, &[], role)?;
     if hosts.len() > 1 {
@@ -178,9 +181,12 @@ fn resume(
         }
         check_swarm_is_ours(host, &known)?;
     }
-    let role = |_, address| match servers.iter().any(|server| server.ip() == address) {
-        true => Role::Server,
-        false => Role::Worker,
+    let role = |_, address| {
+        if servers.iter().any(|server| server.ip() == address) {
+            Role::Server
+        } else {
+            Role::Worker
+        }
     };
     let nodes = nodes(hosts, addresses, &[], role)?;
     let mut warnings = Vec::new();

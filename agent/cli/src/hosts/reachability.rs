@@ -68,10 +68,11 @@ pub(crate) fn problems(
         )
     });
     let translated = translated.map(|(label, seen)| {
-        let next = match source.addresses().any(|address| address == *seen) {
-            true => format!("Use that address for the node: --address {}={seen}", source.label),
-            false => "Nodes cannot reach each other through NAT. Connect the hosts with a private network or a VPN, and select it with --network.".to_owned(),
-        };
+        let next = if source.addresses().any(|address| address == *seen) {
+format!("Use that address for the node: --address {}={seen}", source.label)
+} else {
+"Nodes cannot reach each other through NAT. Connect the hosts with a private network or a VPN, and select it with --network.".to_owned()
+};
         source.error(format!("its connections arrive at {label} from {seen} instead of {own}"), next)
     });
     closed.chain(translated).collect()

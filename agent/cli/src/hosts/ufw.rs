@@ -56,9 +56,10 @@ fn for_members(setup: &Setup, ports: &[(Option<String>, &str)]) -> Vec<String> {
 }
 
 fn source(network: &IpNet) -> String {
-    match network.prefix_len() == network.max_prefix_len() {
-        true => network.addr().to_string(),
-        false => network.trunc().to_string(),
+    if network.prefix_len() == network.max_prefix_len() {
+        network.addr().to_string()
+    } else {
+        network.trunc().to_string()
     }
 }
 

@@ -225,9 +225,10 @@ async fn prepare(
         );
         let tokens = vec![token.expose(); survey.hosts.len()];
         let plan = survey.plan(layout.map_err(report::failure)?, tokens)?;
-        let encryption = match settings.encryption {
-            true => Encryption::require(&plan, &[]).await?,
-            false => Encryption::Declined,
+        let encryption = if settings.encryption {
+            Encryption::require(&plan, &[]).await?
+        } else {
+            Encryption::Declined
         };
         Ok((plan, encryption))
     };

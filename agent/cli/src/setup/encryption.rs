@@ -35,9 +35,10 @@ impl Encryption {
     pub(super) async fn test(plan: &Plan) -> Result<Self, Failure> {
         let mut problems = probe(plan, &plan.survey.addresses).await?;
         problems.extend(old_engines(plan));
-        Ok(match problems.is_empty() {
-            true => Self::TurnOn,
-            false => Self::Impossible(problems),
+        Ok(if problems.is_empty() {
+            Self::TurnOn
+        } else {
+            Self::Impossible(problems)
         })
     }
 
@@ -47,9 +48,10 @@ impl Encryption {
         let is_complete = plan
             .parts()
             .all(|part| part.candidate.membership().is_some());
-        let problems = match is_complete {
-            true => Vec::new(),
-            false => probe(plan, peers).await?,
+        let problems = if is_complete {
+            Vec::new()
+        } else {
+            probe(plan, peers).await?
         };
         if problems.is_empty() {
             return Ok(Self::AlreadyOn);
@@ -67,9 +69,10 @@ impl Encryption {
 
     /// The warning for hosts that join a cluster whose setting is already decided.
     pub(super) fn warning(&self, plan: &Plan, members: &[MemberSummary]) -> Option<Problem> {
-        match self.is_on() {
-            true => self.engine_warning(plan, members),
-            false => plaintext_warning(plan),
+        if self.is_on() {
+            self.engine_warning(plan, members)
+        } else {
+            plaintext_warning(plan)
         }
     }
 

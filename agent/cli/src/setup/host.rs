@@ -111,9 +111,10 @@ impl Host {
             .clock_ms
             .wrapping_sub(clock::unix_millis())
             .cast_signed();
-        let status = match facts.agent_running {
-            true => self.status().await.ok(),
-            false => None,
+        let status = if facts.agent_running {
+            self.status().await.ok()
+        } else {
+            None
         };
         Ok(Candidate {
             label: self.label().to_owned(),

@@ -125,11 +125,12 @@ impl NetworkTest<'_> {
             return Ok((None, rpc.into_iter().collect()));
         }
         // ufw is opened for the ports of a running Swarm only after the agent has started.
-        let ports =
-            match candidate.facts.firewall != HostFirewall::None && candidate.swarm().is_some() {
-                true => vec![RPC],
-                false => reachability::ports(layout::data_port(self.candidates)),
-            };
+        let ports = if candidate.facts.firewall != HostFirewall::None && candidate.swarm().is_some()
+        {
+            vec![RPC]
+        } else {
+            reachability::ports(layout::data_port(self.candidates))
+        };
         let request = Listen {
             address,
             ports,

@@ -226,9 +226,10 @@ impl Plan {
             address: part.node.address,
             version: VERSION.to_owned(),
             data_port: cluster.data_port,
-            member_networks: match has_firewall {
-                true => Vec::new(),
-                false => self.member_networks(part),
+            member_networks: if has_firewall {
+                Vec::new()
+            } else {
+                self.member_networks(part)
             },
         }
     }
@@ -297,12 +298,13 @@ impl Plan {
 
     pub(super) fn firewall_text(&self) -> String {
         let cluster = &self.layout.cluster;
-        match cluster.firewall {
-            true => "Firewall: only members can reach the Swarm's ports, port 8303 and DNS. SSH and other ports are not affected.".to_owned(),
-            false => format!(
+        if cluster.firewall {
+            "Firewall: only members can reach the Swarm's ports, port 8303 and DNS. SSH and other ports are not affected.".to_owned()
+        } else {
+            format!(
                 "Firewall: off. Your own rules on all hosts must admit every node, and nobody else, to the ports 2377, 7946, 8303, {} and 53.",
                 cluster.data_port
-            ),
+            )
         }
     }
 
@@ -312,9 +314,10 @@ impl Plan {
         options: &SetupOptions,
         has_other_changes: bool,
     ) -> Result<(), Failure> {
-        match self.has_changes() || has_other_changes {
-            true => consent::confirm("Make these changes", &[], options.yes, false),
-            false => Ok(()),
+        if self.has_changes() || has_other_changes {
+            consent::confirm("Make these changes", &[], options.yes, false)
+        } else {
+            Ok(())
         }
     }
 
@@ -414,9 +417,10 @@ impl Plan {
     }
 
     async fn make(&self, part: &Part<'_>, changes: Vec<Change>) -> Result<(), Failure> {
-        match changes.is_empty() {
-            true => Ok(()),
-            false => part.host.apply(self.setup(part), changes).await,
+        if changes.is_empty() {
+            Ok(())
+        } else {
+            part.host.apply(self.setup(part), changes).await
         }
     }
 }

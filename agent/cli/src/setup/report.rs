@@ -16,17 +16,21 @@ pub(super) fn all<T>(
             Err(other) => errors.push(other.to_string()),
         }
     }
-    match errors.is_empty() {
-        true => Ok(values),
-        false => Err(Failure::not(errors.join("\nswarmer: "), "")),
+    if errors.is_empty() {
+        Ok(values)
+    } else {
+        Err(Failure::not(errors.join("\nswarmer: "), ""))
     }
 }
 
 /// Fails if any problem is fatal. Otherwise the problems are warnings, and are returned.
 pub(super) fn check(problems: Vec<Problem>) -> Result<Vec<Problem>, Failure> {
-    all(problems.into_iter().map(|problem| match problem.is_fatal {
-        true => Err(failure(problem)),
-        false => Ok(problem),
+    all(problems.into_iter().map(|problem| {
+        if problem.is_fatal {
+            Err(failure(problem))
+        } else {
+            Ok(problem)
+        }
     }))
 }
 

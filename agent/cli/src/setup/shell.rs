@@ -58,9 +58,10 @@ impl Shell {
 
     pub(super) async fn remote(host: &str, options: &SshOptions) -> Result<Self, Failure> {
         let connection = Connection::open(host, options).await?;
-        let password = match connection.is_root {
-            true => None,
-            false => sudo_password(host, &connection).await?,
+        let password = if connection.is_root {
+            None
+        } else {
+            sudo_password(host, &connection).await?
         };
         Ok(Self {
             label: host.to_owned(),
@@ -210,11 +211,12 @@ async fn try_sudo(connection: &Connection, sudo: &str, password: &str) -> Result
         .await
         .map_err(|error| error.to_string())?;
     let errors = String::from_utf8_lossy(&result.stderr);
-    match result.status.success() {
-        true => Ok(()),
-        false => Err(table::clean(
+    if result.status.success() {
+        Ok(())
+    } else {
+        Err(table::clean(
             errors.trim().lines().last().unwrap_or("sudo failed"),
-        )),
+        ))
     }
 }
 

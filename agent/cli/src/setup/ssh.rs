@@ -168,9 +168,10 @@ fn destination(host: &str) -> String {
     let has_port = host.rsplit_once(':').is_some_and(|(name, port)| {
         port.parse::<u16>().is_ok() && (!name.contains(':') || name.ends_with(']'))
     });
-    match has_port {
-        true => format!("ssh://{host}"),
-        false => host.to_owned(),
+    if has_port {
+        format!("ssh://{host}")
+    } else {
+        host.to_owned()
     }
 }
 

@@ -264,8 +264,9 @@ fn forget_login(status: &ClusterStatus) -> Result<(), Failure> {
         .members
         .iter()
         .filter_map(|member| member.address_of(|ports| ports.https));
-    match members.any(|member| servers.contains(&member)) {
-        true => files.log_out(),
-        false => Ok(()),
+    if members.any(|member| servers.contains(&member)) {
+        files.log_out()
+    } else {
+        Ok(())
     }
 }

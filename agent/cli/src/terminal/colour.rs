@@ -19,8 +19,9 @@ pub(super) fn enable() {
 }
 
 pub(crate) fn paint(style: Style, text: impl Display) -> String {
-    match ENABLED.load(Ordering::Relaxed) {
-        true => format!("{style}{text}{style:#}"),
-        false => text.to_string(),
+    if ENABLED.load(Ordering::Relaxed) {
+        format!("{style}{text}{style:#}")
+    } else {
+        text.to_string()
     }
 }

@@ -58,9 +58,10 @@ impl Yes {
 
     /// Shows what `act` costs and asks, if there is a terminal to ask on.
     pub(crate) fn to(&self, act: &str, costs: &[String]) -> Result<(), Failure> {
-        match self.is_needed() {
-            true => ask(act, &together(costs)),
-            false => Ok(()),
+        if self.is_needed() {
+            ask(act, &together(costs))
+        } else {
+            Ok(())
         }
     }
 }
@@ -73,9 +74,10 @@ fn together(lines: &[String]) -> String {
 pub fn confirm(act: &str, lines: &[String], yes: bool, json: bool) -> Result<(), Failure> {
     let text = together(lines);
     if yes {
-        return match json {
-            true => Ok(()),
-            false => output::raw(text.as_bytes()),
+        return if json {
+            Ok(())
+        } else {
+            output::raw(text.as_bytes())
         };
     }
     if !io::stdin().is_terminal() {
@@ -142,11 +144,12 @@ pub(crate) fn is_yes(answer: &str) -> bool {
 }
 
 fn ask(act: &str, text: &str) -> Result<(), Failure> {
-    match is_yes(&prompt(&format!("{text}{act}? [y/N] "))?) {
-        true => Ok(()),
-        false => Err(Failure::not(
+    if is_yes(&prompt(&format!("{text}{act}? [y/N] "))?) {
+        Ok(())
+    } else {
+        Err(Failure::not(
             "nothing was changed",
             "Answer y, or add --yes.",
-        )),
+        ))
     }
 }

@@ -145,9 +145,12 @@ fn table(status: &ClusterStatus) -> Table {
     for member in &status.members {
         let alive = member.status == "alive";
         // The last report of a dead node is outdated.
-        let reported = |key| match alive {
-            true => member.reported(key),
-            false => String::new(),
+        let reported = |key| {
+            if alive {
+                member.reported(key)
+            } else {
+                String::new()
+            }
         };
         let state = match state(status, member) {
             UNREACHABLE => format!("{UNREACHABLE} for {}", age(member.since)),

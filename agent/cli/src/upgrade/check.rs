@@ -12,9 +12,10 @@ const WITHIN: Duration = Duration::from_secs(30);
 pub(super) async fn fails(check: Option<&str>) -> Option<String> {
     let check = check?;
     let is_url = check.starts_with("http://") || check.starts_with("https://");
-    let (program, options) = match is_url {
-        true => ("curl", "--silent --show-error --fail --output /dev/null"),
-        false => ("sh", "-c"),
+    let (program, options) = if is_url {
+        ("curl", "--silent --show-error --fail --output /dev/null")
+    } else {
+        ("sh", "-c")
     };
     let mut command = Command::new(program);
     command.args(options.split(' ')).arg(check);

@@ -256,9 +256,10 @@ async fn fill_emptied(
     };
     let mut filled = false;
     for machine in roll.machines.iter_mut().filter(|machine| stays(machine)) {
-        match roll.in_place {
-            true => acts.restore(machine).await?,
-            false => acts.fill(machine).await?,
+        if roll.in_place {
+            acts.restore(machine).await?
+        } else {
+            acts.fill(machine).await?
         }
         machine.begins(UpgradeStep::Waits, clock::unix_millis());
         filled = true;

@@ -70,9 +70,10 @@ impl<'a> NodeActions<'a> {
             .newest(Some(member.id))
             .or_else(|_| self.newest(None))?;
         let id = member.reported(facts::SWARM_NODE);
-        let name = match keeps_rolls(&server.version) || id.is_empty() {
-            true => member.name.clone(),
-            false => id,
+        let name = if keeps_rolls(&server.version) || id.is_empty() {
+            member.name.clone()
+        } else {
+            id
         };
         Ok((self.client(server)?, name))
     }
@@ -159,9 +160,10 @@ impl<'a> NodeActions<'a> {
                 here.entry(service).and_modify(|all| *all += count);
             }
         }
-        let moving = match late || here.is_empty() {
-            true => Vec::new(),
-            false => moving(member, &here, connect::read(&server, SERVICES).await?),
+        let moving = if late || here.is_empty() {
+            Vec::new()
+        } else {
+            moving(member, &here, connect::read(&server, SERVICES).await?)
         };
         let asked = others.iter().flat_map(|other| other.more.keys());
         let asked = asked.map(String::as_str).collect();
@@ -169,9 +171,10 @@ impl<'a> NodeActions<'a> {
             return Ok(true);
         };
         machine.engine = node.engine;
-        let next = match late {
-            true => Next::Done,
-            false => drain::next(&node.availability, &moving, &machine.more, &asked),
+        let next = if late {
+            Next::Done
+        } else {
+            drain::next(&node.availability, &moving, &machine.more, &asked)
         };
         match next {
             Next::Pause => set(&server, &name, "pause").await?,

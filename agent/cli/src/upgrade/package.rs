@@ -280,9 +280,10 @@ impl<'h> Host<'h> {
         within: Duration,
     ) -> StepOutcome {
         let installs = *step == UpgradeStep::Installs;
-        let outcome = match installs {
-            false => self.give(within).await,
-            true => self.look().await,
+        let outcome = if installs {
+            self.look().await
+        } else {
+            self.give(within).await
         };
         let late = took >= within * 2 + APT_WITHIN;
         // While its agent restarts, nobody answers.

@@ -111,9 +111,10 @@ impl<'c> StateStore<'c> {
     }
 
     fn slot(&mut self, roll: &RollingUpgrade) -> &mut Slot {
-        match roll.in_place {
-            true => &mut self.in_place,
-            false => &mut self.general,
+        if roll.in_place {
+            &mut self.in_place
+        } else {
+            &mut self.general
         }
     }
 

@@ -58,11 +58,10 @@ pub(super) fn plan(roll: &RollingUpgrade, outlook: &Outlook<'_>) -> Vec<String> 
     for machine in &roll.machines {
         if let UpgradeStep::LeftOut { why } = &machine.step {
             let name = &machine.name;
-            lines.push(match roll.in_place {
-                true => format!("Skipping {name}: {why}."),
-                false => format!(
-                    "Skipping {name}: {why}. Use --accept-loss {name} to replace it anyway."
-                ),
+            lines.push(if roll.in_place {
+                format!("Skipping {name}: {why}.")
+            } else {
+                format!("Skipping {name}: {why}. Use --accept-loss {name} to replace it anyway.")
             });
         }
     }
@@ -188,9 +187,10 @@ pub(super) fn state(roll: &RollingUpgrade, now: u64) -> String {
     text.push('\n');
     let mut table = Table::new(&["NODE", "ROLE", "OLD VERSION", "STEP", "ELAPSED"]);
     for machine in &roll.machines {
-        let since = match machine.is_in_hand() {
-            true => age(now.saturating_sub(machine.since)),
-            false => String::new(),
+        let since = if machine.is_in_hand() {
+            age(now.saturating_sub(machine.since))
+        } else {
+            String::new()
         };
         table.row([
             machine.name.clone(),

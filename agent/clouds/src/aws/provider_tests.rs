@@ -221,16 +221,17 @@ async fn refused_credentials_are_looked_up_again() {
         std::fs::write(&file, text).unwrap();
     };
     write("OLD");
-    let aws_server = server(
-        |request| match request.header("authorization").contains("=NEW/") {
-            true => (200, THREE.to_owned()),
-            false => (
+    let aws_server = server(|request| {
+        if request.header("authorization").contains("=NEW/") {
+            (200, THREE.to_owned())
+        } else {
+            (
                 400,
                 "<Response><Errors><Error><Code>ExpiredToken</Code></Error></Errors></Response>"
                     .to_owned(),
-            ),
-        },
-    )
+            )
+        }
+    })
     .await;
     let here = env(&[("AWS_SHARED_CREDENTIALS_FILE", file.to_str().unwrap())]);
     let all = args(&[

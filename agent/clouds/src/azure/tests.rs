@@ -190,11 +190,13 @@ async fn a_machine_is_not_deleted_if_none_is_listed() {
         azure.machine_status(IDS[0]).await,
         Ok(MachineStatus::Exists("Succeeded".into()))
     );
-    let blind =
-        |base: &str, request: &TestRequest| match request.target.contains("/virtualMachines?") {
-            true => answer(&json!({"value": []})),
-            false => subscription(base, request),
-        };
+    let blind = |base: &str, request: &TestRequest| {
+        if request.target.contains("/virtualMachines?") {
+            answer(&json!({"value": []}))
+        } else {
+            subscription(base, request)
+        }
+    };
     let (_server, azure) = setup(&TAGGED, blind).await;
     assert_eq!(
         azure.machine_status(IDS[0]).await,
@@ -223,9 +225,10 @@ async fn a_machine_is_deleted_when_its_resource_is_gone() {
             if target.contains("/virtualmachines/server-1?api-version=") {
                 return (status, vec![], body.clone());
             }
-            match target.contains("/virtualmachines?") && hidden.load(Ordering::Relaxed) {
-                true => answer(&json!({"value": [machine("server-2", IDS[1])]})),
-                false => subscription(base, request),
+            if target.contains("/virtualmachines?") && hidden.load(Ordering::Relaxed) {
+                answer(&json!({"value": [machine("server-2", IDS[1])]}))
+            } else {
+                subscription(base, request)
             }
         };
         left_out.store(false, Ordering::Relaxed);
@@ -277,9 +280,12 @@ async fn errors_have_azures_message_and_no_secret() {
             "cannot parse the response",
         ),
     ] {
-        let trouble = move |base: &str, request: &TestRequest| match request.target.contains(part) {
-            true => (status, vec![], body.to_string()),
-            false => subscription(base, request),
+        let trouble = move |base: &str, request: &TestRequest| {
+            if request.target.contains(part) {
+                (status, vec![], body.to_string())
+            } else {
+                subscription(base, request)
+            }
         };
         let (_server, azure) = setup(&args, trouble).await;
         let error = azure.machines().await.unwrap_err();

@@ -156,9 +156,10 @@ impl Round for Delivery {
         if with_summaries {
             self.next_summary = clock::now() + SUMMARY_INTERVAL;
         }
-        let (unstored, pause) = match self.deliver(with_summaries).await {
-            true => (Backlog::default(), self.next_summary - clock::now()),
-            false => (self.recorder.backlog(), RETRY),
+        let (unstored, pause) = if self.deliver(with_summaries).await {
+            (Backlog::default(), self.next_summary - clock::now())
+        } else {
+            (self.recorder.backlog(), RETRY)
         };
         if unstored != self.saved {
             self.save(unstored).await?;

@@ -19,9 +19,10 @@ impl LocalServices {
     pub fn secrets_of(&self, service: &str) -> Option<Secrets> {
         let service = service.to_lowercase();
         let is_managed = self.rows.lock().managed.contains_key(&service);
-        match is_managed {
-            true => self.secrets.lock().get(&service).cloned(),
-            false => Some(Secrets::default()),
+        if is_managed {
+            self.secrets.lock().get(&service).cloned()
+        } else {
+            Some(Secrets::default())
         }
     }
 

@@ -50,9 +50,10 @@ pub async fn accept(store: &Store, now: &Member) -> Result<Moved, MoveError> {
         return refuse(format!("{} is not a member of the cluster", now.name));
     };
     let (old, new) = (member.rpc(), now.rpc());
-    let (at_old, at_new) = match old == new {
-        true => (None, None),
-        false => tokio::join!(key_at(old), key_at(new)),
+    let (at_old, at_new) = if old == new {
+        (None, None)
+    } else {
+        tokio::join!(key_at(old), key_at(new))
     };
     let name = &member.name;
     match judge(&AddressInput {

@@ -111,9 +111,12 @@ impl Recoveries {
         let state = self.parts.store.state();
         let servers = state.members().filter(|member| member.role == Role::Server);
         // Without a quorum, this server could not write a new address into its row.
-        let current = |server: &Member| match server.id == self.parts.node.id {
-            true => self.parts.node.member(),
-            false => server.clone(),
+        let current = |server: &Member| {
+            if server.id == self.parts.node.id {
+                self.parts.node.member()
+            } else {
+                server.clone()
+            }
         };
         Knowledge {
             newest: self.known.lock().clone(),

@@ -100,19 +100,18 @@ impl Recoveries {
 
     async fn ask(&self, member: &Member) -> Surveyed {
         let (node, role, address) = (member.id, member.role, member.rpc());
-        let contact = match node == self.parts.node.id {
-            true => Contact::Answered(self.standing(node).await),
-            false => {
-                self.compare(
-                    Target {
-                        node,
-                        role,
-                        address,
-                    },
-                    clock::scaled(SURVEY),
-                )
-                .await
-            }
+        let contact = if node == self.parts.node.id {
+            Contact::Answered(self.standing(node).await)
+        } else {
+            self.compare(
+                Target {
+                    node,
+                    role,
+                    address,
+                },
+                clock::scaled(SURVEY),
+            )
+            .await
         };
         Surveyed {
             node,

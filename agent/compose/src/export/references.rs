@@ -60,9 +60,10 @@ impl Writer<'_> {
         if all.len() == 1 && all.get("default") == Some(&Value::Null) {
             return Value::Null;
         }
-        match all.values().all(Value::is_null) {
-            true => all.into_iter().map(|(name, _)| name).collect(),
-            false => Value::Object(all),
+        if all.values().all(Value::is_null) {
+            all.into_iter().map(|(name, _)| name).collect()
+        } else {
+            Value::Object(all)
         }
     }
 

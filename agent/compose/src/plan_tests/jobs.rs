@@ -101,9 +101,10 @@ fn a_mistake_in_a_job_is_refused_with_what_to_write_instead() {
             "never retried",
         ),
     ] {
-        let key = match labels.contains("swarmer.host") {
-            true => format!("deploy: {{labels: {{{labels}}}}}"),
-            false => format!("labels: {{{labels}}}"),
+        let key = if labels.contains("swarmer.host") {
+            format!("deploy: {{labels: {{{labels}}}}}")
+        } else {
+            format!("labels: {{{labels}}}")
         };
         let (_, problems) = prepared(&format!("{key}{keys}"));
         assert!(problems.contains(hint), "{labels}{keys}: {problems}");

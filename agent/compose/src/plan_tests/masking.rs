@@ -10,9 +10,10 @@ fn stack(keys: &str, value: &str) -> Stack {
         "services:\n  web: {{image: 'nginx:${{TAG:-1}}', {keys}}}
 volumes:\n  data:\n  share: {{driver_opts: {{o: 'addr=${{VALUE}}'}}}}"
     );
-    let text = match keys.contains("share:") {
-        true => text.as_str(),
-        false => text.split("\n  share").next().unwrap(),
+    let text = if keys.contains("share:") {
+        text.as_str()
+    } else {
+        text.split("\n  share").next().unwrap()
     };
     let file = ComposeFile {
         name: "shop.yml",

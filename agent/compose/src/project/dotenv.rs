@@ -18,9 +18,10 @@ pub(super) struct EnvFile<'a> {
 impl EnvFile<'_> {
     /// A file whose lines end with a carriage return alone would otherwise be read as one line.
     fn with_line_feeds(&self) -> String {
-        match self.text.contains('\n') {
-            true => self.text.replace("\r\n", "\n"),
-            false => self.text.replace('\r', "\n"),
+        if self.text.contains('\n') {
+            self.text.replace("\r\n", "\n")
+        } else {
+            self.text.replace('\r', "\n")
         }
     }
 

@@ -135,14 +135,15 @@ impl<'p> Loader<'p> {
                     continue;
                 }
                 let (value, uses) = (self.look_up(name, variable), self.uses.get_mut());
-                match is_environment {
-                    true => uses.add_value(
+                if is_environment {
+                    uses.add_value(
                         node.number,
                         name,
                         None,
                         [(name.to_owned(), value.clone())].into(),
-                    ),
-                    false => uses.other.extend([name.to_owned()]),
+                    )
+                } else {
+                    uses.other.extend([name.to_owned()])
                 }
                 if let Some(value) = value {
                     node.value = Value::Text(value);
@@ -289,14 +290,15 @@ impl<'p> Loader<'p> {
         let reads_default =
             env_files.is_empty() && !is_replaced(&paths::absolute(&directory, ".env"));
         env_files.retain(|path| !is_replaced(path));
-        let own = match reads_default || !env_files.is_empty() {
-            true => self.project.env_variables(
+        let own = if reads_default || !env_files.is_empty() {
+            self.project.env_variables(
                 &env_files,
                 &directory,
                 variable,
                 &mut self.env_file_warnings,
-            )?,
-            false => BTreeMap::new(),
+            )?
+        } else {
+            BTreeMap::new()
         };
         let variable = |name: &str| variable(name).or_else(|| own.get(name).cloned());
         let mut root = self.project(&files, &directory, &variable)?;

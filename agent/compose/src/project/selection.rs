@@ -244,9 +244,10 @@ impl Selection {
             name = valid_name(self.directory.rsplit('/').next().unwrap_or_default());
         }
         let why = "cannot derive a project name from the directory. Name the project with --name";
-        match name.is_empty() {
-            true => Err(project.error(first, why.to_owned())),
-            false => Ok(name),
+        if name.is_empty() {
+            Err(project.error(first, why.to_owned()))
+        } else {
+            Ok(name)
         }
     }
 

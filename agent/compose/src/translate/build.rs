@@ -133,9 +133,10 @@ fn describe(
     users: &[&str],
     by_image: &BTreeMap<String, usize>,
 ) {
-    let source = match build.context.starts_with('/') {
-        true => names::relative(&build.context, context.directory),
-        false => "a remote context".to_owned(),
+    let source = if build.context.starts_with('/') {
+        names::relative(&build.context, context.directory)
+    } else {
+        "a remote context".to_owned()
     };
     let is_built = |value: &&String| by_image.contains_key(value.trim_end_matches(":latest"));
     for user in users {
@@ -155,12 +156,13 @@ fn namespace(stack: &str) -> String {
     let is_part = |part: &str| {
         part.trim_matches('-') == part && part.chars().all(|c| is_letter(c) || c == '-')
     };
-    match stack
+    if stack
         .split('_')
         .all(|part| !part.is_empty() && is_part(part))
     {
-        true => stack.to_owned(),
-        false => repository(stack),
+        stack.to_owned()
+    } else {
+        repository(stack)
     }
 }
 

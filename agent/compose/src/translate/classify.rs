@@ -140,8 +140,9 @@ pub(super) fn kind(key: &str, written: &[&str], survey: &Survey) -> Option<Mount
         }
         _ => return None,
     };
-    match is_data {
-        true => Some(MountKind::Data),
-        false => kind(key, &[], survey),
+    if is_data {
+        Some(MountKind::Data)
+    } else {
+        kind(key, &[], survey)
     }
 }

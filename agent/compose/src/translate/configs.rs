@@ -58,9 +58,10 @@ pub(super) fn ship(
             is_secret,
         };
         let place = place(&path, file, private_owner(context, service, &local));
-        let (list, label) = match is_secret {
-            true => ("Secrets", "SecretName"),
-            false => ("Configs", "ConfigName"),
+        let (list, label) = if is_secret {
+            ("Secrets", "SecretName")
+        } else {
+            ("Configs", "ConfigName")
         };
         push(
             &mut service.container()[list],
@@ -126,11 +127,12 @@ fn add_file(
         let is_secret = shipped.secrets.contains_key(&name);
         return Ok((name, is_secret));
     }
-    let advice = match file.path.is_empty() {
-        true => "put it in the image, or in a directory that becomes a volume".to_owned(),
-        false => format!(
+    let advice = if file.path.is_empty() {
+        "put it in the image, or in a directory that becomes a volume".to_owned()
+    } else {
+        format!(
             "put it in the image, or copy the directory into a volume with `--data {mount_key} --copy-data`"
-        ),
+        )
     };
     if file.bytes > MAX_CONFIG {
         return Err(format!(
@@ -159,9 +161,10 @@ fn add_file(
         content,
         keeps: false,
     };
-    match is_secret {
-        true => shipped.secrets.insert(name.clone(), file),
-        false => shipped.configs.insert(name.clone(), file),
+    if is_secret {
+        shipped.secrets.insert(name.clone(), file)
+    } else {
+        shipped.configs.insert(name.clone(), file)
     };
     Ok((name, is_secret))
 }

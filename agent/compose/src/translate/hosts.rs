@@ -21,9 +21,10 @@ pub(super) fn route(context: &Context<'_>, service: &mut Service<'_>, ports: &[P
     let in_file = labels[HOST].as_str().map(str::to_owned);
     let labelled: Option<u16> = labels[PORT].as_str().and_then(|text| text.parse().ok());
     let needs_default = labelled.is_none() && hosts.iter().any(|host| host.port.is_none());
-    let default = match needs_default {
-        true => default_port(context, service, ports),
-        false => labelled,
+    let default = if needs_default {
+        default_port(context, service, ports)
+    } else {
+        labelled
     };
     // Nodes with version 0.2.0 know the port label, but no port after a name.
     let first = hosts.first().and_then(|host| host.port);

@@ -49,9 +49,10 @@ pub(super) fn translate(context: &Context<'_>, service: &mut Service<'_>, is_awa
         }
         Some("none") => {
             let text = "the restart policy is \"no\", so the container stays down after a crash or a reboot";
-            match service.field.get("ports").is_some() || service.has_health_check() {
-                true => context.notes.warn(service.name, text),
-                false => context.notes.add(service.name, text),
+            if service.field.get("ports").is_some() || service.has_health_check() {
+                context.notes.warn(service.name, text)
+            } else {
+                context.notes.add(service.name, text)
             }
         }
         Some("on-failure") => {
@@ -81,15 +82,15 @@ fn restart_policy(context: &Context<'_>, service: &Service<'_>) -> Value {
 fn make_job(context: &Context<'_>, service: &mut Service<'_>) {
     if !service.is_job() {
         let count = service.spec["Mode"]["Replicated"]["Replicas"].clone();
-        service.spec["Mode"] = match service.is_global() {
-            true => json!({ "GlobalJob": {} }),
-            false => {
-                json!({ "ReplicatedJob": { "MaxConcurrent": count, "TotalCompletions": count } })
-            }
+        service.spec["Mode"] = if service.is_global() {
+            json!({ "GlobalJob": {} })
+        } else {
+            json!({ "ReplicatedJob": { "MaxConcurrent": count, "TotalCompletions": count } })
         };
-        let text = match job_labels::is_template(&service.spec) {
-            true => "runs on its schedule, and not at a deploy",
-            false => "runs as a job, because another service waits for it to complete",
+        let text = if job_labels::is_template(&service.spec) {
+            "runs on its schedule, and not at a deploy"
+        } else {
+            "runs as a job, because another service waits for it to complete"
         };
         context.notes.add(service.name, text);
     }

@@ -185,9 +185,10 @@ impl LoadedProject {
             notes.warn(service, format!("{key} is {}", note.problem));
         }
         translation.notes = notes.take();
-        match errors.is_empty() {
-            true => Ok(translation),
-            false => Err(self.errors(errors)),
+        if errors.is_empty() {
+            Ok(translation)
+        } else {
+            Err(self.errors(errors))
         }
     }
 }

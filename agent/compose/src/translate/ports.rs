@@ -100,9 +100,12 @@ impl Port {
     }
 
     fn text(&self) -> String {
-        let range = |(first, last): (u16, u16)| match first == last {
-            true => first.to_string(),
-            false => format!("{first}-{last}"),
+        let range = |(first, last): (u16, u16)| {
+            if first == last {
+                first.to_string()
+            } else {
+                format!("{first}-{last}")
+            }
         };
         let published = self.published.map(|ports| format!("{}:", range(ports)));
         let (published, target) = (published.unwrap_or_default(), range(self.target));

@@ -77,9 +77,10 @@ pub(super) fn remove(root: &mut Node, notes: &Notes, errors: &mut Diagnostics) {
                 _ => ("", path),
             };
             let text = format!("{} is ignored: {why}", key.join("."));
-            match is_warning {
-                true => notes.warn(service, text),
-                false => notes.add(service, text),
+            if is_warning {
+                notes.warn(service, text)
+            } else {
+                notes.add(service, text)
             }
         });
     }

@@ -98,9 +98,10 @@ fn ucs2(text: &str) -> Vec<u8> {
 fn descriptor(kind: u8, volume: &str, total: u32, sectors: Sectors) -> Vec<u8> {
     let is_joliet = kind == 2;
     let text = |text: &str, length: usize| {
-        let (mut bytes, blank): (Vec<u8>, &[u8]) = match is_joliet {
-            true => (ucs2(text), &[0, b' ']),
-            false => (text.as_bytes().to_vec(), b" "),
+        let (mut bytes, blank): (Vec<u8>, &[u8]) = if is_joliet {
+            (ucs2(text), &[0, b' '])
+        } else {
+            (text.as_bytes().to_vec(), b" ")
         };
         while bytes.len() < length {
             bytes.extend(blank);
@@ -114,10 +115,7 @@ fn descriptor(kind: u8, volume: &str, total: u32, sectors: Sectors) -> Vec<u8> {
     out.extend(text(volume, 32));
     out.extend([0; 8]);
     out.extend(both_32(total));
-    out.extend(match is_joliet {
-        true => JOLIET,
-        false => &[0; 3],
-    });
+    out.extend(if is_joliet { JOLIET } else { &[0; 3] });
     out.extend([0; 29]);
     out.extend(both_16(1));
     out.extend(both_16(1));
@@ -161,9 +159,10 @@ fn directory(own: u32, extents: &[Extent<'_>], is_joliet: bool) -> Vec<u8> {
     let mut out = record(&[0], own, size, IS_DIRECTORY);
     out.extend(record(&[1], own, size, IS_DIRECTORY));
     for extent in extents {
-        let name = match is_joliet {
-            true => ucs2(extent.joliet),
-            false => extent.plain.as_bytes().to_vec(),
+        let name = if is_joliet {
+            ucs2(extent.joliet)
+        } else {
+            extent.plain.as_bytes().to_vec()
         };
         out.extend(record(&name, extent.sector, extent.size, 0));
     }
@@ -232,9 +231,10 @@ mod tests {
         for (descriptor, joliet) in [(16, false), (17, true)] {
             assert_eq!(&image[descriptor * SECTOR + 1..][..5], b"CD001");
             let wanted = FILES.map(|(plain, name, content)| {
-                let name = match joliet {
-                    true => ucs2(name),
-                    false => plain.as_bytes().to_vec(),
+                let name = if joliet {
+                    ucs2(name)
+                } else {
+                    plain.as_bytes().to_vec()
                 };
                 (name, content.to_vec())
             });

@@ -36,17 +36,19 @@ pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
             let text = std::str::from_utf8(bytes).map_err(|error| {
                 let before = bytes.get(..error.valid_up_to()).unwrap_or_default();
                 let line = 1 + before.iter().filter(|byte| **byte == b'\n').count();
-                match bytes.contains(&0) {
-                    true => NotText::Unmarked,
-                    false => NotText::Line(line),
+                if bytes.contains(&0) {
+                    NotText::Unmarked
+                } else {
+                    NotText::Line(line)
                 }
             })?;
             text.to_owned()
         }
     };
-    match text.contains('\0') {
-        true => Err(NotText::Unmarked),
-        false => Ok(text),
+    if text.contains('\0') {
+        Err(NotText::Unmarked)
+    } else {
+        Ok(text)
     }
 }
 

@@ -83,9 +83,10 @@ impl JoinSource {
             return Ok(Self::Address(address));
         }
         let name = text.rsplit_once(':').map_or(text, |(name, _)| name);
-        Err(match is_host_name(name) {
-            true => "the prefix \"dns:\" before a host name".to_owned(),
-            false => FORMS.to_owned(),
+        Err(if is_host_name(name) {
+            "the prefix \"dns:\" before a host name".to_owned()
+        } else {
+            FORMS.to_owned()
         })
     }
 }

@@ -135,9 +135,10 @@ impl<T: 'static> Key<T> {
     pub(super) fn read(&self, field: &Field<'_>, errors: &mut Diagnostics) -> Option<T> {
         let value = (self.read)(field, errors);
         if value.is_none() && !errors.has(&field.path) {
-            let found = match self.is_secret {
-                true => field.kind().to_owned(),
-                false => field.found(),
+            let found = if self.is_secret {
+                field.kind().to_owned()
+            } else {
+                field.found()
             };
             let expected = match self.advice(field) {
                 Some(advice) => format!("{}: {advice}", self.expected),
@@ -287,9 +288,12 @@ pub(super) fn secret(expected: &str, read: fn(&str) -> Option<SecretSource>) -> 
 pub(super) fn list<T: 'static>(item: Key<T>) -> Key<Vec<T>> {
     let schema = json!({ "type": ["array", "null"], "items": item.schema.clone(), "default": [] });
     let key = Key::new("a list", schema, Vec::new(), |_| None).or(Vec::new());
-    key.reporting(move |field, errors| match field.is_null() {
-        true => Some(Vec::new()),
-        false => item.read_items(field, errors),
+    key.reporting(move |field, errors| {
+        if field.is_null() {
+            Some(Vec::new())
+        } else {
+            item.read_items(field, errors)
+        }
     })
 }
 

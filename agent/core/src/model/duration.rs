@@ -201,9 +201,10 @@ pub fn millis(age: Duration) -> u64 {
 /// Formats an age as `340 ms ago`, or as `never`.
 #[must_use]
 pub fn ago(millis: u64) -> String {
-    match millis >= NEVER {
-        true => "never".to_owned(),
-        false => format!("{} ago", age(millis)),
+    if millis >= NEVER {
+        "never".to_owned()
+    } else {
+        format!("{} ago", age(millis))
     }
 }
 

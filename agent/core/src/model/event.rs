@@ -230,9 +230,10 @@ impl Change {
                 address,
                 replaced,
             } => {
-                let whose = match replaced {
-                    true => ", replacing an unreachable node of the same name",
-                    false => "",
+                let whose = if *replaced {
+                    ", replacing an unreachable node of the same name"
+                } else {
+                    ""
                 };
                 return format!("a {role} at {address}{whose}");
             }

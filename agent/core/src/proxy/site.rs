@@ -90,9 +90,12 @@ impl Site {
         prefixes.dedup();
         settings.extend(prefixes.iter().map(|path| format!("strips {path}")));
         let headers = self.response_headers.iter();
-        settings.extend(headers.map(|(name, value)| match value.is_empty() {
-            true => format!("removes {name}"),
-            false => format!("sets {name}"),
+        settings.extend(headers.map(|(name, value)| {
+            if value.is_empty() {
+                format!("removes {name}")
+            } else {
+                format!("sets {name}")
+            }
         }));
         settings
     }

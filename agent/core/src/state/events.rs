@@ -92,9 +92,10 @@ impl Events {
         let of_subject = self.by_subject.entry(group).or_default();
         of_subject.insert(index);
         let crowded = of_subject.len() > EACH;
-        let oldest = match crowded {
-            true => of_subject.get_min().copied(),
-            false => None,
+        let oldest = if crowded {
+            of_subject.get_min().copied()
+        } else {
+            None
         };
         let oldest = oldest.or_else(|| {
             let first = self.rows.get_min().map(|(index, _)| *index);

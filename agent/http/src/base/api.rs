@@ -94,9 +94,10 @@ impl Api {
     /// Changes the state as the operator who sent `request`.
     pub async fn act(&self, request: &Request, op: Op) -> Outcome {
         // Servers do not trust a worker's claim about which operator is asking, so a worker writes as the agent.
-        let by = match self.store().is_replica() {
-            true => Requester::Operator(request.caller.operator()),
-            false => Requester::Agent,
+        let by = if self.store().is_replica() {
+            Requester::Operator(request.caller.operator())
+        } else {
+            Requester::Agent
         };
         match self.store().write_for(by, op).await? {
             Committed::Refused(refusal) => Err(Problem::Bad(refusal.to_string())),

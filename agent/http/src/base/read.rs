@@ -133,9 +133,10 @@ pub async fn read(
     } else {
         linearize(api, options.mode).await?;
     }
-    let _turn = match is_list {
-        true => api.turns().take(request, &api.store().state()).await,
-        false => None,
+    let _turn = if is_list {
+        api.turns().take(request, &api.store().state()).await
+    } else {
+        None
     };
     let state = api.store().state();
     let reply = match render(&state) {

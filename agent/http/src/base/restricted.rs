@@ -54,8 +54,9 @@ pub fn check_name(request: &Request, name: &str) -> Result<(), Problem> {
         && name
             .chars()
             .all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.'));
-    match is_name || request.caller.grant.is_none() {
-        true => Ok(()),
-        false => Err(Problem::Bad(format!("{name:?} is not a valid name"))),
+    if is_name || request.caller.grant.is_none() {
+        Ok(())
+    } else {
+        Err(Problem::Bad(format!("{name:?} is not a valid name")))
     }
 }

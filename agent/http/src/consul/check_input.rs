@@ -44,9 +44,10 @@ pub(crate) fn check_id(id: &str) -> Result<(), Problem> {
             "the id {id:?} belongs to the agent itself"
         )));
     }
-    match id.chars().any(char::is_control) {
-        true => Err(invalid(&format!("the id {id:?} has a control character"))),
-        false => Ok(()),
+    if id.chars().any(char::is_control) {
+        Err(invalid(&format!("the id {id:?} has a control character")))
+    } else {
+        Ok(())
     }
 }
 

@@ -45,9 +45,10 @@ pub(crate) async fn serve(api: Api, request: Request) -> Outcome {
         }
         (method, tail) => Err(Problem::Method {
             method: method.to_owned(),
-            allowed: match tail.is_empty() {
-                true => "GET,POST".to_owned(),
-                false => "GET,PUT,DELETE".to_owned(),
+            allowed: if tail.is_empty() {
+                "GET,POST".to_owned()
+            } else {
+                "GET,PUT,DELETE".to_owned()
             },
         }),
     }
@@ -66,9 +67,10 @@ async fn list(api: &Api, request: &Request, wanted: impl Fn(&PreparedQuery) -> b
     let render = |state: &State| {
         let found = state.queries().iter().filter(|query| wanted(query));
         let views: Vec<_> = found.map(|query| view(query)).collect();
-        match views.is_empty() && !request.tail().is_empty() {
-            true => Err(not_found()),
-            false => Ok(Reply::json(request.pretty(), &views)),
+        if views.is_empty() && !request.tail().is_empty() {
+            Err(not_found())
+        } else {
+            Ok(Reply::json(request.pretty(), &views))
         }
     };
     read(api, request, vec![Topic::Queries], index, render).await

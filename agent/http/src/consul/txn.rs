@@ -195,9 +195,10 @@ fn parse_kv(input: &Object) -> Result<TxnOp, Wrong> {
         "get-tree" => TxnOp::GetTree(key),
         "check-index" => TxnOp::CheckIndex { key, index },
         "check-session" => TxnOp::CheckSession {
-            session: match input.has("Session") && !input.text("Session")?.is_empty() {
-                true => Some(session()?),
-                false => None,
+            session: if input.has("Session") && !input.text("Session")?.is_empty() {
+                Some(session()?)
+            } else {
+                None
             },
             key,
         },

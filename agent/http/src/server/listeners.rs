@@ -86,9 +86,12 @@ pub fn serve_plain(
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let limits = ConnectionLimits::new(KNOWN, CONTAINERS);
-        let admit = |address: IpAddr| match address.is_loopback() {
-            true => limits.admit_known(),
-            false => limits.admit(address),
+        let admit = |address: IpAddr| {
+            if address.is_loopback() {
+                limits.admit_known()
+            } else {
+                limits.admit(address)
+            }
         };
         let stop = shutdown.clone();
         let serve = move |stream, memory: BodyMemory, place| {

@@ -129,9 +129,10 @@ impl Server {
         }
         let mut read = Request::new(&head.method, &head.uri, &head.headers, caller)?;
         let mut routed = HttpRequest::new(body);
-        *routed.uri_mut() = match read.path == head.uri.path() {
-            true => head.uri,
-            false => (escape_path(&read.path).parse()).unwrap_or(Uri::from_static("/-")),
+        *routed.uri_mut() = if read.path == head.uri.path() {
+            head.uri
+        } else {
+            (escape_path(&read.path).parse()).unwrap_or(Uri::from_static("/-"))
         };
         *routed.method_mut() = head.method;
         read.memory = memory;

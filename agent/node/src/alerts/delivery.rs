@@ -35,9 +35,10 @@ impl Retries {
 
     pub(super) fn pause_after(&mut self, error: &SendError) -> Duration {
         self.failures += 1;
-        let pause = match self.failures < FAST_ATTEMPTS {
-            true => self.backoff.next_delay(),
-            false => SLOW_PAUSE,
+        let pause = if self.failures < FAST_ATTEMPTS {
+            self.backoff.next_delay()
+        } else {
+            SLOW_PAUSE
         };
         pause.max(error.retry_after.unwrap_or_default())
     }
@@ -138,14 +139,16 @@ impl Round for Delivery {
         self.refused
             .retain(|id| outbox.waiting_for(name).any(|alert| alert.id == *id));
         let pause = self.retry_at.saturating_duration_since(clock::now());
-        let message = match pause.is_zero() {
-            true => outbox.next_for(name, self.retries.failures),
-            false => outbox.untried_for(name, &self.refused),
+        let message = if pause.is_zero() {
+            outbox.next_for(name, self.retries.failures)
+        } else {
+            outbox.untried_for(name, &self.refused)
         };
         let Some(message) = message.cloned() else {
-            return Ok(match pause.is_zero() {
-                true => Next::OnTick,
-                false => Next::After(pause),
+            return Ok(if pause.is_zero() {
+                Next::OnTick
+            } else {
+                Next::After(pause)
             });
         };
         match Box::pin(send::send(&self.context.key, &self.target, &message)).await {

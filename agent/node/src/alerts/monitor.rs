@@ -117,9 +117,10 @@ impl Round for Monitor {
             return Ok(Next::OnTick);
         }
         let put = ALERTS.put(Some(&after), Some(index))?;
-        Ok(match self.context.store.compare_and_set(put).await? {
-            true => Next::OnTick,
-            false => Next::After(Duration::ZERO),
+        Ok(if self.context.store.compare_and_set(put).await? {
+            Next::OnTick
+        } else {
+            Next::After(Duration::ZERO)
         })
     }
 }

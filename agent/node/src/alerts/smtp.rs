@@ -44,9 +44,10 @@ fn transport(
     settings: &MailSettings,
     skip_refused_recipients: bool,
 ) -> Result<Transport, SmtpError> {
-    let mut builder = match settings.implicit_tls {
-        true => Transport::relay(&settings.server)?,
-        false => Transport::starttls_relay(&settings.server)?,
+    let mut builder = if settings.implicit_tls {
+        Transport::relay(&settings.server)?
+    } else {
+        Transport::starttls_relay(&settings.server)?
     };
     if let Some((user, password)) = settings.login.clone() {
         builder = builder.credentials(Credentials::new(user, password));

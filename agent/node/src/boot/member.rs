@@ -66,9 +66,10 @@ pub(super) async fn run(
 
     let mut joined = raft_setup::connect(agent, credentials).await?;
     let recoveries = recovery_setup::start(&joined).await?;
-    let swarm = match recoveries.rejoin.is_begun() {
-        true => None,
-        false => start_parts(&mut joined, listeners)?,
+    let swarm = if recoveries.rejoin.is_begun() {
+        None
+    } else {
+        start_parts(&mut joined, listeners)?
     };
 
     let raft = joined.server.as_ref().map(|server| &server.raft);

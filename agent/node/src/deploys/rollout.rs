@@ -139,9 +139,10 @@ impl Deploys {
         if !applied.is_empty() {
             let differing = self.engine.differing_services(&content.stack).await?;
             for service in &applied {
-                match differing.contains(service) {
-                    true => rollout.overwritten(service),
-                    false => rollout.applied(service),
+                if differing.contains(service) {
+                    rollout.overwritten(service)
+                } else {
+                    rollout.applied(service)
                 }
             }
         }

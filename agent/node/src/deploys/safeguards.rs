@@ -86,15 +86,14 @@ async fn describe_replication(
     plan: &mut StackPlan,
 ) -> Result<(), DeployError> {
     let (volumes, _) = VOLUMES.read_or_default(&server.deploys.store.state())?;
-    let present = match volumes.volumes.values().any(|volume| volume.replicate) {
-        true => {
-            server
-                .deploys
-                .engine
-                .services_with_volumes(|_| false)
-                .await?
-        }
-        false => Vec::new(),
+    let present = if volumes.volumes.values().any(|volume| volume.replicate) {
+        server
+            .deploys
+            .engine
+            .services_with_volumes(|_| false)
+            .await?
+    } else {
+        Vec::new()
     };
     let (made, warnings) = replication::plan_notes(stack, &present, &volumes);
     plan.made.extend(made);

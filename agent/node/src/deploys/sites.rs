@@ -132,9 +132,10 @@ async fn request(
         let is_starting = |(_, unreachable): &(String, Unreachable)| {
             unreachable.starting && unreachable.service == route.service
         };
-        let response = match unreachable.iter().any(is_starting) {
-            true => None,
-            false => Some(site_probe::probe(&route, timeout).await),
+        let response = if unreachable.iter().any(is_starting) {
+            None
+        } else {
+            Some(site_probe::probe(&route, timeout).await)
         };
         (route, response)
     });

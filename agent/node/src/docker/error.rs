@@ -210,9 +210,10 @@ impl EngineError {
 
 /// Docker advises `docker swarm init` or a promotion by hand, both of which would get in the agents' way.
 fn describe_refusal(act: &str, status: u16, message: &str) -> String {
-    match message.starts_with(NOT_MANAGER) {
-        true => "this node's Docker Engine is not a Swarm manager yet. A new server becomes one by itself: try again later, or use another server. `swarmer status` shows what the server is waiting for".to_owned(),
-        false => format!("Docker refused `{act}` ({status}): {message}"),
+    if message.starts_with(NOT_MANAGER) {
+        "this node's Docker Engine is not a Swarm manager yet. A new server becomes one by itself: try again later, or use another server. `swarmer status` shows what the server is waiting for".to_owned()
+    } else {
+        format!("Docker refused `{act}` ({status}): {message}")
     }
 }
 
@@ -221,11 +222,10 @@ pub(super) fn plain_reason(message: &str) -> String {
     let reason = message
         .rsplit_once(" desc = ")
         .map_or(message, |(_, reason)| reason);
-    match reason.contains("mode change is not allowed") {
-        true => {
-            "the mode of an existing service cannot be changed: remove the service first".to_owned()
-        }
-        false => reason.to_owned(),
+    if reason.contains("mode change is not allowed") {
+        "the mode of an existing service cannot be changed: remove the service first".to_owned()
+    } else {
+        reason.to_owned()
     }
 }
 

@@ -56,12 +56,12 @@ impl LocalEngine {
         if !has_architecture(&found, architecture) {
             return Err(format!("the engine has no image for {architecture}"));
         }
-        match self.lacks_layers(image, architecture).await {
-            true => self
-                .flatten(image, &found["Config"], target)
+        if self.lacks_layers(image, architecture).await {
+            self.flatten(image, &found["Config"], target)
                 .await
-                .map_err(EngineError::reason)?,
-            false => self.tag(image, target).await?,
+                .map_err(EngineError::reason)?
+        } else {
+            self.tag(image, target).await?
         }
         self.push_and_untag(target, architecture).await
     }
@@ -94,9 +94,10 @@ impl LocalEngine {
             escape(architecture)
         );
         let progress = self.transfer("pull", &path, login).await?;
-        let pulled = match progress.contains(&format!("Digest: {digest}")) {
-            true => self.tag(tagged, target).await,
-            false => Err(TAG_HAS_MOVED.to_owned()),
+        let pulled = if progress.contains(&format!("Digest: {digest}")) {
+            self.tag(tagged, target).await
+        } else {
+            Err(TAG_HAS_MOVED.to_owned())
         };
         // Docker's containerd store adds the architecture to the image that it has, whose names must stay.
         let id = |found: Option<Value>| found.map(|image| string(&image["Id"]).to_owned());

@@ -53,9 +53,10 @@ impl Filter {
     }
 
     pub(super) fn path(&self, list: &str) -> String {
-        match self.0.is_empty() {
-            true => list.to_owned(),
-            false => format!("{list}?filters={}", escape(&json!(self.0).to_string())),
+        if self.0.is_empty() {
+            list.to_owned()
+        } else {
+            format!("{list}?filters={}", escape(&json!(self.0).to_string()))
         }
     }
 }

@@ -309,9 +309,10 @@ impl Engine for LocalEngine {
                 spec: (generation > 0).then_some(spec),
                 ..SwarmInitRequest::default()
             };
-            let (act, timeout) = match force {
-                true => ("swarm init --force-new-cluster", REVIVE_TIMEOUT),
-                false => ("swarm init", SWARM_TIMEOUT),
+            let (act, timeout) = if force {
+                ("swarm init --force-new-cluster", REVIVE_TIMEOUT)
+            } else {
+                ("swarm init", SWARM_TIMEOUT)
             };
             self.call(act, timeout, async |docker| {
                 docker.init_swarm(request).await

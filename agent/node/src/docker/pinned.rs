@@ -159,9 +159,10 @@ impl LocalEngine {
         });
         let ids: Vec<&str> = watched.map(|(raw, _)| string(&raw["ID"])).collect();
         let path = Filter::services(&ids).path("/tasks");
-        let body = match ids.is_empty() {
-            true => Ok(bytes::Bytes::from_static(b"[]")),
-            false => self.send("service ps", Request::get(&path)).await,
+        let body = if ids.is_empty() {
+            Ok(bytes::Bytes::from_static(b"[]"))
+        } else {
+            self.send("service ps", Request::get(&path)).await
         };
         let tasks = match body {
             Err(error) if error.is_not_found() => self.tasks_of_listed(&ids).await?.into(),
@@ -220,9 +221,10 @@ impl LocalEngine {
                 labels.remove(&label(volume));
             }
         }
-        match spec == node["Spec"] {
-            true => Ok(()),
-            false => self.update_node(node, &spec).await,
+        if spec == node["Spec"] {
+            Ok(())
+        } else {
+            self.update_node(node, &spec).await
         }
     }
 
@@ -278,9 +280,10 @@ mod tests {
             let seen = Arc::clone(&count);
             let error = json!({ "message": message });
             test_engine::serve(&socket, move |_| {
-                match seen.fetch_add(1, Ordering::Relaxed) < failures {
-                    true => (StatusCode::INTERNAL_SERVER_ERROR, error.clone()),
-                    false => (StatusCode::OK, Value::Null),
+                if seen.fetch_add(1, Ordering::Relaxed) < failures {
+                    (StatusCode::INTERNAL_SERVER_ERROR, error.clone())
+                } else {
+                    (StatusCode::OK, Value::Null)
                 }
             });
             let result = LocalEngine::new(&socket).set_paused("c", true).await;

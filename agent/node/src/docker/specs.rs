@@ -47,9 +47,10 @@ impl LocalEngine {
     ) -> Result<Value, EngineError> {
         let is_write = request.method != "GET";
         let body = self.send(act, request).await?;
-        match is_write && body.is_empty() {
-            true => Ok(Value::Null),
-            false => parse(act, &body),
+        if is_write && body.is_empty() {
+            Ok(Value::Null)
+        } else {
+            parse(act, &body)
         }
     }
 
@@ -139,9 +140,10 @@ pub(super) fn with_label(label: &str, value: &str) -> String {
 fn with_tag(image: &str) -> String {
     let short = HUB.iter().find_map(|prefix| image.strip_prefix(prefix));
     let image = short.unwrap_or(image);
-    match ImageRef(image).has_version() {
-        true => image.to_owned(),
-        false => format!("{image}:latest"),
+    if ImageRef(image).has_version() {
+        image.to_owned()
+    } else {
+        format!("{image}:latest")
     }
 }
 

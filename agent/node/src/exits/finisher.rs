@@ -123,9 +123,10 @@ impl Round for Finisher {
         if let Err(error) = Box::pin(self.watch()).await {
             tracing::debug!(%error, "cannot check whether one-off services have finished");
         }
-        Ok(match self.is_watching {
-            true => Next::After(WHILE_WATCHING),
-            false => Next::OnTick,
+        Ok(if self.is_watching {
+            Next::After(WHILE_WATCHING)
+        } else {
+            Next::OnTick
         })
     }
 }

@@ -90,11 +90,12 @@ impl Api {
             return Ok(());
         };
         let spec = Box::pin(self.parts.manager()?.inspect_service_spec(name)).await?;
-        match self.sees_stack(request, stack_of(&spec)) {
-            true => Ok(()),
-            false => Err(Problem::Denied(format!(
+        if self.sees_stack(request, stack_of(&spec)) {
+            Ok(())
+        } else {
+            Err(Problem::Denied(format!(
                 "Permission denied: this deployer token is for the stack {own}, and the service {name} does not belong to that stack"
-            ))),
+            )))
         }
     }
 }

@@ -115,9 +115,10 @@ impl Scheduler {
         match Box::pin(self.runner.run_once()).await {
             Ok(has_progressed) => {
                 self.failing_since = None;
-                Ok(match has_progressed {
-                    true => AFTER_PROGRESS,
-                    false => until_needed(state),
+                Ok(if has_progressed {
+                    AFTER_PROGRESS
+                } else {
+                    until_needed(state)
                 })
             }
             // An engine that is not a working manager is reported elsewhere.

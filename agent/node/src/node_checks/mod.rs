@@ -240,9 +240,10 @@ impl Round for NodeChecks {
         let confirmed = self.confirmations.confirm(&found);
         let text = serde_json::to_string(&confirmed).unwrap_or_default();
         self.report.set(facts::HOST_PROBLEMS, text);
-        Ok(match found.is_empty() {
-            true => Next::OnTick,
-            false => Next::After(RECHECK),
+        Ok(if found.is_empty() {
+            Next::OnTick
+        } else {
+            Next::After(RECHECK)
         })
     }
 }

@@ -75,9 +75,10 @@ impl OverlayProbes {
         let encrypts =
             setting.is_ok_and(|(it, _)| it.enabled) || items(&networks).any(is_encrypted);
         self.found.networks = probes::networks_by_mtu(&networks);
-        self.found.encrypting_engine = match encrypts {
-            true => string(&self.engine.get("version", "/version").await?["Version"]).to_owned(),
-            false => String::new(),
+        self.found.encrypting_engine = if encrypts {
+            string(&self.engine.get("version", "/version").await?["Version"]).to_owned()
+        } else {
+            String::new()
         };
         Ok(())
     }

@@ -42,9 +42,10 @@ impl Job<'_> {
     pub(super) async fn back_up(&self, requested: bool) -> Result<Vec<String>> {
         let short = self.begin().await?;
         let mut snapshots = self.repository.restic.claim(self.me).await?;
-        let gaps = match requested {
-            true => self.refresh_volumes().await?,
-            false => Vec::new(),
+        let gaps = if requested {
+            self.refresh_volumes().await?
+        } else {
+            Vec::new()
         };
         let is_repairing = self.repair(requested).await?;
         if is_repairing {

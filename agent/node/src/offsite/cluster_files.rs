@@ -101,9 +101,10 @@ fn read_checked(directory: &Path, manifest: &Manifest, name: &str) -> Result<Vec
     let expected = expected.ok_or_else(|| refused(format!("the manifest does not list {name}")))?;
     let bytes = fs::read(directory.join(name))
         .map_err(|error| refused(format!("cannot read {name}: {error}")))?;
-    match sum(&bytes) == *expected {
-        true => Ok(bytes),
-        false => Err(refused(format!("the checksum of {name} does not match"))),
+    if sum(&bytes) == *expected {
+        Ok(bytes)
+    } else {
+        Err(refused(format!("the checksum of {name} does not match")))
     }
 }
 

@@ -215,10 +215,11 @@ impl Job<'_> {
         let claimed = async {
             restic.open(true).await?;
             let snapshots = restic.check_owner(self.me).await?;
-            match is_current {
-                true => restic.claim(self.me).await,
+            if is_current {
+                restic.claim(self.me).await
+            } else {
                 // New credentials may be read-only, which only a write reveals.
-                false => restic.write_claim(&snapshots, self.me).await,
+                restic.write_claim(&snapshots, self.me).await
             }
         };
         let snapshots = claimed.await;

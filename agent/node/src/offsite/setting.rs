@@ -34,9 +34,10 @@ pub(crate) fn destination(key: &DataKey, address: &str, more: Environment) -> Re
 }
 
 pub(crate) fn recovery_key(key: &DataKey, offsite: &Offsite) -> Result<String> {
-    match offsite.key.is_empty() {
-        true => Err(refused(NOT_SET_UP)),
-        false => record::open_password(key, &offsite.key),
+    if offsite.key.is_empty() {
+        Err(refused(NOT_SET_UP))
+    } else {
+        record::open_password(key, &offsite.key)
     }
 }
 

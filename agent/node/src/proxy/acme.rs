@@ -204,9 +204,10 @@ impl Acme<'_> {
                 })
                 .ok_or_else(|| ProxyError::Wrong(unsupported.to_owned()))?;
             let proof = challenge.key_authorization();
-            let (prefix, response) = match by_dns {
-                true => (DNS_CHALLENGES, proof.dns_value()),
-                false => (CHALLENGES, proof.as_str().to_owned()),
+            let (prefix, response) = if by_dns {
+                (DNS_CHALLENGES, proof.dns_value())
+            } else {
+                (CHALLENGES, proof.as_str().to_owned())
             };
             let key = format!("{prefix}{}", challenge.token);
             let put = Op::put_raw(key, Some(response.into()));

@@ -168,11 +168,10 @@ pub(super) async fn change_options(
         Some(key) => {
             let key = decode_hmac_key(key.expose())?;
             // Encrypting the same key again would look like a change, which ends all pauses.
-            Some(match stored_key.as_ref() == Some(&key) {
-                true => stored.eab_hmac_key,
-                false => {
-                    BASE64_STANDARD.encode(seal(&authority.data_key(), &record().key(), &key)?)
-                }
+            Some(if stored_key.as_ref() == Some(&key) {
+                stored.eab_hmac_key
+            } else {
+                BASE64_STANDARD.encode(seal(&authority.data_key(), &record().key(), &key)?)
             })
         }
         None => None,

@@ -116,9 +116,10 @@ pub(super) fn parse_roots(pem: &str) -> Result<RootCertStore, ProxyError> {
             .add(root)
             .map_err(|error| invalid(&error.to_string()))?;
     }
-    match roots.is_empty() {
-        true => Err(invalid("the file contains no certificate")),
-        false => Ok(roots),
+    if roots.is_empty() {
+        Err(invalid("the file contains no certificate"))
+    } else {
+        Ok(roots)
     }
 }
 

@@ -248,9 +248,10 @@ fn problems(sites: &Sites, inventory: &Inventory) -> String {
         ))
     });
     let all: Vec<(String, String)> = labels.chain(failed).collect();
-    match all.is_empty() {
-        true => String::new(),
-        false => serde_json::to_string(&all).unwrap_or_default(),
+    if all.is_empty() {
+        String::new()
+    } else {
+        serde_json::to_string(&all).unwrap_or_default()
     }
 }
 

@@ -108,9 +108,10 @@ impl ProxyCommands<'_> {
             Removal::Replace(record) => Some(&**record),
             Removal::Delete | Removal::Retain(_) => None,
         };
-        match index == 0 || records::keep(self.store, name, next, index).await? {
-            true => Ok(removal),
-            false => Err(records::conflict(name)),
+        if index == 0 || records::keep(self.store, name, next, index).await? {
+            Ok(removal)
+        } else {
+            Err(records::conflict(name))
         }
     }
 }

@@ -263,9 +263,10 @@ impl Inspector {
 
 /// An empty list is reported as an empty text.
 fn json_list(list: &[impl serde::Serialize]) -> String {
-    match list.is_empty() {
-        true => String::new(),
-        false => serde_json::to_string(list).unwrap_or_default(),
+    if list.is_empty() {
+        String::new()
+    } else {
+        serde_json::to_string(list).unwrap_or_default()
     }
 }
 
@@ -331,9 +332,10 @@ impl Known {
     }
 
     fn ask(&self, node: &LocalNode) -> Result<Ask, ProxyError> {
-        let request = match clock::wall() >= self.renew {
-            true => Csr::new(&self.key, node.name.as_str())?.der().to_vec(),
-            false => Vec::new(),
+        let request = if clock::wall() >= self.renew {
+            Csr::new(&self.key, node.name.as_str())?.der().to_vec()
+        } else {
+            Vec::new()
         };
         let have = self
             .keys

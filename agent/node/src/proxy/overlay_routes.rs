@@ -73,9 +73,10 @@ async fn ip(arguments: &str) -> io::Result<String> {
     let output = tokio::time::timeout(TIMEOUT, command.kill_on_drop(true).output()).await?;
     let failed = |cause: &str| io::Error::other(format!("`ip {arguments}` failed: {cause}"));
     let output = output.map_err(|error| failed(&format!("{error}: install iproute2")))?;
-    match output.status.success() {
-        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-        false => Err(failed(String::from_utf8_lossy(&output.stderr).trim())),
+    if output.status.success() {
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    } else {
+        Err(failed(String::from_utf8_lossy(&output.stderr).trim()))
     }
 }
 

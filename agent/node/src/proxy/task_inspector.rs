@@ -78,9 +78,10 @@ impl TaskInspector {
                 .and_then(|inspection| inspection.address);
             task.uses_host_network || task.address.or(known).is_some()
         };
-        let listed = match targets.values().all(|(task, _)| has_address(task)) {
-            true => Ok(BTreeMap::new()),
-            false => self.engine.on_bridge().await,
+        let listed = if targets.values().all(|(task, _)| has_address(task)) {
+            Ok(BTreeMap::new())
+        } else {
+            self.engine.on_bridge().await
         };
         let now = clock::now();
         for (id, (task, ports)) in targets {
@@ -218,9 +219,12 @@ impl Round for TaskInspector {
             let is_reached = ports.iter().all(|port| self.is_reached(id, *port));
             self.inspections.get(*id).filter(|_| !is_reached)
         });
-        let pauses = unreached.map(|inspection| match inspection.age < STARTUP {
-            true => WHILE_STARTING,
-            false => WHILE_FAILING,
+        let pauses = unreached.map(|inspection| {
+            if inspection.age < STARTUP {
+                WHILE_STARTING
+            } else {
+                WHILE_FAILING
+            }
         });
         Ok(pauses.min().map_or(Next::OnTick, Next::After))
     }

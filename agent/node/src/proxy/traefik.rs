@@ -20,10 +20,7 @@ pub(super) fn keep<'k>(
 ) -> Result<(), DiskError> {
     let path = Path::new(FILE);
     let Some(keys) = keys else {
-        return match path.exists() {
-            true => remove(path),
-            false => Ok(()),
-        };
+        return if path.exists() { remove(path) } else { Ok(()) };
     };
     let text = traefik_file(keys, SocketAddr::new(bridge(), port));
     if std::fs::read(path).is_ok_and(|known| known == text.as_bytes()) {

@@ -75,9 +75,12 @@ impl Images {
             self.peers.wait_for_servers().await;
         }
         let query = query(&request);
-        let named = |name| match is_repository(name) {
-            true => Ok(name),
-            false => Err(Refusal::name(name)),
+        let named = |name| {
+            if is_repository(name) {
+                Ok(name)
+            } else {
+                Err(Refusal::name(name))
+            }
         };
         let parsed = |text| Digest::parse(text).ok_or_else(|| Refusal::digest(text));
         match target {

@@ -216,9 +216,10 @@ fn address(s3: &S3) -> (String, bool) {
     // Amazon's certificates are for one label before that.
     let is_label = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     let in_path = s3.forcepathstyle || !bucket.chars().all(is_label);
-    match in_path {
-        true => (format!("https://{host}"), true),
-        false => (format!("https://{bucket}.{host}"), false),
+    if in_path {
+        (format!("https://{host}"), true)
+    } else {
+        (format!("https://{bucket}.{host}"), false)
     }
 }
 
@@ -248,9 +249,10 @@ impl HttpConnector for Connector {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<StoreClient> {
         let client = HttpClient::new().with_timeouts(TIMEOUTS.0, TIMEOUTS.1);
         let client = client.with_proxies(Arc::new(Proxies::from_environment()));
-        Ok(StoreClient::new(Service(match self.insecure {
-            true => client.with_tls(swarmer_runtime::pki::tls::any_server_config()),
-            false => client,
+        Ok(StoreClient::new(Service(if self.insecure {
+            client.with_tls(swarmer_runtime::pki::tls::any_server_config())
+        } else {
+            client
         })))
     }
 }

@@ -95,10 +95,11 @@ impl Peers {
             for server in servers {
                 let request = Request::from_parts(parts.clone(), full(body.clone()));
                 let sending = self.send(&server, request);
-                let answer = match reads {
+                let answer = if reads {
                     // The next one may be faster, and this one gets another turn.
-                    true => tokio::time::timeout(SILENT * 4, sending).await,
-                    false => Ok(sending.await),
+                    tokio::time::timeout(SILENT * 4, sending).await
+                } else {
+                    Ok(sending.await)
                 };
                 match answer {
                     Ok(Ok(answer)) => return Ok(streamed(answer)),

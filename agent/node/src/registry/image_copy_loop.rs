@@ -139,15 +139,16 @@ impl ImageCopyLoop {
 fn repaired(spec: &Value) -> NewEvent {
     let (name, original) = (string(&spec["Name"]), original_of(spec));
     let image = ImageRef(&original).short();
-    let (what, seen) = match names_copy(spec) {
-        true => (
+    let (what, seen) = if names_copy(spec) {
+        (
             format!("{name} now uses the cluster's copy of {image}"),
             "a node could not pull the image from its own registry",
-        ),
-        false => (
+        )
+    } else {
+        (
             format!("{name} now pulls {image} from the image's own registry"),
             "a node could not pull the cluster's copy of the image",
-        ),
+        )
     };
     NewEvent {
         subject: Subject::Service(name.to_owned()),

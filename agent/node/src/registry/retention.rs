@@ -118,9 +118,10 @@ impl Images {
                 continue;
             };
             let gone = unwanted(&name, &repository, rule, &used, now);
-            all.extend(match only_say {
-                true => summaries(&name, &repository, &gone),
-                false => self.delete_all(&name, &repository, gone).await?,
+            all.extend(if only_say {
+                summaries(&name, &repository, &gone)
+            } else {
+                self.delete_all(&name, &repository, gone).await?
             });
         }
         Ok(all)

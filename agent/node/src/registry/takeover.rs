@@ -108,9 +108,10 @@ fn walk(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
-        match entry.file_type()?.is_dir() {
-            true => files.extend(walk(&entry.path())?),
-            false => files.push(entry.path()),
+        if entry.file_type()?.is_dir() {
+            files.extend(walk(&entry.path())?)
+        } else {
+            files.push(entry.path())
         }
     }
     Ok(files)

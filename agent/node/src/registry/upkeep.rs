@@ -190,9 +190,10 @@ impl Round for UpkeepLoop {
         let needed = self.images.index.needed();
         let lost = self.report_lost(&needed).await;
         let left = self.fetch(&(&needed - &lost)).await;
-        let interval = match self.images.blobs.is_low() {
-            true => TICK,
-            false => CLEAN_EVERY,
+        let interval = if self.images.blobs.is_low() {
+            TICK
+        } else {
+            CLEAN_EVERY
         };
         // The content of an unfinished import looks unused.
         if imported.is_ok() && clock::now() - self.cleaned >= interval.min(self.grace) {

@@ -221,9 +221,10 @@ fn block_containers(root: &Path) -> Result {
 /// An engine that was restarted meanwhile has created the directory again.
 fn allow_containers(root: &Path) -> Result {
     let (directory, renamed) = (root.join(CONTAINERS), root.join(RENAMED));
-    match directory.exists() {
-        true => fs::remove_dir(&renamed).map_err(cannot("delete", &renamed)),
-        false => fs::rename(&renamed, &directory).map_err(cannot("rename", &renamed)),
+    if directory.exists() {
+        fs::remove_dir(&renamed).map_err(cannot("delete", &renamed))
+    } else {
+        fs::rename(&renamed, &directory).map_err(cannot("rename", &renamed))
     }
 }
 

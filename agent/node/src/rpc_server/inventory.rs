@@ -64,9 +64,10 @@ impl InventoryServer {
     }
 
     async fn inventory(&self, images: Vec<String>) -> Inventory {
-        let volumes = match images.is_empty() {
-            true => self.engine.node_volumes().await.ok(),
-            false => None,
+        let volumes = if images.is_empty() {
+            self.engine.node_volumes().await.ok()
+        } else {
+            None
         };
         let images = self.engine.local_images(images).await;
         let mut probes = Vec::new();

@@ -51,9 +51,10 @@ impl Round for Services {
 
     async fn round(&mut self) -> Result<Next, SyncError> {
         let all = self.all_at <= clock::now();
-        let written = match all {
-            true => self.local.sync_all(&self.store).await,
-            false => self.local.sync(&self.store).await,
+        let written = if all {
+            self.local.sync_all(&self.store).await
+        } else {
+            self.local.sync(&self.store).await
         };
         let written = match written {
             // `leader_log` reports that.

@@ -124,9 +124,10 @@ impl Report {
         }
         self.node.set(facts::SWARM, format!("error: {text}"));
         let is_off = matches!(error, WorkError::Engine(error) if error.is_not_running());
-        self.status.send_replace(match is_off {
-            true => SwarmStatus::Off(text),
-            false => SwarmStatus::Failed(text),
+        self.status.send_replace(if is_off {
+            SwarmStatus::Off(text)
+        } else {
+            SwarmStatus::Failed(text)
         });
     }
 }

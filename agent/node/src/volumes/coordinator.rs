@@ -295,9 +295,10 @@ impl Coordinator {
                 .get(*name)
                 .is_none_or(|volume| !volume.replicate)
         };
-        match replication::labelled(services).iter().any(is_new) {
-            true => replication::exclude_old_nodes(&self.context.store, Requester::Agent).await,
-            false => Ok(()),
+        if replication::labelled(services).iter().any(is_new) {
+            replication::exclude_old_nodes(&self.context.store, Requester::Agent).await
+        } else {
+            Ok(())
         }
     }
 
@@ -417,11 +418,11 @@ impl Round for Coordinator {
             Box::pin(self.lead(&members, &records)).await?;
         }
         Ok(
-            match leads && self.awaits_stop
-                || is_failing_over(&records.volumes, clock::unix_millis())
+            if leads && self.awaits_stop || is_failing_over(&records.volumes, clock::unix_millis())
             {
-                true => Next::After(FAILOVER_TICK),
-                false => Next::OnTick,
+                Next::After(FAILOVER_TICK)
+            } else {
+                Next::OnTick
             },
         )
     }

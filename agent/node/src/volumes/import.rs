@@ -79,12 +79,13 @@ impl Import<'_> {
                 .volumes
                 .entry(self.volume.to_owned())
                 .or_insert_with(|| new.clone());
-            match volume.owner == new.owner {
-                true => Ok(()),
-                false => Err(refused(format!(
+            if volume.owner == new.owner {
+                Ok(())
+            } else {
+                Err(refused(format!(
                     "another deploy has created volume {} meanwhile",
                     self.volume
-                ))),
+                )))
             }
         });
         recorded.await.map(drop)

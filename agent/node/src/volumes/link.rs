@@ -126,10 +126,13 @@ impl Link {
     fn answer<T: DeserializeOwned>(&self, item: &[u8]) -> Result<T> {
         let answer: std::result::Result<T, String> =
             serde_json::from_slice(item.get(1..).unwrap_or_default())?;
-        answer.map_err(|why| match why.contains("unknown variant") {
-            true => VolumeError::OldNode(self.name.clone()),
-            // The text is shortened, because it is recorded in the cluster's state.
-            false => on(&self.name, &why[..why.floor_char_boundary(600)]),
+        answer.map_err(|why| {
+            if why.contains("unknown variant") {
+                VolumeError::OldNode(self.name.clone())
+            } else {
+                // The text is shortened, because it is recorded in the cluster's state.
+                on(&self.name, &why[..why.floor_char_boundary(600)])
+            }
         })
     }
 

@@ -69,11 +69,12 @@ pub(crate) async fn pin(
         .iter()
         .filter(|service| service.mounts.contains(name));
     if !users.any(|service| !only_new || !service.tasks.started.is_empty()) {
-        return match only_new {
-            true => Ok(false),
-            false => Err(refused(format!(
+        return if only_new {
+            Ok(false)
+        } else {
+            Err(refused(format!(
                 "no service mounts a local volume named {name}: in a stack, volume names have the form STACK_VOLUME"
-            ))),
+            )))
         };
     }
     let new = pins.new_volume(name, record::new_password(key)?, clock::unix_millis());
@@ -117,11 +118,12 @@ pub(crate) async fn unpin(store: &Store, engine: &LocalEngine, name: &str) -> Re
 /// Without its record, a replicated volume's data would be left in disk images.
 pub(crate) fn check_not_replicated(name: &str, volume: &Volume) -> Result {
     let is_requested = matches!(volume.request, Some(VolumeRequest::Replicate(_)));
-    match volume.pair.is_some() || is_requested {
-        true => Err(refused(format!(
+    if volume.pair.is_some() || is_requested {
+        Err(refused(format!(
             "volume {name} is replicated: first run `swarmer volume replicate {name} --off`"
-        ))),
-        false => Ok(()),
+        )))
+    } else {
+        Ok(())
     }
 }
 
@@ -167,11 +169,12 @@ pub(crate) async fn progress(
     let mut users = services
         .iter()
         .filter(|service| service.mounts.contains(name));
-    Ok(match users.all(is_ready) {
-        true => PinProgress::Pinned {
+    Ok(if users.all(is_ready) {
+        PinProgress::Pinned {
             node: owner.name.clone(),
-        },
-        false => PinProgress::Pinning,
+        }
+    } else {
+        PinProgress::Pinning
     })
 }
 
@@ -220,9 +223,10 @@ async fn set_pins(
         return;
     }
     let names = Vec::from_iter(volumes.iter().cloned()).join(", ");
-    let (action, reason) = match pinned {
-        true => ("added", "the service mounts the volume, which is pinned"),
-        false => ("removed", "an operator has unpinned the volume"),
+    let (action, reason) = if pinned {
+        ("added", "the service mounts the volume, which is pinned")
+    } else {
+        ("removed", "an operator has unpinned the volume")
     };
     let event = NewEvent {
         subject: Subject::Service(service.name.clone()),

@@ -121,9 +121,10 @@ pub(crate) fn environment_with(
     of: &Repository,
     password: String,
 ) -> Result<Environment> {
-    let mut all = match of.is_own() {
-        true => Environment::new(),
-        false => stored_environment(key, of)?,
+    let mut all = if of.is_own() {
+        Environment::new()
+    } else {
+        stored_environment(key, of)?
     };
     all.insert(PASSWORD.to_owned(), password);
     Ok(all)

@@ -94,12 +94,13 @@ async fn decide(
     };
     match request {
         DirectoryRequest::Check(directories) => {
-            let services = match directories
+            let services = if directories
                 .iter()
                 .any(|directory| check.needs_services(directory))
             {
-                true => engine.services_with_volumes(|_| false).await?,
-                false => Vec::new(),
+                engine.services_with_volumes(|_| false).await?
+            } else {
+                Vec::new()
             };
             let all = directories.iter();
             Ok(all

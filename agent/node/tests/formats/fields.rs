@@ -216,9 +216,10 @@ fn fields_that_are_not_released_yet_are_as_recorded() {
     new.retain(|line| !released.contains(line));
     if std::env::var_os("SWARMER_RECORD").is_some() {
         let text: String = new.iter().map(|line| format!("{line}\n")).collect();
-        match text.is_empty() {
-            true => drop(fs::remove_file(&path)),
-            false => fs::write(&path, text).unwrap(),
+        if text.is_empty() {
+            drop(fs::remove_file(&path))
+        } else {
+            fs::write(&path, text).unwrap()
         }
     }
     let recorded = fs::read_to_string(&path).unwrap_or_default();

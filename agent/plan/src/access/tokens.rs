@@ -98,11 +98,12 @@ pub fn tokens_to_delete(
     let surplus = (all.len() + 1).saturating_sub(MAX_TOKENS);
     let ended = all.iter().filter(|(_, row)| row.ended(now).is_some());
     let ended: Vec<TokenId> = ended.map(|(id, _)| *id).take(surplus).collect();
-    match ended.len() == surplus {
-        true => Ok(ended),
-        false => Err(format!(
+    if ended.len() == surplus {
+        Ok(ended)
+    } else {
+        Err(format!(
             "the cluster already has {MAX_TOKENS} valid viewer and deployer tokens; revoke unused ones with `swarmer token revoke`"
-        )),
+        ))
     }
 }
 

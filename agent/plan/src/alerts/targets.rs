@@ -91,9 +91,10 @@ impl Format {
 
 pub fn check_name(name: &str) -> Result<(), TargetError> {
     let allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_');
-    match (1..=MAX_NAME).contains(&name.len()) && name.bytes().all(allowed) {
-        true => Ok(()),
-        false => Err(TargetError::InvalidName),
+    if (1..=MAX_NAME).contains(&name.len()) && name.bytes().all(allowed) {
+        Ok(())
+    } else {
+        Err(TargetError::InvalidName)
     }
 }
 

@@ -149,18 +149,20 @@ const PHRASES: [(&str, &str, Level); 21] = [
 pub(super) fn topic_and_level(finding: &Finding) -> (String, Level) {
     let (code, problem) = (code_of(finding), finding.problem.as_str());
     let by_wording = code.is_empty() || BY_WORDING.contains(&code);
-    let listed = match by_wording {
+    let listed = if by_wording {
         // A single word matches only the whole problem.
-        true => PHRASES
-            .iter()
-            .find(|(start, ..)| match start.contains(' ') {
-                true => problem.starts_with(start),
-                false => problem == *start,
-            }),
-        false => LEVELS
+        PHRASES.iter().find(|(start, ..)| {
+            if start.contains(' ') {
+                problem.starts_with(start)
+            } else {
+                problem == *start
+            }
+        })
+    } else {
+        LEVELS
             .iter()
             .chain(NEWER_LEVELS)
-            .find(|(listed, ..)| *listed == code),
+            .find(|(listed, ..)| *listed == code)
     };
     if let Some((_, topic, level)) = listed {
         return ((*topic).to_owned(), *level);

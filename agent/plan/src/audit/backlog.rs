@@ -22,9 +22,10 @@ pub struct Backlog {
 impl Backlog {
     /// Adds a request. A full backlog still counts it: first without its path, and then without its sender.
     pub fn add(&mut self, class: Class, mut entry: Entry) {
-        let limit = match class.is_summarised() {
-            true => DETAILED.1,
-            false => DETAILED.0,
+        let limit = if class.is_summarised() {
+            DETAILED.1
+        } else {
+            DETAILED.0
         };
         let entries = self.open.entry(class).or_default();
         entry.shorten();

@@ -122,10 +122,13 @@ impl Framing {
                 Position::Body(left) => Position::Body(skip(bytes, left)),
                 Position::Chunk(left) => Position::Chunk(skip(bytes, left)),
                 Position::ChunkSize => after_chunk_size(&self.next_line(bytes)?),
-                Position::Trailers => match self.next_line(bytes)?.is_empty() {
-                    true => Position::Head,
-                    false => Position::Trailers,
-                },
+                Position::Trailers => {
+                    if self.next_line(bytes)?.is_empty() {
+                        Position::Head
+                    } else {
+                        Position::Trailers
+                    }
+                }
                 Position::Head => {
                     let line = self.next_line(bytes)?;
                     if line.is_empty() && !self.head.first_line.is_empty() {

@@ -219,9 +219,12 @@ fn mask_tokens(text: String) -> String {
         return text;
     };
     let words = after.split_inclusive(|c: char| !c.is_ascii_alphanumeric());
-    let masked = words.map(|word| match word.len() > MIN_SECRET {
-        true => format!("*{}", word.trim_start_matches(char::is_alphanumeric)),
-        false => word.to_owned(),
+    let masked = words.map(|word| {
+        if word.len() > MIN_SECRET {
+            format!("*{}", word.trim_start_matches(char::is_alphanumeric))
+        } else {
+            word.to_owned()
+        }
     });
     format!("{before}swarmer-{}", masked.collect::<String>())
 }

@@ -57,13 +57,14 @@ pub fn decide(
     };
     let cause = "Docker does not confirm that the container is still running";
     let reason = format!("{}: {}", first.service, first.task.on_node(cause));
-    match is_late {
-        false => RolloutStep::Wait(vec![reason]),
-        true => RolloutStep::Fail(Failure {
+    if is_late {
+        RolloutStep::Fail(Failure {
             service: Some(first.service.to_owned()),
             task: Some(first.task.id().to_owned()),
             ..Failure::timeout(&reason)
-        }),
+        })
+    } else {
+        RolloutStep::Wait(vec![reason])
     }
 }
 

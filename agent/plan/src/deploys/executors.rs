@@ -100,9 +100,10 @@ impl Executors {
 
     /// The executor is responsible for the result, unless it is gone or too old.
     fn is_responsible(&self, me: NodeId, deploy: &Deploy) -> bool {
-        match self.verifying.contains(&deploy.carrier) {
-            true => deploy.carrier == me,
-            false => self.verifying.first() == Some(&me),
+        if self.verifying.contains(&deploy.carrier) {
+            deploy.carrier == me
+        } else {
+            self.verifying.first() == Some(&me)
         }
     }
 

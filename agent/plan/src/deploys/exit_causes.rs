@@ -49,9 +49,10 @@ impl ExitCauses {
 
     /// `is_doubtful`: the container may have got a signal that this node's agent has not seen.
     pub fn exited(&mut self, container: &str, is_doubtful: bool) {
-        let cause = match self.signalled.remove(container) || is_doubtful {
-            true => ExitCause::Stopped,
-            false => ExitCause::ByItself,
+        let cause = if self.signalled.remove(container) || is_doubtful {
+            ExitCause::Stopped
+        } else {
+            ExitCause::ByItself
         };
         // Docker repeats the last events for a new subscriber, possibly without the signal.
         if self.exits.iter().all(|(id, _)| id != short(container)) {

@@ -165,9 +165,10 @@ impl Refresh {
                 .iter()
                 .any(|part| task["Spec"][part] != template[part])
         };
-        match summary.are_updating || own().filter(is_alive).any(differs) {
-            true => Self::WouldRestart,
-            false => Self::Possible,
+        if summary.are_updating || own().filter(is_alive).any(differs) {
+            Self::WouldRestart
+        } else {
+            Self::Possible
         }
     }
 }

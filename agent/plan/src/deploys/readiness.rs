@@ -180,9 +180,10 @@ impl<'c> Check<'c> {
             live.partition(|task| is_current(task) && !self.has_old_ports(*task));
         let task = current.first().copied();
         let is_complete = |task: &TaskView<'_>| task.state() == TaskState::Complete;
-        let has_completed = match self.is_job() {
-            true => history.iter().any(is_complete),
-            false => is_one_shot(&self.service["Spec"]) && history.first().is_some_and(is_complete),
+        let has_completed = if self.is_job() {
+            history.iter().any(is_complete)
+        } else {
+            is_one_shot(&self.service["Spec"]) && history.first().is_some_and(is_complete)
         };
         let stage = match task {
             _ if has_completed => Stage::Finished,

@@ -203,10 +203,11 @@ fn cached_backends(
         let is_server = !jobs.contains(*other) && !is_template(backend);
         let is_declared = declared.is_some_and(|all| all.contains_key(*other));
         let volumes = ServiceVolumes::of(other, backend);
-        let is_backend = match is_front {
-            true => is_declared || is_named(backend) || is_opaque,
+        let is_backend = if is_front {
+            is_declared || is_named(backend) || is_opaque
+        } else {
             // An application in front of another one is often built on nginx. One in front of a database is not.
-            false => is_declared && is_public && volumes.writes.is_subset(&volumes.shared),
+            is_declared && is_public && volumes.writes.is_subset(&volumes.shared)
         };
         // The restart of a database client with data of its own would cost more than it is likely to gain.
         let may_restart = !has_data(spec) || is_front && is_public;

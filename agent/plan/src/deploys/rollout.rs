@@ -314,9 +314,10 @@ impl Rollout {
         self.judge_crashes(&mut services, time.elapsed);
         if let Some(failure) = failure(&services) {
             let since = *self.failing_since.get_or_insert(time.elapsed);
-            return match time.elapsed.saturating_sub(since) >= CONFIRMED {
-                true => RolloutStep::Fail(failure),
-                false => RolloutStep::Wait(vec![failure.reason]),
+            return if time.elapsed.saturating_sub(since) >= CONFIRMED {
+                RolloutStep::Fail(failure)
+            } else {
+                RolloutStep::Wait(vec![failure.reason])
             };
         }
         self.failing_since = None;
@@ -342,12 +343,13 @@ impl Rollout {
         if self.is_late(&services, unwritten.is_empty(), time) {
             return RolloutStep::Fail(timeout(&services, &waiting));
         }
-        match ready.is_empty() {
-            true => RolloutStep::Wait(waiting),
-            false => RolloutStep::Apply {
+        if ready.is_empty() {
+            RolloutStep::Wait(waiting)
+        } else {
+            RolloutStep::Apply {
                 is_last: ready.len() == unwritten.len(),
                 services: ready,
-            },
+            }
         }
     }
 

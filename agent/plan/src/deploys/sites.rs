@@ -98,9 +98,10 @@ impl Evidence<'_> {
         if let Some((node, one)) = unreachable.filter(|_| !is_good || route.has_forward_auth) {
             return Some(Problem {
                 text: one.describe(node),
-                patience: match one.is_misconfigured {
-                    true => MISCONFIGURED,
-                    false => SLOW_START,
+                patience: if one.is_misconfigured {
+                    MISCONFIGURED
+                } else {
+                    SLOW_START
                 },
                 fails_deploy: true,
             });
@@ -121,9 +122,10 @@ impl Evidence<'_> {
             Response::Status(status) => (format!("{url} answers {status}"), SERVER_ERROR),
         };
         Some(Problem {
-            text: match has_answered {
-                true => format!("{text}, although it worked before"),
-                false => text,
+            text: if has_answered {
+                format!("{text}, although it worked before")
+            } else {
+                text
             },
             patience,
             fails_deploy: has_answered,

@@ -102,17 +102,18 @@ impl VariableChange {
         }
         variables.retain(|name, _| !self.remove.contains(name));
         variables.extend(self.set.clone());
-        match variables
+        if variables
             .iter()
             .map(|(name, value)| name.len() + value.len())
             .sum::<usize>()
             > MAX_BYTES
         {
-            true => Err(
+            Err(
                 "a stack's variables are limited to 128 kB: use a secret for a large file"
                     .to_owned(),
-            ),
-            false => Ok(variables),
+            )
+        } else {
+            Ok(variables)
         }
     }
 }

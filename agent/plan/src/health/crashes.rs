@@ -205,9 +205,10 @@ impl MemoryKill {
     /// What has happened, without a subject.
     #[must_use]
     pub fn problem(&self) -> &'static str {
-        match self.is_confirmed {
-            true => "was killed for lack of memory",
-            false => "was killed from outside Docker, which usually means a lack of memory",
+        if self.is_confirmed {
+            "was killed for lack of memory"
+        } else {
+            "was killed from outside Docker, which usually means a lack of memory"
         }
     }
 

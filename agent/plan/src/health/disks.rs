@@ -43,12 +43,13 @@ fn low_disk(member: &MemberSummary, disk: &LowDisk) -> Finding {
             disk_limits::backups_low(disk.total) >> 20,
             disk_limits::registry_reserve(disk.total) >> 20,
         );
-        Finding::warns(codes::NODE_DISK_FILLING, name, problem).cost(match disk.has_registry {
-            true => format!(
+        Finding::warns(codes::NODE_DISK_FILLING, name, problem).cost(if disk.has_registry {
+format!(
                 "Below {thinned} MiB, fewer backups are kept. Below {refused} MiB, this server stores no more images or backups."
-            ),
-            false => "When the disk is full, containers cannot write, and deploys and backups on this node fail.".to_owned(),
-        })
+            )
+} else {
+"When the disk is full, containers cannot write, and deploys and backups on this node fail.".to_owned()
+})
     };
     finding.evidence(usage(disk)).next(advice(name, disk))
 }
@@ -67,13 +68,14 @@ fn usage(disk: &LowDisk) -> String {
     let parts = parts.map(|(usage, bytes)| format!("{} ({})", describe(usage).0, size(bytes)));
     let parts: Vec<String> = parts.collect();
     let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
-    match parts.is_empty() {
-        true => String::new(),
-        false => format!(
+    if parts.is_empty() {
+        String::new()
+    } else {
+        format!(
             "Of its {}, the most space is taken by {}.",
             size(disk.total),
             list(&parts)
-        ),
+        )
     }
 }
 

@@ -15,10 +15,11 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings: Vec<Finding> = lacking
         .map(|(server, missing)| {
             let finding = copies(status, server, missing);
-            match whole.is_empty() {
-                true => finding.next("If this persists, the missing images are not on any server: push them again, or remove them with `swarmer registry rm`."),
-                false => finding.cost("An image that is stored on only one server is lost if that server fails."),
-            }
+            if whole.is_empty() {
+finding.next("If this persists, the missing images are not on any server: push them again, or remove them with `swarmer registry rm`.")
+} else {
+finding.cost("An image that is stored on only one server is lost if that server fails.")
+}
         })
         .collect();
     findings.extend(status.members.iter().filter_map(refused_leave));

@@ -117,9 +117,10 @@ fn describe_backups(volumes: &[&Summary], now: u64) -> String {
     let age = |time: u64| duration::age(now.saturating_sub(time));
     let mut text = String::new();
     if let (Some(least), Some(most)) = (times().max().map(age), times().min().map(age)) {
-        let ages = match least == most {
-            true => most,
-            false => format!("{least} to {most}"),
+        let ages = if least == most {
+            most
+        } else {
+            format!("{least} to {most}")
         };
         text = format!(
             "The data of {} is unavailable, and was last backed up {ages} ago.",

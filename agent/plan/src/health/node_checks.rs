@@ -137,12 +137,13 @@ fn blocked_bridges(node: &MemberSummary, problems: &[Problem]) -> Option<Finding
         bridges.insert(bridge.pattern());
         commands.extend(allow_bridge(firewall, bridge, &ports));
     }
-    let (what, cost) = match blocks_dns {
-        true => ("DNS", NO_NAMES),
-        false => (
+    let (what, cost) = if blocks_dns {
+        ("DNS", NO_NAMES)
+    } else {
+        (
             "the HTTP API",
             "Containers on this node cannot look up services or keys over HTTP.",
-        ),
+        )
     };
     let (firewall, bridges) = (used?, Vec::from_iter(bridges));
     let problem = format!("has a firewall that keeps its containers from {what}");
@@ -241,11 +242,10 @@ fn unreachable_port(node: &MemberSummary, port: u16, from: &[&str]) -> Finding {
 }
 
 fn cost_of(ports: &[Port]) -> &'static str {
-    match ports.contains(&Port::Tcp(Port::MANAGER)) {
-        true => {
-            "Other Docker Engines cannot reach this Swarm manager, so the Swarm may lose its quorum."
-        }
-        false => "Containers on this node may not reach containers on other nodes.",
+    if ports.contains(&Port::Tcp(Port::MANAGER)) {
+        "Other Docker Engines cannot reach this Swarm manager, so the Swarm may lose its quorum."
+    } else {
+        "Containers on this node may not reach containers on other nodes."
     }
 }
 

@@ -108,12 +108,13 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
         _ => return None,
     };
     let services: Vec<&str> = volume.services.iter().map(String::as_str).collect();
-    let finding = match services.is_empty() {
-        true => finding,
-        false => finding.cost(format!(
+    let finding = if services.is_empty() {
+        finding
+    } else {
+        finding.cost(format!(
             "No task of {} can start without the volume.",
             list(&services)
-        )),
+        ))
     };
     // The node runs, so the evidence names the cause and the remedy.
     let is_blocked = finding.code == codes::VOLUME_BLOCKED && member.is_some();

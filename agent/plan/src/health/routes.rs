@@ -32,9 +32,10 @@ pub fn failing_routes(status: &ClusterStatus) -> Vec<Finding> {
 /// Returns the failures and the successes.
 fn outcomes(traffic: &Traffic) -> (u64, u64) {
     let (errors, successes) = (traffic.errors, traffic.successes);
-    match traffic.check.has_failed() {
-        true => (errors.saturating_add(traffic.unanswered), successes),
-        false => (errors, successes.saturating_add(traffic.redirects)),
+    if traffic.check.has_failed() {
+        (errors.saturating_add(traffic.unanswered), successes)
+    } else {
+        (errors, successes.saturating_add(traffic.redirects))
     }
 }
 

@@ -232,9 +232,10 @@ impl Slot<'_> {
     /// The unbroken series of exits before the present task, newest first.
     fn recent_exits(&self, now: u64) -> Vec<&Task> {
         let is_recent_exit = |task: &&Task| {
-            let window = match task.has_failed() {
-                true => CRASH_LOOP_WINDOW,
-                false => CLEAN_EXIT_WINDOW,
+            let window = if task.has_failed() {
+                CRASH_LOOP_WINDOW
+            } else {
+                CLEAN_EXIT_WINDOW
             };
             task.has_exited() && !task.is_lost() && now.saturating_sub(task.since) < window
         };
@@ -328,9 +329,10 @@ impl Service {
         let slots = self.slots();
         let is_current = |task: &Task| {
             let is_last = || slots.iter().any(|slot| slot.task.id == task.id);
-            match self.mode.is_job() {
-                true => is_last(),
-                false => task.is_wanted() || (task.has_exited() && is_last()),
+            if self.mode.is_job() {
+                is_last()
+            } else {
+                task.is_wanted() || (task.has_exited() && is_last())
             }
         };
         let tasks = self.tasks.iter().map(|task| (task, is_current(task)));
@@ -389,10 +391,11 @@ impl Service {
 
     /// Whether Swarm has given up the last task of a slot although its work is not done.
     fn is_abandoned(&self, task: &Task) -> bool {
-        let is_unfinished = match task.has_completed() {
-            true => self.is_server,
+        let is_unfinished = if task.has_completed() {
+            self.is_server
+        } else {
             // A global service needs no task on a node that it has left.
-            false => task.has_failed() || self.is_never_restarted && !self.is_global(),
+            task.has_failed() || self.is_never_restarted && !self.is_global()
         };
         let is_needed = task.node_state == NodeState::Ready || !self.is_global();
         task.up_to_date && !task.is_wanted() && is_unfinished && is_needed
@@ -424,9 +427,10 @@ impl Service {
             }
         }
         // A global service needs no replica on a dead node, unless that was its only node.
-        let wanted = match self.is_global() {
-            true => on_reachable_nodes.max(u64::from(vacant.is_some() || completed > 0)),
-            false => self.replicas,
+        let wanted = if self.is_global() {
+            on_reachable_nodes.max(u64::from(vacant.is_some() || completed > 0))
+        } else {
+            self.replicas
         };
         let ready = running + completed;
         let is_outdated = |slot: &Slot<'_>| slot.task.is_wanted() && !slot.task.up_to_date;

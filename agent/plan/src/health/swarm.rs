@@ -56,9 +56,10 @@ fn services(manager: &MemberSummary) -> Vec<Finding> {
         .filter_map(|entry| entry.rsplit_once('='));
     lacking
         .map(|(name, tasks)| {
-            let code = match tasks.starts_with("0/") {
-                true => codes::SERVICE_NO_TASKS,
-                false => codes::SERVICE_TASKS_MISSING,
+            let code = if tasks.starts_with("0/") {
+                codes::SERVICE_NO_TASKS
+            } else {
+                codes::SERVICE_TASKS_MISSING
             };
             let tasks = tasks.replace('/', " of ");
             Finding::fails(code, name, format!("has {tasks} tasks running"))

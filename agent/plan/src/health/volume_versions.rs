@@ -26,9 +26,10 @@ pub(super) fn finding(status: &ClusterStatus) -> Option<Finding> {
         return None;
     }
     let names: Vec<&str> = old.iter().map(|member| member.name.as_str()).collect();
-    let cost = match old.iter().any(|member| member.role == "server") {
-        true => format!("{WITH_OLD_SERVERS} {WITH_OLD_NODES}"),
-        false => WITH_OLD_NODES.to_owned(),
+    let cost = if old.iter().any(|member| member.role == "server") {
+        format!("{WITH_OLD_SERVERS} {WITH_OLD_NODES}")
+    } else {
+        WITH_OLD_NODES.to_owned()
     };
     let (major, minor) = PROTECTS_VOLUMES;
     let finding = Finding::warns(

@@ -389,9 +389,10 @@ pub fn has_room(total: u64, free: u64, bytes: u64) -> bool {
 #[must_use]
 pub fn index_of(parts: &BTreeMap<String, Value>) -> (String, Value) {
     let is_oci = |part: &Value| string(&part["mediaType"]).contains(".oci.");
-    let media_type = match parts.values().any(is_oci) {
-        true => "application/vnd.oci.image.index.v1+json",
-        false => "application/vnd.docker.distribution.manifest.list.v2+json",
+    let media_type = if parts.values().any(is_oci) {
+        "application/vnd.oci.image.index.v1+json"
+    } else {
+        "application/vnd.docker.distribution.manifest.list.v2+json"
     };
     let manifests = parts.iter().map(|(architecture, part)| {
         json!({

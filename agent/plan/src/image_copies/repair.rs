@@ -128,9 +128,10 @@ impl ReturnDelay {
 
     /// Records one check, and returns whether the pulls have failed for long enough.
     pub fn is_over(&mut self, is_failing: bool) -> bool {
-        self.failures = match is_failing {
-            true => self.failures.saturating_add(1),
-            false => 0,
+        self.failures = if is_failing {
+            self.failures.saturating_add(1)
+        } else {
+            0
         };
         self.failures >= 2 << self.returns
     }

@@ -174,9 +174,10 @@ impl Run {
     /// The state, as people read it.
     #[must_use]
     pub fn result(&self) -> &'static str {
-        match self.was_stopped {
-            true => "stopped",
-            false => self.state.text(),
+        if self.was_stopped {
+            "stopped"
+        } else {
+            self.state.text()
         }
     }
 

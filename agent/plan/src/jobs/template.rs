@@ -123,9 +123,10 @@ pub fn describe(stack: &Stack, plan: &mut StackPlan, now: u64) {
         };
         let mut changes = planned.changes.iter();
         let has_replicas = changes.any(|change| change.key == ["deploy", "replicas"]);
-        let stop = match planned.act == Act::Update && has_replicas {
-            true => "Its replicas stop. ",
-            false => "",
+        let stop = if planned.act == Act::Update && has_replicas {
+            "Its replicas stop. "
+        } else {
+            ""
         };
         let next = settings.local_time(next);
         planned.how = format!("{stop}The job runs on its schedule, next at {next}.");

@@ -65,9 +65,10 @@ impl Rules {
     /// `ufw disable` leaves some empty chains behind, so only a chain with rules counts.
     #[must_use]
     pub fn firewall(&self) -> Firewall {
-        match self.chains.contains_key("ufw-before-input") {
-            true => Firewall::Ufw,
-            false => Firewall::Iptables,
+        if self.chains.contains_key("ufw-before-input") {
+            Firewall::Ufw
+        } else {
+            Firewall::Iptables
         }
     }
 

@@ -8,9 +8,10 @@ const KEY_DIGITS: usize = 64;
 #[must_use]
 pub fn normal_address(address: &str) -> &str {
     let (address, shorter) = (address.trim(), address.trim().trim_end_matches('/'));
-    match shorter.is_empty() || shorter.ends_with(':') {
-        true => address,
-        false => shorter,
+    if shorter.is_empty() || shorter.ends_with(':') {
+        address
+    } else {
+        shorter
     }
 }
 
@@ -21,9 +22,10 @@ pub fn normal_key(text: &str) -> String {
     let mut digits = text.to_ascii_lowercase();
     digits.retain(|character| !character.is_whitespace() && !"\"'\u{feff}".contains(character));
     let digits = digits.trim_start_matches("recoverykey:");
-    match digits.len() == KEY_DIGITS && digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        true => digits.to_owned(),
-        false => text.trim().to_owned(),
+    if digits.len() == KEY_DIGITS && digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        digits.to_owned()
+    } else {
+        text.trim().to_owned()
     }
 }
 

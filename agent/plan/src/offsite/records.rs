@@ -174,9 +174,10 @@ impl Offsite {
         let progress = &self.progress;
         let is_urgent = progress.health.failure.is_some() || progress.epoch != Some(epoch);
         self.setting.as_ref().is_some_and(|setting| {
-            let pause = match is_urgent {
-                true => setting.every.min(RETRY_AFTER),
-                false => setting.every,
+            let pause = if is_urgent {
+                setting.every.min(RETRY_AFTER)
+            } else {
+                setting.every
             };
             // A timestamp from a clock that was ahead must not stop the backups.
             now.abs_diff(progress.attempt) >= pause

@@ -176,9 +176,10 @@ impl ServiceState<'_> {
     /// Swarm restores the whole previous specification, with its replica count and its rollback policy.
     fn roll_back(&self) -> ChangeCheck {
         let (spec, previous) = (&self.service["Spec"], &self.service["PreviousSpec"]);
-        let mut check = match spec["TaskTemplate"] == previous["TaskTemplate"] {
-            true => ChangeCheck::default(),
-            false => self.replace_tasks(previous, "RollbackConfig"),
+        let mut check = if spec["TaskTemplate"] == previous["TaskTemplate"] {
+            ChangeCheck::default()
+        } else {
+            self.replace_tasks(previous, "RollbackConfig")
         };
         let replicas = Replicas::of_spec(previous).map_or(0, |replicas| replicas.asked);
         check.risks.extend(self.second_writer(previous, replicas));

@@ -68,9 +68,10 @@ impl Decoder {
     /// Returns the last words of a container that has ended without a line feed.
     pub fn finish(&mut self) -> Vec<Line> {
         let rest = std::mem::take(&mut self.rest);
-        let last = match rest.is_empty() {
-            true => None,
-            false => self.message(Channel::Stdout, &rest),
+        let last = if rest.is_empty() {
+            None
+        } else {
+            self.message(Channel::Stdout, &rest)
         };
         self.unfinished.drain(..).chain(last).collect()
     }

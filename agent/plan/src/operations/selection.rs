@@ -30,9 +30,10 @@ fn short_name(service: &Value) -> &str {
 /// The shortest name under which the operator can address the service.
 #[must_use]
 pub fn display_name<'s>(service: &'s Value, project: Option<&str>) -> &'s str {
-    match project.is_some() && stack(service) == project {
-        true => short_name(service),
-        false => name(service),
+    if project.is_some() && stack(service) == project {
+        short_name(service)
+    } else {
+        name(service)
     }
 }
 

@@ -94,9 +94,10 @@ pub fn without_digest(image: &str) -> String {
         name.strip_prefix(prefix).unwrap_or(name)
     });
     let image = ImageRef(image);
-    match image.tag().is_none() && image.digest().is_none_or(str::is_empty) {
-        true => format!("{}:latest", image.repository()),
-        false => image.short().to_owned(),
+    if image.tag().is_none() && image.digest().is_none_or(str::is_empty) {
+        format!("{}:latest", image.repository())
+    } else {
+        image.short().to_owned()
     }
 }
 

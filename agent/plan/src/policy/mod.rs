@@ -98,11 +98,12 @@ impl<'a> Policy<'a> {
                 }
             }
         }
-        match refusals.is_empty() {
-            true => Ok(self
+        if refusals.is_empty() {
+            Ok(self
                 .cluster
-                .admission(stack, |name| self.protected.contains_key(name))),
-            false => Err(refusals),
+                .admission(stack, |name| self.protected.contains_key(name)))
+        } else {
+            Err(refusals)
         }
     }
 

@@ -125,11 +125,12 @@ impl Owners {
         });
         holdings.replace(wanted, present.values());
         holdings.claimed.extend(admission.claimed.iter().cloned());
-        match holdings.bytes() > before.max(MAX_NAME_BYTES) {
-            true => Err(format!(
+        if holdings.bytes() > before.max(MAX_NAME_BYTES) {
+            Err(format!(
                 "stack {name} has too many services, volumes, networks, configs, secrets and host names for a deployer: let an operator remove the unused ones"
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 
@@ -151,12 +152,13 @@ impl Owners {
             else {
                 continue;
             };
-            problems.push(match wanted.0.is_docker_object() {
-                true => StackProblem::failure("object_of_other_stack", format!(
+            problems.push(if wanted.0.is_docker_object() {
+StackProblem::failure("object_of_other_stack", format!(
                     "a deployer of stack {other} has created {wanted}, and has access to it: choose another name, or declare it with `external: true` to share it"
-                )),
-                false => StackProblem::warning("object_shared", format!("a deployer of stack {other} also uses {wanted}")),
-            });
+                ))
+} else {
+StackProblem::warning("object_shared", format!("a deployer of stack {other} also uses {wanted}"))
+});
         }
         problems
     }

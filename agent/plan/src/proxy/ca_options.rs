@@ -93,21 +93,23 @@ impl CaOptionsChange {
         let servers = members.iter().filter(|member| member.role == Role::Server);
         let older = servers.filter(|server| version_of(server) < SINCE);
         let older: Vec<&str> = older.map(|server| server.name.as_str()).collect();
-        match older.is_empty() {
-            true => Ok(()),
-            false => Err(format!(
+        if older.is_empty() {
+            Ok(())
+        } else {
+            Err(format!(
                 "a contact, a CA's root and external account binding need swarmer version {SINCE} on all servers: upgrade {} first",
                 older.join(", ")
-            )),
+            ))
         }
     }
 
     /// The options after this change. `encrypted_hmac_key` is [`Self::eab_hmac_key`] as it is stored.
     #[must_use]
     pub fn apply(&self, stored: CaOptions, encrypted_hmac_key: Option<String>) -> CaOptions {
-        let stored = match self.reset_ca_options {
-            true => CaOptions::default(),
-            false => stored,
+        let stored = if self.reset_ca_options {
+            CaOptions::default()
+        } else {
+            stored
         };
         let trimmed = |value: &Option<String>| value.as_ref().map(|value| value.trim().to_owned());
         CaOptions {

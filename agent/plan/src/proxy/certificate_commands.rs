@@ -32,13 +32,14 @@ impl Inventory {
             ));
         }
         let Some(due_at) = self.due_at(name) else {
-            return Err(match self.has_upload_for(name) {
-                true => format!(
+            return Err(if self.has_upload_for(name) {
+                format!(
                     "cannot renew the certificate for {name}: it was uploaded. Upload a new one with `swarmer certificate put`, or remove it so that the cluster orders its own"
-                ),
-                false => format!(
+                )
+            } else {
+                format!(
                     "cannot renew the certificate for {name}: no active service has this host name. `swarmer proxy` lists the host names"
-                ),
+                )
             });
         };
         let Some(record) = self.certificates.get(name) else {
@@ -74,9 +75,10 @@ impl Inventory {
             // An uploaded certificate prevents orders for its names, so the record gets another issuer.
             REMOVED.clone_into(&mut next.by);
         }
-        match self.serves(name, record) {
-            true => Removal::Replace(next),
-            false => Removal::Retain(next),
+        if self.serves(name, record) {
+            Removal::Replace(next)
+        } else {
+            Removal::Retain(next)
         }
     }
 

@@ -29,9 +29,10 @@ impl Certificate {
     /// The record after an attempt at `ca` has failed. The current certificate stays in service.
     #[must_use]
     pub fn failed(&self, failure: &OrderFailure, ca: &str, now: u64) -> Self {
-        let earlier = match is_same_ca(&self.failed_at, ca) {
-            true => self.failures,
-            false => 0,
+        let earlier = if is_same_ca(&self.failed_at, ca) {
+            self.failures
+        } else {
+            0
         };
         let mut pause = PAUSES.get(earlier).copied().unwrap_or(DAY);
         // A temporary failure is not a failed validation, so hourly retries use up no limit.

@@ -43,9 +43,10 @@ impl Unreachable {
             fix,
             ..
         } = self;
-        match self.starting {
-            true => format!("{service} does not accept connections yet on {node}: {error}"),
-            false => format!("the proxy cannot reach {service} on {node}: {error}. {fix}"),
+        if self.starting {
+            format!("{service} does not accept connections yet on {node}: {error}")
+        } else {
+            format!("the proxy cannot reach {service} on {node}: {error}. {fix}")
         }
     }
 }
@@ -167,14 +168,15 @@ fn not_listening(error: &str, port: u16, inspection: &Inspection) -> Problem {
         return (error, general, is_young);
     }
     // Another port may be for SSH, metrics or a debugger, and open long before the right one.
-    let fix = match listeners
+    let fix = if listeners
         .iter()
         .any(|listener| !listener.ip().is_loopback())
     {
-        true => format!(
+        format!(
             "If the application should listen on port {port}, see its log: it may still be starting. Otherwise set the label swarmer.port to its HTTP port."
-        ),
-        false => general,
+        )
+    } else {
+        general
     };
     let error = format!("{error}; the application listens on {}", others.join(", "));
     (error, fix, is_young)

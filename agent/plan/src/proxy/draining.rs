@@ -70,9 +70,10 @@ fn has_overlay(task: &Value) -> bool {
 /// The time until the tasks of an update are listed again. `unchanged`: for how long the list has been the same.
 #[must_use]
 pub fn drain_poll_interval(tasks: &[Value], unchanged: Duration) -> Duration {
-    match unchanged >= STUCK_AFTER || running(tasks).all(has_overlay) {
-        true => POLL_WITH_OVERLAY,
-        false => POLL_WITHOUT_OVERLAY,
+    if unchanged >= STUCK_AFTER || running(tasks).all(has_overlay) {
+        POLL_WITH_OVERLAY
+    } else {
+        POLL_WITHOUT_OVERLAY
     }
 }
 

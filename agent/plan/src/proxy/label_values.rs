@@ -39,9 +39,10 @@ pub(super) fn list<T>(
     parse: impl Fn(&str) -> Result<T, String>,
 ) -> Result<Vec<T>, String> {
     let values: Vec<T> = words(text).map(parse).collect::<Result<_, _>>()?;
-    match values.is_empty() {
-        true => Err("the value is empty".to_owned()),
-        false => Ok(values),
+    if values.is_empty() {
+        Err("the value is empty".to_owned())
+    } else {
+        Ok(values)
     }
 }
 
@@ -101,11 +102,12 @@ pub(super) fn redirected_host(text: &str) -> Result<String, String> {
             "{text:?} is a wildcard: list each host name to redirect"
         ));
     }
-    match place.path.is_empty() {
-        true => Ok(place.host),
-        false => Err(format!(
+    if place.path.is_empty() {
+        Ok(place.host)
+    } else {
+        Err(format!(
             "{text:?} has a path: only entire host names can be redirected"
-        )),
+        ))
     }
 }
 
@@ -185,9 +187,10 @@ fn header_name(text: &str, reserved: &[&str]) -> Result<String, String> {
             "{text:?} is not a header name such as Strict-Transport-Security"
         ));
     }
-    match FRAMING_HEADERS.contains(&name.as_str()) || reserved.contains(&name.as_str()) {
-        true => Err(format!("the header {text} cannot be changed by a label")),
-        false => Ok(name),
+    if FRAMING_HEADERS.contains(&name.as_str()) || reserved.contains(&name.as_str()) {
+        Err(format!("the header {text} cannot be changed by a label"))
+    } else {
+        Ok(name)
     }
 }
 
@@ -201,8 +204,9 @@ pub(super) fn response_header(name: &str, value: &str) -> Result<(String, String
     let lines: Vec<&str> = value.trim().lines().map(str::trim).collect();
     let value = lines.join(" ");
     let is_valid = |byte: u8| byte.is_ascii_graphic() || byte == b' ';
-    match value.bytes().all(is_valid) {
-        true => Ok((name, value)),
-        false => Err("a header's value may contain only printable ASCII characters".to_owned()),
+    if value.bytes().all(is_valid) {
+        Ok((name, value))
+    } else {
+        Err("a header's value may contain only printable ASCII characters".to_owned())
     }
 }

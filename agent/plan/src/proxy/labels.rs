@@ -110,9 +110,10 @@ pub(super) fn introduced_in(key: &str, value: &str) -> Option<Version> {
     if key == HOST && values::words(value).any(is_new_route) {
         return Some(V0_3);
     }
-    let key = match key.starts_with(HEADER_PREFIX) {
-        true => HEADERS,
-        false => key,
+    let key = if key.starts_with(HEADER_PREFIX) {
+        HEADERS
+    } else {
+        key
     };
     let known = LABELS.iter().find(|(name, _)| *name == key);
     known.map(|(_, version)| version.clone())

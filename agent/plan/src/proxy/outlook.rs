@@ -127,9 +127,10 @@ impl Outlook {
                 if older.is_empty() {
                     continue;
                 }
-                let feature = match introduced_in(key, "") == Some(FIRST_VERSION) {
-                    true => format!("the value {value:?} of the label {key}"),
-                    false => format!("the label {key}"),
+                let feature = if introduced_in(key, "") == Some(FIRST_VERSION) {
+                    format!("the value {value:?} of the label {key}")
+                } else {
+                    format!("the label {key}")
                 };
                 let what = format!(
                     "{name}: {feature} needs Swarmer {needs} on every node, because older nodes block a service whose labels they do not understand. Upgrade these nodes first, or remove lost ones with `swarmer members remove`: {}",

@@ -91,15 +91,16 @@ fn domain(text: &str) -> Result<String, String> {
                 .bytes()
                 .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
     };
-    match name.len() <= 200
+    if name.len() <= 200
         && name.contains('.')
         && name.split('.').all(is_label)
         && name.parse::<IpAddr>().is_err()
     {
-        true => Ok(name),
-        false => Err(format!(
+        Ok(name)
+    } else {
+        Err(format!(
             "{text:?} is not a domain name such as ns1.example.com"
-        )),
+        ))
     }
 }
 

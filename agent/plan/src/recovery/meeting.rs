@@ -38,9 +38,10 @@ pub fn admit(known: Option<&Recovery>, caller: Caller) -> Result<(), WrongEpoch>
         // A worker has no history of its own, and learns the epoch from the state that it follows.
         _ => true,
     };
-    match is_current && !known.former.contains_key(&caller.node) {
-        true => Ok(()),
-        false => Err(WrongEpoch::Older),
+    if is_current && !known.former.contains_key(&caller.node) {
+        Ok(())
+    } else {
+        Err(WrongEpoch::Older)
     }
 }
 

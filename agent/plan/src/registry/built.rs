@@ -68,9 +68,10 @@ pub fn expired_builds(
             let is_same = image.digest.as_ref() == Some(&record.digest);
             image.tag() == Some(tag) || (is_same && *count <= TAGS_PER_IMAGE)
         });
-        match is_old(record.built) && !is_used {
-            true => tags.push(tag.clone()),
-            false => roots.push(&record.digest),
+        if is_old(record.built) && !is_used {
+            tags.push(tag.clone())
+        } else {
+            roots.push(&record.digest)
         }
     }
     let manifests = || repository.manifests.iter();

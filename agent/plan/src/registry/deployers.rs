@@ -131,9 +131,10 @@ pub fn check_request(stack: &str, method: &str, target: Target<'_>) -> Result<()
 /// Checks a worker's request. A copy stands for an image with a digest, which no worker may be able to replace.
 pub fn check_worker_request(method: &str, target: Target<'_>) -> Result<(), String> {
     let is_copy = target.repository().is_some_and(is_copy_repository);
-    match is_copy && !["GET", "HEAD"].contains(&method) {
-        true => Err("a worker cannot change the cluster's copies of outside images".to_owned()),
-        false => Ok(()),
+    if is_copy && !["GET", "HEAD"].contains(&method) {
+        Err("a worker cannot change the cluster's copies of outside images".to_owned())
+    } else {
+        Ok(())
     }
 }
 

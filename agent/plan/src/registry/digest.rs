@@ -72,9 +72,10 @@ impl Digest {
 
     #[must_use]
     pub fn algorithm(&self) -> Algorithm {
-        match self.0.starts_with("sha512") {
-            true => Algorithm::Sha512,
-            false => Algorithm::Sha256,
+        if self.0.starts_with("sha512") {
+            Algorithm::Sha512
+        } else {
+            Algorithm::Sha256
         }
     }
 

@@ -16,12 +16,13 @@ pub fn choose_backup<'b>(
     let short = |backup: &OffsiteBackup| backup.snapshot.chars().take(8).collect::<String>();
     let complete = backups.iter().rev().filter(|backup| backup.complete);
     let complete: Vec<String> = complete.take(5).map(short).collect();
-    let choice = match complete.is_empty() {
-        true => "The repository has no complete backup of a cluster".to_owned(),
-        false => format!(
+    let choice = if complete.is_empty() {
+        "The repository has no complete backup of a cluster".to_owned()
+    } else {
+        format!(
             "Choose a complete backup with --backup ID. The newest ones are, from new to old: {}",
             complete.join(", ")
-        ),
+        )
     };
     let mut newest_first = backups.iter().rev();
     match newest_first.find(|backup| backup.snapshot.starts_with(wanted.unwrap_or_default())) {

@@ -168,9 +168,10 @@ pub fn find(state: &State, query: &ServiceQuery) -> Vec<Instance> {
 }
 
 fn is_healthy(instance: &Instance, query: &ServiceQuery) -> bool {
-    let worst = match query.only_passing {
-        true => CheckStatus::Passing,
-        false => CheckStatus::Warning,
+    let worst = if query.only_passing {
+        CheckStatus::Passing
+    } else {
+        CheckStatus::Warning
     };
     let counts = |id: &String| !query.ignored_checks.contains(id);
     let mut checks = instance

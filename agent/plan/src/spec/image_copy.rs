@@ -34,9 +34,10 @@ fn stack_component(stack: &str) -> String {
         let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
         !word.is_empty() && word.bytes().all(is_plain)
     };
-    match stack.split(['-', '_']).all(is_word) {
-        true => stack.to_owned(),
-        false => (stack.bytes()).fold("x.".to_owned(), |text, byte| format!("{text}{byte:02x}")),
+    if stack.split(['-', '_']).all(is_word) {
+        stack.to_owned()
+    } else {
+        (stack.bytes()).fold("x.".to_owned(), |text, byte| format!("{text}{byte:02x}"))
     }
 }
 

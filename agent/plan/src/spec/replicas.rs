@@ -56,9 +56,10 @@ impl Replicas {
             == previous["Labels"][TEMPORARY_REPLICAS]
             && (spec["Mode"] != previous["Mode"] || spec == previous)
             && !is_rolled_back(service);
-        Some(match was_scaled {
-            true => Self::read(replicas.all(), None),
-            false => replicas,
+        Some(if was_scaled {
+            Self::read(replicas.all(), None)
+        } else {
+            replicas
         })
     }
 

@@ -114,9 +114,10 @@ impl<'o> TaskView<'o> {
         let container = &status["ContainerStatus"];
         let has_exited = !string(&container["ContainerID"]).is_empty() && container["PID"] == 0;
         let is_evicted = status["Message"] == "task rejected by constraint enforcer";
-        match is_evicted && has_exited && container["ExitCode"] == 0 && self.is_job() {
-            true => "complete",
-            false => string(&status["State"]),
+        if is_evicted && has_exited && container["ExitCode"] == 0 && self.is_job() {
+            "complete"
+        } else {
+            string(&status["State"])
         }
     }
 

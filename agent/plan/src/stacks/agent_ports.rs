@@ -52,9 +52,10 @@ impl UsedPorts<'_> {
             let everywhere = self.listeners(all);
             let where_it_runs = self.listeners(allowed.into_iter());
             for port in endpoint_ports(spec) {
-                let listeners = match port["PublishMode"] == "host" {
-                    true => &where_it_runs,
-                    false => &everywhere,
+                let listeners = if port["PublishMode"] == "host" {
+                    &where_it_runs
+                } else {
+                    &everywhere
                 };
                 let Some(what) = conflict(name, port, listeners) else {
                     continue;

@@ -48,9 +48,10 @@ pub fn reactivate(spec: &mut Value) {
 /// When a completed task has ended. Its eviction overwrites that time, so the task's start must do instead.
 #[must_use]
 pub fn end(task: &Value) -> u64 {
-    match TaskView::of(task).raw_state() == TaskState::Complete {
-        true => unix_millis(&task["Status"]["Timestamp"]),
-        false => unix_millis(&task["CreatedAt"]),
+    if TaskView::of(task).raw_state() == TaskState::Complete {
+        unix_millis(&task["Status"]["Timestamp"])
+    } else {
+        unix_millis(&task["CreatedAt"])
     }
 }
 

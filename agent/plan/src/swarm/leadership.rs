@@ -44,9 +44,10 @@ pub fn leadership(swarm: &SwarmView) -> Leadership<'_> {
     }
     let count = managers().count();
     let all_work = managers().all(|node| node.reachable && node.ready);
-    match all_work && count >= ENOUGH && may_demote(count, count) {
-        true => Leadership::Outdated(leader),
-        false => Leadership::MustStay,
+    if all_work && count >= ENOUGH && may_demote(count, count) {
+        Leadership::Outdated(leader)
+    } else {
+        Leadership::MustStay
     }
 }
 

@@ -93,9 +93,10 @@ fn membership_plan(view: &SwarmInput<'_>) -> Plan {
 
 /// The engine is a manager that cannot reach enough others, so it cannot report which Swarm it is in.
 fn without_quorum(view: &SwarmInput<'_>) -> Plan {
-    Plan::waiting(match view.record.is_none() && !view.is_listed() {
-        true => Waiting::UnknownSwarm,
-        false => Waiting::Quorum(view.engine.error.clone()),
+    Plan::waiting(if view.record.is_none() && !view.is_listed() {
+        Waiting::UnknownSwarm
+    } else {
+        Waiting::Quorum(view.engine.error.clone())
     })
 }
 

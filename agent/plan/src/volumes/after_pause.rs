@@ -43,9 +43,10 @@ pub fn after_pause(container: &Value, uptime: Duration) -> AfterPause {
         Duration::from_nanos(period).saturating_add(checks)
     });
     let failures = state["Health"]["FailingStreak"].as_u64().unwrap_or(0);
-    match failures >= retries && uptime >= earliest && state["Paused"] != true {
-        true => AfterPause::Stop,
-        false => AfterPause::Watch,
+    if failures >= retries && uptime >= earliest && state["Paused"] != true {
+        AfterPause::Stop
+    } else {
+        AfterPause::Watch
     }
 }
 

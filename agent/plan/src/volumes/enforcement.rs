@@ -214,13 +214,10 @@ impl Pin<'_> {
             };
             let problem = format!("is not mounted by {}, which is pinned to it", service.name);
             let runs = !service.tasks.started.is_empty() && quarantine(own).is_none();
-            let cost = match runs || state.tolerated.contains(&service.name) {
-                true => {
-                    format!("The service uses the volume {own} instead, which is not backed up.")
-                }
-                false => {
-                    format!("The service mounts the volume {own} instead, so its tasks cannot run.")
-                }
+            let cost = if runs || state.tolerated.contains(&service.name) {
+                format!("The service uses the volume {own} instead, which is not backed up.")
+            } else {
+                format!("The service mounts the volume {own} instead, so its tasks cannot run.")
             };
             found.push(Finding::fails(codes::VOLUME_NOT_MOUNTED, &subject, problem)
                 .evidence(quarantine(own).unwrap_or_default())

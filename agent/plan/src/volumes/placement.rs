@@ -47,13 +47,14 @@ impl PlannedService {
         let pinned: Vec<Self> = pinned.collect();
         let has_owner =
             |name| (volumes.volumes.get(name)).is_some_and(|volume| volume.owner.is_some());
-        match pinned
+        if pinned
             .iter()
             .flat_map(|service| &service.pins)
             .all(has_owner)
         {
-            true => Vec::new(),
-            false => pinned,
+            Vec::new()
+        } else {
+            pinned
         }
     }
 
@@ -184,9 +185,10 @@ impl<'a> Placement<'a> {
                 _ if is_here => together += sibling.names.len(),
                 _ if sibling.node.is_none() || sibling.node == self.own.node => {
                     arriving.push(sibling);
-                    match self.has_room(node, &arriving) {
-                        true => together += sibling.names.len(),
-                        false => drop(arriving.pop()),
+                    if self.has_room(node, &arriving) {
+                        together += sibling.names.len();
+                    } else {
+                        arriving.pop();
                     }
                 }
                 _ => {}

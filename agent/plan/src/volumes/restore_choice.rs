@@ -55,9 +55,10 @@ impl RestoreChoice {
     pub fn at(time: u64, backups: &CompleteBackups) -> Self {
         let mut choice = Self::default();
         for (name, times) in backups {
-            match times.contains(&time) {
-                true => drop(choice.times.insert(name.clone(), time)),
-                false => choice.notes.push(Self::stays(name)),
+            if times.contains(&time) {
+                choice.times.insert(name.clone(), time);
+            } else {
+                choice.notes.push(Self::stays(name))
             }
         }
         choice

@@ -127,12 +127,13 @@ impl Restores {
         let is_unfinished = undone.as_ref().is_some_and(|point| {
             volume.stopped && (volume.blocked.is_some() || volume.request == Some(point.request()))
         });
-        match is_unfinished {
-            true => UndoState {
+        if is_unfinished {
+            UndoState {
                 next: undone,
                 undone: None,
-            },
-            false => UndoState { next, undone },
+            }
+        } else {
+            UndoState { next, undone }
         }
     }
 
@@ -163,9 +164,10 @@ impl Restores {
                     continue;
                 };
                 let limit = MOST_UNDO_POINTS - usize::from(new.is_some());
-                match is_in_use(previous, volume) || point.time < volume.since || kept >= limit {
-                    true => drop(point.previous.remove(name)),
-                    false => kept += 1,
+                if is_in_use(previous, volume) || point.time < volume.since || kept >= limit {
+                    point.previous.remove(name);
+                } else {
+                    kept += 1;
                 }
             }
         }

@@ -59,11 +59,12 @@ pub fn check_separate_name(name: &str, pinned: &Volumes) -> Result<(), String> {
             "{name:?} is not a valid volume name: use 2 to 255 letters, digits, `_`, `.` and `-`, and begin with a letter or a digit"
         ));
     }
-    match pinned.volumes.contains_key(name) {
-        true => Err(format!(
+    if pinned.volumes.contains_key(name) {
+        Err(format!(
             "{name} is a pinned volume: choose another name for the new volume"
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 

@@ -97,9 +97,10 @@ impl Proxies {
 
 impl Proxy {
     fn read(text: &str) -> Option<Self> {
-        let whole = match text.contains("://") {
-            true => text.to_owned(),
-            false => format!("http://{text}"),
+        let whole = if text.contains("://") {
+            text.to_owned()
+        } else {
+            format!("http://{text}")
         };
         let uri: Uri = whole.parse().ok()?;
         let (user, _) = uri.authority()?.as_str().rsplit_once('@').unzip();

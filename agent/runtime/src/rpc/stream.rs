@@ -87,9 +87,10 @@ impl FrameSink {
     /// Sets whether the receiver may stop reading for two minutes, instead of 10 s, before the stream fails.
     /// The loss of the receiver's host is then noticed equally late.
     pub fn allow_slow_receiver(&self, is_allowed: bool) {
-        self.timeout.set(match is_allowed {
-            true => send_timeout::FOR_SLOW_RECEIVER,
-            false => send_timeout::USUAL,
+        self.timeout.set(if is_allowed {
+            send_timeout::FOR_SLOW_RECEIVER
+        } else {
+            send_timeout::USUAL
         });
     }
 

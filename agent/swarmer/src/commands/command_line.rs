@@ -211,9 +211,10 @@ fn renamed(command: &Command, old: &str) -> Option<String> {
         return None;
     }
     command.get_subcommands().find_map(|below| {
-        match below.get_all_aliases().any(|alias| alias == old) {
-            true => Some(below.get_name().to_owned()),
-            false => renamed(below, old),
+        if below.get_all_aliases().any(|alias| alias == old) {
+            Some(below.get_name().to_owned())
+        } else {
+            renamed(below, old)
         }
     })
 }

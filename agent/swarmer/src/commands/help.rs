@@ -247,15 +247,16 @@ pub(super) fn lay_out(mut root: Command, is_short: bool) -> Command {
         groups
     };
     let usage = "{about}\n\n{usage-heading} {usage}\n\n";
-    let template = match is_short {
-        true => format!(
+    let template = if is_short {
+        format!(
             "{usage}{}`swarmer --help` lists all commands, and `swarmer COMMAND --help` explains one.",
             list(&[("Everyday commands", EVERYDAY)])
-        ),
-        false => format!(
+        )
+    } else {
+        format!(
             "{usage}{}{header}Global options:{header:#}\n{{options}}{{after-help}}",
             list(&GROUPS)
-        ),
+        )
     };
     for (name, examples) in EXAMPLES {
         let mut text = format!("{header}Examples:{header:#}");

@@ -114,9 +114,10 @@ fn complete(
         connect.announce_default()?;
     }
     let work = start(&connect);
-    let done = match effect.shows_progress {
-        true => task::block_on(&runtime, progress::during("Waiting for a response", work)),
-        false => task::block_on(&runtime, work),
+    let done = if effect.shows_progress {
+        task::block_on(&runtime, progress::during("Waiting for a response", work))
+    } else {
+        task::block_on(&runtime, work)
     };
     done.map_err(|failure| connect.explain(failure))
 }

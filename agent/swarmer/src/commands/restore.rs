@@ -115,9 +115,10 @@ async fn restore_offline(
     let machine = Machine::check(config, &download.cluster, has_swarm).await;
     let machine = machine.map_err(unchanged)?;
     arguments.check_addresses(&[machine.address], &download.addresses())?;
-    let preparation = match options.config == Path::new(NODE_CONFIG) {
-        true => Preparation::of(&machine, text.as_deref())?,
-        false => None,
+    let preparation = if options.config == Path::new(NODE_CONFIG) {
+        Preparation::of(&machine, text.as_deref())?
+    } else {
+        None
     };
     let mut lines = report::plan(&download, Some(&machine));
     lines.extend(preparation.iter().flat_map(Preparation::lines));

@@ -54,14 +54,16 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     loop {
         let start = clock::now();
         let stage = stage(&arguments.config, connect).await;
-        let text = match connect.json() {
-            true => format!("{:#}\n", describe(&stage, &addresses(), &file)),
-            false => text::render(&stage, &addresses(), &file),
+        let text = if connect.json() {
+            format!("{:#}\n", describe(&stage, &addresses(), &file))
+        } else {
+            text::render(&stage, &addresses(), &file)
         };
         if text != shown {
-            match arguments.once || connect.json() {
-                true => output::raw(text.as_bytes())?,
-                false => output::screen(&text)?,
+            if arguments.once || connect.json() {
+                output::raw(text.as_bytes())?
+            } else {
+                output::screen(&text)?
             }
             shown = text;
         }

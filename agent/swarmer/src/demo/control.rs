@@ -22,9 +22,10 @@ pub(super) async fn run(action: &Action, as_json: bool) -> Result<(), DemoError>
     let (result, text) = match action {
         Action::Kill(arguments) => {
             let name = &arguments.node;
-            let killed = match has_engines {
-                true => docker::kill_node(&directory, name).await?,
-                false => processes::kill_node(Demo::load(&directory)?.node(name)?).await?,
+            let killed = if has_engines {
+                docker::kill_node(&directory, name).await?
+            } else {
+                processes::kill_node(Demo::load(&directory)?.node(name)?).await?
             };
             let text = if killed {
                 "was killed"
@@ -35,9 +36,10 @@ pub(super) async fn run(action: &Action, as_json: bool) -> Result<(), DemoError>
         }
         Action::Start(arguments) => {
             let name = &arguments.node;
-            let started = match has_engines {
-                true => docker::start_node(&directory, name).await?,
-                false => processes::start_node(Demo::load(&directory)?.node(name)?)?,
+            let started = if has_engines {
+                docker::start_node(&directory, name).await?
+            } else {
+                processes::start_node(Demo::load(&directory)?.node(name)?)?
             };
             let text = if started {
                 "is starting"
@@ -47,9 +49,10 @@ pub(super) async fn run(action: &Action, as_json: bool) -> Result<(), DemoError>
             (json!({ "started": started }), format!("{name} {text}"))
         }
         Action::Stop(_) => {
-            let stopped = match has_engines {
-                true => docker::stop(&directory).await?,
-                false => stop(&directory).await?,
+            let stopped = if has_engines {
+                docker::stop(&directory).await?
+            } else {
+                stop(&directory).await?
             };
             let text = format!(
                 "stopped {}, and removed the demo's files",

@@ -92,12 +92,13 @@ impl DemoError {
     pub(super) fn taken(directory: &Path, is_named: bool, needs_root: bool) -> Self {
         let directory = directory.display().to_string();
         let sudo = if needs_root { "sudo " } else { "" };
-        let stop = match is_named {
-            true => format!(
+        let stop = if is_named {
+            format!(
                 "{sudo}swarmer demo stop --dir {}",
                 programs::quoted(&directory)
-            ),
-            false => format!("{sudo}swarmer demo stop"),
+            )
+        } else {
+            format!("{sudo}swarmer demo stop")
         };
         Self::Taken { directory, stop }
     }

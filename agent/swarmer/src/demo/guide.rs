@@ -13,9 +13,10 @@ use swarmer_core::model::Role;
 
 /// Prints the demo: one JSON object for programs, the guide for people.
 pub(super) fn print(demo: &Demo, json: bool, detached: bool) -> Result<(), DemoError> {
-    let text = match json {
-        true => demo.json()?,
-        false => guide(demo, detached),
+    let text = if json {
+        demo.json()?
+    } else {
+        guide(demo, detached)
     };
     write(&text)
 }
@@ -51,9 +52,10 @@ fn guide(demo: &Demo, detached: bool) -> String {
     try_it(&mut text, demo, first, last, &swarmer);
     operate(&mut text, demo, first, &swarmer);
     failures(&mut text, demo, first, last, &swarmer);
-    let option = match demo.named {
-        true => format!(" --dir {}", quoted_path(&demo.dir)),
-        false => String::new(),
+    let option = if demo.named {
+        format!(" --dir {}", quoted_path(&demo.dir))
+    } else {
+        String::new()
     };
     let end = match detached {
         true => format!("\nStop the demo and remove its files:\n  {swarmer} demo stop{option}\n"),

@@ -21,9 +21,10 @@ pub(super) async fn until_stopped(demo: &Demo, children: Vec<Child>) -> Result<(
     }
     eprintln!("stopping");
     processes::stop_all(&demo.dir).await?;
-    match demo.named {
-        true => super::directory::remove(&record_file(&demo.dir)),
-        false => demo.remove_files(),
+    if demo.named {
+        super::directory::remove(&record_file(&demo.dir))
+    } else {
+        demo.remove_files()
     }
 }
 

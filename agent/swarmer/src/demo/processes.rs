@@ -96,9 +96,10 @@ pub(super) async fn stop_all(directory: &Path) -> Result<usize, DemoError> {
         .into_iter()
         .map(|pid| pid.as_raw_nonzero().to_string())
         .collect();
-    match left.is_empty() {
-        true => Ok(ended),
-        false => Err(DemoError::Unkillable(left.join(" "))),
+    if left.is_empty() {
+        Ok(ended)
+    } else {
+        Err(DemoError::Unkillable(left.join(" ")))
     }
 }
 

@@ -123,9 +123,10 @@ async fn clean_up(demo: &Demo, mut children: Vec<Child>) -> Result<(), DemoError
         let _ = child.kill();
         let _ = child.wait();
     }
-    match demo.named {
+    if demo.named {
         // The logs stay.
-        true => directory::remove(&record_file(&demo.dir)),
-        false => demo.remove_files(),
+        directory::remove(&record_file(&demo.dir))
+    } else {
+        demo.remove_files()
     }
 }

@@ -150,9 +150,10 @@ fn cause(output: &str) -> String {
         }
     }
     causes.truncate(5);
-    match causes.is_empty() {
-        true => program::last_lines(output, 2),
-        false => causes.join(" "),
+    if causes.is_empty() {
+        program::last_lines(output, 2)
+    } else {
+        causes.join(" ")
     }
 }
 

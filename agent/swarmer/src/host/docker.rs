@@ -38,9 +38,10 @@ pub(super) fn inspect(runtime: &Runtime, record: &Record) -> Result<Docker, Fail
     } else if has_rootless_engine() {
         Docker::Rootless
     } else if program::find("dockerd").is_some() && !is_half_installed {
-        match has_swarm_state() {
-            true => Docker::StoppedInSwarm,
-            false => Docker::Stopped,
+        if has_swarm_state() {
+            Docker::StoppedInSwarm
+        } else {
+            Docker::Stopped
         }
     } else {
         Docker::Missing

@@ -125,9 +125,10 @@ fn remove_agent() -> Result<(), Failure> {
 fn rewrite(path: &str, change: impl FnOnce(&[u8]) -> Vec<u8>) -> Result<(), Failure> {
     let before = files::read(path)?.unwrap_or_default();
     let after = change(&before);
-    match after == before {
-        true => Ok(()),
-        false => files::edit(path, &after),
+    if after == before {
+        Ok(())
+    } else {
+        files::edit(path, &after)
     }
 }
 

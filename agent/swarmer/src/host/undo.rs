@@ -125,12 +125,13 @@ fn restart_and_losses_text(containers: &[Container]) -> String {
     let lost = containers.iter().filter(|container| container.auto_remove);
     let lost: Vec<&str> = lost.map(|container| container.name.as_str()).collect();
     let text = restart_text(&names);
-    match lost.is_empty() {
-        true => text,
-        false => format!(
+    if lost.is_empty() {
+        text
+    } else {
+        format!(
             "{text}. This deletes the containers that were started with --rm, and their anonymous volumes: {}",
             lost.join(", ")
-        ),
+        )
     }
 }
 

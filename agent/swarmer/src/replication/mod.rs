@@ -54,9 +54,10 @@ pub(crate) struct Arguments {
 
 pub(crate) fn main(arguments: &Arguments) -> ExitCode {
     service::run(async {
-        match arguments.stop {
-            true => stop(&arguments.data_dir).await,
-            false => serve(&arguments.data_dir).await,
+        if arguments.stop {
+            stop(&arguments.data_dir).await
+        } else {
+            serve(&arguments.data_dir).await
         }
     })
 }

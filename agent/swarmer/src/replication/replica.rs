@@ -351,9 +351,10 @@ impl LocalReplica {
         self.attached = Some(clock::now());
         take_down(drbd, &self.paths).await?;
         let (disk, metadata) = Image(&self.paths).open().await?;
-        match std::mem::take(&mut self.is_blank) {
-            true => Comparison(drbd).end()?,
-            false => Comparison(drbd).require()?,
+        if std::mem::take(&mut self.is_blank) {
+            Comparison(drbd).end()?
+        } else {
+            Comparison(drbd).require()?
         }
         drbd.attach(&disk, &metadata).await
     }

@@ -126,9 +126,10 @@ impl Upkeep {
         device: &Device,
     ) -> Result {
         let pair = &assignment.pair;
-        let allocated = match image.size() < pair.size {
-            true => image.grow(pair.size).await,
-            false => Ok(()),
+        let allocated = if image.size() < pair.size {
+            image.grow(pair.size).await
+        } else {
+            Ok(())
         };
         let resize = match device.connection {
             // Both new parts are zeros, so they need no resync.

@@ -127,9 +127,10 @@ pub(super) async fn wait_for_volumes(
                 None => {}
             }
         }
-        Ok(match pending.is_empty() {
-            true => Poll::Done(results),
-            false => Poll::Waiting(format!("Restoring {}", pending.join(", "))),
+        Ok(if pending.is_empty() {
+            Poll::Done(results)
+        } else {
+            Poll::Waiting(format!("Restoring {}", pending.join(", ")))
         })
     };
     let lost = |why| Failure::not(format!("lost contact with the agent: {why}"), CONTINUE);

@@ -87,11 +87,12 @@ pub(crate) async fn start(
 }
 
 pub(crate) fn check_volumes(volumes: &[VolumeResult]) -> Result<(), Failure> {
-    match volumes.iter().any(VolumeResult::has_failed) {
-        true => Err(Failure::not(
+    if volumes.iter().any(VolumeResult::has_failed) {
+        Err(Failure::not(
             "the cluster is running, but not all volumes were restored",
             "The agent repeats their restore every minute. Fix the cause, and run the same command again to see the result.",
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }

@@ -53,13 +53,10 @@ pub(crate) fn plan(download: &Download, machine: Option<&Machine>) -> Vec<String
         ),
         format!("It contains: {}.", parts.join(", ")),
     ];
-    let loss = match download.replaces_keys() {
-        true => {
-            "Everything written since then is lost. The cluster gets new keys, so all tokens, logins and issued certificates end."
-        }
-        false => {
-            "Everything written since then is lost, and tokens that were revoked since then are valid again."
-        }
+    let loss = if download.replaces_keys() {
+        "Everything written since then is lost. The cluster gets new keys, so all tokens, logins and issued certificates end."
+    } else {
+        "Everything written since then is lost, and tokens that were revoked since then are valid again."
     };
     let consequences = [
         loss.to_owned(),
@@ -71,9 +68,10 @@ pub(crate) fn plan(download: &Download, machine: Option<&Machine>) -> Vec<String
         format!("These former members are removed: {}.", members.join(", ")),
         "If any of them still runs, services run twice. If a server has survived, run `swarmer recover` there instead.".to_owned(),
     ];
-    match download.is_rehearsal() {
-        true => lines.extend(REHEARSAL.map(str::to_owned)),
-        false => lines.extend(consequences),
+    if download.is_rehearsal() {
+        lines.extend(REHEARSAL.map(str::to_owned))
+    } else {
+        lines.extend(consequences)
     }
     if let Ok((Some(zone), _)) = ZONE.read(download.state())
         && !download.is_rehearsal()
@@ -156,7 +154,11 @@ pub(crate) fn summary(installed: &Installed, volumes: &[VolumeResult]) -> Vec<St
     lines.extend(installed.warnings.iter().map(|text| warning(text)));
     if !installed.stopped.is_empty() {
         lines.push(String::new());
-        lines.push(match installed.is_rehearsal { true => "These services stay stopped. They have production's credentials, so start only those that are harmless:", false => "These services stay stopped. Provide their data, or correct their constraints, before you start or deploy them:" }.to_owned());
+        lines.push((if installed.is_rehearsal {
+"These services stay stopped. They have production's credentials, so start only those that are harmless:"
+} else {
+"These services stay stopped. Provide their data, or correct their constraints, before you start or deploy them:"
+}).to_owned());
     }
     for service in &installed.stopped {
         lines.push(format!(

@@ -113,13 +113,14 @@ pub(crate) async fn stopping(arguments: &Arguments, connect: &Connect<'_>) -> Re
     };
     let client = AgentClient::new(Target::Socket(connect.socket_of(&config)));
     let client = client.with_timeout(
-        match config
+        if config
             .data_dir
             .join(swarmer_node::public_zone::SAVED)
             .exists()
         {
-            true => STOP_TIMEOUT + WITHDRAWAL,
-            false => STOP_TIMEOUT,
+            STOP_TIMEOUT + WITHDRAWAL
+        } else {
+            STOP_TIMEOUT
         },
     );
     let request = Request::put("/v1/swarmer/engine/stopping", "");

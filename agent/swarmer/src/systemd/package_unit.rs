@@ -21,9 +21,10 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         if answer.version != env!("CARGO_PKG_VERSION") || answer.problem == NOT_RESTARTED {
             return Err(Failure::not(NOT_RESTARTED, ""));
         }
-        Ok(match answer.problem.is_empty() {
-            true => Poll::Done(()),
-            false => Poll::Waiting(answer.problem),
+        Ok(if answer.problem.is_empty() {
+            Poll::Done(())
+        } else {
+            Poll::Waiting(answer.problem)
         })
     };
     let timed_out = |why| Failure::not(why, "Run `journalctl -u swarmer` for details.");

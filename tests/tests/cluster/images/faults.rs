@@ -63,9 +63,10 @@ fn i1_no_acknowledged_image_is_lost_when_servers_lose_power() -> Result<()> {
         }
         for victim in &servers[..victims] {
             let disk = cluster.disk(victim.name());
-            let lost = match faults.chance(50) {
-                true => disk.crash(),
-                false => disk.crash_torn(&mut faults),
+            let lost = if faults.chance(50) {
+                disk.crash()
+            } else {
+                disk.crash_torn(&mut faults)
             };
             victim.start()?;
             let (name, known) = (victim.name(), images.count());
@@ -276,9 +277,10 @@ pub(crate) fn walk(folder: &std::path::Path) -> Result<Vec<std::path::PathBuf>> 
     let mut files = Vec::new();
     for entry in std::fs::read_dir(folder)? {
         let path = entry?.path();
-        match path.is_dir() {
-            true => files.extend(walk(&path)?),
-            false => files.push(path),
+        if path.is_dir() {
+            files.extend(walk(&path)?)
+        } else {
+            files.push(path)
         }
     }
     Ok(files)

@@ -98,9 +98,10 @@ impl Server {
         let socket = machine(self.node())?.path("/var/lib/swarmer/swarmer.sock");
         let mut connection = Connection::open_socket(&socket, TIMEOUT)?;
         let response = connection.call(method, path, body.as_bytes())?;
-        match response.ok().context(request.to_owned())?.body.is_empty() {
-            true => Ok(Value::Null),
-            false => response.json(),
+        if response.ok().context(request.to_owned())?.body.is_empty() {
+            Ok(Value::Null)
+        } else {
+            response.json()
         }
     }
 

@@ -187,15 +187,15 @@ impl<'c> Operator<'c> {
         let is_right = code.is_none_or(|code| (code == 0) == has_succeeded);
         ensure!(is_right, "exit code {code:?}, but {result}:\n{printed}");
         let stays = Duration::from_secs(4);
-        match has_succeeded {
+        if has_succeeded {
             // Containers of a killed engine are replaced first.
-            true => self
-                .cluster
-                .wait("it runs", 2 * TAKES, || self.runs(version, stays))?,
-            false => ensure!(
+            self.cluster
+                .wait("it runs", 2 * TAKES, || self.runs(version, stays))?
+        } else {
+            ensure!(
                 self.runs(version, stays).is_err(),
                 "it runs, but {result}:\n{printed}"
-            ),
+            )
         }
         // An engine takes its containers with it, and a migration must not run twice.
         let may_fail = victim == Victim::SwarmLeader;

@@ -45,9 +45,10 @@ impl Stack<'_> {
             &file,
             format!("services:\n{services}volumes: {{files: }}\n"),
         )?;
-        let timeout = match options.contains("--timeout") {
-            true => "",
-            false => "--timeout 2m",
+        let timeout = if options.contains("--timeout") {
+            ""
+        } else {
+            "--timeout 2m"
         };
         self.swarmer(&format!("deploy {} {options} {timeout}", file.display()))
     }

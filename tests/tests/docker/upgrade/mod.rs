@@ -153,9 +153,10 @@ impl<'c> Cloud<'c> {
     ) -> Result<Outcome> {
         self.roll(program, act, |roll, _| {
             wait::sleep("the roll goes on", time);
-            match roll.is_running() {
-                true => roll.kill(),
-                false => Ok(()),
+            if roll.is_running() {
+                roll.kill()
+            } else {
+                Ok(())
             }
         })
     }

@@ -141,9 +141,12 @@ impl StackClient {
                 Err(Failure::Refused { status: 403, .. }) => denials + 1,
                 _ => 0,
             };
-            let deploys = deploys.map_err(|failure| match denials < MOST_DENIALS {
-                true => failure,
-                false => Failure::not(no_result(failure.to_string()), continues()),
+            let deploys = deploys.map_err(|failure| {
+                if denials < MOST_DENIALS {
+                    failure
+                } else {
+                    Failure::not(no_result(failure.to_string()), continues())
+                }
             })?;
             let find = |number: u64| deploys.iter().find(|deploy| deploy.number == number);
             let chain = successors(find(number), |deploy| find(deploy.report.continued_by?));
@@ -235,9 +238,10 @@ impl StackClient {
             (Some(DeployResult::Superseded), _) => {
                 Err(self.superseded(report.reason.as_deref().unwrap_or_default()))
             }
-            (Some(DeployResult::InProgress), _) if !detach => Ok(match report.waiting.is_empty() {
-                true => writing(),
-                false => Poll::Waiting(report.waiting.join("; ")),
+            (Some(DeployResult::InProgress), _) if !detach => Ok(if report.waiting.is_empty() {
+                writing()
+            } else {
+                Poll::Waiting(report.waiting.join("; "))
             }),
             (_, "wanted") if report.waiting.is_empty() => Ok(writing()),
             (_, "wanted") => Ok(Poll::Done(Reached::Started)),
@@ -272,9 +276,10 @@ impl StackClient {
         if let Some(rollback) = &report.rollback {
             found = format!("{found}\n{}", clean(rollback));
         }
-        match report.timed_out {
-            true => Failure::TimedOut { found, next },
-            false => Failure::Not { found, next },
+        if report.timed_out {
+            Failure::TimedOut { found, next }
+        } else {
+            Failure::Not { found, next }
         }
     }
 
@@ -302,9 +307,10 @@ pub(crate) fn backup_advice(stack: &str, deploy: &DeploySummary) -> Option<Strin
     let backup = deploy.report.backup.as_ref()?;
     let time = clock::utc(backup.time.filter(|_| !backup.ids.is_empty())?);
     let command = |id| format!("`swarmer volume restore --stack {stack} --backup {id}`");
-    let caveat = match backup.is_retry || deploy.back_to.is_some() {
-        true => ", and may already have had the changes of the deploy before it",
-        false => "",
+    let caveat = if backup.is_retry || deploy.back_to.is_some() {
+        ", and may already have had the changes of the deploy before it"
+    } else {
+        ""
     };
     Some(clean(&format!(
         "Before deploy {}, the data of {} was backed up at {time} UTC{caveat}. To return to it, roll back, and then run {}.",

@@ -139,9 +139,10 @@ async fn wait(
             return Ok(Poll::Waiting(waiting.join("; ")));
         }
         Ok(
-            match now - *all_run_since.insert(stable_since.unwrap_or(now)) >= STABLE {
-                true => Poll::Done(()),
-                false => Poll::Waiting("checking that all replicas keep running".into()),
+            if now - *all_run_since.insert(stable_since.unwrap_or(now)) >= STABLE {
+                Poll::Done(())
+            } else {
+                Poll::Waiting("checking that all replicas keep running".into())
             },
         )
     };

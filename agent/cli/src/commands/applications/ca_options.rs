@@ -70,8 +70,9 @@ pub(super) fn describe(options: &Value) -> String {
         (options["HasRoot"] == true).then(|| "a private root certificate".to_owned()),
     ];
     let parts: Vec<String> = parts.into_iter().flatten().collect();
-    match parts.is_empty() {
-        true => String::new(),
-        false => format!("Options for this CA: {}.\n", parts.join(", ")),
+    if parts.is_empty() {
+        String::new()
+    } else {
+        format!("Options for this CA: {}.\n", parts.join(", "))
     }
 }

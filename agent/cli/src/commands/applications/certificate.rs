@@ -59,9 +59,10 @@ pub(crate) async fn run(
             if connect.json() {
                 return output::json(&all);
             }
-            let list = match all.is_empty() {
-                true => "there are no certificates yet\n".to_owned(),
-                false => table("NAME", &all),
+            let list = if all.is_empty() {
+                "there are no certificates yet\n".to_owned()
+            } else {
+                table("NAME", &all)
             };
             let retained = retained(&connect::read(&operator, PROXY).await?);
             output::raw(format!("{list}{retained}").as_bytes())
@@ -76,9 +77,10 @@ pub(crate) async fn run(
                 }
                 _ => Vec::new(),
             };
-            match connect.json() {
-                true => output::json(&names),
-                false => output::line(&format!("Stored the certificate for {}", names.join(", "))),
+            if connect.json() {
+                output::json(&names)
+            } else {
+                output::line(&format!("Stored the certificate for {}", names.join(", ")))
             }
         }
         CertificateCommand::Renew(arguments) => {
@@ -216,12 +218,13 @@ fn of_traefik(text: &str) -> Result<Vec<Certificate>, Failure> {
         })
     });
     let found: Vec<Certificate> = found.collect();
-    match found.is_empty() {
-        true => Err(Failure::not(
+    if found.is_empty() {
+        Err(Failure::not(
             "this file contains no Traefik certificates".to_owned(),
             "Use the file that Traefik's `certificatesresolvers.NAME.acme.storage` setting names.",
-        )),
-        false => Ok(found),
+        ))
+    } else {
+        Ok(found)
     }
 }
 
@@ -230,9 +233,10 @@ pub(crate) fn table(first: &str, all: &[Value]) -> String {
     let mut table = Table::new(&[first, "ISSUER", "EXPIRES", "PROBLEM"]);
     for one in all {
         let cell = |key: &str| one[key].as_str().unwrap_or_default().to_owned();
-        let problem = match one["Next"].is_u64() {
-            true => format!("{} (next attempt: {})", cell("Error"), time(&one["Next"])),
-            false => cell("Error"),
+        let problem = if one["Next"].is_u64() {
+            format!("{} (next attempt: {})", cell("Error"), time(&one["Next"]))
+        } else {
+            cell("Error")
         };
         table.row([cell("Name"), cell("By"), time(&one["Ends"]), problem]);
     }

@@ -67,12 +67,13 @@ pub(super) async fn run(
             text("Error")
         )
     });
-    match failed.is_empty() {
-        true => Ok(()),
-        false => Err(Failure::not(
+    if failed.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::not(
             reasons.collect::<Vec<_>>().join("\n"),
             "Fix the cause before you retry, because CAs limit failed attempts. `swarmer certificate ls` shows the next automatic attempt.",
-        )),
+        ))
     }
 }
 

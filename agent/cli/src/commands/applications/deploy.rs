@@ -166,12 +166,13 @@ fn valid(name: &str, file: &Path) -> Result<String, Failure> {
     let lower = name.to_lowercase();
     let made: String = lower.chars().filter(fits).collect();
     let made = made.trim_start_matches(['-', '_']);
-    match made.is_empty() {
-        false => Ok(made.to_owned()),
-        true => Err(Failure::not(
+    if made.is_empty() {
+        Err(Failure::not(
             format!("cannot derive a stack name from {}", file.display()),
             "Name the stack with --name.",
-        )),
+        ))
+    } else {
+        Ok(made.to_owned())
     }
 }
 

@@ -114,10 +114,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     connect.require_operator("the Docker API")?;
     let cluster = connect.required_cluster()?;
     let files = OperatorFiles::find(cluster)?;
-    let program = match prints {
-        true => None,
-        false => Some(program()?),
-    };
+    let program = if prints { None } else { Some(program()?) };
     if !prints && !is_read_only(&words) {
         connect.announce_default()?;
     }

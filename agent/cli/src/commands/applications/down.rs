@@ -74,14 +74,15 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
 
         volumes = connect::parse(&connect::ask(&client, Request::delete(&path)).await?)?;
     }
-    match connect.json() {
-        true => output::json(&json!({ "removed": removed, "volumes": volumes }))?,
-        false => output::line(&describe(
+    if connect.json() {
+        output::json(&json!({ "removed": removed, "volumes": volumes }))?
+    } else {
+        output::line(&describe(
             &name,
             !removed.is_empty(),
             arguments.volumes,
             &volumes,
-        ))?,
+        ))?
     }
     let failed = volumes.iter().filter_map(|volume| {
         Some(format!(

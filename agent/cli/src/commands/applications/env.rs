@@ -99,9 +99,10 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         }
         EnvCommand::Export => {
             let values = projects::variables(&client, stack).await?.values;
-            return match connect.json() {
-                true => output::json(&values),
-                false => output::raw(swarmer_compose::write_env_file(&values).as_bytes()),
+            return if connect.json() {
+                output::json(&values)
+            } else {
+                output::raw(swarmer_compose::write_env_file(&values).as_bytes())
             };
         }
         EnvCommand::Import { file, yes } => return import::run(connect, stack, file, *yes).await,
@@ -204,11 +205,12 @@ fn assignments(words: &[String]) -> Result<Variables, Failure> {
 
 /// A single line loses its line break. Several lines, such as a key in PEM format, stay as they are.
 fn read_value(name: &str) -> Result<String, Failure> {
-    let text = match consent::has_terminal() {
-        true => consent::secret(&format!("Value of {name}: "))?
+    let text = if consent::has_terminal() {
+        consent::secret(&format!("Value of {name}: "))?
             .expose()
-            .to_owned(),
-        false => text_file::input("-")?,
+            .to_owned()
+    } else {
+        text_file::input("-")?
     };
     match text.trim_end_matches(['\r', '\n']) {
         "" => Err(Failure::not(

@@ -82,16 +82,15 @@ pub(crate) async fn run(command: &JobCommand, connect: &Connect<'_>) -> Result<(
             Box::pin(run_now(&client, &name, *detach, as_json)).await
         }
         JobCommand::Stop(job) => {
-            match Box::pin(abort_job(&job.project, &job.job, connect)).await? {
-                true => Ok(()),
-                false => {
-                    Box::pin(control::stop(
-                        &client,
-                        &find(&client, job).await?.name,
-                        as_json,
-                    ))
-                    .await
-                }
+            if Box::pin(abort_job(&job.project, &job.job, connect)).await? {
+                Ok(())
+            } else {
+                Box::pin(control::stop(
+                    &client,
+                    &find(&client, job).await?.name,
+                    as_json,
+                ))
+                .await
             }
         }
         JobCommand::Pause(job) | JobCommand::Resume(job) => {
@@ -103,9 +102,10 @@ pub(crate) async fn run(command: &JobCommand, connect: &Connect<'_>) -> Result<(
         }
         JobCommand::History(job) => {
             let job = find(&client, job).await?;
-            match as_json {
-                true => output::json(&job.runs),
-                false => output::raw(text::history(&job, clock::unix_millis()).as_bytes()),
+            if as_json {
+                output::json(&job.runs)
+            } else {
+                output::raw(text::history(&job, clock::unix_millis()).as_bytes())
             }
         }
         JobCommand::Logs { job, run } => {
@@ -149,9 +149,12 @@ async fn list(client: &AgentClient, stack: Option<&str>, as_json: bool) -> Resul
 async fn find(client: &AgentClient, wanted: &JobName) -> Result<JobOverview, Failure> {
     let (project, given) = (wanted.project.stack_name(), wanted.job.as_str());
     let in_project = project.as_ref().map(|stack| format!("{stack}_{given}"));
-    let is_meant = |name: &str, stack: Option<&String>| match stack == project.as_ref() {
-        true => name == given || Some(name) == in_project.as_deref(),
-        false => name == given && wanted.project.name.is_none(),
+    let is_meant = |name: &str, stack: Option<&String>| {
+        if stack == project.as_ref() {
+            name == given || Some(name) == in_project.as_deref()
+        } else {
+            name == given && wanted.project.name.is_none()
+        }
     };
     let look = async || {
         let jobs = read_all(client).await.map_err(without_retry)?;

@@ -110,9 +110,10 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     }
     let answer = connect::ask(&operator, Request::get(PROXY)).await?;
     let found: Value = connect::parse(&answer)?;
-    match connect.json() {
-        true => output::json(&found),
-        false => output::raw(text(&found).as_bytes()),
+    if connect.json() {
+        output::json(&found)
+    } else {
+        output::raw(text(&found).as_bytes())
     }
 }
 
@@ -149,16 +150,16 @@ async fn confirm_ca(
     if !is_public(ca) {
         costs.push(format!("Browsers do not trust certificates from {ca}."));
     }
-    costs.push(match proxy["Retained"].is_array() {
-        true => "The current certificates are retained until they expire, and are served again if you switch back.",
-        false => "This server has version 0.2.0 and may delete the current certificates, so switching back needs new orders.",
-    }.to_owned());
-    match yes.is_needed() {
-        true => yes.to(&format!("Switch to {ca}"), &costs),
-        false => {
-            output::note(&costs.join("\n"));
-            Ok(())
-        }
+    costs.push((if proxy["Retained"].is_array() {
+"The current certificates are retained until they expire, and are served again if you switch back."
+} else {
+"This server has version 0.2.0 and may delete the current certificates, so switching back needs new orders."
+}).to_owned());
+    if yes.is_needed() {
+        yes.to(&format!("Switch to {ca}"), &costs)
+    } else {
+        output::note(&costs.join("\n"));
+        Ok(())
     }
 }
 
@@ -176,11 +177,12 @@ fn text(found: &Value) -> String {
     let list = |key: &str| found[key].as_array().cloned().unwrap_or_default();
     let (sites, problems) = (list("Sites"), list("Problems"));
     let only = found["Setting"]["certificates_only"] == true;
-    let mut text = match only {
-        true => format!(
+    let mut text = if only {
+        format!(
             "Certificates from {ca} are written for Traefik to /run/swarmer/traefik/swarmer.yml on each proxy node.\n"
-        ),
-        false => format!("The proxy is enabled, with certificates from {ca}.\n"),
+        )
+    } else {
+        format!("The proxy is enabled, with certificates from {ca}.\n")
     };
     text += &ca_options::describe(&found["CaOptions"]);
     for name in list("Gone").iter().filter_map(Value::as_str) {
@@ -189,11 +191,10 @@ fn text(found: &Value) -> String {
         );
     }
     if sites.is_empty() && problems.is_empty() {
-        text += match only {
-            true => {
-                "No service has a host name yet, in the label swarmer.host or in Traefik's labels.\n"
-            }
-            false => "No service has the label swarmer.host yet.\n",
+        text += if only {
+            "No service has a host name yet, in the label swarmer.host or in Traefik's labels.\n"
+        } else {
+            "No service has the label swarmer.host yet.\n"
         };
         return text;
     }
@@ -208,9 +209,10 @@ fn text(found: &Value) -> String {
         let service = site["Service"].as_str().unwrap_or_default().to_owned();
         let settings = site["Settings"].as_array().into_iter().flatten();
         let settings: Vec<&str> = settings.filter_map(Value::as_str).collect();
-        let settings = match settings.is_empty() || only {
-            true => "-".to_owned(),
-            false => settings.join(", "),
+        let settings = if settings.is_empty() || only {
+            "-".to_owned()
+        } else {
+            settings.join(", ")
         };
         table.row([service, words(&site["Places"]), state.to_owned(), settings]);
     }

@@ -306,9 +306,10 @@ async fn roll_back(rollback: &Rollback, connect: &Connect<'_>) -> Result<(), Fai
     let plan = stack.plan(&query, &mut body).await?;
     stack.show(&plan, None)?;
     if rollback.dry_run {
-        return match connect.json() {
-            true => output::json(&plan),
-            false => Ok(()),
+        return if connect.json() {
+            output::json(&plan)
+        } else {
+            Ok(())
         };
     }
     consent::confirm("Roll back", &[], rollback.yes, connect.json())?;
@@ -334,8 +335,9 @@ async fn remove(name: &str, yes: bool, connect: &Connect<'_>) -> Result<(), Fail
     let path = format!("/v1/swarmer/stacks/{}", escape_path(name));
     let answer = connect::ask(&connect.operator()?, Request::delete(&path)).await?;
     let removed: Vec<String> = connect::parse(&answer)?;
-    match connect.json() {
-        true => output::json(&removed),
-        false => output::line(&format!("Removed the stack {name}: {}", removed.join(", "))),
+    if connect.json() {
+        output::json(&removed)
+    } else {
+        output::line(&format!("Removed the stack {name}: {}", removed.join(", ")))
     }
 }

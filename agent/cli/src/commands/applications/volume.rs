@@ -203,9 +203,10 @@ async fn carry_out(
         VolumeCommand::Key { volume } => {
             let found: Value =
                 connect::parse(&connect::ask_anyway(&client, &path("-key", volume)).await?)?;
-            return match json {
-                true => output::json(&found),
-                false => output::line(found["key"].as_str().unwrap_or_default()),
+            return if json {
+                output::json(&found)
+            } else {
+                output::line(found["key"].as_str().unwrap_or_default())
             };
         }
         VolumeCommand::Accept { node, yes } => return accept::run(&client, node, *yes, json).await,
@@ -248,14 +249,15 @@ async fn carry_out(
     connect::ask(&client, Request::put(&path, body)).await?;
     let done = wait_for_job(&client, volume, kind).await?;
     report(command, &done, json)?;
-    match json {
-        true => Ok(()),
+    if json {
+        Ok(())
+    } else {
         // The operation has succeeded, even if the list cannot be read now.
-        false => report_group(
+        report_group(
             command,
             &done,
             &companions(&client, volume).await.unwrap_or_default(),
-        ),
+        )
     }
 }
 
@@ -371,9 +373,10 @@ async fn forget(client: &AgentClient, volume: &str, yes: bool, json: bool) -> Re
     costs.extend(waiting.map(|service| format!("{service} will start with an empty volume.")));
     consent::confirm(&format!("Forget {volume}"), &costs, yes, json)?;
     connect::ask(client, Request::delete(&path("", volume))).await?;
-    match json {
-        true => output::json(&json!({ "forgotten": volume })),
-        false => output::line(&format!("The cluster no longer manages {volume}.")),
+    if json {
+        output::json(&json!({ "forgotten": volume }))
+    } else {
+        output::line(&format!("The cluster no longer manages {volume}."))
     }
 }
 

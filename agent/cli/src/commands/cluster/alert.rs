@@ -185,9 +185,10 @@ async fn change(client: &AgentClient, request: Request<'_>) -> Result<AlertSetti
 }
 
 fn report(settings: &AlertSettings, result: &str, json: bool) -> Result<(), Failure> {
-    match json {
-        true => output::json(settings),
-        false => output::line(result),
+    if json {
+        output::json(settings)
+    } else {
+        output::line(result)
     }
 }
 

@@ -50,9 +50,10 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     if connect.json() {
         return output::json(&entries);
     }
-    match entries.is_empty() {
-        true => output::line("no matching entries are in the audit log")?,
-        false => output::raw(render(&entries).as_bytes())?,
+    if entries.is_empty() {
+        output::line("no matching entries are in the audit log")?
+    } else {
+        output::raw(render(&entries).as_bytes())?
     }
     if entries.len() as u64 == u64::from(*limit) {
         output::note(&format!(

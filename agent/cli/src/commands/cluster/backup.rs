@@ -171,14 +171,15 @@ async fn configure(client: &AgentClient, body: &Value, json: bool) -> Result<(),
     let (doing, failed) = ("Opening the repository", "the setting was not saved");
     let (details, _) = request(client, "", body.to_string(), doing, failed).await?;
     let (summary, key) = (&details.summary, key(client).await?);
-    match json {
-        true => output::json(&json!({ "to": summary.to, "every": summary.every, "key": key }))?,
-        false => output::line(&format!(
+    if json {
+        output::json(&json!({ "to": summary.to, "every": summary.every, "key": key }))?
+    } else {
+        output::line(&format!(
             "The cluster is backed up to {} every {}.\n\nRecovery key: {key}\n\n\
              Store the URL, its credentials and this key outside the cluster. Nobody can restore without them.\n",
             summary.to,
             interval_text(summary.every)
-        ))?,
+        ))?
     }
     let (details, lines) = back_up(client).await?;
     if !json {
@@ -188,9 +189,10 @@ async fn configure(client: &AgentClient, body: &Value, json: bool) -> Result<(),
 }
 
 fn report(details: &Details, lines: &[String], json: bool) -> Result<(), Failure> {
-    match json {
-        true => output::json(&json!({ "backup": details.backups.last(), "report": lines })),
-        false => output::line(&lines.join("\n")),
+    if json {
+        output::json(&json!({ "backup": details.backups.last(), "report": lines }))
+    } else {
+        output::line(&lines.join("\n"))
     }
 }
 
@@ -263,8 +265,9 @@ async fn turn_off(client: &AgentClient, yes: bool, json: bool) -> Result<(), Fai
         consent::confirm("Turn off the off-site backup", &effects, yes, json)?;
     }
     connect::ask(client, Request::delete(BACKUP)).await?;
-    match json {
-        true => output::json(&json!({ "to": "" })),
-        false => output::line("The off-site backup is off."),
+    if json {
+        output::json(&json!({ "to": "" }))
+    } else {
+        output::line("The off-site backup is off.")
     }
 }

@@ -55,10 +55,11 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let act = format!("Make {name} leave the cluster permanently");
     let accepted = arguments.consent.to(&act, &impact, connect.json())?;
     connect::ask(&client, Request::put(&format!("{PATH}{accepted}"), "")).await?;
-    match connect.json() {
-        true => output::json(&json!({"leaving": name})),
-        false => output::line(&format!(
+    if connect.json() {
+        output::json(&json!({"leaving": name}))
+    } else {
+        output::line(&format!(
             "{name} is leaving: its services are removed first, then it gives up its Raft vote if it has one, and then it is removed from the cluster. Run `swarmer members` on another machine to follow the progress"
-        )),
+        ))
     }
 }

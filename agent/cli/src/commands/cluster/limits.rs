@@ -88,10 +88,11 @@ async fn set(
     let query = query.collect::<Vec<_>>().join("&");
     let path = format!("/v1/swarmer/limits/{resource}?{query}");
     connect::ask(&connect.operator()?, Request::put(&path, "")).await?;
-    match connect.json() {
-        true => output::json(&json!({"set": resource})),
-        false => output::line(&format!(
+    if connect.json() {
+        output::json(&json!({"set": resource}))
+    } else {
+        output::line(&format!(
             "changed the limit for {resource}; `swarmer limits` shows all limits"
-        )),
+        ))
     }
 }

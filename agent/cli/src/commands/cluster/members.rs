@@ -94,9 +94,10 @@ async fn remove(name: &str, consent: &Consent, connect: &Connect<'_>) -> Result<
     let act = format!("Remove {name} from the cluster");
     let accepted = consent.to(&act, &impact, connect.json())?;
     connect::ask(&client, Request::put(&format!("{path}{accepted}"), "")).await?;
-    match connect.json() {
-        true => output::json(&json!({"removed": name})),
-        false => output::line(&format!("{name} is no longer a member")),
+    if connect.json() {
+        output::json(&json!({"removed": name}))
+    } else {
+        output::line(&format!("{name} is no longer a member"))
     }
 }
 
@@ -109,10 +110,11 @@ async fn expect(voters: u32, yes: bool, connect: &Connect<'_>) -> Result<(), Fai
         confirm(&act, &impact.costs, yes, connect.json())?;
     }
     connect::ask(&client, Request::put(&path, "")).await?;
-    match connect.json() {
-        true => output::json(&json!({"expect": voters})),
-        false => output::line(&format!(
+    if connect.json() {
+        output::json(&json!({"expect": voters}))
+    } else {
+        output::line(&format!(
             "the number of voting servers is set to {voters}; `swarmer status` shows the servers"
-        )),
+        ))
     }
 }

@@ -46,9 +46,10 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         },
     };
     if arguments.dry_run {
-        return match json {
-            true => output::json(&plan),
-            false => output::line(&describe(&plan).join("\n")),
+        return if json {
+            output::json(&plan)
+        } else {
+            output::line(&describe(&plan).join("\n"))
         };
     }
     let names: Vec<&str> = plan
@@ -183,8 +184,9 @@ async fn finish(
         )?;
     }
     let losses = recovery_losses::print(client, json).await?;
-    match json {
-        true => output::json(&json!({ "recovery": recovered, "plan": plan, "losses": losses })),
-        false => Ok(()),
+    if json {
+        output::json(&json!({ "recovery": recovered, "plan": plan, "losses": losses }))
+    } else {
+        Ok(())
     }
 }

@@ -22,11 +22,10 @@ pub(crate) async fn print(client: &AgentClient, json: bool) -> Result<Losses, Fa
     let poll = async || {
         let found: Losses = connect::read(client, PATH).await?;
         Ok(
-            match found.is_final || clock::now() - begun >= CHECKED_WITHIN {
-                true => Poll::Done(found),
-                false => {
-                    Poll::Waiting("checking which images and backups the servers have".to_owned())
-                }
+            if found.is_final || clock::now() - begun >= CHECKED_WITHIN {
+                Poll::Done(found)
+            } else {
+                Poll::Waiting("checking which images and backups the servers have".to_owned())
             },
         )
     };
@@ -102,9 +101,10 @@ fn text(losses: &Losses, now: u64) -> String {
     if !losses.is_final {
         items.push("This list may be incomplete. `swarmer status` names lost images when all servers answer.".to_owned());
     }
-    match items.is_empty() {
-        true => "No volume, image or deploy was lost.".to_owned(),
-        false => format!("\nThese need your decision:\n{}", items.join("\n")),
+    if items.is_empty() {
+        "No volume, image or deploy was lost.".to_owned()
+    } else {
+        format!("\nThese need your decision:\n{}", items.join("\n"))
     }
 }
 

@@ -77,13 +77,14 @@ async fn save_swarm(file: &Path, connect: &Connect<'_>) -> Result<(), Failure> {
     let client = progress::transfer("Downloading the snapshot", None, client);
     let answer = connect::ask(&client, Request::get("/v1/swarmer/swarm-copy")).await?;
     write(file, &answer.body)?;
-    match connect.json() {
-        true => output::json(&json!({"saved": file, "bytes": answer.body.len()})),
-        false => output::line(&format!(
+    if connect.json() {
+        output::json(&json!({"saved": file, "bytes": answer.body.len()}))
+    } else {
+        output::line(&format!(
             "saved the Swarm's state, {} bytes, to {}; keep the file private, because it contains the Swarm's CA and secrets",
             answer.body.len(),
             file.display()
-        )),
+        ))
     }
 }
 

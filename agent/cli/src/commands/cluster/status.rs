@@ -44,14 +44,16 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     if arguments.watch {
         return watch(arguments, &connect).await;
     }
-    let status = match arguments.wait_healthy {
-        true => wait(arguments, &connect).await?,
-        false => fetch(arguments, &connect).await?,
+    let status = if arguments.wait_healthy {
+        wait(arguments, &connect).await?
+    } else {
+        fetch(arguments, &connect).await?
     };
     output::raw(render(&status, &connect).await?.as_bytes())?;
-    match arguments.check {
-        true => check(status),
-        false => Ok(()),
+    if arguments.check {
+        check(status)
+    } else {
+        Ok(())
     }
 }
 
@@ -90,9 +92,10 @@ async fn render(status: &ClusterStatus, connect: &Connect<'_>) -> Result<String,
         return output::pretty(status);
     }
     // Without a leader, the members are probed from here.
-    let answering = match has_leader(status) {
-        true => None,
-        false => Some(reach::answering(status).await),
+    let answering = if has_leader(status) {
+        None
+    } else {
+        Some(reach::answering(status).await)
     };
     Ok(status_text::render(status, answering.as_deref()))
 }

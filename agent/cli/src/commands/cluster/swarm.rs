@@ -61,9 +61,10 @@ async fn encryption(setting: Option<&str>, connect: &Connect<'_>) -> Result<(), 
     if connect.json() {
         return output::json(&json!({ "encryption": enabled }));
     }
-    output::line(match enabled {
-        true => "New overlay networks are encrypted.",
-        false => "New overlay networks are not encrypted.",
+    output::line(if enabled {
+        "New overlay networks are encrypted."
+    } else {
+        "New overlay networks are not encrypted."
     })?;
     if setting.is_some() {
         output::note(
@@ -92,11 +93,12 @@ async fn adopt(node: &str, yes: bool, connect: &Connect<'_>) -> Result<(), Failu
     let path = format!("/v1/swarmer/swarm/adopt/{}", escape_path(node));
     connect::ask(&connect.operator()?, Request::put(&path, "")).await?;
     wait(node, connect).await?;
-    match connect.json() {
-        true => output::json(&json!({"adopted": true, "node": node})),
-        false => output::line(&format!(
+    if connect.json() {
+        output::json(&json!({"adopted": true, "node": node}))
+    } else {
+        output::line(&format!(
             "adopted the Swarm on {node}; `swarmer status --wait-healthy` waits for the other nodes to join it"
-        )),
+        ))
     }
 }
 

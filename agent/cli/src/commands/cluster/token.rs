@@ -142,11 +142,12 @@ async fn revoke(id: &str, yes: &Yes, connect: &Connect<'_>) -> Result<(), Failur
     }
     revocation.end_login(connect).await?;
     let answer = revocation::revoke(id, connect).await?;
-    match connect.json() {
-        true => output::json(&answer)?,
-        false => output::line(&format!(
+    if connect.json() {
+        output::json(&answer)?
+    } else {
+        output::line(&format!(
             "{id} is revoked: the cluster no longer accepts it"
-        ))?,
+        ))?
     }
     revocation.report_remaining();
     Ok(())
@@ -190,8 +191,8 @@ async fn list(connect: &Connect<'_>) -> Result<(), Failure> {
     let has_restricted = rows
         .iter()
         .any(|row| matches!(row.role, TokenRole::Restricted(_)));
-    let mut table = match has_restricted {
-        true => Table::new(&[
+    let mut table = if has_restricted {
+        Table::new(&[
             "ID",
             "ROLE",
             "STATE",
@@ -199,8 +200,9 @@ async fn list(connect: &Connect<'_>) -> Result<(), Failure> {
             "EXPIRES (UTC)",
             "DESCRIPTION",
             "CREATED (UTC)",
-        ]),
-        false => Table::new(&["ID", "ROLE", "STATE", "DESCRIPTION", "CREATED (UTC)"]),
+        ])
+    } else {
+        Table::new(&["ID", "ROLE", "STATE", "DESCRIPTION", "CREATED (UTC)"])
     };
     for row in rows {
         let state = match row.expires {
@@ -239,11 +241,12 @@ fn revoked(role: TokenRole, which: &str) -> String {
 }
 
 fn show(token: &Token, connect: &Connect<'_>) -> Result<(), Failure> {
-    match connect.json() {
-        true => output::json(&json!({
+    if connect.json() {
+        output::json(&json!({
             "token": token.expose(), "role": token.role(), "id": token.id().to_string(),
-        })),
-        false => output::line(&token.expose()),
+        }))
+    } else {
+        output::line(&token.expose())
     }
 }
 

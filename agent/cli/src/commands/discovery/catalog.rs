@@ -103,9 +103,12 @@ fn by_name(services: Vec<NodeService>) -> BTreeMap<String, Vec<String>> {
 }
 
 fn services(services: &BTreeMap<String, Vec<String>>, tags: bool) -> String {
-    let names = services.iter().map(|(name, all)| match tags {
-        true => format!("{name}    {}", all.join(",")).trim_end().to_owned(),
-        false => name.clone(),
+    let names = services.iter().map(|(name, all)| {
+        if tags {
+            format!("{name}    {}", all.join(",")).trim_end().to_owned()
+        } else {
+            name.clone()
+        }
     });
     lines(&names.collect::<Vec<_>>())
 }

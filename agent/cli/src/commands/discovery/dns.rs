@@ -125,9 +125,10 @@ fn announce(
     }
     let list = |all: &[SocketAddr]| {
         let all: Vec<String> = all.iter().map(ToString::to_string).collect();
-        match all.is_empty() {
-            true => "none".to_owned(),
-            false => all.join(", "),
+        if all.is_empty() {
+            "none".to_owned()
+        } else {
+            all.join(", ")
         }
     };
     let (resolver, others) = match Os::CURRENT {

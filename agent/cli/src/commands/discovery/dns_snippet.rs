@@ -51,9 +51,10 @@ pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fa
     let connect = &connect.to(arguments.of.as_ref());
     let cluster = OperatorFiles::find(connect.required_cluster()?)?.cluster()?;
     let (stack, dc) = names(&cluster)?;
-    let servers = match arguments.direct {
-        true => cluster.dns(),
-        false => vec![arguments.listen],
+    let servers = if arguments.direct {
+        cluster.dns()
+    } else {
+        vec![arguments.listen]
     };
     let snippet = snippet(arguments.resolver, &stack, &dc, &servers);
     if connect.json() {

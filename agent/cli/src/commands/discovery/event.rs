@@ -31,12 +31,13 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let path = path(arguments);
     let answer = connect::ask(&connect.client()?, Request::put(&path, payload)).await?;
     let event: Value = connect::parse(&answer)?;
-    match connect.json() {
-        true => output::json(&event),
-        false => output::line(&format!(
+    if connect.json() {
+        output::json(&event)
+    } else {
+        output::line(&format!(
             "Event ID: {}",
             event["ID"].as_str().unwrap_or("-")
-        )),
+        ))
     }
 }
 

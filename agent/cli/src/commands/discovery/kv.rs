@@ -180,9 +180,10 @@ impl Put {
             body = STANDARD.decode(body.trim_ascii()).map_err(wrong)?;
         }
         put(client, &self.key, body, self.cas, self.flags).await?;
-        match self.as_consul && !json {
-            true => output::line(&format!("Success! Data written to: {}", self.key)),
-            false => done("wrote", &self.key, json),
+        if self.as_consul && !json {
+            output::line(&format!("Success! Data written to: {}", self.key))
+        } else {
+            done("wrote", &self.key, json)
         }
     }
 }
@@ -203,9 +204,10 @@ impl Delete {
         } else {
             "key"
         };
-        match self.as_consul && !json {
-            true => output::line(&format!("Success! Deleted {what}: {key}")),
-            false => done("deleted", &key, json),
+        if self.as_consul && !json {
+            output::line(&format!("Success! Deleted {what}: {key}"))
+        } else {
+            done("deleted", &key, json)
         }
     }
 }
@@ -255,9 +257,10 @@ async fn list(
     let path = format!("{}?keys{}", path(prefix), cut.unwrap_or_default());
     let answer = found(client, &path, prefix).await?;
     let keys: Vec<String> = connect::parse(&answer)?;
-    match json {
-        true => output::json(&keys),
-        false => output::raw(lines(&keys).as_bytes()),
+    if json {
+        output::json(&keys)
+    } else {
+        output::raw(lines(&keys).as_bytes())
     }
 }
 
@@ -299,9 +302,10 @@ async fn confirm_all(client: &AgentClient, yes: bool, json: bool) -> Result<(), 
 }
 
 fn done(what: &str, key: &str, json: bool) -> Result<(), Failure> {
-    match json {
-        true => output::json(&json!({what: key})),
-        false => output::line(&format!("{what} {key}")),
+    if json {
+        output::json(&json!({what: key}))
+    } else {
+        output::line(&format!("{what} {key}"))
     }
 }
 

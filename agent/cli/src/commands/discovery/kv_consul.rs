@@ -31,9 +31,10 @@ impl Shown {
     }
 
     fn entry(self, entry: &KeyValue, recurse: bool) -> Vec<u8> {
-        let value = match self.base64 {
-            true => STANDARD.encode(entry.bytes()).into_bytes(),
-            false => entry.bytes(),
+        let value = if self.base64 {
+            STANDARD.encode(entry.bytes()).into_bytes()
+        } else {
+            entry.bytes()
         };
         let mut text = String::new();
         if self.detailed {

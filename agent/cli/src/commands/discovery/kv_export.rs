@@ -61,9 +61,10 @@ pub(crate) async fn import(
     (json, as_consul): (bool, bool),
 ) -> Result<(), Failure> {
     // Consul's prefix is a folder.
-    let prefix = match as_consul && !prefix.is_empty() {
-        true => format!("{}/", prefix.trim_end_matches('/')),
-        false => prefix.to_owned(),
+    let prefix = if as_consul && !prefix.is_empty() {
+        format!("{}/", prefix.trim_end_matches('/'))
+    } else {
+        prefix.to_owned()
     };
     // Everything is parsed before anything is written.
     let entries = parse(text)?;

@@ -56,9 +56,10 @@ pub(crate) async fn run(command: &ServicesCommand, connect: &Connect<'_>) -> Res
             "deregistered"
         }
     };
-    match connect.json() {
-        true => output::json(&json!({act: done})),
-        false => output::line(&format!("{act} {}", done.join(", "))),
+    if connect.json() {
+        output::json(&json!({act: done}))
+    } else {
+        output::line(&format!("{act} {}", done.join(", ")))
     }
 }
 

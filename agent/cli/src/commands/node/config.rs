@@ -41,9 +41,10 @@ pub(crate) fn run(command: &ConfigCommand, connect: &Connect<'_>) -> Result<(), 
         ConfigCommand::Check { file, servers } => {
             let default = if *servers { SERVERS } else { CONFIG };
             let file = file.as_deref().unwrap_or(Path::new(default));
-            match servers {
-                true => check_servers(file, connect),
-                false => check(file, connect),
+            if *servers {
+                check_servers(file, connect)
+            } else {
+                check(file, connect)
             }
         }
     }
@@ -59,27 +60,29 @@ fn check(file: &Path, connect: &Connect<'_>) -> Result<(), Failure> {
     if let Some(note) = config.swarm_networks() {
         eprintln!("swarmer: {note}");
     }
-    match connect.json() {
-        true => output::json(&json!({"file": path, "warnings": config.warnings().len()})),
-        false => output::line(&format!(
+    if connect.json() {
+        output::json(&json!({"file": path, "warnings": config.warnings().len()}))
+    } else {
+        output::line(&format!(
             "{path} is valid: it configures a {} of {}:{}",
             config.role, config.stack, config.dc
-        )),
+        ))
     }
 }
 
 fn check_servers(file: &Path, connect: &Connect<'_>) -> Result<(), Failure> {
     let servers = cloud_init::read(file)?;
-    match connect.json() {
-        true => output::json(&as_json(&servers)),
-        false => output::line(&format!(
+    if connect.json() {
+        output::json(&as_json(&servers))
+    } else {
+        output::line(&format!(
             "{} is valid: it describes the cluster {}:{} (servers: {}, workers: {})",
             file.display(),
             servers.stack,
             servers.dc,
             servers.voters().count(),
             servers.servers.len() - servers.voters().count(),
-        )),
+        ))
     }
 }
 

@@ -56,12 +56,13 @@ impl Plan {
 pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
     let problem = "`swarmer trust --registry` changes only Linux, but this machine runs macOS";
     let advice = "Docker Desktop reads the output of `swarmer ca show` from ~/.docker/certs.d/REGISTRY:PORT/ca.crt when it starts. `swarmer status` names the registry.";
-    check_system(Os::CURRENT, &arguments.root, arguments.undo).map_err(
-        |failure| match arguments.registry {
-            true => Failure::not(problem, advice),
-            false => failure,
-        },
-    )?;
+    check_system(Os::CURRENT, &arguments.root, arguments.undo).map_err(|failure| {
+        if arguments.registry {
+            Failure::not(problem, advice)
+        } else {
+            failure
+        }
+    })?;
     let connect = &connect.to(arguments.of.as_ref());
     let of = connect.required_cluster()?;
     let files = OperatorFiles::find(of)?;
@@ -72,9 +73,10 @@ pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fa
     let plan = make(arguments, &cluster.stack, &cluster.dc, &ca)?;
     let summary = summary(arguments, of, &plan);
     if arguments.dry_run || plan.is_nothing() {
-        return match connect.json() {
-            true => print(&plan, false),
-            false => output::raw(summary.as_bytes()),
+        return if connect.json() {
+            print(&plan, false)
+        } else {
+            output::raw(summary.as_bytes())
         };
     }
     if arguments.root == Path::new("/") && !rustix::process::geteuid().is_root() {
@@ -89,9 +91,10 @@ pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fa
     if let Some(command) = plan.command {
         execute(command)?;
     }
-    match connect.json() {
-        true => print(&plan, true),
-        false => output::line(match arguments.undo {
+    if connect.json() {
+        print(&plan, true)
+    } else {
+        output::line(match arguments.undo {
             true if arguments.registry => {
                 "done: Docker's certificates for the cluster's registry are removed"
             }
@@ -102,7 +105,7 @@ pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fa
             false => {
                 "done: this machine trusts the cluster's CA. Restart running programs, and add the CA separately to programs with their own trust store (browsers, Java)"
             }
-        }),
+        })
     }
 }
 
@@ -112,9 +115,10 @@ fn check_system(os: Os, root: &Path, undo: bool) -> Result<(), Failure> {
     if os == Os::Linux || root != Path::new("/") {
         return Ok(());
     }
-    let change = match undo {
-        true => "remove-trusted-cert -d",
-        false => "add-trusted-cert -d -r trustRoot -k /Library/Keychains/System.keychain",
+    let change = if undo {
+        "remove-trusted-cert -d"
+    } else {
+        "add-trusted-cert -d -r trustRoot -k /Library/Keychains/System.keychain"
     };
     Err(Failure::not(
         "`swarmer trust` changes only the trust stores of Linux, but this machine runs macOS",
@@ -126,9 +130,12 @@ fn check_system(os: Os, root: &Path, undo: bool) -> Result<(), Failure> {
 
 fn make(arguments: &Arguments, stack: &str, dc: &str, ca: &str) -> Result<Plan, Failure> {
     let root = &arguments.root;
-    let step = |file| match arguments.undo {
-        true => plan::remove(file),
-        false => plan::install(file, ca),
+    let step = |file| {
+        if arguments.undo {
+            plan::remove(file)
+        } else {
+            plan::install(file, ca)
+        }
     };
     let docker = plan::docker_files(root, stack, dc, arguments.registry_port);
     let mut steps = Vec::from_iter(docker.into_iter().map(step));

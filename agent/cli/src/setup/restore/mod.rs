@@ -128,9 +128,10 @@ impl Arguments {
     }
 
     pub fn question(&self) -> &'static str {
-        match self.rehearse {
-            true => "Rehearse the restore",
-            false => "Is the original cluster gone for good",
+        if self.rehearse {
+            "Rehearse the restore"
+        } else {
+            "Is the original cluster gone for good"
         }
     }
 

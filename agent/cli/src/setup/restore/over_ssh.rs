@@ -56,13 +56,14 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     })?;
     let plan = &restoration.plan;
     plan.show(&[plan.firewall_text(), restoration.encryption.text()])?;
-    let lines = match restoration::is_resumed(&plan.survey.candidates) {
-        true => vec!["This continues an interrupted restore.".to_owned()],
-        false => backup
+    let lines = if restoration::is_resumed(&plan.survey.candidates) {
+        vec!["This continues an interrupted restore.".to_owned()]
+    } else {
+        backup
             .description
             .iter()
             .map(|line| table::clean(line))
-            .collect(),
+            .collect()
     };
     if arguments.setup.dry_run {
         return output::line(&format!(
@@ -176,9 +177,10 @@ async fn check(
     } else {
         &[]
     };
-    let encryption = match backup.is_encrypted {
-        true => Encryption::require(&plan, peers).await?,
-        false => Encryption::Declined,
+    let encryption = if backup.is_encrypted {
+        Encryption::require(&plan, peers).await?
+    } else {
+        Encryption::Declined
     };
     plan.warnings.extend(encryption.warning(&plan, &[]));
     // The operator agrees to this backup, even if a newer one appears.
@@ -279,9 +281,10 @@ impl Restoration {
         {
             output::line(&format!("To use this cluster, run `{command}`."))?;
         }
-        output::line(match self.source.is_rehearsal {
-            true => "This is a rehearsal. Destroy its hosts when you are done.",
-            false => "If the hosts have new addresses, point your DNS records to them.",
+        output::line(if self.source.is_rehearsal {
+            "This is a rehearsal. Destroy its hosts when you are done."
+        } else {
+            "If the hosts have new addresses, point your DNS records to them."
         })?;
         if self.source.replaces_keys {
             output::line(OLD_BACKUPS)?;
@@ -309,9 +312,10 @@ impl Restoration {
         for part in self.plan.parts() {
             let needs_one =
                 part.node.name != first.node.name && part.candidate.membership().is_none();
-            tokens.push(match needs_one {
-                true => first.host.create_token(part.node).await?,
-                false => self.placeholder.clone(),
+            tokens.push(if needs_one {
+                first.host.create_token(part.node).await?
+            } else {
+                self.placeholder.clone()
             });
         }
         Ok(tokens)

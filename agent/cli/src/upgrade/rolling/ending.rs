@@ -78,9 +78,10 @@ impl Orchestrator<'_> {
                 "run `swarmer upgrade resume` when they are reachable again, or `swarmer upgrade abort` to skip them",
             ));
         }
-        let spread = match self.options.spread {
-            true => self.spread(status).await,
-            false => Ok(false),
+        let spread = if self.options.spread {
+            self.spread(status).await
+        } else {
+            Ok(false)
         };
         match &spread {
             Ok(false) => {}

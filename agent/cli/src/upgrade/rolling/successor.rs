@@ -75,9 +75,12 @@ impl Orchestrator<'_> {
             return Ok(StepOutcome::Waits(why));
         }
         let late = took >= self.options.joins;
-        let stops = |why: String| match late {
-            true => StepOutcome::Stops(format!("timed out after {} s: {why}", took.as_secs())),
-            false => StepOutcome::Waits(why),
+        let stops = |why: String| {
+            if late {
+                StepOutcome::Stops(format!("timed out after {} s: {why}", took.as_secs()))
+            } else {
+                StepOutcome::Waits(why)
+            }
         };
         let Some(new) = self.roll.successor(machine, status) else {
             return Ok(stops(
@@ -134,12 +137,13 @@ impl Orchestrator<'_> {
         };
         let is_first = self.roll.names_at(&UpgradeStep::Done).is_empty();
         let bake = self.options.bake * if is_first { 2 } else { 1 };
-        match took >= bake && obstacles.is_empty() && hand.misses == 0 {
-            true => Ok(StepOutcome::To(UpgradeStep::Done)),
-            false => Ok(StepOutcome::Waits(text::step(
+        if took >= bake && obstacles.is_empty() && hand.misses == 0 {
+            Ok(StepOutcome::To(UpgradeStep::Done))
+        } else {
+            Ok(StepOutcome::Waits(text::step(
                 &machine.step,
                 self.roll.in_place,
-            ))),
+            )))
         }
     }
 }

@@ -149,9 +149,10 @@ impl EngineProxy {
             // A client sends the beginning of its request in one TLS record.
             let request = client.fill_buf().await?;
             let _build = built_image(request).map(|image| self.additions.begin_build(image));
-            match request.starts_with(port_forward::REQUEST.as_bytes()) {
-                true => Box::pin(port_forward::serve(&mut client, &self.socket)).await,
-                false => relay(&mut client, &mut engine).await,
+            if request.starts_with(port_forward::REQUEST.as_bytes()) {
+                Box::pin(port_forward::serve(&mut client, &self.socket)).await
+            } else {
+                relay(&mut client, &mut engine).await
             }
         };
         let copied = tokio::select! {

@@ -63,9 +63,10 @@ impl LocalEngine {
             if is_refused(&failure.why) {
                 plan.want_login.insert(host.to_owned());
             }
-            let problem = match options.context.kept_images.apply(spec) {
-                true => failure.copy_is_used(),
-                false => failure.problem(name, spec, options),
+            let problem = if options.context.kept_images.apply(spec) {
+                failure.copy_is_used()
+            } else {
+                failure.problem(name, spec, options)
             };
             // Several services may use the same image.
             if !plan.problems.contains(&problem) {
@@ -155,12 +156,13 @@ impl Failure {
         let Self { image, why, .. } = self;
         let has_login = options.login(spec).is_some();
         if self.is_missing && options.context.back.is_none() {
-            let what = match is_refused(why) && has_login {
-                true => format!(
+            let what = if is_refused(why) && has_login {
+                format!(
                     "{}, or your login may not pull it ({why})",
                     missing::headline(spec)
-                ),
-                false => missing::headline(spec),
+                )
+            } else {
+                missing::headline(spec)
             };
             return StackProblem {
                 service: Some(service.to_owned()),
@@ -168,9 +170,10 @@ impl Failure {
             };
         }
         let host = registry_of(image);
-        let hint = match is_refused(why) && !has_login {
-            true => format!("; check the image's name, or run `docker login {host}`"),
-            false => String::new(),
+        let hint = if is_refused(why) && !has_login {
+            format!("; check the image's name, or run `docker login {host}`")
+        } else {
+            String::new()
         };
         let is_checked_rollback =
             options.context.back.is_some() && options.context.may_continue.is_none();
@@ -213,9 +216,10 @@ fn is_unknown(why: &str) -> bool {
 /// an earlier deploy. So a denial counts only with a login, or for an official image, which is never private.
 fn is_missing(image: &str, why: &str, has_login: bool) -> bool {
     let is_official = !image.contains('/') && why.contains("access to the resource is denied");
-    match is_refused(why) {
-        true => has_login || is_official,
-        false => is_unknown(why),
+    if is_refused(why) {
+        has_login || is_official
+    } else {
+        is_unknown(why)
     }
 }
 

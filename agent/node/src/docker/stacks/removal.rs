@@ -55,13 +55,14 @@ impl LocalEngine {
         if let Some(error) = failed {
             return Err(error);
         }
-        match removed.is_empty() {
-            true => Err(EngineError::Api {
+        if removed.is_empty() {
+            Err(EngineError::Api {
                 act: "stack rm",
                 status: 404,
                 message: format!("there is no stack {name}"),
-            }),
-            false => Ok(removed),
+            })
+        } else {
+            Ok(removed)
         }
     }
 

@@ -15,9 +15,10 @@ pub(crate) async fn list(api: Api, request: Request) -> Outcome {
     let filter = filter(&request)?;
     // The backlog is read first, so that an entry that is being stored is in at least one of the two.
     let backlog = api.audit().backlog();
-    let mode = match request.query.has("stale") {
-        true => Mode::Stale,
-        false => api.store().linearize().await.map(|()| Mode::Default)?,
+    let mode = if request.query.has("stale") {
+        Mode::Stale
+    } else {
+        api.store().linearize().await.map(|()| Mode::Default)?
     };
     let state = api.store().state();
     let entries = tokio::task::spawn_blocking(move || storage::list(&state, &backlog, &filter));

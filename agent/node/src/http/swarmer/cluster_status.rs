@@ -221,9 +221,10 @@ fn view(api: &Api, state: &State, report: &StatusReport, problem: Option<String>
     if let Some(told) = told.filter(|_| api.store().is_replica()) {
         *told = failures::to_fact(state.events());
     }
-    let applied = match api.store().is_replica() {
-        true => state.index(),
-        false => report.applied.max(state.index()),
+    let applied = if api.store().is_replica() {
+        state.index()
+    } else {
+        report.applied.max(state.index())
     };
     let mut rolled_back = api.store().rollbacks.others();
     rolled_back.retain(|id, _| state.member(*id).is_some());

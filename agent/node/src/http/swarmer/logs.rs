@@ -40,10 +40,11 @@ pub(crate) async fn of_stack(api: Api, request: Request) -> Outcome {
     let services: BTreeMap<_, _> = own
         .map(|service| (string(&service["ID"]), string(&service["Spec"]["Name"])))
         .collect();
-    match services.is_empty() {
-        true => Err(Problem::Missing(format!(
+    if services.is_empty() {
+        Err(Problem::Missing(format!(
             "the Swarm lists no service of the stack {stack:?}"
-        ))),
-        false => read(&api, &request, &services).await,
+        )))
+    } else {
+        read(&api, &request, &services).await
     }
 }

@@ -45,9 +45,10 @@ pub(crate) async fn healthz(api: Api) -> Outcome {
         return Ok(Reply::text(200, "ok\n"));
     };
     let joined = api.store().state().cluster().is_some();
-    let text = match joined {
-        true => format!("{problem}\n"),
-        false => format!("not a member of a cluster yet: {}\n", api.waits()),
+    let text = if joined {
+        format!("{problem}\n")
+    } else {
+        format!("not a member of a cluster yet: {}\n", api.waits())
     };
     Ok(Reply::text(503, text))
 }

@@ -31,12 +31,13 @@ fn to_json(metrics: Vec<Metric>) -> Map<String, Value> {
         let name = metric.name;
         for Sample { labels, value } in metric.samples {
             let labels = Value::from_iter(labels);
-            match metric.is_counter {
-                true => counters.push(json!({
+            if metric.is_counter {
+                counters.push(json!({
                     "Name": name, "Count": value as u64, "Sum": value, "Labels": labels,
                     "Rate": 0, "Min": 0, "Max": 0, "Mean": 0, "Stddev": 0,
-                })),
-                false => gauges.push(json!({"Name": name, "Value": value, "Labels": labels})),
+                }))
+            } else {
+                gauges.push(json!({"Name": name, "Value": value, "Labels": labels}))
             }
         }
     }

@@ -125,14 +125,16 @@ async fn services_of(api: &Api, stack: &str) -> Result<BTreeSet<String>, Problem
     let mut names: BTreeSet<String> = deployed.collect();
     for service in items(&*api.parts().swarm_services().await) {
         let name = string(&service["Spec"]["Name"]);
-        match stack_of(&service["Spec"]) == Some(stack) {
-            true => names.insert(name.to_owned()),
-            false => names.remove(name),
+        if stack_of(&service["Spec"]) == Some(stack) {
+            names.insert(name.to_owned())
+        } else {
+            names.remove(name)
         };
     }
-    match names.is_empty() {
-        true => Err(Problem::Missing(format!("there is no stack {stack:?}"))),
-        false => Ok(names),
+    if names.is_empty() {
+        Err(Problem::Missing(format!("there is no stack {stack:?}")))
+    } else {
+        Ok(names)
     }
 }
 

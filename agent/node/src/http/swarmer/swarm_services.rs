@@ -171,9 +171,10 @@ pub(crate) async fn update(api: Api, request: Request) -> Outcome {
         ServiceChange::Start => "was started".to_owned(),
     };
     let engine = api.parts().manager()?;
-    let writers = match can_await_stops(&api.store().state()) {
-        true => Box::pin(engine.writers(&engine.inspect_service(name).await?["Spec"])).await?,
-        false => Writers::default(),
+    let writers = if can_await_stops(&api.store().state()) {
+        Box::pin(engine.writers(&engine.inspect_service(name).await?["Spec"])).await?
+    } else {
+        Writers::default()
     };
     Box::pin(engine.change_after(&writers, name, change)).await?;
     let subject = Subject::Service(name.to_owned());

@@ -17,9 +17,10 @@ pub(super) async fn list_services(api: &Api, request: &Request) -> Outcome {
     let engine = api.parts().manager()?;
     let members = cluster_nodes(&api.store().state());
     let sites = open_sites(api).unwrap_or_default();
-    let failing = match sites.is_empty() {
-        true => Vec::new(),
-        false => Box::pin(super::cluster_status::failing_routes(api)).await,
+    let failing = if sites.is_empty() {
+        Vec::new()
+    } else {
+        Box::pin(super::cluster_status::failing_routes(api)).await
     };
     let mut services = Box::pin(engine.service_overviews(&members, &failing)).await?;
     super::jobs::add_results(&api.store().state(), &mut services);

@@ -78,9 +78,10 @@ pub(super) struct MemoryLeader {
 
 impl MemoryLeader {
     fn alive(&self) -> Result<(), StoreError> {
-        match self.up.load(Ordering::SeqCst) {
-            true => Ok(()),
-            false => Err(StoreError::NoLeader),
+        if self.up.load(Ordering::SeqCst) {
+            Ok(())
+        } else {
+            Err(StoreError::NoLeader)
         }
     }
 

@@ -28,9 +28,10 @@ fn newest_in(directory: &Path) -> io::Result<Option<SystemTime>> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
         let about = entry.metadata()?;
-        newest = newest.max(match about.is_dir() {
-            true => newest_in(&entry.path())?,
-            false => Some(about.modified()?),
+        newest = newest.max(if about.is_dir() {
+            newest_in(&entry.path())?
+        } else {
+            Some(about.modified()?)
         });
     }
     Ok(newest)

@@ -118,9 +118,10 @@ impl Coordinator {
             _ => return decision,
         };
         let running = self.running.values().filter(|(other, _)| *other == kind);
-        match running.count() < limit {
-            true => decision,
-            false => Next::Nothing,
+        if running.count() < limit {
+            decision
+        } else {
+            Next::Nothing
         }
     }
 

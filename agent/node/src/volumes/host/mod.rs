@@ -193,9 +193,10 @@ impl Host {
             return Err(refused(format!("{volume:?} is not a valid volume name")));
         }
         let (root, begun) = (self.root().await?, clock::now());
-        let directory = match scratch {
-            true => VolumeDir::scratch(&root, volume, job_id),
-            false => VolumeDir::new(&root, volume),
+        let directory = if scratch {
+            VolumeDir::scratch(&root, volume, job_id)
+        } else {
+            VolumeDir::new(&root, volume)
         };
         while begun.elapsed() < LOCKED_WITHIN {
             if let Some(directory) = self.try_lock(&directory, job_id) {
@@ -216,9 +217,10 @@ impl Host {
         let is_resumed = resumed.is_ok();
         let cleared = blocking(move || {
             locked.clear()?;
-            match locked.is_scratch() {
-                true => Ok(()),
-                false => Ok(locked.expire(clock::unix_millis())?),
+            if locked.is_scratch() {
+                Ok(())
+            } else {
+                Ok(locked.expire(clock::unix_millis())?)
             }
         });
         if let Err(error) = resumed.and(cleared.await) {

@@ -106,9 +106,10 @@ impl Pauses {
             }
         }
         let after = self.engine.users_of(&directory.volume).await?;
-        match after.len() == users && after.iter().all(|user| user.paused) {
-            true => Ok(()),
-            false => Err(containers_changed()),
+        if after.len() == users && after.iter().all(|user| user.paused) {
+            Ok(())
+        } else {
+            Err(containers_changed())
         }
     }
 

@@ -114,9 +114,10 @@ impl Round for Protection<'_> {
             tracing::debug!("cannot protect the pinned volumes: {}", Chain(&error));
             true
         });
-        Ok(match is_busy {
-            true => Next::After(POLL),
-            false => Next::OnTick,
+        Ok(if is_busy {
+            Next::After(POLL)
+        } else {
+            Next::OnTick
         })
     }
 }

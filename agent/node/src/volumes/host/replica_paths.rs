@@ -82,9 +82,10 @@ impl ReplicaPaths {
 
     /// Afterwards no container can start on the replica.
     pub fn unlink(&self) -> std::io::Result<()> {
-        match self.is_linked() {
-            true => std::fs::remove_file(&self.link),
-            false => Ok(()),
+        if self.is_linked() {
+            std::fs::remove_file(&self.link)
+        } else {
+            Ok(())
         }
     }
 }

@@ -217,16 +217,17 @@ impl<'h> Restic<'h> {
             ));
         }
         let is_of_volume = !self.directory.volume.is_empty();
-        match finished.code != Some(0) && finished.stderr.contains("already") {
-            true => match self.open_only().await {
+        if finished.code != Some(0) && finished.stderr.contains("already") {
+            match self.open_only().await {
                 Err(error) if is_of_volume && error.is_wrong_key() => Err(refused(format!(
                     "the repository already exists, and the key of this volume does not open it. If it belongs to a \
                      former cluster, take it over with `swarmer volume adopt {} URL`. Otherwise choose another address",
                     self.directory.volume
                 ))),
                 opened => opened,
-            },
-            false => self.stdout("init", finished).map(drop),
+            }
+        } else {
+            self.stdout("init", finished).map(drop)
         }
     }
 
@@ -298,9 +299,10 @@ impl<'h> Restic<'h> {
         let is_backup = words.first() == Some(&"backup");
         let mut command = process::command(weight).await;
         command.args(&self.flags).args(words);
-        match is_backup {
-            true => command.current_dir(&self.source),
-            false => command.current_dir(self.directory.path("")),
+        if is_backup {
+            command.current_dir(&self.source)
+        } else {
+            command.current_dir(self.directory.path(""))
         };
         // The image's /tmp is in memory.
         command

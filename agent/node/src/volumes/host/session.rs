@@ -42,9 +42,10 @@ fn out_of_turn() -> VolumeError {
 
 /// The directory that a stream sends: a `restored` backup, or the volume's data.
 fn source(directory: &VolumeDir, restored: bool) -> PathBuf {
-    match restored {
-        true => directory.path(RESTORED).join(DATA),
-        false => directory.content(),
+    if restored {
+        directory.path(RESTORED).join(DATA)
+    } else {
+        directory.content()
     }
 }
 

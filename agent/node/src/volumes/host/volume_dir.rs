@@ -140,13 +140,14 @@ impl VolumeDir {
                 .skip(is_linked.into())
                 .find_map(|ancestor| ancestor.metadata().ok()),
         );
-        match dockers.is_some_and(|dockers| dockers.dev() != own.dev()) {
-            true => Err(refused(format!(
+        if dockers.is_some_and(|dockers| dockers.dev() != own.dev()) {
+            Err(refused(format!(
                 "{} and {} must be on the same file system",
                 self.live.display(),
                 self.directory.display()
-            ))),
-            false => Ok(()),
+            )))
+        } else {
+            Ok(())
         }
     }
 
@@ -436,9 +437,10 @@ impl VolumeDir {
 
     /// Deletes everything outside Docker's own directory.
     pub(super) fn delete(&self) -> Result {
-        match self.replica().files().exists() {
-            true => Err(refused("its replica is still being removed")),
-            false => Ok(remove_all(&self.directory)?),
+        if self.replica().files().exists() {
+            Err(refused("its replica is still being removed"))
+        } else {
+            Ok(remove_all(&self.directory)?)
         }
     }
 

@@ -109,9 +109,10 @@ impl Work {
 
     /// Swarm does not enforce constraints on a paused node.
     pub(super) async fn stop_on_paused_node(&self, owner: &mut Link) -> Result {
-        match NodeView(&self.node_now(owner).await?.swarm).is_paused() {
-            true => owner.containers(ContainerCommand::Stop(self.grace())).await,
-            false => Ok(()),
+        if NodeView(&self.node_now(owner).await?.swarm).is_paused() {
+            owner.containers(ContainerCommand::Stop(self.grace())).await
+        } else {
+            Ok(())
         }
     }
 
@@ -154,9 +155,10 @@ impl Work {
             locks.push(owner);
         }
         self.reject_lost_tasks().await?;
-        let replaced = match self.volumes.values().any(|volume| volume.stopped) {
-            true => self.replace_tasks().await,
-            false => Ok(()),
+        let replaced = if self.volumes.values().any(|volume| volume.stopped) {
+            self.replace_tasks().await
+        } else {
+            Ok(())
         };
         // If Docker refuses to update one service, the others must still start.
         in_sequence(|| self.label(OwnerLabel::Set)).await?;

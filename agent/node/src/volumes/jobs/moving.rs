@@ -67,9 +67,10 @@ impl Work {
         );
         self.before_change(None).await?;
         let previous = self.volumes.clone();
-        let running = match waits {
-            true => self.running_services().await?,
-            false => RunningServices::new(),
+        let running = if waits {
+            self.running_services().await?
+        } else {
+            RunningServices::new()
         };
 
         let stopped = clock::now();

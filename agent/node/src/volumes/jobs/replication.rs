@@ -114,15 +114,16 @@ impl Work {
     async fn check_host(&self, node: NodeId, volume: &str, needed: u64) -> Result {
         let mut link = self.link(node, volume).await?;
         let usable: u64 = link.ask(VolumeCommand::PrepareReplica).await?;
-        match needed <= usable {
-            true => Ok(()),
-            false => Err(refused(format!(
+        if needed <= usable {
+            Ok(())
+        } else {
+            Err(refused(format!(
                 "the disk of node {} is too full: the replicas of {} need {}, but only {} can be used there. Free some space",
                 link.name,
                 self.names(),
                 size(needed),
                 size(usable)
-            ))),
+            )))
         }
     }
 

@@ -104,9 +104,10 @@ impl Work {
             };
             sources.insert(name.clone(), source);
         }
-        match sources.is_empty() {
-            true => Err(refused("the backup no longer exists")),
-            false => Ok(sources),
+        if sources.is_empty() {
+            Err(refused("the backup no longer exists"))
+        } else {
+            Ok(sources)
         }
     }
 

@@ -49,9 +49,10 @@ pub(super) fn missing(services: &Services) -> Vec<String> {
 }
 
 pub(super) fn timeout(services: &Services, waiting: &[String]) -> Failure {
-    let failure = match waiting.is_empty() {
-        true => Failure::timeout("not all services had been written to the Swarm"),
-        false => Failure::timeout(&waiting.join("; ")),
+    let failure = if waiting.is_empty() {
+        Failure::timeout("not all services had been written to the Swarm")
+    } else {
+        Failure::timeout(&waiting.join("; "))
     };
     let unfinished = services.iter();
     let unfinished = unfinished.filter(|(_, (readiness, _))| readiness.stage < Stage::Finished);

@@ -143,13 +143,19 @@ pub fn decide(
 ) -> Decision {
     use CommandState::{Disconnected, Due, Failed, Interrupted, Running, Succeeded};
     use HostState::{Rebooted, SameBoot, ShutdownPending, Unreachable};
-    let wait_for_host = |why| match is_late {
-        true => Decision::TimedOut(why),
-        false => Decision::Wait(why),
+    let wait_for_host = |why| {
+        if is_late {
+            Decision::TimedOut(why)
+        } else {
+            Decision::Wait(why)
+        }
     };
-    let after = |time, decision, why| match unchanged >= time {
-        true => decision,
-        false => Decision::Wait(why),
+    let after = |time, decision, why| {
+        if unchanged >= time {
+            decision
+        } else {
+            Decision::Wait(why)
+        }
     };
     let may_reboot = "waiting to see whether the host reboots";
     match (command, host) {
@@ -250,9 +256,10 @@ pub fn availability_to_restore(
         let paused = manager.reported(facts::SWARM_PAUSED);
         !node.is_empty() && paused.split(',').any(|paused| paused == node)
     };
-    match current == "pause" && status.members.iter().any(has_paused_it) {
-        true => "active".to_owned(),
-        false => current.to_owned(),
+    if current == "pause" && status.members.iter().any(has_paused_it) {
+        "active".to_owned()
+    } else {
+        current.to_owned()
     }
 }
 

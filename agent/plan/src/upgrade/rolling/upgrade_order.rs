@@ -99,9 +99,10 @@ impl RollingUpgrade {
 
     fn reason_to_skip(&self, status: &ClusterStatus, member: &MemberSummary) -> Option<String> {
         let accepted = self.package.is_some() || self.accepted.contains(&member.name);
-        match self.in_place {
-            true => in_place::reason_to_skip(status, member, accepted),
-            false => left_out(status, member, accepted),
+        if self.in_place {
+            in_place::reason_to_skip(status, member, accepted)
+        } else {
+            left_out(status, member, accepted)
         }
     }
 

@@ -139,9 +139,10 @@ impl Arbiter<'_> {
         if is_swapped {
             pair.swap(self.now);
         }
-        match pair.owner.node == self.node {
-            true => pair.set_standby_aside(self.new_id, self.now),
-            false => pair.set_state(PairState::Linked, self.now),
+        if pair.owner.node == self.node {
+            pair.set_standby_aside(self.new_id, self.now)
+        } else {
+            pair.set_state(PairState::Linked, self.now)
         }
         (pair.epoch, pair.is_deposed) = (self.first_epoch, false);
         pair.standby.complete_until = pair.standby.complete_until.map(|_| 0);
@@ -318,13 +319,10 @@ impl Volume {
             }
             _ if old.owner.id != new.owner.id => (
                 format!("volume {name} failed over from {standby} to {owner}"),
-                match new.is_deposed {
-                    true => {
-                        format!("the replica on {owner} was in sync, so no synced write was lost")
-                    }
-                    false => {
-                        format!("{owner} had become the owner before the cluster was recovered")
-                    }
+                if new.is_deposed {
+                    format!("the replica on {owner} was in sync, so no synced write was lost")
+                } else {
+                    format!("{owner} had become the owner before the cluster was recovered")
                 },
             ),
             (true, false) => (

@@ -94,9 +94,10 @@ impl Assignment {
     /// This node's replica, and the other one.
     #[must_use]
     pub fn replicas(&self) -> (&Replica, &Replica) {
-        match self.is_owner {
-            true => (&self.pair.owner, &self.pair.standby),
-            false => (&self.pair.standby, &self.pair.owner),
+        if self.is_owner {
+            (&self.pair.owner, &self.pair.standby)
+        } else {
+            (&self.pair.standby, &self.pair.owner)
         }
     }
 

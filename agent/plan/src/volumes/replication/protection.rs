@@ -226,11 +226,10 @@ pub fn unprotected(volumes: Vec<Summary>) -> Vec<String> {
 #[must_use]
 pub fn promotion_cost(volume: &Summary, replication: &Replication, node: &str, now: u64) -> String {
     let (owner, standby) = (&volume.owner, &replication.standby);
-    let doubt = match replication.is_unverified {
-        true => {
-            " If the standby's disk was rolled back to a snapshot, its replica may be corrupt: restore a backup instead."
-        }
-        false => "",
+    let doubt = if replication.is_unverified {
+        " If the standby's disk was rolled back to a snapshot, its replica may be corrupt: restore a backup instead."
+    } else {
+        ""
     };
     match replication.complete_until {
         _ if node.eq_ignore_ascii_case(owner) => {

@@ -217,9 +217,10 @@ pub fn review_pairs(view: &VolumesInput<'_>, all: &mut Volumes) {
             pair.obstacle = Some(format!("{} is not in the Swarm", pair.standby.name));
             continue;
         };
-        pair.obstacle = match NodeView(&standby.swarm).is_drained() {
-            true => Some(format!("{} is drained", standby.name)),
-            false => view.unmet_constraint(&group, standby),
+        pair.obstacle = if NodeView(&standby.swarm).is_drained() {
+            Some(format!("{} is drained", standby.name))
+        } else {
+            view.unmet_constraint(&group, standby)
         };
         let is_down = |node: &Node| NodeView(&node.swarm).is_down() && node.holdings.is_none();
         let is_needed = (view.node(pair.owner.node).is_some_and(is_down)

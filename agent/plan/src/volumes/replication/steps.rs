@@ -45,9 +45,10 @@ pub fn next_step(assignment: &Assignment, device: &Device) -> ReplicaStep {
 }
 
 fn resign(assignment: &Assignment) -> ReplicaStep {
-    match assignment.can_fail_over && assignment.is_peer_alive && !assignment.is_handed_over {
-        true => ReplicaStep::Ask(PairRequest::Resign),
-        false => ReplicaStep::Wait,
+    if assignment.can_fail_over && assignment.is_peer_alive && !assignment.is_handed_over {
+        ReplicaStep::Ask(PairRequest::Resign)
+    } else {
+        ReplicaStep::Wait
     }
 }
 

@@ -45,11 +45,10 @@ pub(super) async fn run(purpose: &str, command: Command) -> Result<String, DemoE
         })?
         .map_err(|error| failed(error.to_string()))?;
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();
-    match output.status.success() {
-        true => Ok(printed),
-        false => {
-            let all = printed + &String::from_utf8_lossy(&output.stderr);
-            Err(failed(all.trim().to_owned()))
-        }
+    if output.status.success() {
+        Ok(printed)
+    } else {
+        let all = printed + &String::from_utf8_lossy(&output.stderr);
+        Err(failed(all.trim().to_owned()))
     }
 }

@@ -40,9 +40,10 @@ impl Reader {
     fn control(&self, demo: &Demo, words: &str) -> String {
         let sudo = if self.has_used_sudo { "sudo " } else { "" };
         let command = format!("{sudo}{} demo {words}", self.swarmer);
-        match self.has_named_directory {
-            true => format!("{command} --dir {}", demo.dir.display()),
-            false => command,
+        if self.has_named_directory {
+            format!("{command} --dir {}", demo.dir.display())
+        } else {
+            command
         }
     }
 }
@@ -135,9 +136,10 @@ fn sections(demo: &Demo, reader: &Reader) -> Vec<(String, Vec<String>)> {
         &[&operate(&format!("up -f {}", compose.display()))],
     );
     let name = format!("registry.service.{}.{}", files::DC, files::STACK);
-    let lookup = match reader.has_dig {
-        true => format!("dig +short @{} {name}", entry.address),
-        false => format!("busybox nslookup -type=a {name} {}", entry.address),
+    let lookup = if reader.has_dig {
+        format!("dig +short @{} {name}", entry.address)
+    } else {
+        format!("busybox nslookup -type=a {name} {}", entry.address)
     };
     add(
         "Look up the image registry in the cluster's DNS",

@@ -49,9 +49,12 @@ pub(super) async fn run(arguments: &Arguments, json: bool) -> Result<(), DemoErr
         () = removed(&recorded) => Err(DemoError::Interrupted),
         started = progress::during("Starting the nodes", Box::pin(start(&mut demo))) => started,
     };
-    let printed = started.and_then(|()| match json {
-        true => super::guide::write(&demo.json()?),
-        false => super::guide::write(&guide::text(&demo, &guide::Reader::of(arguments)?)),
+    let printed = started.and_then(|()| {
+        if json {
+            super::guide::write(&demo.json()?)
+        } else {
+            super::guide::write(&guide::text(&demo, &guide::Reader::of(arguments)?))
+        }
     });
     if printed.is_ok() && arguments.detach {
         return Ok(());

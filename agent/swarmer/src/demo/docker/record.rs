@@ -77,9 +77,12 @@ impl Demo {
     pub(super) fn create(arguments: &Arguments, subnet: Subnet) -> Result<Self, DemoError> {
         let wanted = arguments.directory();
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-".contains(c);
-        let check = |path: &Path| match path.to_string_lossy().chars().all(is_plain) {
-            true => Ok(()),
-            false => Err(DemoError::UnusualPath(path.to_owned())),
+        let check = |path: &Path| {
+            if path.to_string_lossy().chars().all(is_plain) {
+                Ok(())
+            } else {
+                Err(DemoError::UnusualPath(path.to_owned()))
+            }
         };
         check(&std::path::absolute(&wanted).unwrap_or_else(|_| wanted.clone()))?;
         let dir = directory::open(&wanted)?;

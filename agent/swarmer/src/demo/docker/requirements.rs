@@ -76,12 +76,13 @@ fn missing_programs(is_installed: impl Fn(&str) -> bool) -> Result<(), DemoError
             _ => (program, package),
         })
         .unzip();
-    match programs.is_empty() {
-        true => Ok(()),
-        false => Err(DemoError::MissingPrograms {
+    if programs.is_empty() {
+        Ok(())
+    } else {
+        Err(DemoError::MissingPrograms {
             programs: programs.join(", "),
             packages: Vec::from_iter(packages).join(" "),
-        }),
+        })
     }
 }
 

@@ -84,9 +84,10 @@ fn add_key(name: &str, schema: &Value, offers: &mut Offers) {
         add_key(name, other, offers);
     }
     for (key, below) in object(&schema["properties"]) {
-        let name = match name.contains(' ') {
-            true => format!("{name}.{key}"),
-            false => format!("{name} {key}"),
+        let name = if name.contains(' ') {
+            format!("{name}.{key}")
+        } else {
+            format!("{name} {key}")
         };
         add_key(&name, below, offers);
         let mut required = schema["required"].as_array().into_iter().flatten();

@@ -32,9 +32,10 @@ impl Offers {
     fn text(&self) -> String {
         let lines = self.0.iter().map(|(name, facts)| {
             let facts: Vec<&str> = facts.iter().map(String::as_str).collect();
-            match facts.is_empty() {
-                true => format!("{name}\n"),
-                false => format!("{name}: {}\n", facts.join("; ")),
+            if facts.is_empty() {
+                format!("{name}\n")
+            } else {
+                format!("{name}: {}\n", facts.join("; "))
             }
         });
         lines.collect()

@@ -78,12 +78,13 @@ pub(super) async fn run(
         .of_variables(projects::variables_path(stack))
         .begin("store_only", &json!(change))
         .await?;
-    match connect.json() {
-        true => output::json(&json!({ "names": Vec::from_iter(change.set.keys()) })),
-        false => output::line(&format!(
+    if connect.json() {
+        output::json(&json!({ "names": Vec::from_iter(change.set.keys()) }))
+    } else {
+        output::line(&format!(
             "Stored for {stack}: {}.\nFrom the next deploy on, the stored variables replace the project's .env.",
             joined(change.set.keys())
-        )),
+        ))
     }
 }
 

@@ -35,12 +35,13 @@ pub(crate) async fn stop_run(client: &AgentClient, name: &str) -> Result<Option<
         let services: Vec<ServiceOverview> =
             connect::read(client, "/v1/swarmer/swarm/services/").await?;
         Ok(
-            match services
+            if services
                 .iter()
                 .any(|service| service.status.name == run.service)
             {
-                true => Poll::Waiting(format!("the leader has not removed {} yet", run.service)),
-                false => Poll::Done(()),
+                Poll::Waiting(format!("the leader has not removed {} yet", run.service))
+            } else {
+                Poll::Done(())
             },
         )
     };

@@ -68,9 +68,10 @@ pub(super) fn list(jobs: &[JobOverview], now: u64) -> String {
             let _ = writeln!(notes, "{}", result(&job.name, run, now));
         }
     }
-    match notes.is_empty() {
-        true => table.render(),
-        false => format!("{}\n{notes}", table.render()),
+    if notes.is_empty() {
+        table.render()
+    } else {
+        format!("{}\n{notes}", table.render())
     }
 }
 
@@ -102,9 +103,10 @@ pub(super) fn history(job: &JobOverview, now: u64) -> String {
             details.join(": "),
         ]);
     }
-    let runs = match job.runs.is_empty() {
-        true => format!("{} has not run yet.\n", job.name),
-        false => table.render() + "\n",
+    let runs = if job.runs.is_empty() {
+        format!("{} has not run yet.\n", job.name)
+    } else {
+        table.render() + "\n"
     };
     match (&job.error, next_run(job, now)) {
         (Some(error), _) => format!("{runs}The job is not scheduled: {}\n", clean(error)),

@@ -59,9 +59,12 @@ pub(super) struct ProcessOptions {
 impl ProcessOptions {
     /// A variable without a value is left out if neither this shell nor the project has it.
     pub(super) fn environment(&self, project: &ProjectOptions) -> Vec<String> {
-        let with_value = |variable: &String| match variable.contains('=') {
-            true => Some(variable.clone()),
-            false => Some(format!("{variable}={}", project.variable(variable)?)),
+        let with_value = |variable: &String| {
+            if variable.contains('=') {
+                Some(variable.clone())
+            } else {
+                Some(format!("{variable}={}", project.variable(variable)?))
+            }
         };
         self.env.iter().filter_map(with_value).collect()
     }

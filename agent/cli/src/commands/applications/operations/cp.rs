@@ -120,9 +120,10 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
             "{path} is not in a volume, so the files are lost when {name} is restarted, stopped or deployed."
         ));
     }
-    match connect.json() && to != STREAM {
-        true => output::json(&json!({ "service": name, "source": from, "destination": to })),
-        false => Ok(()),
+    if connect.json() && to != STREAM {
+        output::json(&json!({ "service": name, "source": from, "destination": to }))
+    } else {
+        Ok(())
     }
 }
 
@@ -152,9 +153,10 @@ async fn download(
     container: &Container,
     source: &str,
 ) -> Result<(), Failure> {
-    let path = match follows_link(arguments, source) {
-        true => container.resolve(source).await?.0,
-        false => source.to_owned(),
+    let path = if follows_link(arguments, source) {
+        container.resolve(source).await?.0
+    } else {
+        source.to_owned()
     };
     let (source, destination) = (source.to_owned(), arguments.destination.clone());
     if destination == STREAM {
@@ -190,9 +192,10 @@ async fn upload(
 ) -> Result<(), Failure> {
     let source = arguments.source.as_str();
     let unreadable = |error| Failure::file("read", source, error);
-    let path = match follows_link(arguments, source) {
-        true => fs::canonicalize(source).map_err(unreadable)?,
-        false => PathBuf::from(source),
+    let path = if follows_link(arguments, source) {
+        fs::canonicalize(source).map_err(unreadable)?
+    } else {
+        PathBuf::from(source)
     };
     let is_directory = fs::symlink_metadata(&path).map_err(unreadable)?.is_dir();
     for container in containers {

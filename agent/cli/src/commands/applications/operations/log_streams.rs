@@ -75,12 +75,11 @@ impl LogStream {
     pub(super) async fn next(&mut self) -> Result<Option<Line>, Failure> {
         while let (true, Some(body)) = (self.lines.is_empty(), &mut self.body) {
             let engine = &self.container.engine;
-            let frame = match self.follow {
-                true => body.frame().await,
-                false => {
-                    let frame = tokio::time::timeout(IDLE_TIMEOUT, body.frame()).await;
-                    frame.map_err(|_| engine.broken("the node stopped sending the log"))?
-                }
+            let frame = if self.follow {
+                body.frame().await
+            } else {
+                let frame = tokio::time::timeout(IDLE_TIMEOUT, body.frame()).await;
+                frame.map_err(|_| engine.broken("the node stopped sending the log"))?
             };
             match frame.transpose().map_err(|error| engine.broken(error))? {
                 Some(frame) => {

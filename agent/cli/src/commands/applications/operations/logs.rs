@@ -73,9 +73,10 @@ impl Arguments {
         let is_asked = self.since.map_or(self.tail.0.is_none(), |since| {
             since < i128::from(until) * 1_000_000
         });
-        let extent = match from == created {
-            true => "begins at".to_owned(),
-            false => format!("has a gap from {} to", clock::utc(from)),
+        let extent = if from == created {
+            "begins at".to_owned()
+        } else {
+            format!("has a gap from {} to", clock::utc(from))
         };
         is_asked.then(|| format!("The log of {name} {extent} {} UTC. Docker keeps only the logs of a few containers.", clock::utc(until)))
     }
@@ -130,9 +131,10 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let printed = async {
         let cursors = Box::pin(print_history(&services, &sources, arguments, &mut printer)).await?;
         printer.flush()?;
-        match arguments.follow {
-            true => Box::pin(follow::run(&services, arguments, cursors, &mut printer)).await,
-            false => Ok(()),
+        if arguments.follow {
+            Box::pin(follow::run(&services, arguments, cursors, &mut printer)).await
+        } else {
+            Ok(())
         }
     };
     match printed.await {

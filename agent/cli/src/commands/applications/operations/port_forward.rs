@@ -84,9 +84,10 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         listeners.push((listener, address, remote));
     }
     for (_, address, remote) in &listeners {
-        output::line(&match connect.json() {
-            true => json!({ "local": address, "service": name, "port": remote }).to_string(),
-            false => format!("Forwarding {address} to {name}:{remote}"),
+        output::line(&if connect.json() {
+            json!({ "local": address, "service": name, "port": remote }).to_string()
+        } else {
+            format!("Forwarding {address} to {name}:{remote}")
         })?;
     }
     let mut connections = FuturesUnordered::new();

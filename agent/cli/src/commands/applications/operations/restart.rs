@@ -269,9 +269,10 @@ pub(super) fn confirm(
     options: &Options,
     connect: &Connect<'_>,
 ) -> Result<(), Failure> {
-    match risks.is_empty() {
-        true => Ok(()),
-        false => consent::confirm(act, risks, options.yes, connect.json()),
+    if risks.is_empty() {
+        Ok(())
+    } else {
+        consent::confirm(act, risks, options.yes, connect.json())
     }
 }
 
@@ -339,9 +340,10 @@ pub(super) fn report<'c>(
     as_json: bool,
 ) -> Result<(), Failure> {
     let names: Vec<&str> = changes.map(|change| change.name).collect();
-    match as_json {
-        true => output::json(&json!({ "services": names })),
-        false => Ok(()),
+    if as_json {
+        output::json(&json!({ "services": names }))
+    } else {
+        Ok(())
     }
 }
 

@@ -127,12 +127,13 @@ struct Command<'a> {
 impl Command<'_> {
     /// Files can be copied only while the container waits for the command.
     fn refuse_local_paths(&self, why: &str) -> Result<(), Failure> {
-        match self.local.is_empty() {
-            true => Ok(()),
-            false => Err(Failure::not(
+        if self.local.is_empty() {
+            Ok(())
+        } else {
+            Err(Failure::not(
                 format!("cannot mount a path of this machine, because {why}"),
                 "Copy the files into a volume with `swarmer cp`, and mount that volume.",
-            )),
+            ))
         }
     }
 
@@ -148,9 +149,10 @@ impl Command<'_> {
             return Err(failure);
         }
         let name = runner.created().unwrap_or_default();
-        match as_json {
-            true => output::json(&json!({ "service": name })),
-            false => output::line(&name),
+        if as_json {
+            output::json(&json!({ "service": name }))
+        } else {
+            output::line(&name)
         }
     }
 

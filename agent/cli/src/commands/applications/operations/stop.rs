@@ -227,12 +227,13 @@ pub(crate) async fn start(
 
 fn not_stopped(service: &Value, project: Option<&str>) -> String {
     let (name, spec) = (name(service), &service["Spec"]);
-    match replica_count(spec) == Some(0) && !is_template(spec) && !is_finished(spec) {
-        true => format!(
+    if replica_count(spec) == Some(0) && !is_template(spec) && !is_finished(spec) {
+        format!(
             "{name} was scaled to 0 replicas. Start it with `swarmer scale {}=1`.",
             display_name(service, project)
-        ),
-        false => format!("{name} was not stopped with `swarmer stop`, so it stays as it is."),
+        )
+    } else {
+        format!("{name} was not stopped with `swarmer stop`, so it stays as it is.")
     }
 }
 

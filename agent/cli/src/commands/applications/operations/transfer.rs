@@ -125,9 +125,10 @@ impl Container {
         let exchange = async {
             let response = sender.send_request(request).await;
             let response = response.map_err(|error| engine.broken(error))?;
-            match response.status().is_success() {
-                true => Ok(()),
-                false => Err(engine.read_refusal(response).await),
+            if response.status().is_success() {
+                Ok(())
+            } else {
+                Err(engine.read_refusal(response).await)
             }
         };
         // The exchange reports what has ended the connection.

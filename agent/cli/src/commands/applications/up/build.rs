@@ -292,9 +292,10 @@ impl Builds<'_> {
             }
         };
         // The tag must not name an image with other content than was hashed, or a later `up` would reuse that image.
-        let tag = match self.context(build).await?.tag == context.tag {
-            true => context.tag.clone(),
-            false => format!("{}{CHANGED_SUFFIX}", context.tag),
+        let tag = if self.context(build).await?.tag == context.tag {
+            context.tag.clone()
+        } else {
+            format!("{}{CHANGED_SUFFIX}", context.tag)
         };
         progress::set(&format!("Uploading {}", build.name));
         if let Some(node) = node.filter(|_| !self.options.build_local) {

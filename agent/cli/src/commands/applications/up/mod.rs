@@ -281,9 +281,10 @@ fn show(
         return refuse(report.plan, None);
     }
     for line in report.notes.iter().chain(report.news).map(note_line) {
-        match json {
-            true => output::note(&line),
-            false => output::line(&line)?,
+        if json {
+            output::note(&line)
+        } else {
+            output::line(&line)?
         }
     }
     stack.show(report.plan, None)

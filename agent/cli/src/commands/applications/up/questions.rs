@@ -85,9 +85,10 @@ fn selects(selector: &str, port: &PortQuestion) -> bool {
 }
 
 fn unknown(flag: &str, value: &str, kind: &str, known: Vec<String>) -> Failure {
-    let next = match known.is_empty() {
-        true => "The project has none.".to_owned(),
-        false => format!("Choose from: {}.", known.join(", ")),
+    let next = if known.is_empty() {
+        "The project has none.".to_owned()
+    } else {
+        format!("Choose from: {}.", known.join(", "))
     };
     Failure::usage(format!("{flag} {value} matches no {kind}"), next)
 }

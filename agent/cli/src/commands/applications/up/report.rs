@@ -24,9 +24,10 @@ pub(super) struct Report<'r> {
 }
 
 pub(super) fn note_line(note: &Note) -> String {
-    match note.is_warning {
-        true => warning(&note.to_string()),
-        false => clean(&note.to_string()),
+    if note.is_warning {
+        warning(&note.to_string())
+    } else {
+        clean(&note.to_string())
     }
 }
 

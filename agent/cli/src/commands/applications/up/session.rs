@@ -112,11 +112,10 @@ impl Session {
         let is_deferred =
             |name: &String| self.has_old_servers || self.state.unedited.contains(name);
         for name in translation.pulled.extract_if(.., is_deferred) {
-            let until = match self.has_old_servers {
-                true => "all servers run version 0.4.0",
-                false => {
-                    "the service has been changed once, because it has data and earlier versions of Swarmer ignored the key"
-                }
+            let until = if self.has_old_servers {
+                "all servers run version 0.4.0"
+            } else {
+                "the service has been changed once, because it has data and earlier versions of Swarmer ignored the key"
             };
             translation.notes.push(Note {
                 services: Vec::from_iter(

@@ -64,12 +64,10 @@ pub(super) fn forget_effects(details: &VolumeDetails) -> Vec<String> {
     let mut lines = vec![format!(
         "The key of {name} and its backups in the cluster are deleted. The data on its node is kept."
     )];
-    lines.push(match repository.is_empty() {
-        true => "Backups in repositories that it used earlier cannot be opened without the key."
-            .to_owned(),
-        false => {
-            format!("Its backups in {repository} stay, but nobody can open them without the key.")
-        }
+    lines.push(if repository.is_empty() {
+        "Backups in repositories that it used earlier cannot be opened without the key.".to_owned()
+    } else {
+        format!("Its backups in {repository} stay, but nobody can open them without the key.")
     });
     lines.push(format!(
         "To keep the key, first run `swarmer volume key {name}`."
@@ -117,9 +115,10 @@ pub(super) async fn release(
         )
         .await?;
     }
-    match json {
-        true => output::json(&json!({ "released": held, "deleted": health.incomplete })),
-        false => output::line(&format!("{volume} has no held or incomplete backups.")),
+    if json {
+        output::json(&json!({ "released": held, "deleted": health.incomplete }))
+    } else {
+        output::line(&format!("{volume} has no held or incomplete backups."))
     }
 }
 

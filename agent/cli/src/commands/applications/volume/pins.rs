@@ -92,11 +92,12 @@ pub(super) async fn unpin(
     consent::confirm(&format!("Unpin {volume}"), &costs, yes, json)?;
     connect::ask(client, Request::delete(&path("-pin", volume))).await?;
     let done = settled(client, volume).await?;
-    match json {
-        true => output::json(&done),
-        false => output::line(&format!(
+    if json {
+        output::json(&done)
+    } else {
+        output::line(&format!(
             "{volume} is no longer pinned. Deploying a file that has its constraint pins it again."
-        )),
+        ))
     }
 }
 

@@ -132,9 +132,12 @@ pub(super) async fn run(
 ) -> Result<(), Failure> {
     let name = &arguments.volume;
     let mut volumes: Vec<Summary> = connect::read(client, VOLUMES).await?;
-    let is_named = |volume: &&Summary| match arguments.stack {
-        true => volume.stack.as_ref() == Some(name),
-        false => volume.name == *name,
+    let is_named = |volume: &&Summary| {
+        if arguments.stack {
+            volume.stack.as_ref() == Some(name)
+        } else {
+            volume.name == *name
+        }
     };
     let selected = volumes
         .iter()
@@ -152,9 +155,10 @@ pub(super) async fn run(
         .map(|size| format!("&size={size}"))
         .unwrap_or_default();
     let route = format!("{}?to={standby}{stack}{grown}", path("-replicate", name));
-    let (action, request) = match arguments.off {
-        true => ("Stop replicating", Request::delete(&route)),
-        false => ("Replicate", Request::put(&route, String::new())),
+    let (action, request) = if arguments.off {
+        ("Stop replicating", Request::delete(&route))
+    } else {
+        ("Replicate", Request::put(&route, String::new()))
     };
     if !costs.is_empty() {
         consent::confirm(&format!("{action} {name}"), &costs, arguments.yes, json)?;
@@ -283,8 +287,9 @@ pub(super) async fn promote(
         )
     };
     let done = poll::until(Some(TIMEOUT), poll, late).await?;
-    match json {
-        true => output::json(&done),
-        false => output::line(&format!("{volume} is on {}", done.owner)),
+    if json {
+        output::json(&done)
+    } else {
+        output::line(&format!("{volume} is on {}", done.owner))
     }
 }

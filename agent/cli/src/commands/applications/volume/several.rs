@@ -154,9 +154,10 @@ impl Several<'_> {
         let volumes: Vec<String> = self.ask(request).await?;
         let mut results = self.wait(volumes.iter(), kind).await;
         for done in &results.done {
-            let reported = match self.json {
-                true => super::check(command, done),
-                false => report(command, done, false),
+            let reported = if self.json {
+                super::check(command, done)
+            } else {
+                report(command, done, false)
             };
             results.failures.extend(reported.err());
         }
@@ -188,9 +189,10 @@ impl Several<'_> {
 
     async fn restore(&self, arguments: &RestoreArguments) -> Result<(), Failure> {
         let name = &arguments.volume;
-        let (route, kind) = match arguments.stack {
-            true => (path("-restore-stack", name), "stack"),
-            false => (path("-restore-node", name), "node"),
+        let (route, kind) = if arguments.stack {
+            (path("-restore-stack", name), "stack")
+        } else {
+            (path("-restore-node", name), "node")
         };
         let backup = escape(arguments.backup.as_deref().unwrap_or_default());
         let choice: RestoreChoice = self
@@ -219,13 +221,14 @@ impl Several<'_> {
                 .iter()
                 .flat_map(|volume| volume.services.clone());
             print_undone_jobs(self.client, &services.collect()).await?;
-            output::line(&match arguments.stack {
-                true => format!(
+            output::line(&if arguments.stack {
+                format!(
                     "To bring back the data from before this restore, run `swarmer volume restore --stack {name} --undo`."
-                ),
-                false => format!(
+                )
+            } else {
+                format!(
                     "If {name} returns, its data is set aside, and `swarmer volume restore VOLUME --undo` brings it back."
-                ),
+                )
             })?;
         }
         results.failures.extend(choice.lost.iter().map(|volume| {

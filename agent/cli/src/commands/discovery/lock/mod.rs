@@ -112,9 +112,10 @@ impl Lock {
         // So that all that it has started can be ended with it.
         command.process_group(0);
         // A background process that reads the terminal would be stopped.
-        let input = match std::io::stdin().is_terminal() {
-            true => Stdio::null(),
-            false => Stdio::inherit(),
+        let input = if std::io::stdin().is_terminal() {
+            Stdio::null()
+        } else {
+            Stdio::inherit()
         };
         let mut child = child::start(command, &arguments.words, input)?;
         let failed = |error| Failure::file("wait for", arguments.words.join(" "), error);

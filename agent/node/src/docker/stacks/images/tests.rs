@@ -70,12 +70,13 @@ async fn a_deleted_tag_is_not_missing_while_the_registry_has_the_running_digest(
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("docker.sock");
     test_engine::serve(&socket, |request| {
-        match request.uri().path().contains("kept") {
-            true => (StatusCode::OK, json!({})),
-            false => (
+        if request.uri().path().contains("kept") {
+            (StatusCode::OK, json!({}))
+        } else {
+            (
                 StatusCode::NOT_FOUND,
                 json!({ "message": "manifest unknown" }),
-            ),
+            )
         }
     });
     let engine = LocalEngine::new(&socket);

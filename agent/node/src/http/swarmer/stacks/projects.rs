@@ -46,12 +46,13 @@ const MAX_DEPLOYER_SETTINGS: usize = 128 * 1024;
 /// A server of version 0.2.0 could take the deploy over, and would ignore its order.
 fn require_new_servers(api: &Api) -> Result<(), Problem> {
     let old = old_servers(api.store().state().members());
-    match old.is_empty() {
-        true => Ok(()),
-        false => Err(Problem::Bad(format!(
+    if old.is_empty() {
+        Ok(())
+    } else {
+        Err(Problem::Bad(format!(
             "this command needs Swarmer 0.3.0 on all servers: first upgrade {}",
             old.join(", ")
-        ))),
+        )))
     }
 }
 

@@ -28,10 +28,11 @@ struct ScheduleChange {
 
 impl ScheduleChange {
     fn of(request: &Request) -> Result<Self, Problem> {
-        let change = match request.body.is_empty() {
-            true => Self::default(),
-            false => serde_json::from_slice(&request.body)
-                .map_err(|error| Problem::Bad(format!("invalid backup schedule: {error}")))?,
+        let change = if request.body.is_empty() {
+            Self::default()
+        } else {
+            serde_json::from_slice(&request.body)
+                .map_err(|error| Problem::Bad(format!("invalid backup schedule: {error}")))?
         };
         match change.every {
             Some(1..SHORTEST_INTERVAL) => Err(Problem::bad("the minimum interval is 10 s")),

@@ -16,15 +16,14 @@ use crate::volumes::{record, replication};
 
 /// The volume or the stack that ends the path, with the volumes that share its services.
 async fn selected(api: &Api, request: &Request) -> Result<(Volumes, BTreeSet<String>), Problem> {
-    let (all, names) = match request.query.has("stack") {
-        true => stack_volumes(api, request).await?,
-        false => {
-            let (name, _) = named(api, request).await?;
-            (
-                record::read(api.store()).await?,
-                BTreeSet::from([name.to_owned()]),
-            )
-        }
+    let (all, names) = if request.query.has("stack") {
+        stack_volumes(api, request).await?
+    } else {
+        let (name, _) = named(api, request).await?;
+        (
+            record::read(api.store()).await?,
+            BTreeSet::from([name.to_owned()]),
+        )
     };
     let linked = names.iter().flat_map(|name| all.linked(name)).collect();
     Ok((all, linked))

@@ -121,9 +121,10 @@ pub(super) fn damage(stderr: &str, address: &str) -> Option<Damage> {
         let is_corrupt = mismatch.is_some()
             || problem.starts_with(" contains ") && !problem.contains("download error")
             || problem.starts_with(": unexpected file size");
-        match is_corrupt {
-            true => damage.corrupt.insert(id.to_owned()),
-            false => damage.unreadable.insert(id.to_owned()),
+        if is_corrupt {
+            damage.corrupt.insert(id.to_owned())
+        } else {
+            damage.unreadable.insert(id.to_owned())
         };
     }
     Some(damage)

@@ -12,12 +12,13 @@ const FILE: &str = "owner.txt";
 const CLAIM_TIME: u64 = 946_684_800_000;
 
 fn foreign(owner: Owner, me: Owner) -> VolumeError {
-    VolumeError::TakenOver(match owner.cluster == me.cluster {
-        true => format!(
+    VolumeError::TakenOver(if owner.cluster == me.cluster {
+        format!(
             "a recovery or restore of this cluster (epoch {})",
             owner.epoch.number
-        ),
-        false => format!("another cluster ({})", owner.cluster),
+        )
+    } else {
+        format!("another cluster ({})", owner.cluster)
     })
 }
 
@@ -117,10 +118,11 @@ impl Restic<'_> {
 
 /// Refuses an off-site repository, in which a volume's retention would delete the snapshots of other volumes.
 pub(super) fn only_of_volume(snapshots: Vec<Snapshot>) -> Result<Vec<Snapshot>> {
-    match backups(&snapshots).is_empty() {
-        true => Ok(snapshots),
-        false => Err(refused(
+    if backups(&snapshots).is_empty() {
+        Ok(snapshots)
+    } else {
+        Err(refused(
             "the repository holds the off-site backup of a whole cluster: choose another address for the volume",
-        )),
+        ))
     }
 }

@@ -111,9 +111,10 @@ impl Restic<'_> {
             let packs = damage.corrupt.clone();
             blocking(move || packs.iter().try_for_each(|id| set_pack_aside(&path, id))).await?;
         }
-        let words: &[&str] = match self.is_at_least((0, 16)).await? {
-            true => &["repair", "index"],
-            false => &["rebuild-index"],
+        let words: &[&str] = if self.is_at_least((0, 16)).await? {
+            &["repair", "index"]
+        } else {
+            &["rebuild-index"]
         };
         self.run_locking(words).await?;
         if self.own.is_none() {
@@ -133,9 +134,10 @@ impl Restic<'_> {
             "not found in repository",
             "no matching ID found",
         ];
-        match signs.iter().any(|sign| finished.stderr.contains(sign)) {
-            true => Ok(false),
-            false => self.stdout("stats", finished).map(|_| true),
+        if signs.iter().any(|sign| finished.stderr.contains(sign)) {
+            Ok(false)
+        } else {
+            self.stdout("stats", finished).map(|_| true)
         }
     }
 }

@@ -41,9 +41,10 @@ impl Work {
             .backups
             .iter()
             .any(|backup| backup.time == attempt.time);
-        let repository = match is_recorded {
-            true => &volume.repository,
-            false => &volume.schedule.to,
+        let repository = if is_recorded {
+            &volume.repository
+        } else {
+            &volume.schedule.to
         };
         let environment = record::environment(&self.context.key, volume, repository)?;
         let mut link = self.link(attempt.server, attempt.volume).await?;

@@ -93,9 +93,10 @@ async fn poll(
     let all = services.current().await?;
     let select =
         |names: &[String]| selection::several(&all, services.project(), names).unwrap_or_default();
-    let selected = match arguments.services.is_empty() {
-        true => select(&[]),
-        false => arguments.services.chunks(1).flat_map(select).collect(),
+    let selected = if arguments.services.is_empty() {
+        select(&[])
+    } else {
+        arguments.services.chunks(1).flat_map(select).collect()
     };
     sources(services, &selected, arguments.index).await
 }

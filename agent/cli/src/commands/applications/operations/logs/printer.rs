@@ -89,9 +89,10 @@ impl Printer {
             return writeln!(self.out, "{object}");
         }
         if !self.format.no_log_prefix {
-            let next = match self.format.no_color {
-                true => colour::PLAIN,
-                false => COLOURS[self.styles.len() % COLOURS.len()].on_default(),
+            let next = if self.format.no_color {
+                colour::PLAIN
+            } else {
+                COLOURS[self.styles.len() % COLOURS.len()].on_default()
             };
             let style = *self.styles.entry(source.replica.clone()).or_insert(next);
             self.width = self.width.max(source.replica.len());

@@ -93,9 +93,10 @@ impl Reader<'_> {
         let (all, arguments) = (self.services().await?, self.arguments);
         let mut lines = Vec::new();
         for service in selection::several(&all, self.project.as_deref(), &arguments.services)? {
-            match is_template(&service["Spec"]) {
-                true => printer.scheduled_job(name(service)),
-                false => lines.extend(self.read(service, printer).await?),
+            if is_template(&service["Spec"]) {
+                printer.scheduled_job(name(service))
+            } else {
+                lines.extend(self.read(service, printer).await?)
             }
         }
         lines.sort_by_key(|(_, line)| line.time);
@@ -164,9 +165,10 @@ fn convert(service: &str, short: &str, line: LogLine) -> Option<(Source, Line)> 
     let line = Line {
         time: parse_time(&line.time, 0)?,
         timestamp: line.time,
-        channel: match line.stderr {
-            true => Channel::Stderr,
-            false => Channel::Stdout,
+        channel: if line.stderr {
+            Channel::Stderr
+        } else {
+            Channel::Stdout
         },
         text: line.text.into_bytes(),
     };

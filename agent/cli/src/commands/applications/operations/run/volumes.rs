@@ -224,13 +224,12 @@ impl LocalPath {
         copied: Stamps,
     ) -> Result<(), Failure> {
         let root = self.path.clone();
-        match self.mount.is_read_only {
-            true => Ok(()),
-            false => {
-                container
-                    .copy_out(&self.mount.target, |_| Ok(root), copied)
-                    .await
-            }
+        if self.mount.is_read_only {
+            Ok(())
+        } else {
+            container
+                .copy_out(&self.mount.target, |_| Ok(root), copied)
+                .await
         }
     }
 }

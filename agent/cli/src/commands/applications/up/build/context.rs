@@ -266,9 +266,10 @@ fn too_large(root: &Path, files: &Files) -> Failure {
     }
     let largest = shares.into_iter().max_by_key(|(_, share)| *share);
     let largest = largest.and_then(|(name, _)| name).unwrap_or_default();
-    let limit = match has_too_many {
-        true => format!("{MAX_FILES} files"),
-        false => size(MAX_BYTES),
+    let limit = if has_too_many {
+        format!("{MAX_FILES} files")
+    } else {
+        size(MAX_BYTES)
     };
     Failure::not(
         format!(

@@ -178,9 +178,10 @@ async fn send(client: &AgentClient, request: Request<'_>) -> Result<String, Fail
         let message = body["errors"][0]["message"].as_str().unwrap_or_default();
         return Err(failed(
             format!("{from} answered {}: {message}", response.status()),
-            match message.contains("operator") || response.status() == 401 {
-                true => "Nothing was deployed.",
-                false => "Run `swarmer status` to check the servers and their free disk space.",
+            if message.contains("operator") || response.status() == 401 {
+                "Nothing was deployed."
+            } else {
+                "Run `swarmer status` to check the servers and their free disk space."
             },
         ));
     }
