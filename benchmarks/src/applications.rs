@@ -79,7 +79,8 @@ pub(crate) fn measure(bench: &mut Bench) -> Result<()> {
         eprintln!("  {services} services run after {} s", took.as_secs());
         for product in products.iter().copied() {
             setup.switch_to(&bench.programs[&product])?;
-            let (name, load) = (product.name(), load_average());
+            let name = product.name();
+            let load = load_average();
             eprintln!("  measuring {name} with {services} services (load average {load})");
             let mut costs = idle(&setup, window)?;
             for _ in 0..bench.rounds {
@@ -149,7 +150,9 @@ fn during_backups(setup: &Setup) -> Result<Vec<Sample>> {
 }
 
 fn operations(setup: &Setup) -> Result<Vec<Sample>> {
-    let (mut samples, mut bytes, history) = (Vec::new(), 0, setup.history()?);
+    let mut samples = Vec::new();
+    let mut bytes = 0;
+    let history = setup.history()?;
     samples.extend(cost(setup, "status", || setup.run(&["status"]).map(drop))?);
     samples.extend(cost(setup, "ps", || setup.run(&["ps"]).map(drop))?);
     samples.extend(cost(setup, "unchanged deploy", || setup.deploy_again())?);
@@ -171,7 +174,8 @@ fn cost(setup: &Setup, name: &str, act: impl FnOnce() -> Result<()>) -> Result<[
     let meter = Meter::start(setup.leader()?)?;
     let started = Instant::now();
     act()?;
-    let (took, used) = (started.elapsed(), meter.read()?);
+    let took = started.elapsed();
+    let used = meter.read()?;
     let figures = [("time", took), ("CPU time", used.agent + used.engine)];
     Ok(figures.map(|(figure, time)| {
         Sample::new(

@@ -19,7 +19,8 @@ pub(crate) fn serve(address: Ipv4Addr) -> Result<()> {
     std::thread::spawn(move || {
         let mut query = [0; 512];
         while let Ok((length, client)) = socket.recv_from(&mut query) {
-            (query[2], query[7]) = (0x85, 1);
+            query[2] = 0x85;
+            query[7] = 1;
             let record = [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, 192, 0, 2, 1];
             let _ = socket.send_to(&[&query[..length], &record].concat(), client);
         }

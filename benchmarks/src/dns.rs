@@ -55,7 +55,8 @@ fn answers(packet: &[u8]) -> Option<Vec<Ipv4Addr>> {
     let mut found = Vec::new();
     for _ in 0..count {
         at = past_name(packet, at)?;
-        let (kind, length) = (number(at)?, number(at + 8)?);
+        let kind = number(at)?;
+        let length = number(at + 8)?;
         at += 10;
         if (kind, length) == (1, 4) {
             let bytes: [u8; 4] = packet.get(at..at + 4)?.try_into().ok()?;

@@ -102,7 +102,8 @@ fn ask(server: &Cluster, length: Duration) -> Result<f64> {
         &file,
         lines(|n| format!("{} A", server.service(&format!("s{n}")))),
     )?;
-    let (address, seconds) = (server.nodes[0].address, length.as_secs_f64());
+    let address = server.nodes[0].address;
+    let seconds = length.as_secs_f64();
     let arguments = format!("-s {address} -p {DNS} -c 8 -q 100 -l {seconds} -d");
     let output = run(Command::new("dnsperf")
         .args(arguments.split(' '))

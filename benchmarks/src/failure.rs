@@ -112,7 +112,8 @@ fn out_of_dns(bench: &Bench, product: Product, fault: Fault) -> Result<Duration>
     let others = cluster.nodes.iter().filter(|node| node.address != address);
     let watchers: Vec<_> = others
         .map(|node| {
-            let (server, name) = (node.at(DNS), name.clone());
+            let server = node.at(DNS);
+            let name = name.clone();
             std::thread::spawn(move || wait_gone(server, &name, address))
         })
         .collect();

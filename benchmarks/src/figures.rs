@@ -108,7 +108,8 @@ impl Figure {
 
     /// Swarmer's figure by the peer's.
     fn ratio(&self, peer: Product) -> Option<f64> {
-        let (ours, theirs) = (self.median(Product::Swarmer)?, self.median(peer)?);
+        let ours = self.median(Product::Swarmer)?;
+        let theirs = self.median(peer)?;
         (theirs > 0.0).then(|| ours / theirs)
     }
 

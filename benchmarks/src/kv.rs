@@ -130,7 +130,8 @@ fn step(bench: &mut Bench, clusters: &[Cluster], work: Work, count: usize) -> Re
         }
         for _ in 0..bench.rounds {
             let samples = bench.sample(clusters, |cluster, length, outcome| {
-                let (product, addresses) = (cluster.product, cluster.addresses());
+                let product = cluster.product;
+                let addresses = cluster.addresses();
                 match running.get_mut(&product) {
                     Some(clients) => clients.run(length, outcome),
                     None => load::run(product, work, count, &addresses, length, outcome),

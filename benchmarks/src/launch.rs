@@ -234,10 +234,8 @@ fn etcd(dir: &TempDir, addresses: &[Ipv4Addr]) -> Vec<Plan> {
         .map(|(index, address)| format!("{}=http://{address}:{ETCD_PEER}", name(index)))
         .collect();
     let plan = |(index, address): (usize, &Ipv4Addr)| {
-        let (peer, client) = (
-            format!("http://{address}:{ETCD_PEER}"),
-            format!("http://{address}:{ETCD}"),
-        );
+        let peer = format!("http://{address}:{ETCD_PEER}");
+        let client = format!("http://{address}:{ETCD}");
         let data = dir.path().join(name(index)).display().to_string();
         let arguments = [
             ("--name", name(index)),

@@ -139,7 +139,8 @@ impl Client {
 
     /// Sends requests until `end`. Returns the duration of each success, and the number of failures.
     async fn work(mut self, end: Instant) -> (Vec<Duration>, usize) {
-        let (mut times, mut failed) = (Vec::new(), 0);
+        let mut times = Vec::new();
+        let mut failed = 0;
         for round in 0.. {
             let begin = Instant::now();
             if begin >= end {

@@ -188,8 +188,14 @@ fn load_average() -> String {
 
 fn options(mut arguments: impl Iterator<Item = String>) -> Result<Options> {
     let beside = std::env::current_exe()?.with_file_name("swarmer");
-    let (mut swarmer, mut rounds, mut quick, mut json) = (beside, None, false, false);
-    let (mut only, mut peers, mut counts, mut before) = (None, None, None, None);
+    let mut swarmer = beside;
+    let mut rounds = None;
+    let mut quick = false;
+    let mut json = false;
+    let mut only = None;
+    let mut peers = None;
+    let mut counts = None;
+    let mut before = None;
     let mut clients = None;
     while let Some(argument) = arguments.next() {
         let mut value = || {

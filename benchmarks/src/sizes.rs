@@ -23,7 +23,8 @@ pub(crate) fn address(number: usize) -> Ipv4Addr {
 /// The services `s0`, `s1`, …, ten on a node, each with a check that passes.
 pub(crate) fn register(cluster: &Cluster, count: usize) -> Result<()> {
     (0..count).try_for_each(|number| {
-        let (name, node) = (format!("s{number}"), number / 10);
+        let name = format!("s{number}");
+        let node = number / 10;
         let row = json!({
             "Node": format!("host{node}"), "Address": address(node),
             "Service": { "Service": name, "Address": address(number), "Port": 80 },

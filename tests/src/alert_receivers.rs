@@ -72,7 +72,8 @@ impl Receiver {
     pub fn start_at(kind: Kind, address: SocketAddr) -> io::Result<Self> {
         let listener = TcpListener::bind(address)?;
         listener.set_nonblocking(true)?;
-        let (address, state) = (listener.local_addr()?, Arc::default());
+        let address = listener.local_addr()?;
+        let state = Arc::default();
         let shared = Arc::downgrade(&state);
         thread::spawn(move || listen(kind, &listener, &shared));
         Ok(Self {

@@ -306,7 +306,8 @@ impl Cluster {
                 node.kv_put(&format!("harness/serving/{}", node.name()), "yes")?;
                 for other in &running {
                     let found = node.resolve(&format!("{}.node.dev.test", other.name()))?;
-                    let (node, other) = (node.name(), other.name());
+                    let node = node.name();
+                    let other = other.name();
                     ensure!(!found.is_empty(), "the DNS of {node} does not know {other}");
                 }
             }

@@ -134,8 +134,10 @@ impl Record {
             return None;
         }
         let mut words = line.split_whitespace();
-        let (name, ttl, _class, kind) =
-            (words.next()?, words.next()?, words.next()?, words.next()?);
+        let name = words.next()?;
+        let ttl = words.next()?;
+        let _class = words.next()?;
+        let kind = words.next()?;
         Some(Self {
             name: name.to_owned(),
             ttl: ttl.parse().ok()?,

@@ -131,7 +131,8 @@ pub fn while_writing(
     let over = AtomicBool::new(false);
     thread::scope(|scope| {
         for writer in 0..writers {
-            let (ledger, over) = (&ledger, &over);
+            let ledger = &ledger;
+            let over = &over;
             scope.spawn(move || write(cluster, writer, ledger, over));
         }
         // The writers must end even if `faults` fails or panics.

@@ -219,7 +219,8 @@ impl Node {
 
     /// Fails if the log has a panic or the node's token in it.
     pub fn check_log(&self) -> Result<()> {
-        let (log, token) = (self.log(), self.settings().token);
+        let log = self.log();
+        let token = self.settings().token;
         let secret = token.rsplit('-').next().unwrap_or(&token);
         let leaked = secret.len() >= 16 && log.contains(secret);
         ensure!(!leaked, "the log of {} has its token", self.name);

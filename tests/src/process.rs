@@ -111,7 +111,8 @@ impl Process {
 
     /// Waits for the exit, at most `within`.
     pub fn exit(&mut self, within: Duration) -> Result<ExitStatus> {
-        let (name, child) = (&self.name, &mut self.child);
+        let name = &self.name;
+        let child = &mut self.child;
         wait::until(&format!("{name} has exited"), within, || {
             match child.try_wait()? {
                 Some(status) => Ok(status),

@@ -130,7 +130,9 @@ impl VolumeDetails {
     /// Describes which volumes and services a restore of the group's backups from `time` affects.
     #[must_use]
     pub fn restore_effects(group: &[Self], time: u64) -> Vec<String> {
-        let (mut restored, mut services, mut notes) = (Vec::new(), BTreeSet::new(), Vec::new());
+        let mut restored = Vec::new();
+        let mut services = BTreeSet::new();
+        let mut notes = Vec::new();
         for Self {
             summary, backups, ..
         } in group

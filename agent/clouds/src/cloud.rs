@@ -112,7 +112,8 @@ impl Cloud {
                 query.backoff.reset();
                 query.not_before = clock::now() + REFRESH;
                 if found.is_empty() {
-                    let (kind, count) = (self.provider.kind(), machines.len());
+                    let kind = self.provider.kind();
+                    let count = machines.len();
                     query.log_once(&format_args!(
                         "provider={kind}: {count} machines match the tags, but none is usable; `swarmer discover` shows why"
                     ));

@@ -106,13 +106,16 @@ impl TestServer {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let requests = Arc::new(Mutex::new(Vec::new()));
-        let (seen, answer) = (Arc::clone(&requests), Arc::new(answer));
+        let seen = Arc::clone(&requests);
+        let answer = Arc::new(answer);
         let task = spawn("test server", async move {
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
-                let (seen, answer) = (Arc::clone(&seen), Arc::clone(&answer));
+                let seen = Arc::clone(&seen);
+                let answer = Arc::clone(&answer);
                 let reply = service_fn(move |request| {
-                    let (seen, answer) = (Arc::clone(&seen), Arc::clone(&answer));
+                    let seen = Arc::clone(&seen);
+                    let answer = Arc::clone(&answer);
                     async move {
                         let request = read(request).await;
                         seen.lock().unwrap().push(request.clone());

@@ -164,7 +164,8 @@ pub async fn keep_roll(
         return Err(UpgradeError::InPlaceUnfinished);
     }
     let record = if next.in_place { IN_PLACE } else { ROLL };
-    let (value, op) = (record.encode(next)?, record.put(Some(next), Some(index))?);
+    let value = record.encode(next)?;
+    let op = record.put(Some(next), Some(index))?;
     store.write_for(requester, op).await?;
     match store.state().internal(&record.key()) {
         Some((bytes, index)) if *bytes == value => Ok(index),

@@ -83,7 +83,8 @@ fn container(
     external: &mut BTreeSet<KeyPath>,
 ) -> Value {
     let (add, drop) = capabilities(keys);
-    let (dns, search) = (keys.list("dns"), keys.list("dns_search"));
+    let dns = keys.list("dns");
+    let search = keys.list("dns_search");
     let has_dns = dns.is_some() || search.is_some();
     json!({
         "Image": image,
@@ -280,7 +281,8 @@ fn capabilities(keys: &mut Keys<'_, '_>) -> (Vec<String>, Vec<String>) {
             names
         }
     };
-    let (add, mut drop) = (read("cap_add"), read("cap_drop"));
+    let add = read("cap_add");
+    let mut drop = read("cap_drop");
     drop.retain(|name| !add.contains(name));
     (add, drop)
 }

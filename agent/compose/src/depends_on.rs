@@ -46,7 +46,8 @@ pub(super) fn read(
     let mut required = BTreeSet::new();
     for (service, dependencies) in graph {
         for (name, dependency) in dependencies {
-            let (service, name) = (sections.full_name(service), sections.full_name(name));
+            let service = sections.full_name(service);
+            let name = sections.full_name(name);
             if dependency.restarts {
                 stack
                     .restarts_after
@@ -111,7 +112,8 @@ fn dependency<'t>(
     }
     let mut keys = Keys::new(entry.clone(), errors);
     let condition = keys.take("condition").and_then(|field| field.scalar());
-    let (restarts, is_required) = (keys.flag("restart"), keys.flag("required"));
+    let restarts = keys.flag("restart");
+    let is_required = keys.flag("required");
     drop(keys);
     let mut errors = errors.borrow_mut();
     let condition = match condition.as_deref() {

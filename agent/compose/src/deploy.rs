@@ -76,7 +76,8 @@ fn resources(mut keys: Keys<'_, '_>) -> Value {
         let generic = kept.items("generic_resources").into_iter().map(|item| {
             let mut item = Keys::new(item, kept.errors);
             let mut spec = item.map_or_empty("discrete_resource_spec");
-            let (kind, value) = (spec.text("kind"), spec.number::<i64>("value"));
+            let kind = spec.text("kind");
+            let value = spec.number::<i64>("value");
             json!({ "DiscreteResourceSpec": { "Kind": kind, "Value": value } })
         });
         let generic: Vec<Value> = generic.collect();

@@ -171,7 +171,8 @@ impl Writer<'_> {
                 }
             }
         }
-        let (task, container) = (&spec["TaskTemplate"], container_spec(spec));
+        let task = &spec["TaskTemplate"];
+        let container = container_spec(spec);
         let reserved = &task["Resources"]["Reservations"]["GenericResources"];
         for (key, value) in [
             ("deploy.labels", labels(&spec["Labels"])),

@@ -174,11 +174,13 @@ fn files_mean_what_docker_makes_of_them() {
 fn difference(text: &str, row: &Value) -> Option<String> {
     match (read(text), row.get("made")) {
         (Ok(ours), Some(theirs)) => {
-            let (ours, theirs) = (made(&ours), made_by_docker(theirs));
+            let ours = made(&ours);
+            let theirs = made_by_docker(theirs);
             let only = |left: &BTreeSet<String>, other| -> Vec<String> {
                 left.difference(other).cloned().collect()
             };
-            let (more, less) = (only(&ours, &theirs), only(&theirs, &ours));
+            let more = only(&ours, &theirs);
+            let less = only(&theirs, &ours);
             (ours != theirs).then(|| format!("ours {more:?}, Docker's {less:?}"))
         }
         (Err(why), Some(_)) => Some(format!("refused: {why}")),

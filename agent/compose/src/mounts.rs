@@ -121,7 +121,9 @@ pub(super) fn spec(
     keys: &Keys<'_, '_>,
     sections: &Sections<'_>,
 ) -> Option<Value> {
-    let (mut source, mut bind, mut volume) = (mount.source, None, None);
+    let mut source = mount.source;
+    let mut bind = None;
+    let mut volume = None;
     let mut tmpfs: Option<Value> = None;
     match mount.kind.as_str() {
         "bind" => {

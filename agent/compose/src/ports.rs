@@ -90,6 +90,7 @@ fn range(text: &str) -> Option<Vec<u16>> {
 /// Returns the first and the last port of `80` or `8000-8010`.
 pub(super) fn bounds(text: &str) -> Option<(u16, u16)> {
     let (from, to) = text.split_once('-').unwrap_or((text, text));
-    let (from, to) = (from.parse::<u16>().ok()?, to.parse::<u16>().ok()?);
+    let from = from.parse::<u16>().ok()?;
+    let to = to.parse::<u16>().ok()?;
     (from > 0 && from <= to).then_some((from, to))
 }

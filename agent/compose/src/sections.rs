@@ -176,7 +176,8 @@ impl<'a> Sections<'a> {
     fn volume(&self, short: &str, mut keys: Keys<'_, '_>) -> Volume {
         let (name, external) = self.name(short, &mut keys);
         let options = (!external).then(|| {
-            let (driver, options) = (keys.text("driver"), keys.texts("driver_opts"));
+            let driver = keys.text("driver");
+            let options = keys.texts("driver_opts");
             let has_driver = driver.is_some() || options.is_some();
             let driver = json!({ "Name": driver.unwrap_or_default(), "Options": options });
             json!({
@@ -207,7 +208,8 @@ impl<'a> Sections<'a> {
                 json!({ "Name": driver, "Options": options })
             }),
         };
-        let (path, inline) = (keys.take("file"), self.inline_content(&mut keys));
+        let path = keys.take("file");
+        let inline = self.inline_content(&mut keys);
         let content = match &path {
             _ if driver.is_some() => Some(Vec::new()),
             None if inline.is_some() => inline.map(String::into_bytes),
@@ -356,7 +358,8 @@ impl<'a> Sections<'a> {
     }
 
     pub(super) fn stack(&self, services: BTreeMap<String, Value>) -> Stack {
-        let (mut networks, mut external) = (BTreeMap::new(), BTreeSet::new());
+        let mut networks = BTreeMap::new();
+        let mut external = BTreeSet::new();
         for network in self.networks.values().filter(|network| network.used.get()) {
             match &network.spec {
                 Some(spec) => drop(networks.insert(network.name.clone(), spec.clone())),

@@ -68,7 +68,8 @@ impl Case {
             let found = self.variables.iter().find(|(known, _)| known == name);
             found.map(|(_, value)| value.clone())
         };
-        let (name, directory) = (values("-p").pop(), values("--project-directory").pop());
+        let name = values("-p").pop();
+        let directory = values("--project-directory").pop();
         let project = Project {
             stored: None,
             working_directory: self.directory.to_str().unwrap(),
@@ -154,7 +155,8 @@ fn projects_are_loaded_as_docker_compose_loads_them() {
         match (case.with_compose(&program), case.with_swarmer()) {
             (Err(_), Err(_)) if name.starts_with("refused") => {}
             (Ok(theirs), Ok(ours)) if !name.starts_with("refused") => {
-                let (theirs, ours) = (comparable(&theirs), comparable(&ours));
+                let theirs = comparable(&theirs);
+                let ours = comparable(&ours);
                 if theirs != ours {
                     differences.push(format!("{name}\nCompose: {theirs}\nSwarmer: {ours}"));
                 }

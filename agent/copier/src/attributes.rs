@@ -63,7 +63,8 @@ impl Attributes {
     pub(super) fn apply_to_symlink(&self, directory: &File, name: &[u8]) -> io::Result<()> {
         // For chown, the ID -1 means "unchanged".
         let [user, group] = <[u32; 2]>::from(self.owner).map(|id| (id != u32::MAX).then_some(id));
-        let (user, group) = (user.map(Uid::from_raw), group.map(Gid::from_raw));
+        let user = user.map(Uid::from_raw);
+        let group = group.map(Gid::from_raw);
         let itself = AtFlags::SYMLINK_NOFOLLOW;
         fs::chownat(directory, name, user, group, itself)?;
         Ok(fs::utimensat(directory, name, &self.times(), itself)?)

@@ -16,7 +16,8 @@ pub fn read_parts(
     directory: &Path,
     upload: &mut dyn FnMut(Vec<u8>) -> io::Result<()>,
 ) -> io::Result<u64> {
-    let (mut sender, mut part) = (Sender::new(), Vec::new());
+    let mut sender = Sender::new();
+    let mut part = Vec::new();
     let mut add = |changes: Vec<Change>| {
         let item = postcard::to_io(&changes, Vec::new()).map_err(io::Error::other)?;
         part = postcard::to_io(&Bytes::from(item), std::mem::take(&mut part))

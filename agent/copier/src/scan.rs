@@ -52,7 +52,8 @@ pub(super) fn changed_paths(
 /// A path that cannot be examined counts as changed, so that the pass looks at it and reports the error.
 fn scan(root: &File, entries: &[(&RawPath, &Entry)]) -> Vec<RawPath> {
     let mut changed = Vec::new();
-    let (mut opened, mut directory): (&[u8], _) = (b"", None);
+    let mut opened: &[u8] = b"";
+    let mut directory = None;
     for &(path, entry) in entries {
         let (parent, name) = split_path(path);
         if parent != opened {

@@ -201,8 +201,10 @@ impl Walk<'_> {
     /// Returns the paths in a directory that are not known yet.
     fn visit(&mut self, path: &[u8], found: &File) -> io::Result<Vec<RawPath>> {
         let about = found.metadata()?;
-        let (kind, stamp) = (about.file_type(), self.known.stamp(&about));
-        let (mut new, mut attributes) = (Vec::new(), Attributes::basic(&about));
+        let kind = about.file_type();
+        let stamp = self.known.stamp(&about);
+        let mut new = Vec::new();
+        let mut attributes = Attributes::basic(&about);
         let entry = if kind.is_file() {
             let id = (about.dev(), about.ino());
             let before = self.known.files.get(&id).and_then(|(stamp, _)| *stamp);
@@ -295,7 +297,8 @@ impl Walk<'_> {
     fn send_file(&mut self, id: FileId, file: &File, about: &Metadata) -> io::Result<()> {
         let mut blocks = Blocks::new(file, about)?;
         let (_, had) = self.known.files.remove(&id).unwrap_or_default();
-        let (mut hashes, mut length) = (Vec::new(), 0);
+        let mut hashes = Vec::new();
+        let mut length = 0;
         // Data that is appended meanwhile waits for the next pass, or this pass might never end.
         while length < about.len() {
             let (block, hash) = match blocks.read(length)? {

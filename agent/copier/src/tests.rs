@@ -69,8 +69,9 @@ fn settle() {
 
 /// Describes everything that a program can observe. A hard link is described by the first path of its file.
 fn listing(root: &Path) -> BTreeMap<PathBuf, String> {
-    let (mut found, mut inodes, mut open) =
-        (BTreeMap::new(), BTreeMap::new(), vec![PathBuf::new()]);
+    let mut found = BTreeMap::new();
+    let mut inodes = BTreeMap::new();
+    let mut open = vec![PathBuf::new()];
     while let Some(name) = open.pop() {
         let path = root.join(&name);
         let about = fs::symlink_metadata(&path).unwrap();
@@ -232,7 +233,8 @@ fn holes_are_not_read_and_a_new_hole_replaces_data() {
     let file = File::create(pair.path("sparse")).unwrap();
     file.write_all_at(&vec![1; 70_000], (8 << 20) - 5).unwrap();
     file.set_len((32 << 20) + 7).unwrap();
-    let (from, before) = (pair.path(""), bytes_read());
+    let from = pair.path("");
+    let before = bytes_read();
     pair.sender
         .pass(&from, false, &mut |changes| pair.mirror.apply(changes))
         .unwrap();

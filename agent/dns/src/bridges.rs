@@ -61,7 +61,8 @@ impl LocalContainers {
         let IpAddr::V4(client) = client else {
             return false;
         };
-        let (mut cached, now) = (self.cached.lock(), clock::now());
+        let mut cached = self.cached.lock();
+        let now = clock::now();
         cached.take_if(|(read, _)| now.saturating_duration_since(*read) >= MAX_AGE);
         let (_, networks) = cached.get_or_insert_with(|| (now, (self.list_networks)()));
         networks.iter().any(|network| network.contains(&client))

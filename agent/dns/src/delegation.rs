@@ -116,7 +116,8 @@ impl PublicDns {
 
     /// A recursor would return the zone's own NS records, so the parent's servers are asked.
     async fn delegation(&self, zone: &str) -> Option<BTreeSet<String>> {
-        let (mut parent, mut servers) = (zone, BTreeSet::new());
+        let mut parent = zone;
+        let mut servers = BTreeSet::new();
         while servers.is_empty() {
             parent = parent.split_once('.')?.1;
             servers = name_servers(&self.ask(None, parent, RecordType::NS).await?, parent);

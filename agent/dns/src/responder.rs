@@ -262,7 +262,8 @@ impl Responder {
     /// Forwards the query to a node or to an upstream.
     async fn forward(&self, pending: &PendingQuery, request: &Request<'_>) -> Option<Vec<u8>> {
         let end = HEADER + request.question.len();
-        let (packet, transport) = (&pending.packet, pending.transport);
+        let packet = &pending.packet;
+        let transport = pending.transport;
         if let (Some(nodes), Kind::Nodes | Kind::NodesFirst) = (&self.nodes, &pending.kind) {
             let answer = nodes.forward(packet, end, transport).await;
             let known = answer.as_ref().is_some_and(|answer| is_known(answer));

@@ -177,7 +177,9 @@ mod tests {
     #[tokio::test]
     async fn each_client_gets_its_answer_once_also_behind_one_that_cannot_be_sent() {
         let bind = async || UdpSocket::bind("127.0.0.1:0").await.unwrap();
-        let (server, ann, bob) = (bind().await, bind().await, bind().await);
+        let server = bind().await;
+        let ann = bind().await;
+        let bob = bind().await;
         let too_long = "x".repeat(70_000);
         let mut answers = Answers::default();
         for burst in [

@@ -210,7 +210,8 @@ impl DnsCatalog<'_> {
         zone_names: &ZoneNames,
         asked: &[&[u8]],
     ) -> Option<SrvTarget> {
-        let (node, service) = (&instance.node, &instance.service);
+        let node = &instance.node;
+        let service = &instance.service;
         let own = own_place(instance, asked);
         let on_node = own.is_none();
         let (target, addresses) = match own.or_else(|| Place::read(&node.address))? {

@@ -320,7 +320,8 @@ impl Inner {
         {
             restricted::check_query(request)?;
             // Only servers accept restricted tokens, so the request is never relayed.
-            let (api, pretty) = (gate.api.clone(), request.pretty());
+            let api = gate.api.clone();
+            let pretty = request.pretty();
             let answer = answer(http, api.clone());
             return Ok(
                 async move { restricted::mask(&api, grant, pretty, answer.await).await }.boxed(),
@@ -329,7 +330,8 @@ impl Inner {
         if request.method == "GET" && !gate.relays(request) {
             return Ok(answer(http, gate.api.clone()));
         }
-        let (gate, number) = (Arc::clone(gate), number.unwrap_or_default());
+        let gate = Arc::clone(gate);
+        let number = number.unwrap_or_default();
         let answer = async move { gate.take(number, http).await.into_response() };
         Ok(answer.boxed())
     }

@@ -124,14 +124,16 @@ mod tests {
 
     #[test]
     fn two_clusters_never_share_an_address() {
-        let (one, two) = (Block::claim(7, 3).unwrap(), Block::claim(7, 3).unwrap());
+        let one = Block::claim(7, 3).unwrap();
+        let two = Block::claim(7, 3).unwrap();
         assert_ne!(one.address(1), two.address(1));
     }
 
     #[test]
     fn a_block_with_a_port_in_use_is_passed_over() {
         let first = Block::claim(100, 3).unwrap();
-        let (address, port) = (first.address(2), first.ports().http);
+        let address = first.address(2);
+        let port = first.ports().http;
         drop(first);
         let _running = TcpListener::bind((address, port)).unwrap();
         let second = Block::claim(100, 3).unwrap();

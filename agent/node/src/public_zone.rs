@@ -159,17 +159,15 @@ impl Round for Prober<'_> {
     type Error = Infallible;
 
     async fn round(&mut self) -> Result<Next, Infallible> {
-        let (
-            ZoneServer {
-                node,
-                store,
-                dns,
-                firewall,
-                report,
-                ..
-            },
-            begun,
-        ) = (self.server, clock::now());
+        let ZoneServer {
+            node,
+            store,
+            dns,
+            firewall,
+            report,
+            ..
+        } = self.server;
+        let begun = clock::now();
         let state = store.state();
         let Ok((zone, _)) = ZONE.read(&state) else {
             return Ok(Next::OnTick);
@@ -189,10 +187,8 @@ impl Round for Prober<'_> {
             .members()
             .map(|member| member.address)
             .chain([node.address]);
-        let (insiders, local) = (
-            insiders(members, &firewall.allow, firewall.enabled),
-            self.listen(&addresses),
-        );
+        let insiders = insiders(members, &firewall.allow, firewall.enabled);
+        let local = self.listen(&addresses);
         let table = zone
             .as_ref()
             .map(|_| zone_table(&(&local | &[node.address].into()), &insiders))
@@ -250,7 +246,8 @@ impl Round for Checker<'_> {
         if clock::now() < self.due {
             return Ok(Next::OnTick);
         }
-        let (zone, mut next) = (&zone, zone.clone());
+        let mut next = zone.clone();
+        let zone = &zone;
         let asked = zone.addresses().into_iter().map(|address| async move {
             (!dns.answers_for(Some(address), zone).await).then_some(address)
         });
@@ -265,8 +262,8 @@ impl Round for Checker<'_> {
             let _ = store.compare_and_set(put).await;
         }
         let is_well = unanswered.is_empty() && next.unresolved.is_empty() && next.is_delegated();
-        (*self.without_dns.lock(), self.due) =
-            (unanswered, clock::now() + CHECK_EVERY[usize::from(is_well)]);
+        *self.without_dns.lock() = unanswered;
+        self.due = clock::now() + CHECK_EVERY[usize::from(is_well)];
         Ok(Next::OnTick)
     }
 }

@@ -40,7 +40,8 @@ fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();
-        let (from, to) = (entry.path(), to.join(entry.file_name()));
+        let from = entry.path();
+        let to = to.join(entry.file_name());
         if from.is_dir() {
             copy(&from, &to)
         } else {
@@ -139,7 +140,8 @@ async fn its_log_gives_the_state_that_it_gave() {
         let text = format!("{state:#?}");
         text.lines().map(str::to_owned).collect()
     };
-    let (now, before) = (lines(&replayed), lines(&recorded));
+    let now = lines(&replayed);
+    let before = lines(&recorded);
     assert!(
         replayed == recorded,
         "the commands in a log of 0.1.0 give {:#?}, and not {:#?} any more. What a command does may \

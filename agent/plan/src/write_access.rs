@@ -270,13 +270,15 @@ mod tests {
     #[test]
     fn t6_who_may_change_what() {
         let state = cluster();
-        let (node, boot) = (WORKER, BootId(1));
+        let node = WORKER;
+        let boot = BootId(1);
         let event = LeaseEvent::Leaving;
         let key = || KvOp::Delete {
             key: "a".to_owned(),
             cas: None,
         };
-        let (agent, program) = (Requester::Agent, Requester::Client(None));
+        let agent = Requester::Agent;
+        let program = Requester::Client(None);
         let operator = Requester::Client(Some(Role::Operator));
         let everybody = [
             (SERVER, agent),
@@ -369,7 +371,8 @@ mod tests {
 
     #[test]
     fn t6_only_servers_speak_for_operators() {
-        let (state, root) = (cluster(), Requester::Operator(Operator::Root));
+        let state = cluster();
+        let root = Requester::Operator(Operator::Root);
         for (node, may) in [(SERVER, true), (WORKER, false)] {
             let op = Op::MemberRemove(node, RemovalReason::Asked);
             assert_eq!(check(&state, node, root, &op).is_ok(), may, "{node}");
@@ -378,7 +381,8 @@ mod tests {
 
     #[test]
     fn t6_nodes_that_were_removed_may_change_nothing() {
-        let (state, op) = (cluster(), Op::SessionsExpire(Vec::new()));
+        let state = cluster();
+        let op = Op::SessionsExpire(Vec::new());
         let why = check(&state, GONE, Requester::Agent, &op);
         assert!(matches!(why, Err(Denial::Refused(why)) if why.contains("removed")));
         let new = NodeId::from_u128(7);

@@ -227,7 +227,8 @@ fn push_time(text: &mut Vec<u8>, time: SystemTime) {
 
 fn format_time(time: OffsetDateTime) -> String {
     let month = MONTHS[usize::from(u8::from(time.month())) - 1];
-    let (day, year) = (time.day(), time.year());
+    let day = time.day();
+    let year = time.year();
     let (hour, minute, second) = time.to_hms();
     format!("{day:02}/{month}/{year}:{hour:02}:{minute:02}:{second:02} +0000")
 }

@@ -64,7 +64,8 @@ impl BasicAuth {
         if is_cached() {
             return Some(true);
         }
-        let (hash, password) = (login.hash.clone(), password.to_owned());
+        let hash = login.hash.clone();
+        let password = password.to_owned();
         // The permit is held until the check ends, even if the client disconnects.
         let check = move || (bcrypt::verify(password, &hash).unwrap_or(false), permit);
         let (is_valid, _permit) = tokio::task::spawn_blocking(check).await.ok()?;

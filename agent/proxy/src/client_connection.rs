@@ -169,7 +169,8 @@ async fn supervise<C: Future>(
     let mut shutdown = FuturesUnordered::from_iter([shutdown.begun()]);
     let mut check = pin!(tokio::time::sleep(CHECK_INTERVAL));
     let mut idle = Duration::ZERO;
-    let (mut should_close, mut is_closing) = (false, false);
+    let mut should_close = false;
+    let mut is_closing = false;
     loop {
         // This needs no waker, because a request begins only while the connection is polled.
         let may_close = poll_fn(|_| {

@@ -219,7 +219,8 @@ impl hyper::body::Body for Gzip {
                         }
                     }
                     end => {
-                        (this.source, this.trailers) = (None, end.and_then(Result::err));
+                        this.source = None;
+                        this.trailers = end.and_then(Result::err);
                         this.encoder.try_finish()?;
                     }
                 },
@@ -302,7 +303,8 @@ mod tests {
         let (sender, mut receiver) = tokio::sync::mpsc::unbounded_channel();
         let frames = stream::poll_fn(move |context| receiver.poll_recv(context));
         let mut body = respond("", 200, "", Body::boxed(StreamBody::new(frames))).into_body();
-        let (mut decoder, mut sent) = (GzDecoder::new(Vec::new()), String::new());
+        let mut decoder = GzDecoder::new(Vec::new());
+        let mut sent = String::new();
         for part in ["first\n".to_owned(), "second\n".repeat(10_000)] {
             sent += &part;
             assert!(sender.send(Ok(Frame::data(Bytes::from(part)))).is_ok());

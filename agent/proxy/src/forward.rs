@@ -137,7 +137,8 @@ impl Forwarder {
             counted: None,
         };
         let mut request = Request::new(RequestBody::default());
-        (*request.uri_mut(), *request.headers_mut()) = (uri, headers);
+        *request.uri_mut() = uri;
+        *request.headers_mut() = headers;
         match self.send(exchange, request, None).await {
             Ok((reply, _)) => reply,
             Err(failure) => self.explain(site, failure),
@@ -204,7 +205,8 @@ impl Forwarder {
             let Some(again) = retry.after_failure(unsent.map(|request| *request)) else {
                 return Err(exchange.broken(&attempt, &cause));
             };
-            (request, first) = (again, Some(self.next_target(service, &attempt)));
+            request = again;
+            first = Some(self.next_target(service, &attempt));
         }
     }
 
@@ -215,7 +217,8 @@ impl Forwarder {
         first: Option<Target>,
         deadline: Instant,
     ) -> Result<(Lease, Attempt), Fault> {
-        let (service, transport) = (exchange.site.id.as_str(), exchange.transport);
+        let service = exchange.site.id.as_str();
+        let transport = exchange.transport;
         let connected = self
             .upstreams
             .connect(service, first, deadline, || exchange.stalled());

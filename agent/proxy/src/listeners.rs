@@ -103,8 +103,10 @@ impl Listeners {
         closing: &Shutdown,
     ) {
         let serve = |stream, peer, place| {
-            let (shared, web) = (Arc::clone(&self.shared), Arc::clone(&self.web));
-            let (tls, closing) = (tls.cloned(), closing.clone());
+            let shared = Arc::clone(&self.shared);
+            let web = Arc::clone(&self.web);
+            let tls = tls.cloned();
+            let closing = closing.clone();
             let counted = (place, Arc::clone(&shared.clients));
             self.workers.serve(stream, |mut stream| async move {
                 match (client_address(&shared, &mut stream, peer).await, tls) {

@@ -111,7 +111,8 @@ impl Balancer {
         if !self.failed.0.load(Ordering::Relaxed) {
             return false;
         }
-        let (mut skipped, now) = (self.failed.1.lock(), clock::now());
+        let mut skipped = self.failed.1.lock();
+        let now = clock::now();
         skipped.retain(|(_, until)| *until > now);
         self.failed.0.store(!skipped.is_empty(), Ordering::Relaxed);
         skipped.iter().any(|(failed, _)| *failed == target)
@@ -152,7 +153,8 @@ mod tests {
 
     #[test]
     fn every_task_gets_its_share_also_behind_an_old_proxy() {
-        let (address, node) = ("172.18.0.3:80".parse().unwrap(), NodeId::from_u128(2));
+        let address = "172.18.0.3:80".parse().unwrap();
+        let node = NodeId::from_u128(2);
         let here = (TaskId::of(None, address), Target::Here(address));
         let there = (TaskId::of_node(node), Target::There(node, None));
         let balancer = Balancer {

@@ -145,7 +145,8 @@ impl Direction {
                 Poll::Ready(Ok(0) | Err(_)) => self.has_write_failed = true,
                 Poll::Ready(Ok(count)) => {
                     written += count;
-                    (self.needs_flush, self.has_moved) = (true, true);
+                    self.needs_flush = true;
+                    self.has_moved = true;
                 }
             }
         }
@@ -161,12 +162,14 @@ mod tests {
 
     #[tokio::test]
     async fn data_passes_a_slow_receiver_and_a_half_closed_connection() {
-        let ((mut client, near), (far, mut task)) = (duplex(100_000), duplex(7));
+        let (mut client, near) = duplex(100_000);
+        let (far, mut task) = duplex(7);
         let sent: Vec<u8> = (0..50_000_u32).map(|index| (index % 251) as u8).collect();
         let ends = async {
             client.write_all(&sent).await.unwrap();
             client.shutdown().await.unwrap();
-            let (mut received, mut response) = (Vec::new(), String::new());
+            let mut received = Vec::new();
+            let mut response = String::new();
             task.read_to_end(&mut received).await.unwrap();
             task.write_all(b"received everything").await.unwrap();
             drop(task);

@@ -131,7 +131,8 @@ impl Shared {
                 address,
                 credentials,
             } => {
-                let (ca, certificate) = (&credentials.ca, &credentials.certificate);
+                let ca = &credentials.ca;
+                let certificate = &credentials.certificate;
                 match PeerTls::new(ca, certificate, &credentials.key) {
                     Ok(tls) => self.change(|view| view.own = Some(Own { id, address, tls })),
                     Err(error) => {
@@ -140,7 +141,8 @@ impl Shared {
                 }
             }
             AgentMessage::Serve { web, trusted } => self.change(|view| {
-                (view.web, view.trusted) = (web, Arc::new(trusted));
+                view.web = web;
+                view.trusted = Arc::new(trusted);
                 view.is_configured = true;
                 if web {
                     view.membership = Membership::Member;
@@ -323,7 +325,8 @@ mod tests {
         };
         let peer = NodeId::from_u128(2);
         let peers = |web| {
-            let (name, address) = ("s2".to_owned(), [10, 0, 0, 2].into());
+            let name = "s2".to_owned();
+            let address = [10, 0, 0, 2].into();
             let peer = (peer, Peer { name, address, web });
             AgentMessage::Peers([peer].into())
         };

@@ -106,7 +106,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for TaskStream<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let (before, resets) = (buffer.filled().len(), self.resets);
+        let before = buffer.filled().len();
+        let resets = self.resets;
         if resets == Resets::Reported {
             return Poll::Ready(Ok(()));
         }

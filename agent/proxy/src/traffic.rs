@@ -43,7 +43,8 @@ pub(crate) struct Monitor {
 
 impl Monitor {
     pub(crate) async fn run(web: Arc<Web>) {
-        let (mut this, mut checks) = (Self::default(), FuturesUnordered::new());
+        let mut this = Self::default();
+        let mut checks = FuturesUnordered::new();
         let mut ticks = interval(SAMPLE_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -65,7 +66,8 @@ impl Monitor {
 
     /// Takes and reports a sample. Returns the routes to check.
     pub(crate) fn sample(&mut self, shared: &Shared) -> Vec<(Site, Place)> {
-        let (mut samples, view) = (shared.counters.take(), shared.now());
+        let mut samples = shared.counters.take();
+        let view = shared.now();
         let mut requests = RequestsByRoute::new();
         for sample in samples.values_mut() {
             for (place, counted) in sample.routes.drain(..) {
@@ -78,7 +80,8 @@ impl Monitor {
             }
         }
         let mut before = std::mem::take(&mut self.windows);
-        let (mut traffic, mut suspects) = (TrafficBySite::new(), Vec::new());
+        let mut traffic = TrafficBySite::new();
+        let mut suspects = Vec::new();
         // Requests for a stopped service are expected to fail, and a closed one has a finding of its own.
         let sites = view.sites().iter();
         for site in sites.filter(|site| !site.stopped && !site.closed) {
@@ -106,7 +109,8 @@ impl Monitor {
                     .drain(..report.requests.len().saturating_sub(MAX_UNSENT - 1));
                 report.requests.push((clock::unix_millis(), requests));
             }
-            (report.answers, report.traffic) = (self.totals.clone(), traffic);
+            report.answers = self.totals.clone();
+            report.traffic = traffic;
             is_new
         });
         suspects
@@ -123,7 +127,8 @@ pub(crate) async fn check(web: &Web, site: &Site, place: &Place) -> Check {
         for _ in 0..=MAX_REDIRECTS {
             let request = check_request(site, place, &route.host(), &path)?;
             let reply = web.forwarder.get(site, request.uri, request.headers).await;
-            let (status, location) = (reply.status().as_u16(), reply.headers().get(LOCATION));
+            let status = reply.status().as_u16();
+            let location = reply.headers().get(LOCATION);
             match location.and_then(|to| route.follow(status, to.to_str().ok()?)) {
                 Some(next) => path = next,
                 None => return Some(status),

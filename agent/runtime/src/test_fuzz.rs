@@ -38,7 +38,8 @@ pub fn run(target: &str, seeds: Vec<Vec<u8>>, decode: impl Fn(&[u8])) {
     let seconds = env::var("SWARMER_FUZZ").ok();
     let seconds = seconds.map(|text| text.parse().expect("SWARMER_FUZZ is a number of seconds"));
     let mut random = Random(seconds.map_or(1, |_| clock::unix_millis() | 1));
-    let (start, mut tried) = (clock::now(), 0);
+    let start = clock::now();
+    let mut tried = 0;
     let goes_on = |tried| match seconds {
         Some(seconds) => start.elapsed() < Duration::from_secs(seconds),
         None => tried < INPUTS,
@@ -72,7 +73,8 @@ fn attempt(directory: &PathBuf, input: &[u8], decode: &impl Fn(&[u8])) {
 fn damaged(corpus: &[Vec<u8>], random: &mut Random) -> Vec<u8> {
     let mut input = random.pick(corpus).clone();
     for _ in 0..=random.below(4) {
-        let (one, other) = (random.below(input.len() + 1), random.below(input.len() + 1));
+        let one = random.below(input.len() + 1);
+        let other = random.below(input.len() + 1);
         let range = one.min(other)..one.max(other).min(one.min(other) + 16);
         let new = match random.below(5) {
             0 => Vec::new(),

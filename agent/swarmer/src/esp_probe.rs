@@ -70,8 +70,10 @@ fn run(exchange: &mut Exchange, request: &EspRequest) -> io::Result<()> {
     socket.set_read_timeout(Some(RESEND))?;
     // Only `UdpSocket` offers `recv_from` with an initialized buffer. It works on any datagram socket.
     let socket = UdpSocket::from(socket);
-    let (begun, limit) = (clock::now(), Duration::from_secs(request.seconds));
-    let (mut final_rounds, mut packet) = (0, [0; 128]);
+    let begun = clock::now();
+    let limit = Duration::from_secs(request.seconds);
+    let mut final_rounds = 0;
+    let mut packet = [0; 128];
     while final_rounds < FINAL_ROUNDS && clock::now().duration_since(begun) < limit {
         final_rounds += u32::from(exchange.is_complete());
         for (peer, packet) in exchange.packets() {

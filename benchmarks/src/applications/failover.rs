@@ -74,7 +74,8 @@ fn stack(name: &str, visited: &str) -> Value {
 }
 
 fn power_cut(setup: &Setup, of_leader: bool) -> Result<Vec<Duration>> {
-    let (leader, nodes) = (swarm::leader(setup.leader()?)?, setup.cluster.nodes());
+    let leader = swarm::leader(setup.leader()?)?;
+    let nodes = setup.cluster.nodes();
     let victim = nodes
         .iter()
         .find(|node| (node.name() == leader) == of_leader)
@@ -110,7 +111,8 @@ fn power_cut(setup: &Setup, of_leader: bool) -> Result<Vec<Duration>> {
 }
 
 fn longest_wait(node: &Node, url: &str, cut: Instant) -> Result<Duration> {
-    let (mut answered, mut longest) = (cut, Duration::ZERO);
+    let mut answered = cut;
+    let mut longest = Duration::ZERO;
     let server = format!("::{}:", node.address());
     while answered - cut < WINDOW {
         ensure!(
@@ -127,7 +129,8 @@ fn longest_wait(node: &Node, url: &str, cut: Instant) -> Result<Duration> {
         ]))
         .is_ok()
         {
-            (longest, answered) = (longest.max(answered.elapsed()), Instant::now());
+            longest = longest.max(answered.elapsed());
+            answered = Instant::now();
         }
         wait::briefly(Duration::from_millis(200));
     }

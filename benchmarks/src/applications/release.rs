@@ -70,7 +70,8 @@ fn release(
     (name, has_data, port): (&str, bool, u16),
     round: usize,
 ) -> Result<Duration> {
-    let (node, mut file) = (setup.cluster.node("s1"), compose_file(has_data));
+    let node = setup.cluster.node("s1");
+    let mut file = compose_file(has_data);
     let (project, line, url) = if let Some(program) = swarmer {
         (
             name.to_owned(),
@@ -90,10 +91,8 @@ fn release(
             format!("http://{name}.example.com:{port}"),
         )
     };
-    let (directory, page) = (
-        setup.cluster.folder().join(&project),
-        format!("{project} {round}"),
-    );
+    let directory = setup.cluster.folder().join(&project);
+    let page = format!("{project} {round}");
     fs::create_dir_all(&directory)?;
     fs::write(directory.join("compose.yaml"), file.to_string())?;
     fs::write(
@@ -101,10 +100,8 @@ fn release(
         format!("FROM {IMAGE}\nCOPY index.html /www/\n"),
     )?;
     fs::write(directory.join("index.html"), &page)?;
-    let (script, server) = (
-        format!("cd {} && {line}", directory.display()),
-        format!("::{}:", node.address()),
-    );
+    let script = format!("cd {} && {line}", directory.display());
+    let server = format!("::{}:", node.address());
     let begun = Instant::now();
     thread::scope(|scope| {
         let command = scope.spawn(|| process::run(node.command("sh").args(["-c", &script])));

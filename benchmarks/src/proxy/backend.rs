@@ -49,7 +49,8 @@ fn response(length: usize) -> Vec<u8> {
 async fn serve_connection(stream: TcpStream, responses: Arc<Responses>) -> Result<()> {
     stream.set_nodelay(true)?;
     let mut stream = BufReader::with_capacity(4096, stream);
-    let (mut head, mut body) = (String::new(), Vec::new());
+    let mut head = String::new();
+    let mut body = Vec::new();
     loop {
         head.clear();
         while !head.ends_with("\r\n\r\n") {

@@ -170,7 +170,8 @@ impl<'f> Setup<'f> {
         let mut agent = until("the proxy listens for the agent", START, || {
             Ok(UnixStream::connect(self.files.path(&socket))?)
         })?;
-        let (chain, key) = (self.files.read("site.crt")?, self.files.read("site.key")?);
+        let chain = self.files.read("site.crt")?;
+        let key = self.files.read("site.key")?;
         let instances = if has_task {
             json!({"app": [backend::ADDRESS]})
         } else {
@@ -221,7 +222,8 @@ impl<'f> Setup<'f> {
 
 /// Returns the messages that make a proxy one of [`NODES`].
 fn cluster_messages(files: &Files, index: usize) -> Result<[Value; 2]> {
-    let ((id, address), (peer, peer_address)) = (NODES[index], NODES[1 - index]);
+    let (id, address) = NODES[index];
+    let (peer, peer_address) = NODES[1 - index];
     let credentials = json!({
         "ca": files.read("ca.crt")?,
         "certificate": files.read(&format!("{id}.crt"))?,

@@ -48,7 +48,8 @@ impl Ec2 {
     /// The entry of `join` for it.
     #[must_use]
     pub fn source(&self) -> String {
-        let (at, secret) = (self.address, Self::SECRET);
+        let at = self.address;
+        let secret = Self::SECRET;
         format!(
             "provider=aws tag_key=swarmer tag_value=test-dev region=eu-west-1 endpoint=http://{at} access_key_id=AKIATEST secret_access_key={secret}"
         )

@@ -39,10 +39,8 @@ fn handle(stream: TcpStream, answer: &dyn Fn(Request) -> Answer) -> Result<()> {
     let mut line = String::new();
     reader.read_line(&mut line)?;
     let mut words = line.split_whitespace();
-    let (method, path) = (
-        words.next().unwrap_or_default(),
-        words.next().unwrap_or_default(),
-    );
+    let method = words.next().unwrap_or_default();
+    let path = words.next().unwrap_or_default();
     let mut request = Request {
         method: method.to_owned(),
         path: path.to_owned(),

@@ -232,7 +232,8 @@ impl Lab {
         change(&mut cuts);
         let mut rules = "flush chain bridge links forward\n".to_owned();
         for (a, b) in cuts.iter() {
-            let (a, b) = (self.port_of(a)?, self.port_of(b)?);
+            let a = self.port_of(a)?;
+            let b = self.port_of(b)?;
             for (from, to) in [(&a, &b), (&b, &a)] {
                 rules += &format!(
                     "add rule bridge links forward iifname \"{from}\" oifname \"{to}\" drop\n"
@@ -268,7 +269,8 @@ impl Lab {
 
 /// Returns the key of a link, which is the same for both directions.
 fn link(a: &str, b: &str) -> (String, String) {
-    let (a, b) = (a.to_owned(), b.to_owned());
+    let a = a.to_owned();
+    let b = b.to_owned();
     if a < b { (a, b) } else { (b, a) }
 }
 

@@ -186,7 +186,8 @@ impl Site {
     /// A command in the operator's home directory. The operator is not root.
     #[must_use]
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
-        let (directory, home) = (self.directory.path().display(), self.home());
+        let directory = self.directory.path().display();
+        let home = self.home();
         let mut command = self.operator.command("setpriv");
         command.args(["--reuid=4711", "--regid=4711", "--clear-groups"]);
         command

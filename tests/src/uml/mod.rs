@@ -72,7 +72,8 @@ impl Guest {
 
     /// Boots from the machine's disk, and waits until the machine runs scripts.
     pub fn power_on(&mut self) -> Result<()> {
-        let (address, gateway) = (self.address(), SUBNET.gateway());
+        let address = self.address();
+        let gateway = SUBNET.gateway();
         let mut kernel = self.machine.command("unshare");
         kernel.args(OWN_PROCESSES).args(["--", "linux.uml"]);
         kernel.args(["mem=1536M", "rootfstype=hostfs", "rootflags=/", "ro"]);
@@ -92,7 +93,8 @@ impl Guest {
         // The machine's memory is a file in this directory.
         kernel.env("TMPDIR", "/run");
         kernel.env("LD_PRELOAD", binary::target_directory()?.join(LIBRARY));
-        let (name, log) = (self.name().to_owned(), self.file("console.log"));
+        let name = self.name().to_owned();
+        let log = self.file("console.log");
         self.kernel = Some(Process::spawn(&name, kernel, &log)?);
         let booted = wait::until(&format!("{name} has booted"), BOOTS_WITHIN, || self.sh(":"));
         let console = || format!("the console ends:\n{}", process::tail(&log, 15));

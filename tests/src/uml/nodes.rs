@@ -74,7 +74,8 @@ pub fn start_cluster_of(
         .map(|(guest, _)| guest.address().to_string())
         .collect();
     for (guest, (name, role)) in guests.iter().zip(members) {
-        let (address, data) = (guest.address().into(), Path::new("/var/lib"));
+        let address = guest.address().into();
+        let data = Path::new("/var/lib");
         let mut settings = plan.settings(&name, role, address, Ports::DEFAULT, data);
         settings.join.clone_from(&addresses);
         settings.token = match role {

@@ -28,7 +28,8 @@ pub fn check_encryption(project: &Project, machines: [(&str, &str); 3], image: &
     run(at_client, "count")?;
     let number = |arguments| anyhow::Ok(run(at_client, arguments)?.trim().parse::<u64>()?);
     let size = number("download")?;
-    let (encrypted, plain) = (number("bytes encrypted")?, number("bytes plain")?);
+    let encrypted = number("bytes encrypted")?;
+    let plain = number("bytes plain")?;
     eprintln!("    A download of {size} bytes: {encrypted} bytes of ESP, {plain} of plain VXLAN");
     ensure!(size > DOWNLOAD_BYTES && encrypted > size && plain < size / 100);
     run(at_client, "reset")?;

@@ -43,7 +43,8 @@ pub(super) fn check(project: &Project, machines: [(&str, &str); 3]) -> Result<()
         let owner = owner_in_sync(project)?;
         let (own, others): (Vec<_>, Vec<_>) =
             machines.into_iter().partition(|(name, _)| *name == owner);
-        let (address, other) = (own.first().context("no owner")?.1, others[0].1);
+        let address = own.first().context("no owner")?.1;
+        let other = others[0].1;
         let received = project.run(address, "wg show swarmer-wg transfer | cut -f 2")?;
         ensure!(
             received.lines().any(|bytes| bytes != "0"),

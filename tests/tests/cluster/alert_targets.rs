@@ -59,7 +59,8 @@ impl Site {
     /// Each HTTP target has accepted `count` messages, and so has each of the two mail targets.
     pub(crate) fn each_has_received(&self, count: usize) -> Result<()> {
         for receiver in &self.receivers {
-            let (received, violations) = (receiver.received(), receiver.violations());
+            let received = receiver.received();
+            let violations = receiver.violations();
             ensure!(
                 received.len() == count && violations.is_empty(),
                 "{received:?} {violations:?}"
@@ -95,7 +96,8 @@ fn every_kind_of_target_gets_a_test_message_and_keeps_its_url_secret() -> Result
     }
     let phases = Phases::of("an operator adds alert targets, and tests them");
     let site = Site::start()?;
-    let (server, [hook, chat, _]) = (site.cluster.node("s1"), &site.receivers);
+    let server = site.cluster.node("s1");
+    let [hook, chat, _] = &site.receivers;
     site.expect(&["test"], 0, "phone: delivered from s1")?;
     site.each_has_received(1)?;
 

@@ -69,16 +69,15 @@ pub(crate) fn is_in_time(message: &Received, since: Instant, limit: Duration) ->
 fn a1_a2_an_outage_and_a_lost_quorum_are_reported_in_time() -> Result<()> {
     let phases = Phases::of("a service goes down, the leader dies, and then the quorum is lost");
     let cluster = Cluster::of(3).start()?;
-    let (ops, broken) = (
-        Receiver::start(Kind::Webhook)?,
-        Receiver::start(Kind::Webhook)?,
-    );
+    let ops = Receiver::start(Kind::Webhook)?;
+    let broken = Receiver::start(Kind::Webhook)?;
     let monitor = Receiver::start(Kind::Heartbeat)?;
     alert(&cluster, &["add", "ops", &ops.url()])?;
     alert(&cluster, &["add", "broken", &broken.url()])?;
     alert(&cluster, &["heartbeat", &monitor.url()])?;
     broken.answer_with(Some(503));
-    let (leader, survivor) = (cluster.leader()?, cluster.follower()?);
+    let leader = cluster.leader()?;
+    let survivor = cluster.follower()?;
 
     phases.phase("the service goes down, and the leader dies before it has sent the alert");
     let went_down = Instant::now();

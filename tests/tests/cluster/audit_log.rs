@@ -28,7 +28,9 @@ fn entries(cluster: &Cluster, kind: &str, text: &str) -> Result<Vec<Value>> {
 fn changes_are_recorded_with_their_sender_and_without_secrets() -> Result<()> {
     let phases = Phases::of("an operator finds out who has changed the cluster");
     let cluster = Cluster::of(3).workers(1).start()?;
-    let (s2, s3, w1) = (cluster.node("s2"), cluster.node("s3"), cluster.node("w1"));
+    let s2 = cluster.node("s2");
+    let s3 = cluster.node("s3");
+    let w1 = cluster.node("w1");
 
     phases.phase("root creates a token, and pastes it where its ID belongs");
     let token = as_root(&cluster, "s2", &["token", "create", "worker"])?;

@@ -52,7 +52,8 @@ fn a_wrong_file_is_refused_with_its_key_and_line() -> Result<()> {
     let bomb = (b'b'..=b'i').fold(
         "a: &a [x, x, x, x, x, x, x, x, x]\n".to_owned(),
         |text, letter| {
-            let (this, last) = (char::from(letter), char::from(letter - 1));
+            let this = char::from(letter);
+            let last = char::from(letter - 1);
             let many = vec![format!("*{last}"); 9].join(", ");
             format!("{text}{this}: &{this} [{many}]\n")
         },
@@ -173,10 +174,8 @@ fn a_data_folder_of_another_cluster_is_refused() -> Result<()> {
     phases.phase("a member of one cluster gets the configuration of the other");
     let moved = theirs.node("w1");
     moved.kill()?;
-    let (join, token) = (
-        ours.node("s1").address().to_string(),
-        ours.token().to_owned(),
-    );
+    let join = ours.node("s1").address().to_string();
+    let token = ours.token().to_owned();
     let token = derive_token(&token, Role::Worker)?;
     moved.reconfigure(|settings| {
         settings.join = vec![join];
@@ -232,7 +231,8 @@ fn a_full_disk_stops_one_server_and_no_acknowledged_write_is_lost() -> Result<()
         .filter(|node| node.name() != full.name())
         .collect();
     let mut known = 0;
-    let (start, within) = (Instant::now(), Duration::from_secs(30));
+    let start = Instant::now();
+    let within = Duration::from_secs(30);
     cluster.wait("the others acknowledge two hundred writes", within, || {
         // `wait` pauses after each attempt, so an attempt makes as many writes as it can.
         while known < 200 && start.elapsed() < within {

@@ -123,7 +123,8 @@ fn each_entry_of_join_is_listed_and_errors_are_those_of_the_agent() -> Result<()
     ));
     let output = discover(&["--config", &file])?;
     ensure!(output.status.code() == Some(1), "{:?}", output.status);
-    let (table, printed) = (text(&output.stdout), text(&output.stderr));
+    let table = text(&output.stdout);
+    let printed = text(&output.stderr);
     ensure!(table.contains("127.0.0.8:8300"), "{table}");
     let line = "discovery: DescribeInstances: UnauthorizedOperation: You are not authorized. (the role or user needs ec2:DescribeInstances";
     ensure!(printed.contains(line), "{printed}");

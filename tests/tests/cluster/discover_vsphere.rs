@@ -189,7 +189,8 @@ fn only_a_trusted_vcenter_is_used() -> Result<()> {
 
     phases.phase("trusted by its CA, or by a thumbprint in any notation");
     ensure!(node.rows(&vcsim, &[])?.len() == 1);
-    let (sha1, sha256) = (vcsim.thumbprint("sha1")?, vcsim.thumbprint("sha256")?);
+    let sha1 = vcsim.thumbprint("sha1")?;
+    let sha256 = vcsim.thumbprint("sha256")?;
     for thumbprint in [&sha1, &sha256, &sha256.replace(':', "").to_lowercase()] {
         ensure!(node.rows(&vcsim, &[("thumbprint", thumbprint)])?.len() == 1);
     }

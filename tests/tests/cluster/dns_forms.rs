@@ -69,7 +69,8 @@ fn expect_a(node: &Node, name: &str, wanted: &[&Node]) -> Result<Dig> {
 fn every_name_form_on_every_node() -> Result<()> {
     let phases = Phases::of("every form of a name, on every node");
     let cluster = cluster_with_web()?;
-    let (w1, s2) = (cluster.node("w1"), cluster.node("s2"));
+    let w1 = cluster.node("w1");
+    let s2 = cluster.node("s2");
     for node in cluster.nodes() {
         phases.phase(&format!("queries to {}", node.name()));
         for name in [
@@ -108,7 +109,8 @@ fn every_name_form_on_every_node() -> Result<()> {
 fn srv_and_ptr_on_every_node() -> Result<()> {
     let phases = Phases::of("SRV with its targets' addresses, and PTR, on every node");
     let cluster = cluster_with_web()?;
-    let (w1, s2) = (cluster.node("w1"), cluster.node("s2"));
+    let w1 = cluster.node("w1");
+    let s2 = cluster.node("s2");
     for node in cluster.nodes() {
         phases.phase(&format!("queries to {}", node.name()));
         for name in [

@@ -50,7 +50,8 @@ fn names_are_forwarded_from_an_operator_s_machine() -> Result<()> {
     let phases =
         Phases::of("`swarmer dns serve` answers a cluster's names on an operator's machine");
     let cluster = Cluster::of(3).workers(1).start()?;
-    let (w1, s1) = (cluster.node("w1"), cluster.node("s1"));
+    let w1 = cluster.node("w1");
+    let s1 = cluster.node("s1");
     let web = r#"{"Name": "web", "Port": 80, "Tags": ["blue"]}"#;
     w1.http_put("/v1/agent/service/register", web)?.ok()?;
     let files = cluster.log_in()?;

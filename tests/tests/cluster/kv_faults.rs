@@ -43,7 +43,8 @@ fn recovers_with_every_key(cluster: &Cluster, ledger: &Ledger) -> Result<()> {
         Ok(())
     })?;
     cluster.wait_serving()?;
-    let (known, tried) = (ledger.acknowledged(), ledger.tried());
+    let known = ledger.acknowledged();
+    let tried = ledger.tried();
     eprintln!("    {known} of {tried} writes acknowledged");
     for node in cluster.nodes() {
         ledger.check(node, "consistent")?;
@@ -229,7 +230,8 @@ fn writes_through(worker: &harness::Node, number: u64, until: &AtomicBool) -> Re
         ensure!(text.trim() == "true", "PUT {path}?{query}: {text}");
         Ok(())
     };
-    let (mut index, mut rounds) = (0, 0);
+    let mut index = 0;
+    let mut rounds = 0;
     while !until.load(Ordering::Relaxed) {
         rounds += 1;
         put(&format!("cas={index}"), &rounds.to_string())?;
@@ -248,7 +250,8 @@ fn r8_writes_through_a_worker_take_effect_once_while_servers_die() -> Result<()>
     let phases = Phases::of("writes through a worker take effect once while servers die");
     let mut faults = Faults::from_environment();
     let cluster = Cluster::of(3).workers(1).start()?;
-    let (worker, over) = (cluster.node("w1"), AtomicBool::new(false));
+    let worker = cluster.node("w1");
+    let over = AtomicBool::new(false);
     let written = thread::scope(|scope| -> Result<u64> {
         let writers: Vec<_> = (0..4)
             .map(|number| {

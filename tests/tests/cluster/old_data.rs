@@ -211,7 +211,8 @@ fn nodes_join_and_leave(phases: &Phases, cluster: &Cluster) -> Result<()> {
     replaced.start()?;
     cluster.wait_serving()?;
     healthy(cluster)?;
-    let (leader, others) = (cluster.leader()?, cluster.servers());
+    let leader = cluster.leader()?;
+    let others = cluster.servers();
     let mut others =
         others.filter(|other| ![leader.name(), replaced.name()].contains(&other.name()));
     let lost = others.next().context("a third server")?;

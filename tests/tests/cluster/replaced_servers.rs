@@ -31,7 +31,8 @@ fn l6_a_script_replaces_all_servers_without_a_pause() -> Result<()> {
     ensure!(cluster.node("s3").kv_get("kept")?.is_some());
 
     // Like a blank server at the same address, a paused one still accepts connections.
-    let (leader, follower) = (cluster.leader()?, cluster.follower()?);
+    let leader = cluster.leader()?;
+    let follower = cluster.follower()?;
     follower.pause()?;
     let refusal = operate(leader, "leave --yes").unwrap_err().to_string();
     ensure!(refusal.contains("loses its quorum"), "{refusal}");
@@ -40,7 +41,8 @@ fn l6_a_script_replaces_all_servers_without_a_pause() -> Result<()> {
 
 #[test]
 fn b5_the_first_server_of_a_grown_cluster_forms_no_second_one() -> Result<()> {
-    let (cluster, within) = (Cluster::of(3).prepare()?, Duration::from_secs(90));
+    let cluster = Cluster::of(3).prepare()?;
+    let within = Duration::from_secs(90);
     let first = cluster.node("s1");
     first.reconfigure(|settings| (settings.expect, settings.join) = (1, Vec::new()));
     first.start()?;
@@ -65,7 +67,8 @@ fn b5_the_first_server_of_a_grown_cluster_forms_no_second_one() -> Result<()> {
 #[test]
 fn a_cluster_shrinks_to_one_server() -> Result<()> {
     let cluster = Cluster::of(3).start()?;
-    let (leader, follower) = (cluster.leader()?, cluster.follower()?);
+    let leader = cluster.leader()?;
+    let follower = cluster.follower()?;
     let last = cluster
         .servers()
         .find(|server| ![leader.name(), follower.name()].contains(&server.name()))

@@ -37,7 +37,8 @@ fn tokens_are_fetched_from_aws_with_retries() -> Result<()> {
     let phases = Phases::of("tokens are fetched from AWS, with retries");
     let amazon = Amazon::start()?;
     let cluster = Cluster::of(1).workers(1).prepare()?;
-    let (s1, w1) = (cluster.node("s1"), cluster.node("w1"));
+    let s1 = cluster.node("s1");
+    let w1 = cluster.node("w1");
     amazon.adopt(cluster.nodes())?;
     let server = replace_token(s1, "secretsmanager:swarmer/server");
     let worker = replace_token(w1, "ssm:/swarmer/worker");
@@ -89,7 +90,8 @@ fn a_token_in_guestinfo_is_erased_and_kept_on_disk() -> Result<()> {
     let phases =
         Phases::of("a token in guestinfo is erased after it is read, and kept on the node's disk");
     let cluster = Cluster::of(1).workers(1).prepare()?;
-    let (s1, w1) = (cluster.node("s1"), cluster.node("w1"));
+    let s1 = cluster.node("s1");
+    let w1 = cluster.node("w1");
     let guestinfo = Guestinfo::of(w1)?;
     guestinfo.demand_secure()?;
     let token = replace_token(w1, "guestinfo:swarmer.token");

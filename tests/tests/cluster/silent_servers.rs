@@ -31,7 +31,8 @@ fn renew_through(cluster: &Cluster, relay: &str, workers: &[&Node]) -> Result<()
 
 /// The DNS answers of all nodes but `dead` during [`WATCHED`]: how many there were, and those that lack a worker.
 fn watch_dns(cluster: &Cluster, dead: &str, workers: usize) -> (usize, Vec<String>) {
-    let (mut answers, mut wrong) = (0, Vec::new());
+    let mut answers = 0;
+    let mut wrong = Vec::new();
     // A node may be missing only briefly, so the pauses stay shorter than those of `wait::holds_for`.
     let start = Instant::now();
     while start.elapsed() < WATCHED {
@@ -129,7 +130,8 @@ fn a_worker_leaves_a_server_that_is_cut_off_from_the_others() -> Result<()> {
     let phases = Phases::of("a worker leaves a server that is cut off from the others");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(3).workers(1).in_lab(&lab).start()?;
-    let (worker, cut_off) = (cluster.node("w1"), cluster.follower()?);
+    let worker = cluster.node("w1");
+    let cut_off = cluster.follower()?;
     renew_through(&cluster, cut_off.name(), &[worker])?;
     let others: Vec<&Node> = cluster
         .servers()
@@ -204,10 +206,8 @@ fn a_lost_quorum_is_told_whoever_died_first() -> Result<()> {
         let mut followers = cluster
             .servers()
             .filter(|server| server.name() != leader.name());
-        let (first, other) = (
-            followers.next().expect("three"),
-            followers.next().expect("three"),
-        );
+        let first = followers.next().expect("three");
+        let other = followers.next().expect("three");
         let (second, survivor) = if leader_dies {
             (leader, other)
         } else {

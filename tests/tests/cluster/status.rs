@@ -98,7 +98,8 @@ fn status_names_what_is_wrong() -> Result<()> {
     let clock = cluster.folder().join("clock.so");
     compile_clock(&clock)?;
     let ahead = |node: &Node| cluster.folder().join(format!("{}-is-ahead", node.name()));
-    let (no_docker, wrong_clock) = (cluster.node("w1"), cluster.node("w2"));
+    let no_docker = cluster.node("w1");
+    let wrong_clock = cluster.node("w2");
     no_docker.reconfigure(|settings| settings.docker = "{ enabled: true }".to_owned());
     for node in [wrong_clock, cluster.node("s2")] {
         node.reconfigure(|settings| {

@@ -41,7 +41,8 @@ fn trust_installs_the_ca_and_undo_removes_it() -> Result<()> {
         Phases::of("`swarmer trust` installs the CA with the system's own tools, and undoes it");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(1).workers(1).in_lab(&lab).start()?;
-    let (server, machine) = (cluster.node("s1"), cluster.node("w1"));
+    let server = cluster.node("s1");
+    let machine = cluster.node("w1");
     process::run(machine.command("sh").args(["-c", OWN_CAS]))?;
     let mut login = machine.swarmer(&["login", &server.address().to_string()])?;
     process::run(login.env("SWARMER_TOKEN", cluster.token()))?;

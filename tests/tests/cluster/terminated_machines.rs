@@ -106,7 +106,8 @@ fn a_terminated_leader_is_removed_from_the_voters_within_seconds() -> Result<()>
     });
     cluster.node(&leader).kill()?;
     cluster.wait("two voters are left, and take writes", SOON, || {
-        let (voters, members) = (other.voters()?, other.members()?);
+        let voters = other.voters()?;
+        let members = other.members()?;
         ensure!(
             voters == 2 && !members.contains(&leader),
             "{voters} voters, {members:?}"

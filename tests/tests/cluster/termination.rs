@@ -20,7 +20,8 @@ const LEFT: i32 = 10;
 
 /// Writes until `stop` is set; returns how long the slowest write took.
 fn write_until(node: &Node, stop: &AtomicBool) -> Result<Duration> {
-    let (mut longest, mut number) = (Duration::ZERO, 0);
+    let mut longest = Duration::ZERO;
+    let mut number = 0;
     while !stop.load(Ordering::SeqCst) {
         let begun = Instant::now();
         let key = format!("termination/{number}");
@@ -43,7 +44,9 @@ fn write_until(node: &Node, stop: &AtomicBool) -> Result<Duration> {
 /// Will hold what `asked` answers to `/v1/status/peers` at the moment when the cloud gets `call`.
 fn voters_at(amazon: &Amazon, call: &str, asked: &Node) -> Arc<Mutex<Option<String>>> {
     let voters: Arc<Mutex<Option<String>>> = Arc::default();
-    let (note, call, address) = (voters.clone(), call.to_owned(), asked.http_address());
+    let note = voters.clone();
+    let call = call.to_owned();
+    let address = asked.http_address();
     amazon.watch(move |made| {
         if made == call {
             let timeout = Duration::from_secs(5);
@@ -74,7 +77,8 @@ fn a_leader_leaves_before_its_lifecycle_action_is_completed() -> Result<()> {
     cluster.wait_serving()?;
     let leader = cluster.leader()?.name().to_owned();
     let other = cluster.follower()?.name().to_owned();
-    let (leader, other) = (cluster.node(&leader), cluster.node(&other));
+    let leader = cluster.node(&leader);
+    let other = cluster.node(&other);
     let completion = format!("CompleteLifecycleAction i-{}", leader.name());
 
     phases.phase(&format!(
@@ -138,7 +142,8 @@ fn a_server_needed_for_the_quorum_keeps_its_vote() -> Result<()> {
     amazon.adopt(cluster.nodes())?;
     cluster.start_all()?;
     cluster.wait_serving()?;
-    let (s1, w1) = (cluster.node("s1"), cluster.node("w1"));
+    let s1 = cluster.node("s1");
+    let w1 = cluster.node("w1");
     s1.kv_put("kept", "yes")?;
     phases.phase("the only server gets a termination notice");
     amazon.start_termination("s1");
@@ -185,7 +190,8 @@ fn only_a_spot_interruption_makes_a_node_leave_not_a_rebalance_recommendation() 
         let notice = r#"{"noticeTime": "2026-01-01T00:00:00Z"}"#.to_owned();
         instance.metadata.insert(path, notice);
     });
-    let (s1, w1) = (cluster.node("s1"), cluster.node("w1"));
+    let s1 = cluster.node("s1");
+    let w1 = cluster.node("w1");
     cluster.wait("it logs the recommendation", LEAVES_WITHIN, || {
         ensure!(w1.log().contains("rebalance recommendation"), "it does not");
         Ok(())
@@ -213,7 +219,8 @@ fn a_vm_leaves_when_its_guestinfo_says_so_and_reports_it_there() -> Result<()> {
     let phases =
         Phases::of("a VM leaves when guestinfo.swarmer.leave says so, and reports it there");
     let cluster = Cluster::of(1).workers(1).prepare()?;
-    let (s1, w1) = (cluster.node("s1"), cluster.node("w1"));
+    let s1 = cluster.node("s1");
+    let w1 = cluster.node("w1");
     let guestinfo = Guestinfo::of(w1)?;
     w1.reconfigure(|settings| {
         let entry = "provider=vsphere category_name=swarmer tag_name=test-dev host=127.0.0.1:9 \

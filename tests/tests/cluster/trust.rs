@@ -38,7 +38,8 @@ fn a_certificate_of_another_cluster_is_refused() -> Result<()> {
     let phases = Phases::of("a certificate of another cluster is refused");
     let ours = Cluster::of(1).start()?;
     let theirs = Cluster::of(1).start()?;
-    let (own, foreign) = (ours.log_in()?, theirs.log_in()?);
+    let own = ours.log_in()?;
+    let foreign = theirs.log_in()?;
     phases.phase("our operator is accepted, theirs is refused");
     let (accepted, output) = curl(ours.node("s1"), &own, &own)?;
     ensure!(accepted && output.contains("NodeID"), "ours: {output}");
@@ -184,9 +185,11 @@ fn t9_who_was_removed_or_revoked_is_cut_off_at_once() -> Result<()> {
     }
     let phases = Phases::of("who was removed, or whose token was revoked, is cut off at once");
     let cluster = Cluster::of(1).workers(1).start()?;
-    let (s1, w1) = (cluster.node("s1"), cluster.node("w1"));
+    let s1 = cluster.node("s1");
+    let w1 = cluster.node("w1");
     let operator = cluster.log_in()?;
-    let (certificate, key) = (operator.join("cert.pem"), operator.join("key.pem"));
+    let certificate = operator.join("cert.pem");
+    let key = operator.join("key.pem");
     let mut person = Tls::open(s1, (&certificate, &key, "PEM"))?;
     person.call("GET", "/v1/swarmer/tokens", b"")?.ok()?;
     let data = w1.settings().data_dir;
@@ -226,7 +229,8 @@ fn t9_who_was_removed_or_revoked_is_cut_off_at_once() -> Result<()> {
 #[test]
 fn t17_revoking_the_server_token_ends_its_login_and_keeps_the_operator_logged_in() -> Result<()> {
     let cluster = Cluster::of(1).start()?;
-    let (own, colleague) = (cluster.log_in()?, cluster.folder().join("colleague"));
+    let own = cluster.log_in()?;
+    let colleague = cluster.folder().join("colleague");
     let swarmer = |line: &str, files: &Path| {
         process::output(
             Command::new(binary::swarmer()?)
@@ -270,10 +274,8 @@ fn t17_revoking_the_server_token_ends_its_login_and_keeps_the_operator_logged_in
     ensure!(said("status", &colleague)?.contains("operator login is still valid"));
 
     let rotated = swarmer("token rotate server", &own)?;
-    let (token, notes) = (
-        String::from_utf8(rotated.stdout)?,
-        String::from_utf8(rotated.stderr)?,
-    );
+    let token = String::from_utf8(rotated.stdout)?;
+    let notes = String::from_utf8(rotated.stderr)?;
     ensure!(
         token.starts_with("swarmer-server-") && token.lines().count() == 1,
         "{token}{notes}"

@@ -56,7 +56,8 @@ fn node_credentials(node: &Node, folder: &Path) -> Result<Credentials> {
 
 /// A self-signed certificate with an operator's name.
 fn forged(folder: &Path, ca: &Path) -> Result<Credentials> {
-    let (certificate, key) = (folder.join("forged.pem"), folder.join("forged.key"));
+    let certificate = folder.join("forged.pem");
+    let key = folder.join("forged.key");
     let mut openssl = Command::new("openssl");
     openssl.args(["req", "-x509", "-newkey", "ec", "-nodes", "-days", "2"]);
     openssl.args([
@@ -97,7 +98,8 @@ fn swarmer_docker(on: &Node, arguments: &[&str]) -> Result<Command> {
 }
 
 fn others_are_refused(cluster: &Cluster, operator: &Credentials) -> Result<()> {
-    let (server, worker) = (cluster.node("s1"), cluster.node("w1"));
+    let server = cluster.node("s1");
+    let worker = cluster.node("w1");
     let scratch = cluster.folder();
     let ca = operator.ca.clone();
     let forged = forged(scratch, &ca)?;
@@ -177,7 +179,8 @@ fn only_operators_may_use_the_engines_over_tls() -> Result<()> {
     let phases = Phases::of("only operators may use the engines over TLS");
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(1).workers(1).in_lab(&lab).docker().start()?;
-    let (server, worker) = (cluster.node("s1"), cluster.node("w1"));
+    let server = cluster.node("s1");
+    let worker = cluster.node("w1");
     cluster.engine("s1").import_busybox("busybox:test")?;
     cluster.engine("s1").docker(&[
         "run",

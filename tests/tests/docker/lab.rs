@@ -26,7 +26,9 @@ fn links_can_be_cut_and_restored() -> Result<()> {
     let phases = Phases::of("links can be cut and restored");
     let lab = Lab::new()?;
     let [a, b, c] = ["a", "b", "c"].map(|name| lab.machine(name));
-    let (a, b, c) = (a?, b?, c?);
+    let a = a?;
+    let b = b?;
+    let c = c?;
 
     phases.phase("at first all machines reach each other");
     ping(&a, &b)?;
@@ -188,7 +190,8 @@ fn a_machine_has_the_engine_that_it_is_given() -> Result<()> {
     let version = |machine: &Machine| process::run(machine.command("dockerd").arg("--version"));
     let lab = Lab::new()?;
     lab.engine("old", Docker::Host)?;
-    let (old, new) = (lab.machine("old")?, lab.machine("new")?);
+    let old = lab.machine("old")?;
+    let new = lab.machine("new")?;
     let host = process::run(Command::new("dockerd").arg("--version"))?;
     assert_eq!(version(&old)?, host);
     assert!(version(&new)?.contains("version 26.1"));

@@ -45,7 +45,8 @@ fn moves(phases: &Phases, cluster: &Cluster, node: &Node, number: u8) -> Result<
 
 /// Writes through `from`, and waits until the copy of `to` has it.
 fn writes_reach(cluster: &Cluster, from: &Node, to: &Node) -> Result<()> {
-    let (key, value) = (format!("for/{}", to.name()), to.address().to_string());
+    let key = format!("for/{}", to.name());
+    let value = to.address().to_string();
     from.kv_put(&key, &value)?;
     cluster.wait(&format!("the write reaches {}", to.name()), SOON, || {
         let answer = to.http_get(&format!("/v1/kv/{key}?stale&raw"))?;
@@ -137,7 +138,8 @@ fn r12_one_disk_that_runs_twice_changes_nothing_and_is_named() -> Result<()> {
         settings.address = cluster.free_address(1);
         settings.data_dir = folder;
     })?;
-    let (old, new) = (copied.rpc_address(), copy.rpc_address());
+    let old = copied.rpc_address();
+    let new = copy.rpc_address();
     copy.start()?;
 
     phases.phase("its log and the cluster's status name both addresses");

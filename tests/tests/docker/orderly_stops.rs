@@ -231,7 +231,8 @@ fn without_swarm_while(
     let done = AtomicBool::new(false);
     thread::scope(|scope| {
         let longest = scope.spawn(|| {
-            let (mut last, mut longest) = (Instant::now(), Duration::ZERO);
+            let mut last = Instant::now();
+            let mut longest = Duration::ZERO;
             while !done.load(Ordering::SeqCst) {
                 wait::briefly(Duration::from_millis(20));
                 let mut nodes = others.iter().map(|name| cluster.node(name));

@@ -167,7 +167,8 @@ pub(crate) struct Replacements<'scope, 'env> {
 impl<'scope, 'env> Replacements<'scope, 'env> {
     /// Replaces a machine, waits for `swarmer status --wait-healthy`, and checks what it promised.
     pub(crate) fn replace(&mut self, name: &str, end: End) -> Result<()> {
-        let (phases, cluster) = (self.phases, self.cluster);
+        let phases = self.phases;
+        let cluster = self.cluster;
         self.users.avoid(name);
         phases.phase(&format!("{name} is taken away: {end:?}"));
         match end {
@@ -187,7 +188,8 @@ impl<'scope, 'env> Replacements<'scope, 'env> {
             member: OnceLock::new(),
         });
         self.times.push(times.clone());
-        let (observed, over) = (times.clone(), self.over);
+        let observed = times.clone();
+        let over = self.over;
         self.scope
             .spawn(move || observe(phases, cluster, &observed, over));
 

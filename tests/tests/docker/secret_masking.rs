@@ -58,7 +58,8 @@ fn t16_secrets_stay_in_their_stack() -> Result<()> {
         return Ok(());
     }
     let cluster = start(1, 0)?;
-    let (s1, file) = (cluster.node("s1"), cluster.folder().join("shop.yml"));
+    let s1 = cluster.node("s1");
+    let file = cluster.folder().join("shop.yml");
     let receiver = machine(s1)?.inside(|| Receiver::start(Kind::Webhook))?;
     swarmer(
         &cluster,

@@ -20,7 +20,8 @@ fn is_one_cluster(cluster: &Cluster) -> Result<()> {
         writer.kv_put(&key, writer.name())?;
         for reader in cluster.nodes() {
             let found = reader.kv_get(&key)?;
-            let (writer, reader) = (writer.name(), reader.name());
+            let writer = writer.name();
+            let reader = reader.name();
             ensure!(
                 found.is_some(),
                 "{reader} does not know what {writer} wrote"

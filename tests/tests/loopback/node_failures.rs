@@ -50,7 +50,8 @@ fn a_killed_worker_is_out_of_every_dns_at_once_and_back_when_it_starts() -> Resu
     let phases =
         Phases::of("a killed worker is out of every node's DNS at once, and back when it starts");
     let cluster = Cluster::of(3).workers(2).with(LONG_LEASE).start()?;
-    let (w1, w2) = (cluster.node("w1"), cluster.node("w2"));
+    let w1 = cluster.node("w1");
+    let w2 = cluster.node("w2");
     register_web(&[w1, w2])?;
     wait_dns(&cluster, &[], &[w1, w2])?;
     phases.phase("kill -9 of w1");
@@ -69,7 +70,8 @@ fn a_killed_worker_is_out_of_every_dns_at_once_and_back_when_it_starts() -> Resu
 fn l1_a_paused_worker_is_out_of_dns_but_keeps_its_session() -> Result<()> {
     let phases = Phases::of("a paused worker is out of DNS, but keeps its session");
     let cluster = Cluster::of(3).workers(2).start()?;
-    let (w1, w2) = (cluster.node("w1"), cluster.node("w2"));
+    let w1 = cluster.node("w1");
+    let w2 = cluster.node("w2");
     register_web(&[w1, w2])?;
     wait_dns(&cluster, &[], &[w1, w2])?;
     let made: serde_json::Value = w1
@@ -169,7 +171,8 @@ fn a_paused_leader_is_replaced_and_follows_afterwards() -> Result<()> {
 fn l4_an_election_removes_no_live_node_from_dns() -> Result<()> {
     let phases = Phases::of("an election removes no live node from DNS");
     let cluster = Cluster::of(3).workers(2).start()?;
-    let (w1, w2) = (cluster.node("w1"), cluster.node("w2"));
+    let w1 = cluster.node("w1");
+    let w2 = cluster.node("w2");
     register_web(&[w1, w2])?;
     wait_dns(&cluster, &[], &[w1, w2])?;
     let leader = cluster.leader()?;
@@ -296,7 +299,8 @@ fn l2_a_flapping_node_keeps_the_names_that_have_no_other_address() -> Result<()>
     let phases = Phases::of("a worker fails three times, and then runs again");
     let timing = "timing: {grace: 5m}\n";
     let cluster = Cluster::of(1).workers(2).with(timing).start()?;
-    let (w1, w2) = (cluster.node("w1"), cluster.node("w2"));
+    let w1 = cluster.node("w1");
+    let w2 = cluster.node("w2");
     register_web(&[w1, w2])?;
     let body = r#"{"Name": "search", "Port": 90}"#;
     w1.http_put("/v1/agent/service/register", body)?.ok()?;

@@ -55,7 +55,8 @@ impl Client {
         ];
         let mut connection = Connection::over(StreamOwned::new(tls, stream), &host);
         let response = connection.call_with(method, path, &headers, body)?;
-        let (status, text) = (response.status, response.text());
+        let status = response.status;
+        let text = response.text();
         ensure!(status < 300, "{method} {path}: {status} {text}");
         Ok(response)
     }

@@ -79,7 +79,8 @@ fn a2_a_survivor_that_restarts_reports_and_resolves_the_lost_quorum() -> Result<
     alert(&cluster, &["heartbeat", &monitor.url()])?;
     cluster.wait_serving()?;
     cluster.servers().try_for_each(Node::kill)?;
-    let (first, lost) = (cluster.node("s2"), Instant::now());
+    let first = cluster.node("s2");
+    let lost = Instant::now();
     first.start()?;
     is_in_time(
         &receives(&cluster, &ops, "firing", QUORUM)?,

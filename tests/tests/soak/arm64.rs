@@ -79,9 +79,11 @@ fn an_arm64_server_joins_x86_64_servers_and_leads_them() -> Result<()> {
     }
     let phases = Phases::of("x86-64 servers store a key, a service and images");
     let cluster = Cluster::of(3).registry().start()?;
-    let (x86, arm) = (cluster.node("s1"), cluster.node("s3"));
+    let x86 = cluster.node("s1");
+    let arm = cluster.node("s3");
     has_cpu(x86, "x86_64")?;
-    let (client, images) = (Client::of(&cluster)?, Acknowledged::default());
+    let client = Client::of(&cluster)?;
+    let images = Acknowledged::default();
     write(&cluster, &client, x86, "before", &images)?;
 
     phases.phase("a blank ARM64 server replaces one of them");

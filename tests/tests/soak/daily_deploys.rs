@@ -14,7 +14,8 @@ fn built_images_expire_with_the_deploy_history() -> Result<()> {
         return Ok(());
     }
     let cluster = &start(0)?;
-    let (project, server) = (&Project::new(cluster, "daily")?, cluster.node("s1"));
+    let project = &Project::new(cluster, "daily")?;
+    let server = cluster.node("s1");
     for releases in [HISTORY + 2, 8] {
         (0..releases).try_for_each(|_| release(project, "s1"))?;
         until(cluster, "only the images of the history are left", || {

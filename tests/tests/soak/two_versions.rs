@@ -240,9 +240,11 @@ fn pinned_data_moves_between_version_0_2_0_and_todays() -> Result<()> {
         return Ok(());
     }
     let phases = Phases::of("a volume is moved, backed up and restored between two versions");
-    let (old, new) = (binary::swarmer_0_2_0()?, binary::swarmer()?);
+    let old = binary::swarmer_0_2_0()?;
+    let new = binary::swarmer()?;
     let cluster = volumes::start(1, 1)?;
-    let (server, worker) = (cluster.node("s1"), cluster.node("w1"));
+    let server = cluster.node("s1");
+    let worker = cluster.node("w1");
     let shop = Shop::deploy(&cluster, "node.platform.os == linux", "--pin")?;
     // The command line always has the worker's version, so it also talks to a server of the other one.
     let swarmer = |program: &Path, line: &str| {

@@ -83,7 +83,8 @@ pub(crate) fn restic_has_a_low_weight_and_ends_with_the_agent(
 ) -> Result<()> {
     phases.phase("restic runs in a scope with a low weight, and its death ends only the backup");
     let show_agent = "systemctl show -p MainPID -p OOMPolicy swarmer";
-    let (agent, restic) = (machine.run(show_agent)?, start_slow_backup(machine)?);
+    let agent = machine.run(show_agent)?;
+    let restic = start_slow_backup(machine)?;
     let weights = machine.run(&format!(
         "systemctl show -p CPUWeight -p IOWeight $(sed -n 's|^0::.*/||p' /proc/{restic}/cgroup)"
     ))?;

@@ -417,7 +417,8 @@ fn from_the_host(project: &Project) -> Result<()> {
 }
 
 fn images(project: &Project) -> Result<()> {
-    let (from, to) = (MACHINES[0].1, MACHINES[1].1);
+    let from = MACHINES[0].1;
+    let to = MACHINES[1].1;
     project.import_busybox(from, IMAGE)?;
     wait::until("an image is pushed", ACTS_WITHIN, || {
         project.run(from, &format!("docker push -q {IMAGE}"))

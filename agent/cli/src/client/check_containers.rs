@@ -109,7 +109,8 @@ impl CheckEngine {
 
     /// The Swarm refuses this until it has noticed that the containers are gone.
     pub async fn remove_network(&self, name: &str) {
-        let (path, begun) = (format!("/networks/{name}"), clock::now());
+        let path = format!("/networks/{name}");
+        let begun = clock::now();
         while let Err(failure) = self.0.call(Request::delete(&path)).await
             && !matches!(failure, Failure::Refused { status: 404, .. })
             && clock::now() - begun < PATIENCE
@@ -133,8 +134,10 @@ impl CheckEngine {
 
     /// Pulls the image from `registry`, which is `HOST:PORT`, and returns its name. The first host pushes it.
     pub async fn pull(&self, registry: &str) -> Result<String, Failure> {
-        let (name, tag) = (format!("{registry}/{REPOSITORY}"), own_architecture());
-        let (image, begun) = (format!("{name}:{tag}"), clock::now());
+        let name = format!("{registry}/{REPOSITORY}");
+        let tag = own_architecture();
+        let image = format!("{name}:{tag}");
+        let begun = clock::now();
         let pull = format!("/images/create?fromImage={}&tag={tag}", escape(&name));
         let push = format!("/images/{name}/push?tag={tag}");
         let mut pushed = Ok(());

@@ -120,7 +120,8 @@ fn clusters_in(root: &Path) -> Vec<String> {
 }
 
 fn name_of(directory: &Path) -> Option<String> {
-    let (stack, dc) = (directory.parent()?.file_name()?, directory.file_name()?);
+    let stack = directory.parent()?.file_name()?;
+    let dc = directory.file_name()?;
     Some(format!("{}:{}", stack.to_str()?, dc.to_str()?))
 }
 

@@ -58,7 +58,8 @@ pub(crate) async fn log_in(
             }
             other => other,
         })?;
-    let (stack, dc) = (name(&login.stack)?, name(&login.dc)?);
+    let stack = name(&login.stack)?;
+    let dc = name(&login.dc)?;
     if login.servers.is_empty() {
         return Err(Failure::not(
             format!("{stack}:{dc} is still forming: it has no servers yet"),
@@ -93,7 +94,8 @@ pub(crate) async fn log_in_restricted(
         } => Failure::not(text, ""),
         other => other,
     })?;
-    let (stack, dc) = (name(&status.stack)?, name(&status.dc)?);
+    let stack = name(&status.stack)?;
+    let dc = name(&status.dc)?;
     let files = match directory {
         Some(directory) => OperatorFiles::at(directory.to_owned()),
         None if status.is_rehearsal => return Err(needs_directory()),

@@ -218,7 +218,8 @@ impl OperatorFiles {
 
     /// The servers of this login, if the token belongs to their cluster.
     pub(super) fn verified(&self, token: &RestrictedToken) -> Result<Verified, Failure> {
-        let (ca, cluster) = (self.ca()?, self.cluster()?);
+        let ca = self.ca()?;
+        let cluster = self.cluster()?;
         if !token.trusts(&ca) {
             return Err(Failure::not(
                 format!(

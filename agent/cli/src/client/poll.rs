@@ -26,7 +26,8 @@ pub async fn until<T>(
     mut poll: impl AsyncFnMut() -> Result<Poll<T>, Failure>,
     timed_out: impl FnOnce(String) -> Failure,
 ) -> Result<T, Failure> {
-    let (begun, mut answered) = (clock::now(), clock::now());
+    let begun = clock::now();
+    let mut answered = clock::now();
     let mut pauses = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
     loop {
         let missing = match poll().await {

@@ -124,7 +124,8 @@ impl StackClient {
             ""
         };
         let path = format!("{}?{query}{values}", self.deploy_path);
-        let (mut client, begun) = (self.client.clone(), clock::now());
+        let mut client = self.client.clone();
+        let begun = clock::now();
         let mut broken = 0;
         let answer = loop {
             let answer = connect::ask(&client, Request::put(&path, body.to_string())).await;

@@ -44,7 +44,8 @@ pub(crate) async fn wait_for_job(
         let found: Summary = connect::read(client, &path("", volume)).await?;
         if found.doing == Some(kind) {
             let bytes = found.bytes.map(|bytes| format!(" (about {})", size(bytes)));
-            let (bytes, action) = (bytes.unwrap_or_default(), kind.participle());
+            let bytes = bytes.unwrap_or_default();
+            let action = kind.participle();
             return Ok(Poll::Waiting(format!("{volume} is being {action}{bytes}")));
         }
         match found.failures.get(&kind) {

@@ -41,7 +41,8 @@ pub(crate) fn choices(
             .collect()
     };
     // SSH may have reached a floating address, which the host does not use for its own connections.
-    let (usual, primary) = (pick(true), pick(false));
+    let usual = pick(true);
+    let primary = pick(false);
     let shared = shared.into_iter().map(|(_, choice)| choice);
     for choice in shared.chain([usual.clone(), primary]) {
         if choice.iter().collect::<BTreeSet<_>>().len() == hosts.len() && !choices.contains(&choice)

@@ -132,7 +132,8 @@ pub(crate) fn problems(hosts: &[Candidate], cluster_clock: Option<i64>) -> Vec<P
 }
 
 fn foreign_config(host: &Candidate) -> Option<Problem> {
-    let (text, path) = (host.facts.config.as_deref()?, node_config::PATH);
+    let text = host.facts.config.as_deref()?;
+    let path = node_config::PATH;
     if host.config().is_none() {
         let next = format!(
             "Run `swarmer config check {path}` on the host, and correct or remove the file."
@@ -213,7 +214,8 @@ pub(crate) fn names(hosts: &[Candidate], taken: &[&str]) -> Result<Vec<String>, 
     let names = hosts.iter().zip(fixed).map(|(host, fixed)| {
         fixed.unwrap_or_else(|| {
             let base = from_hostname(&host.facts.hostname);
-            let (mut name, mut number) = (base.clone(), 1);
+            let mut name = base.clone();
+            let mut number = 1;
             while !used.insert(name.clone()) {
                 number += 1;
                 name = format!("{base}-{number}");

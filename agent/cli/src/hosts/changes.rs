@@ -224,7 +224,8 @@ fn ufw_rules(facts: &Facts, setup: &Setup) -> (Vec<String>, Vec<String>) {
     let HostFirewall::Ufw { rules: added } = &facts.firewall else {
         return (Vec::new(), Vec::new());
     };
-    let (mut early, mut late) = (ufw::agent_rules(setup), ufw::swarm_rules(setup));
+    let mut early = ufw::agent_rules(setup);
+    let mut late = ufw::swarm_rules(setup);
     if facts.swarm().is_none() {
         early.append(&mut late);
     }

@@ -54,7 +54,8 @@ pub(crate) fn plan(
     force: bool,
 ) -> Result<Departures, Problem> {
     let statuses: Vec<&ClusterStatus> = hosts.iter().filter_map(|(_, status)| *status).collect();
-    let (mut warnings, mut ends_cluster) = (Vec::new(), false);
+    let mut warnings = Vec::new();
+    let mut ends_cluster = false;
     let mut accept = |problem: Problem| {
         if problem.is_fatal && !force {
             Err(problem)

@@ -206,7 +206,8 @@ mod tests {
     fn systemd_resolved_is_used_only_if_it_would_ask_the_agent() {
         let stub = "/run/systemd/resolve/stub-resolv.conf";
         let uplink = "/run/systemd/resolve/resolv.conf";
-        let (resolved, file) = (Some(HostDns::Resolved), Some(HostDns::ResolvConf));
+        let resolved = Some(HostDns::Resolved);
+        let file = Some(HostDns::ResolvConf);
         for (target, server, conf, expected) in [
             (stub, "127.0.0.53", Some("[Resolve]\n#DNS=\n"), resolved),
             (uplink, "10.0.0.2", Some(""), resolved),
@@ -231,10 +232,8 @@ mod tests {
 
     #[test]
     fn a_file_of_systemd_resolved_is_replaced_and_never_edited() {
-        let (link, stub) = (
-            "../run/stub",
-            "# Do not edit.\n\nnameserver 127.0.0.53\nsearch lan\n",
-        );
+        let link = "../run/stub";
+        let stub = "# Do not edit.\n\nnameserver 127.0.0.53\nsearch lan\n";
         let edited_by_0_3 = String::from_utf8(with_agent(stub.as_bytes())).unwrap();
         for text in [stub, &edited_by_0_3] {
             let file = String::from_utf8(instead_of_link(link, text).unwrap()).unwrap();

@@ -261,7 +261,8 @@ fn every_added_server_gets_a_vote() {
 #[test]
 fn closed_ports_and_nat_are_reported_with_both_hosts() {
     let result = |port, reach| {
-        let (label, address) = ("root@b".to_owned(), ip("10.0.0.2"));
+        let label = "root@b".to_owned();
+        let address = ip("10.0.0.2");
         (
             Target {
                 label,
@@ -389,7 +390,8 @@ fn a_restore_refuses_nodes_and_swarms_unless_it_has_made_them() {
     in_swarm(&mut all[0], true, "10.9.9.9");
     all[1].facts.config = Some(String::new());
     assert_eq!(restoration::problems(&all).len(), 2);
-    (all[0].facts.is_restoring, all[0].facts.has_node_data) = (true, true);
+    all[0].facts.is_restoring = true;
+    all[0].facts.has_node_data = true;
     restoration::forget_interrupted_swarm(&mut all[0]);
     assert_eq!(restoration::problems(&all), []);
     assert!(!all[0].has_old_data());

@@ -62,7 +62,8 @@ fn finished() -> Facts {
     facts.daemon_json = Some(r#"{"dns": ["10.0.0.1"]}"#.to_owned());
     facts.package = Some("0.3.0".to_owned());
     facts.config = Some(setup().config);
-    (facts.agent_running, facts.has_node_data) = (true, true);
+    facts.agent_running = true;
+    facts.has_node_data = true;
     let text = host_dns::with_agent(facts.resolver.resolv_conf.as_bytes());
     facts.resolver.resolv_conf = String::from_utf8(text).unwrap();
     let hosts = etc_hosts::with_registry(b"", setup().address, "a", "b");
@@ -120,7 +121,8 @@ fn a_blank_host_gets_docker_without_a_restart() {
 #[test]
 fn a_running_engine_is_configured_only_after_the_installation() {
     let mut host = finished();
-    (host.daemon_json, host.package) = (None, None);
+    host.daemon_json = None;
+    host.package = None;
     let expected = "InstallPackage ConfigureDocker RestartDocker StartContainers";
     assert_eq!(kinds(&host), expected);
     let planned = changes(&host, &setup());
@@ -282,7 +284,8 @@ fn a_plain_iptables_firewall_gets_all_its_rules_at_once() {
 #[test]
 fn newer_systems_and_engines_are_accepted() {
     let mut facts = blank();
-    (facts.system.id, facts.system.version) = ("ubuntu".into(), "26.04".into());
+    facts.system.id = "ubuntu".into();
+    facts.system.version = "26.04".into();
     let file = r#"{"firewall-backend": "nftables", "features": {"swarm-nftables": true}}"#;
     facts.daemon_json = Some(file.into());
     assert_eq!(problems(&facts, &setup()), []);

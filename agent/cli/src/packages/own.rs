@@ -97,7 +97,8 @@ mod tests {
             let (_, rest) = text.split_once("\nMemoryLow=")?;
             Some(rest.split_once("M\n").unwrap().0.parse().unwrap())
         };
-        let (mut slice, mut units) = (None, 0);
+        let mut slice = None;
+        let mut units = 0;
         for (name, text) in PACKAGE_FILES {
             if *name == "system-slice.conf" {
                 slice = megabytes(text);

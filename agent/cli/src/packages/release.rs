@@ -21,10 +21,8 @@ const CONNECTS_WITHIN: Duration = Duration::from_secs(15);
 const DOWNLOADS_WITHIN: Duration = Duration::from_mins(15);
 
 pub(super) async fn package(release: &str, architecture: &str) -> Result<Package, Failure> {
-    let (name, shown) = (
-        format!("swarmer_{VERSION}_{architecture}.deb"),
-        without_password(release),
-    );
+    let name = format!("swarmer_{VERSION}_{architecture}.deb");
+    let shown = without_password(release);
     let sums = decode(&file(release, SUMS).await?).unwrap_or_default();
     let listed = sums.lines().filter_map(|line| {
         let (digest, file) = line.trim().split_once(' ')?;

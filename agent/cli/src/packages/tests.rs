@@ -42,7 +42,8 @@ async fn chosen(files: &[PathBuf], release: Option<&str>) -> String {
 
 #[tokio::test]
 async fn a_file_is_chosen_by_its_content_and_a_wrong_one_is_named() {
-    let (arm, amd) = (deb("swarmer", "1", "arm64"), deb("swarmer", "1", "amd64"));
+    let arm = deb("swarmer", "1", "arm64");
+    let amd = deb("swarmer", "1", "amd64");
     let cases: [(&[&[u8]], &str); 7] = [
         (&[&amd, &arm], "1.deb"),
         (&[&amd], "only packages for amd64"),
@@ -76,10 +77,8 @@ fn sum(name: &str, content: &[u8]) -> String {
 #[tokio::test]
 async fn a_release_with_a_wrong_digest_version_or_cpu_is_refused() {
     let name = format!("swarmer_{VERSION}_arm64.deb");
-    let (right, old) = (
-        deb("swarmer", VERSION, "arm64"),
-        deb("swarmer", "0.3.0", "arm64"),
-    );
+    let right = deb("swarmer", VERSION, "arm64");
+    let old = deb("swarmer", "0.3.0", "arm64");
     let other_cpu = deb("swarmer", VERSION, "amd64");
     let windows = format!(
         "\u{feff}{}",
@@ -111,15 +110,14 @@ async fn a_release_with_a_wrong_digest_version_or_cpu_is_refused() {
 
 #[tokio::test]
 async fn a_download_follows_redirects() {
-    let (name, package) = (
-        format!("swarmer_{VERSION}_arm64.deb"),
-        deb("swarmer", VERSION, "arm64"),
-    );
+    let name = format!("swarmer_{VERSION}_arm64.deb");
+    let package = deb("swarmer", VERSION, "arm64");
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let serve = async {
         loop {
-            let (mut stream, mut request) = (listener.accept().await.unwrap().0, [0; 1024]);
+            let mut stream = listener.accept().await.unwrap().0;
+            let mut request = [0; 1024];
             let length = stream.read(&mut request).await.unwrap();
             let request = String::from_utf8_lossy(&request[..length]).into_owned();
             let (status, body) = match request.split(' ').nth(1).unwrap() {

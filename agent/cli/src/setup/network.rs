@@ -80,7 +80,8 @@ impl NetworkTest<'_> {
         };
         let listeners =
             all().map(|((host, candidate), address)| self.listen(host, candidate, address));
-        let (mut processes, mut targets) = (Vec::new(), self.members.to_vec());
+        let mut processes = Vec::new();
+        let mut targets = self.members.to_vec();
         for (process, ports) in report::all(join_all(listeners).await)? {
             processes.extend(process);
             targets.extend(ports);

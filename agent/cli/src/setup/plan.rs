@@ -111,7 +111,8 @@ impl Survey {
         };
         let mut changes = Vec::new();
         for part in plan.parts() {
-            let (facts, setup) = (&part.candidate.facts, plan.setup(&part));
+            let facts = &part.candidate.facts;
+            let setup = plan.setup(&part);
             let own = host_problems::problems(facts, &setup).into_iter();
             let own = own.chain(iptables::problem(facts, &setup, &plan.all_addresses()));
             problems.extend(own.map(|problem| Problem {
@@ -207,7 +208,8 @@ impl Plan {
 
     /// A host that is already a member keeps its configuration.
     pub(super) fn setup(&self, part: &Part<'_>) -> Setup {
-        let (cluster, facts) = (&self.layout.cluster, &part.candidate.facts);
+        let cluster = &self.layout.cluster;
+        let facts = &part.candidate.facts;
         let membership = part.candidate.membership();
         let kept = facts.config.clone().filter(|_| membership.is_some());
         let has_firewall = membership
@@ -286,7 +288,8 @@ impl Plan {
                 lines.push("  Nothing to change".to_owned());
             }
         }
-        let (name, table) = (self.cluster_name(), table.render());
+        let name = self.cluster_name();
+        let table = table.render();
         output::line(&format!(
             "\nCluster {name}\n\n{table}\n{}\n\n{}\n",
             lines.join("\n"),

@@ -57,7 +57,8 @@ async fn architecture(shell: &Shell) -> Result<String, Failure> {
 }
 
 async fn unpack(host: &Host, package: &Package, architecture: &str) -> Result<(), Failure> {
-    let (shell, directory) = (&host.shell, &host.directory);
+    let shell = &host.shell;
+    let directory = &host.directory;
     let script = format!(
         "cd {directory} && cat >swarmer.deb && dpkg-deb --show --showformat '${{Package}} ${{Architecture}}' swarmer.deb"
     );

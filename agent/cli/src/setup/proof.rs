@@ -89,7 +89,8 @@ impl Proof<'_> {
     }
 
     async fn check_with(&self, engine: Engine, overlay: &Overlay) -> Result<Vec<Problem>, Failure> {
-        let (node, engine) = (engine.name.clone(), CheckEngine::new(engine));
+        let node = engine.name.clone();
+        let engine = CheckEngine::new(engine);
         if let Err(cause) = Box::pin(engine.create_network(overlay)).await {
             return Box::pin(self.check_alone(&cause)).await;
         }
@@ -126,7 +127,8 @@ impl Proof<'_> {
         partner: Option<End>,
         inactive: &[String],
     ) -> Result<Vec<Problem>, Failure> {
-        let (mut starts, mut problems) = (Vec::new(), Vec::new());
+        let mut starts = Vec::new();
+        let mut problems = Vec::new();
         for part in self.plan.parts() {
             match obstacle(&part, inactive) {
                 Some(cause) => problems.push(warning(
@@ -136,7 +138,8 @@ impl Proof<'_> {
                 None => starts.push(Box::pin(self.start(part, network))),
             }
         }
-        let (mut started, mut errors) = (Vec::new(), Vec::new());
+        let mut started = Vec::new();
+        let mut errors = Vec::new();
         for result in join_all(starts).await {
             match result {
                 Ok(one) => started.push(one),
@@ -225,7 +228,8 @@ impl Proof<'_> {
 
 /// Why a healthy node cannot run the check's container.
 fn obstacle(part: &Part<'_>, inactive: &[String]) -> Option<&'static str> {
-    let (swarm, config) = (part.candidate.swarm(), part.candidate.membership());
+    let swarm = part.candidate.swarm();
+    let config = part.candidate.membership();
     if swarm.is_some_and(|swarm| inactive.contains(&swarm.node_id)) {
         return Some("it is drained or paused");
     }

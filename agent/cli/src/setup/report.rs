@@ -8,7 +8,8 @@ use crate::terminal::output;
 pub(super) fn all<T>(
     results: impl IntoIterator<Item = Result<T, Failure>>,
 ) -> Result<Vec<T>, Failure> {
-    let (mut values, mut errors) = (Vec::new(), Vec::new());
+    let mut values = Vec::new();
+    let mut errors = Vec::new();
     for result in results {
         match result {
             Ok(value) => values.push(value),

@@ -36,7 +36,8 @@ pub(super) async fn until(
         hosts
             .iter()
             .try_for_each(|host| host.shell.check_connection())?;
-        let (now, text) = (clock::now(), table::clean(&text));
+        let now = clock::now();
+        let text = table::clean(&text);
         if now - begun >= limit {
             return Err(Failure::not(
                 format!(

@@ -28,7 +28,9 @@ pub(crate) fn render(status: &ClusterStatus, answering: Option<&[bool]>) -> Stri
     }
     let mut members = status.members.iter();
     if let Some(server) = members.find(|m| m.report.contains_key(facts::IMAGES_MISSING)) {
-        let (dc, stack, port) = (&status.dc, &status.stack, server.ports.registry);
+        let dc = &status.dc;
+        let stack = &status.stack;
+        let port = server.ports.registry;
         let _ = writeln!(text, "registry  registry.service.{dc}.{stack}:{port}");
     }
     if let Some(backups) = health::backups_line(status) {
@@ -189,7 +191,8 @@ pub fn state(status: &ClusterStatus, member: &MemberSummary) -> &'static str {
 /// The members as this node last knew them, and which of them can be reached from here.
 fn without_leader(text: &mut String, status: &ClusterStatus, answering: &[bool]) {
     let mut table = Table::new(&["NODE", "ROLE", "ADDRESS", "LAST KNOWN", "REACHABLE"]);
-    let (mut servers, mut silent) = (0, Vec::new());
+    let mut servers = 0;
+    let mut silent = Vec::new();
     for (member, answers) in status.members.iter().zip(answering) {
         if member.role == "server" {
             servers += 1;
@@ -278,7 +281,8 @@ mod tests {
     #[test]
     fn a_finding_says_what_it_costs_and_what_to_do() {
         let mut silent = member("b", false);
-        (silent.status, silent.since) = ("lapsed".into(), 12_000);
+        silent.status = "lapsed".into();
+        silent.since = 12_000;
         let status = judged(ClusterStatus {
             cluster: Some("c1".into()),
             leader: Some("a".into()),

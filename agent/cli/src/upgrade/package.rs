@@ -187,7 +187,8 @@ async fn push(
     status: &ClusterStatus,
     package: &Package,
 ) -> Result<Digest, Failure> {
-    let (file, package) = (Path::new(&package.name), &package.bytes);
+    let file = Path::new(&package.name);
+    let package = &package.bytes;
     let mut failed = Failure::not(
         "cannot upload the package: no server with a registry is reachable",
         "",
@@ -208,7 +209,8 @@ async fn push(
 
 async fn store(registry: &AgentClient, tag: &str, package: Bytes) -> Result<Digest, Failure> {
     let empty = digest_of(EMPTY, Algorithm::Sha256);
-    let (digest, size) = (digest_of(&package, Algorithm::Sha256), package.len());
+    let digest = digest_of(&package, Algorithm::Sha256);
+    let size = package.len();
     for (digest, content) in [(&digest, package), (&empty, Bytes::from_static(EMPTY))] {
         let there = format!("{REPOSITORY}/blobs/{digest}");
         if registry
@@ -299,7 +301,8 @@ impl<'h> Host<'h> {
     }
 
     async fn give(&self, within: Duration) -> Result<StepOutcome, Failure> {
-        let (digest, seconds) = (escape(self.package.as_str()), within.as_secs());
+        let digest = escape(self.package.as_str());
+        let seconds = within.as_secs();
         let path = format!("{PACKAGE}?digest={digest}&seconds={seconds}");
         match connect::ask(&self.node, Request::put(&path, "")).await {
             Ok(_) => Ok(StepOutcome::To(UpgradeStep::Installs)),

@@ -169,7 +169,8 @@ impl Slot {
         let mut found = None;
         for server in clients(connect, status, self.is_stored_by) {
             if let Ok(answer) = connect::read::<StoredUpgrade>(&server, self.route).await {
-                (self.index, found) = (answer.index, answer.roll);
+                self.index = answer.index;
+                found = answer.roll;
                 break;
             }
         }

@@ -32,7 +32,8 @@ pub(super) struct Outlook<'o> {
 
 /// Lines for the question whether to begin.
 pub(super) fn plan(roll: &RollingUpgrade, outlook: &Outlook<'_>) -> Vec<String> {
-    let (status, bake) = (outlook.status, outlook.bake);
+    let status = outlook.status;
+    let bake = outlook.bake;
     let order = match outlook.together {
         0 | 1 => "Upgrade order (one node at a time)".to_owned(),
         most => format!(
@@ -173,7 +174,8 @@ pub(super) fn step(step: &UpgradeStep, in_place: bool) -> String {
 }
 
 pub(super) fn state(roll: &RollingUpgrade, now: u64) -> String {
-    let (done, all) = (roll.names_at(&UpgradeStep::Done).len(), roll.machines.len());
+    let done = roll.names_at(&UpgradeStep::Done).len();
+    let all = roll.machines.len();
     let word = match &roll.state {
         UpgradeState::Running => "upgrading".to_owned(),
         UpgradeState::Paused => "paused".to_owned(),

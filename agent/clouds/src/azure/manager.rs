@@ -52,7 +52,8 @@ impl Manager {
 
     /// The path and query of a link, if it is to this host.
     fn path_of(&self, link: &str) -> Option<String> {
-        let (link, base): (Uri, Uri) = (link.parse().ok()?, self.base.parse().ok()?);
+        let link: Uri = link.parse().ok()?;
+        let base: Uri = self.base.parse().ok()?;
         let secure = |uri: &Uri| uri.scheme_str() == Some("https");
         let port = |uri: &Uri| uri.port_u16().unwrap_or(if secure(uri) { 443 } else { 80 });
         let same = link.scheme() == base.scheme()

@@ -93,7 +93,8 @@ impl Delivery {
 
     /// Stores the entries that are due, and returns whether all of them were stored.
     async fn deliver(&self, with_summaries: bool) -> bool {
-        let (store, backlog) = (&self.recorder.store, &self.recorder.backlog);
+        let store = &self.recorder.store;
+        let backlog = &self.recorder.backlog;
         let close = || {
             let due = |class: &Class| with_summaries || !class.is_summarised();
             let mut backlog = backlog.lock();
@@ -125,7 +126,8 @@ impl Delivery {
 
     /// Replaces the file, or removes it if the backlog is empty.
     async fn save(&mut self, backlog: Backlog) -> Result<(), DiskError> {
-        let (disk, node) = (self.disk.clone(), self.disk.node_id());
+        let disk = self.disk.clone();
+        let node = self.disk.node_id();
         let saved = Saved { node, backlog };
         let write = move || match saved.backlog.is_empty() {
             true if disk.path(FILE).exists() => disk.remove(FILE).map(|()| saved),

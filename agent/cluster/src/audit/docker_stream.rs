@@ -32,7 +32,8 @@ impl<S> AuditedStream<S> {
 
     fn record(&self, exchanges: Vec<Exchange>) {
         for exchange in exchanges {
-            let (method, target) = (&exchange.method, &exchange.target);
+            let method = &exchange.method;
+            let target = &exchange.target;
             let mut recording =
                 (self.recorder).begin(Interface::Docker, method, target, || self.client);
             recording.arrived_at(exchange.time);

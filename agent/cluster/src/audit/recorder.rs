@@ -58,7 +58,8 @@ impl Recorder {
         if is_read(api, method, target) {
             return Recording(None);
         }
-        let (client, time) = (client(), clock::unix_millis());
+        let client = client();
+        let time = clock::unix_millis();
         let mut by = Actor::new(client.role, client.token);
         if let Some(node) = client.node.filter(|_| client.role != ActorRole::Operator) {
             by.name = self.store.state().name_of(node);
@@ -87,7 +88,8 @@ impl Recorder {
 impl Recording {
     pub(super) fn arrived_at(&mut self, time: u64) {
         if let Some((_, entry)) = self.0.as_deref_mut() {
-            (entry.time, entry.last) = (time, time);
+            entry.time = time;
+            entry.last = time;
         }
     }
 

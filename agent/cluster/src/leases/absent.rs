@@ -8,7 +8,8 @@ use super::leader_context::{LeaderContext, LeaderError};
 
 /// `overdue` has the members that have been unreachable for longer than `timing.reap`.
 pub(super) async fn remove(context: &LeaderContext, overdue: &[NodeId]) -> Result<(), LeaderError> {
-    let (state, voters) = (context.store.state(), context.raft.view().voters);
+    let state = context.store.state();
+    let voters = context.raft.view().voters;
     let mut removed: Vec<_> = overdue
         .iter()
         .filter_map(|node| state.member(*node))

@@ -102,7 +102,8 @@ impl Autopilot {
         if leaving.peek().is_none() {
             return BTreeSet::new();
         }
-        let (state, now) = (self.context.store.state(), self.context.raft.cluster_time());
+        let state = self.context.store.state();
+        let now = self.context.raft.cluster_time();
         let leases = self.context.memory.lease_views();
         let waiting = leaving.filter(|member| {
             let lease = leases.iter().find(|lease| lease.node == member.id);
@@ -116,7 +117,8 @@ impl Autopilot {
 impl Autopilot {
     /// Each step is logged before it is taken.
     async fn act(&self, step: Step, members: &BTreeMap<NodeId, Member>) -> Result<(), LeaderError> {
-        let (raft, state) = (&self.context.raft, self.context.store.state());
+        let raft = &self.context.raft;
+        let state = self.context.store.state();
         let name = |id: &NodeId| state.name_of(*id);
         match step {
             Step::AddLearner(id) => {

@@ -175,12 +175,14 @@ impl LeaseClient {
         attempts: &mut Attempts,
         shutdown: &Shutdown,
     ) -> Ended {
-        let (mut sent, number) = (0, attempts.number);
+        let mut sent = 0;
+        let number = attempts.number;
         while server.raft.is_leader() && !self.is_suspended() {
             let begun = clock::now();
             let pause = self.pause();
             let (report, version) = self.report.since(sent);
-            let (node, boot) = (self.node, self.boot);
+            let node = self.node;
+            let boot = self.boot;
             let update = LeaseUpdate::Renew {
                 node,
                 boot,

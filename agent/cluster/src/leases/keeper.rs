@@ -62,13 +62,15 @@ impl Round for Leases {
 impl Leases {
     /// Records an event about this term's election, once. Returns the last term whose event is recorded.
     async fn record_election(&self, state: &State) -> Option<u64> {
-        let (context, term) = (&self.context, self.context.raft.leading());
+        let context = &self.context;
+        let term = self.context.raft.leading();
         if term == self.recorded || term.is_none() || state.cluster().is_none() {
             return self.recorded;
         }
         let name = state.name_of(context.raft.id());
         let before = context.memory.led_before().map(|(node, silence)| {
-            let (node, silence) = (state.name_of(node), silence.as_secs_f32());
+            let node = state.name_of(node);
+            let silence = silence.as_secs_f32();
             format!("the previous leader was {node}, last heard from {silence:.1} s earlier")
         });
         let event = NewEvent {
@@ -144,7 +146,8 @@ impl Leases {
         }
         done.into_iter().collect::<Result<(), _>>()?;
         self.mark_flapping_nodes().await?;
-        let (memory, lease) = (&context.memory, self.timing.lease);
+        let memory = &context.memory;
+        let lease = self.timing.lease;
         let next = memory.with_table(|table, now| table.until_next_expiry(now, lease));
         Ok(next.map_or(Next::OnTick, Next::After))
     }

@@ -18,11 +18,13 @@ const LOOK: Duration = Duration::from_secs(1);
 pub async fn run(store: Arc<Store>, report: Arc<Report>, data_dir: PathBuf, shutdown: Shutdown) {
     report.set(facts::IPVS, has_ipvs().to_string());
     report.set(facts::ARCHITECTURE, own_architecture());
-    let (mut leader, mut due) = (None, clock::now());
+    let mut leader = None;
+    let mut due = clock::now();
     loop {
         let leads = store.contact().leader;
         if leads != leader || due <= clock::now() {
-            (leader, due) = (leads, clock::now() + INTERVAL);
+            leader = leads;
+            due = clock::now() + INTERVAL;
             report.send_again();
             report_disk(&report, &data_dir);
         }

@@ -157,7 +157,8 @@ impl LeaseKeeper {
         let members = state.members().map(|member| &**member);
         self.memory.lead(term, members, self.node);
         if let Some(before) = self.memory.take_predecessor() {
-            let (leader, memory) = (Arc::clone(&self.leader), Arc::clone(&self.memory));
+            let leader = Arc::clone(&self.leader);
+            let memory = Arc::clone(&self.memory);
             let lease = self.lease;
             let _ = task::spawn("leases of the previous leader", async move {
                 let call = Call::UnreachableNodes(before.term);

@@ -309,11 +309,9 @@ mod tests {
                 why: "x".to_owned(),
             })
         };
-        let (terminated, missing, unknown) = (
-            || Ok(MachineStatus::Terminated),
-            || Ok(MachineStatus::Missing),
-            || Ok(MachineStatus::Unknown),
-        );
+        let terminated = || Ok(MachineStatus::Terminated);
+        let missing = || Ok(MachineStatus::Missing);
+        let unknown = || Ok(MachineStatus::Unknown);
         let cases: Vec<(Vec<CloudAnswer>, Result<MachineStatus, ProviderError>)> = vec![
             (vec![], unknown()),
             (vec![(terminated(), false)], terminated()),

@@ -279,7 +279,8 @@ impl LocalServices {
                         .filter(|c| c.restored)
                     {
                         check.restored = false;
-                        (check.row.status, check.row.output) = (status, output);
+                        check.row.status = status;
+                        check.row.output = output;
                     }
                 }),
             }

@@ -36,7 +36,8 @@ impl Certificates {
     /// Returns, with the reason, as soon as this certificate is no longer accepted: it has expired,
     /// its node was removed, or the token that it was made with was revoked.
     pub fn ended(&self, identity: PeerIdentity) -> BoxFuture<'static, String> {
-        let (cluster, store) = (self.cluster, Arc::clone(&self.store));
+        let cluster = self.cluster;
+        let store = Arc::clone(&self.store);
         async move {
             let changes = store.watch(vec![Topic::Members, Topic::Trust]);
             loop {
@@ -55,7 +56,8 @@ impl Certificates {
 }
 
 fn check(identity: &PeerIdentity, cluster: ClusterId, state: &State) -> Result<(), String> {
-    let (node, role) = (identity.node, identity.role);
+    let node = identity.node;
+    let role = identity.role;
     if identity.cluster != cluster {
         let theirs = identity.cluster;
         return Err(format!(

@@ -87,9 +87,11 @@ pub async fn serve(
     incoming: Incoming,
     log: Arc<PeerLog>,
 ) {
-    let (peer_address, first_host) = (peer.address, current_host());
+    let peer_address = peer.address;
+    let first_host = current_host();
     let stage = Arc::new(Mutex::new(Stage::Fresh));
-    let (messages, limits) = (Arc::new(AtomicUsize::new(0)), incoming.limits());
+    let messages = Arc::new(AtomicUsize::new(0));
+    let limits = incoming.limits();
     let too_many = Arc::new(Notify::new());
     let proof = {
         let stage = Arc::clone(&stage);
@@ -102,8 +104,10 @@ pub async fn serve(
     };
     let end = Arc::clone(&too_many);
     let answers = incoming.answer(move |request| {
-        let (stage, peer) = (Arc::clone(&stage), peer.clone());
-        let (log, limits) = (Arc::clone(&log), limits.clone());
+        let stage = Arc::clone(&stage);
+        let peer = peer.clone();
+        let log = Arc::clone(&log);
+        let limits = limits.clone();
         let is_proven = matches!(&*stage.lock(), Stage::Proven(_));
         if messages.fetch_add(1, Ordering::Relaxed) >= MAX_UNPROVEN && !is_proven {
             end.notify_one();
@@ -211,7 +215,8 @@ fn challenge(
         join_key: join_key.public().to_vec(),
         signature: proof::join_signature(&join_key, &binding).to_vec(),
     };
-    let (binding, joiner) = (Box::new(binding), Box::new(joiner));
+    let binding = Box::new(binding);
+    let joiner = Box::new(joiner);
     *stage.lock() = Stage::Challenged {
         binding,
         key,

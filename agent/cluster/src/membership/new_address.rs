@@ -49,7 +49,8 @@ pub async fn accept(store: &Store, now: &Member) -> Result<Moved, MoveError> {
     let Some(member) = state.member(now.id) else {
         return refuse(format!("{} is not a member of the cluster", now.name));
     };
-    let (old, new) = (member.rpc(), now.rpc());
+    let old = member.rpc();
+    let new = now.rpc();
     let (at_old, at_new) = if old == new {
         (None, None)
     } else {
@@ -193,7 +194,8 @@ impl Announcer {
 
     /// Whether this node's member row is up to date. Also true until the node has received its row.
     fn is_known(&self) -> bool {
-        let (state, now) = (self.store.state(), self.node.member());
+        let state = self.store.state();
+        let now = self.node.member();
         let row = state.member(self.node.id);
         row.is_none_or(|row| updated(row, &now) == **row)
     }

@@ -89,7 +89,8 @@ impl ClusterKeys {
         let join_key = token
             .join_key()
             .ok_or(NewClusterError::NotAServerToken(token.role()))?;
-        let (ca, data_key) = (Ca::generate(cluster, stack, dc, now)?, DataKey::generate());
+        let ca = Ca::generate(cluster, stack, dc, now)?;
+        let data_key = DataKey::generate();
         let rows = founding_tokens(token)?
             .map(|token| token_row(&token, &data_key, "", ClusterTime::default()));
         Ok(Self {

@@ -47,7 +47,8 @@ impl ReadmissionRequest {
     #[must_use]
     pub fn granted(self) -> BoxFuture<'static, BTreeSet<SocketAddr>> {
         Box::pin(async move {
-            let (mut led, mut pauses) = (clock::now(), Backoff::new(TICK, LONGEST_PAUSE));
+            let mut led = clock::now();
+            let mut pauses = Backoff::new(TICK, LONGEST_PAUSE);
             loop {
                 tokio::time::sleep(clock::on_beat(TICK)).await;
                 if self.store.contact().leader.is_some() {
@@ -109,7 +110,8 @@ impl ReadmissionRequest {
 
     /// Asks the servers for readmission. A node that has never been a member, or has no token, asks none.
     async fn ask(&self) -> (BTreeSet<SocketAddr>, Vec<Result<Readmission, JoinError>>) {
-        let (node, token) = (&self.node, self.token.borrow().clone());
+        let node = &self.node;
+        let token = self.token.borrow().clone();
         let (Some(token), Ok(Some(credentials)), Ok(csr)) = (
             token,
             credentials::load(&self.disk),
@@ -122,7 +124,8 @@ impl ReadmissionRequest {
         servers.remove(&node.rpc());
         let mut questions = Vec::new();
         for &server in &servers {
-            let (token, csr) = (&token, &csr);
+            let token = &token;
+            let csr = &csr;
             questions.push(async move {
                 JoinChannel::open(server, token, csr, node.name.as_str())
                     .await?

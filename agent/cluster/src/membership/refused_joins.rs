@@ -78,7 +78,8 @@ mod tests {
 
     #[test]
     fn an_address_has_one_event_a_minute_and_all_have_five() {
-        let (joins, start) = (RefusedJoins::default(), clock::now());
+        let joins = RefusedJoins::default();
+        let start = clock::now();
         let events = |last: u8, at: Instant| {
             let from = IpAddr::from([10, 0, 0, last]);
             let events = (0..40).filter_map(|_| joins.event(from, "s3", "no", at));

@@ -96,7 +96,8 @@ impl Renewal {
 
     /// Returns the time until the renewal, or `None` if it is due. A certificate that is not valid yet is due.
     fn due(&self) -> Result<Option<Duration>, PkiError> {
-        let (state, address) = (self.store.state(), self.node.address);
+        let state = self.store.state();
+        let address = self.node.address;
         let row = state.member(self.node.id);
         if row.is_some_and(|row| row.address == address)
             && !addresses_of_pem(&self.credentials.certificate)?.contains(&address)

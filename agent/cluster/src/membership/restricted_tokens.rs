@@ -68,7 +68,8 @@ pub async fn create(
         UpgradeError::Store(error) => error.into(),
         other => refused(other.to_string()),
     })?;
-    let (state, now) = (store.state(), clock::unix_millis());
+    let state = store.state();
+    let now = clock::unix_millis();
     let token = state.ca();
     let token = token.and_then(|ca| RestrictedToken::mint(grant.role(), &ca.cert_pem));
     let token = token.ok_or_else(|| refused("the cluster has no valid CA certificate".into()))?;

@@ -75,7 +75,8 @@ async fn collect_from(
     let Some(tls) = store.member_tls() else {
         return BTreeMap::new();
     };
-    let (state, tls) = (store.state(), &super::epoch::stating(tls, store));
+    let state = store.state();
+    let tls = &super::epoch::stating(tls, store);
     let members = state
         .members()
         .filter(|member| member.ports.docker != 0 && member.status != MemberStatus::Failed)

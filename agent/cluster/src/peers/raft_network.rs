@@ -200,7 +200,8 @@ impl RaftNetworkV2<TypeConfig> for Link {
             if let Some(line) = &mut self.line {
                 line.synced = self.store.rollbacks.acknowledged(self.envelope.from);
             }
-            let (store, follower) = (&self.store, self.envelope.to);
+            let store = &self.store;
+            let follower = self.envelope.to;
             let answers = pipeline(&mut self.line, input);
             Ok(answers
                 .map(move |answer| unless_rolled_back(store, follower, answer))

@@ -228,7 +228,8 @@ impl From<SnapshotMeta> for SnapshotHeader {
 
 impl From<SnapshotHeader> for SnapshotMeta {
     fn from(header: SnapshotHeader) -> Self {
-        let (id, membership) = (header.membership_id, header.membership.into_owned());
+        let id = header.membership_id;
+        let membership = header.membership.into_owned();
         Self {
             last_log_id: header.last.map(Into::into),
             last_membership: StoredMembership::new(id.map(Into::into), membership),

@@ -159,11 +159,9 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     type SnapshotData = SnapshotBytes;
 
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<TypeConfig, SnapshotBytes>, io::Error> {
-        let (snapshots, state, meta) = (
-            self.snapshots.clone(),
-            self.state.clone(),
-            self.meta.clone(),
-        );
+        let snapshots = self.snapshots.clone();
+        let state = self.state.clone();
+        let meta = self.meta.clone();
         let bytes = blocking(move || {
             let bytes = encode(&meta, &state)?;
             snapshots.write(&bytes, reach(&meta))?;

@@ -66,7 +66,8 @@ impl Recoveries {
             _ if caller.cluster != self.parts.cluster => return,
             Ok(Request::Compare(theirs)) => {
                 self.learn(*theirs, caller.node, caller.role).await;
-                let (standing, knowledge) = (self.standing(caller.node).await, self.knowledge());
+                let standing = self.standing(caller.node).await;
+                let knowledge = self.knowledge();
                 serde_json::to_vec(&Comparison {
                     standing,
                     knowledge,
@@ -83,9 +84,11 @@ impl Recoveries {
     }
 
     pub(super) async fn standing(&self, caller: NodeId) -> Standing {
-        let (store, has_removed_caller) = (&self.parts.store, self.has_removed(caller));
+        let store = &self.parts.store;
+        let has_removed_caller = self.has_removed(caller);
         // A server that has just started still names the leader that it last voted for.
-        let (state, contact) = (store.state(), store.contact());
+        let state = store.state();
+        let contact = store.contact();
         let leader = contact.leader.filter(|_| contact.age < NO_ELECTION);
         let log = match self.raft() {
             Some(raft) => Some(Log {

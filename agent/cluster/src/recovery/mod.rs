@@ -167,7 +167,8 @@ impl Recoveries {
 
     /// Reacts to the recovery that another node knows.
     fn hear(&self, announcement: Announcement) {
-        let (Parts { node, store, .. }, recovery) = (&self.parts, &announcement.recovery);
+        let Parts { node, store, .. } = &self.parts;
+        let recovery = &announcement.recovery;
         let last_leader = *self.last_leader.lock();
         let is_working =
             last_leader.is_some_and(|at| clock::now() - at < clock::scaled(NO_ELECTION));
@@ -238,7 +239,8 @@ impl Recoveries {
     /// Enters the recovery's epoch, which closes all connections of the earlier one.
     fn follow(&self, announcement: Announcement) -> Result<(), RecoveryError> {
         let Parts { store, leader, .. } = &self.parts;
-        let (mut known, recovery) = (self.known.lock(), announcement.recovery.clone());
+        let mut known = self.known.lock();
+        let recovery = announcement.recovery.clone();
         if recovery.epoch <= store.epoch() {
             return Ok(());
         }

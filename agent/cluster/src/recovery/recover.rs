@@ -74,10 +74,8 @@ impl Recoveries {
 
     /// Returns the plan, and the state after this server's whole log.
     async fn survey(&self) -> Result<(Plan, State), RecoveryError> {
-        let (state, me) = (
-            self.server()?.state_of_whole_log().await?,
-            self.parts.node.member(),
-        );
+        let state = self.server()?.state_of_whole_log().await?;
+        let me = self.parts.node.member();
         if state.is_fenced(me.id) {
             return Err(refused(Refusal::Removed("its own Raft log".to_owned())));
         }
@@ -99,7 +97,9 @@ impl Recoveries {
     }
 
     async fn ask(&self, member: &Member) -> Surveyed {
-        let (node, role, address) = (member.id, member.role, member.rpc());
+        let node = member.id;
+        let role = member.role;
+        let address = member.rpc();
         let contact = if node == self.parts.node.id {
             Contact::Answered(self.standing(node).await)
         } else {
@@ -131,7 +131,8 @@ impl Recoveries {
         let Some(confirmed) = confirmed else {
             return Ok(plan);
         };
-        let (raft, me) = (self.server()?, self.parts.node.member());
+        let raft = self.server()?;
+        let me = self.parts.node.member();
         let lost: BTreeSet<NodeId> = plan.lost.iter().map(|server| server.node).collect();
         if lost != *confirmed || self.rejoin.is_begun() {
             return Err(refused(

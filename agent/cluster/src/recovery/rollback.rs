@@ -24,8 +24,8 @@ impl Recoveries {
         let Some(raft) = self.raft() else {
             return LogEvidence::default();
         };
-        let (rollbacks, (state, applied)) =
-            (&self.parts.store.rollbacks, self.parts.store.state_at());
+        let rollbacks = &self.parts.store.rollbacks;
+        let (state, applied) = self.parts.store.state_at();
         // Count only committed entries, because a later leader may remove the others.
         let matched = raft
             .view()
@@ -62,7 +62,8 @@ impl Recoveries {
 
     /// The leader records its evidence about unreachable servers, which may return under another leader.
     pub(super) async fn record_log_evidence(&self) -> Option<bool> {
-        let (known, state) = (self.log_evidence().acknowledged, self.parts.store.state());
+        let known = self.log_evidence().acknowledged;
+        let state = self.parts.store.state();
         let is_away = |node: &NodeId| {
             state.member(*node).is_some_and(|member| {
                 matches!(member.status, MemberStatus::Lapsed | MemberStatus::Failed)

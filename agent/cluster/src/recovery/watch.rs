@@ -62,7 +62,8 @@ impl Recoveries {
 
     /// The other servers, according to the state and to this node's credentials.
     fn servers(&self) -> BTreeSet<Target> {
-        let (state, role) = (self.parts.store.state(), Role::Server);
+        let state = self.parts.store.state();
+        let role = Role::Server;
         let elsewhere = self.elsewhere.lock().clone();
         let known = self.parts.leader.candidates().into_iter().chain(elsewhere);
         let known = known.map(|(node, address)| Target {
@@ -94,7 +95,9 @@ impl Recoveries {
         let mut targets: BTreeSet<Target> = missing.map(|member| target(member)).collect();
         if clock::unix_millis() < recovery.epoch.time.saturating_add(SEARCH_FOR) {
             targets.extend(recovery.former.iter().filter_map(|(node, server)| {
-                let (node, role, address) = (*node, Role::Server, server.address?);
+                let node = *node;
+                let role = Role::Server;
+                let address = server.address?;
                 Some(Target {
                     node,
                     role,
@@ -132,9 +135,11 @@ impl Round for Watcher {
     type Error = Infallible;
 
     async fn round(&mut self) -> Result<Next, Infallible> {
-        let (this, store) = (&self.recoveries, &self.recoveries.parts.store);
+        let this = &self.recoveries;
+        let store = &self.recoveries.parts.store;
         let log_epoch = this.follow_own_state();
-        let (leader, recovery) = (store.contact().leader, store.recovery());
+        let leader = store.contact().leader;
+        let recovery = store.recovery();
         if recovery.is_some() {
             this.allow_elections_in(log_epoch);
         }

@@ -30,7 +30,8 @@ impl WatchedPrefixes {
 
     /// Returns the watched prefixes of `key`. After a hash collision, the result may include an unwatched prefix.
     pub(super) fn of<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a str> {
-        let (mut sum, mut from) = (START, 0);
+        let mut sum = START;
+        let mut from = 0;
         let lengths = self.counts.range(..=key.len());
         lengths.filter_map(move |(length, hashes)| {
             sum = hash(sum, key.as_bytes().get(from..*length)?);

@@ -86,7 +86,8 @@ fn bound(flag: &str) -> Option<String> {
 
 /// Joins continued lines, and drops comments and the bodies of here-documents.
 fn instructions(text: &str) -> Vec<String> {
-    let (mut all, mut current) = (Vec::new(), String::new());
+    let mut all = Vec::new();
+    let mut current = String::new();
     let mut lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
     while let Some(line) = lines.next() {
         if line.is_empty() || line.starts_with('#') {

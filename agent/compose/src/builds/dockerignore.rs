@@ -121,7 +121,8 @@ fn expression(pattern: &str) -> Option<String> {
         return Some(format!(".*{}", regex::escape(suffix)));
     }
     let escaped = |letter: char| regex::escape(&letter.to_string());
-    let (mut result, mut in_class) = (String::new(), false);
+    let mut result = String::new();
+    let mut in_class = false;
     let mut letters = pattern.chars().peekable();
     while let Some(letter) = letters.next() {
         match letter {

@@ -16,9 +16,10 @@ pub fn settings(build: &Build, platform: &str) -> String {
     let additional: Vec<_> = additional.map(|(name, it)| (name, url(it))).collect();
     let remote = url(&build.context).map(|url| (url, &build.dockerfile, &build.dockerfile_inline));
     let secrets: Vec<&String> = build.secrets.keys().collect();
-    let (args, labels): (Vec<_>, Vec<_>) =
-        (build.args.iter().collect(), build.labels.iter().collect());
-    let (target, hosts) = (&build.target, &build.extra_hosts);
+    let args: Vec<_> = build.args.iter().collect();
+    let labels: Vec<_> = build.labels.iter().collect();
+    let target = &build.target;
+    let hosts = &build.extra_hosts;
     json!([
         platform, target, args, labels, remote, additional, secrets, hosts
     ])

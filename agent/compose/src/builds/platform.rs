@@ -28,7 +28,8 @@ fn of_platform(platform: &str) -> &str {
 #[must_use]
 pub fn summaries(nodes: &Value, sees_volume: impl Fn(&str) -> bool) -> Value {
     let summary = |node: &Value| {
-        let (description, mut spec) = (&node["Description"], node["Spec"].clone());
+        let description = &node["Description"];
+        let mut spec = node["Spec"].clone();
         if let Some(Value::Object(labels)) = spec.get_mut("Labels") {
             labels.retain(|key, _| key.strip_prefix("volume.").is_none_or(&sees_volume));
         }

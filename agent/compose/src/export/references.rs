@@ -72,8 +72,10 @@ impl Writer<'_> {
     }
 
     pub(super) fn mount(&mut self, mount: &Value) -> Value {
-        let (kind, target) = (string(&mount["Type"]), string(&mount["Target"]));
-        let (mut source, volume) = (string(&mount["Source"]).to_owned(), &mount["VolumeOptions"]);
+        let kind = string(&mount["Type"]);
+        let target = string(&mount["Target"]);
+        let mut source = string(&mount["Source"]).to_owned();
+        let volume = &mount["VolumeOptions"];
         if kind == "volume" && !source.is_empty() {
             let driver = &volume["DriverConfig"];
             let more = entries([

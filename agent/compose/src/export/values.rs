@@ -11,7 +11,8 @@ pub(super) type Entries = Map<String, Value>;
 
 /// `None`: it is what Docker does anyway.
 pub(super) fn renamed(path: &str, value: &Value) -> Option<Value> {
-    let (said, default) = (text(path, value), default(path));
+    let said = text(path, value);
+    let default = default(path);
     let name = path.rsplit('.').next().unwrap_or_default();
     // The engine does not fill in these defaults, so somebody has chosen the value.
     let is_chosen = matches!(name, "Parallelism" | "Monitor" | "StopGracePeriod");

@@ -41,7 +41,8 @@ fn a_deploy_writes_a_template_that_a_rollback_restores() {
         assert!(
             rollback::jobs(&stack).is_empty() && rollback::irreversible(&stack, &[NAME]).is_empty()
         );
-        let (before, present) = (stack.clone(), prepared("deploy: {replicas: 2}").0.services);
+        let before = stack.clone();
+        let present = prepared("deploy: {replicas: 2}").0.services;
         let none = std::collections::BTreeSet::new();
         rollback::as_today(&mut stack, &present, &none, &none);
         assert_eq!((prepare(&mut stack).len(), stack), (0, before));

@@ -84,7 +84,8 @@ fn values_from_the_environment_are_masked_old_and_new() {
         ("sysctls: ['net.a=$VALUE']", "sysctls.net.a"),
         ("extra_hosts: ['db:$VALUE']", "extra_hosts"),
     ] {
-        let (old, new) = (stack(keys, "old-marked"), stack(keys, "new-marked"));
+        let old = stack(keys, "old-marked");
+        let new = stack(keys, "new-marked");
         assert_eq!(update(&old, &new), format!("{key}: (hidden) -> (hidden)"));
         let created = masked(plan(None, &new), &new, None);
         assert!(!created.contains("marked"), "{created}");
@@ -117,7 +118,8 @@ fn the_options_of_a_volume_are_masked_but_not_its_name() {
 #[test]
 fn structure_and_harmless_literals_stay_readable() {
     let keys = "ports: ['808$VALUE:80'], volumes: ['/srv/$VALUE:/srv'], deploy: {replicas: $VALUE}";
-    let (old, mut new) = (stack(keys, "2"), stack(keys, "3"));
+    let old = stack(keys, "2");
+    let mut new = stack(keys, "3");
     let spec = new.services.get_mut("shop_web").unwrap();
     spec["TaskTemplate"]["ContainerSpec"]["Image"] = "nginx:3".into();
     let external = new.from_environment.get_mut("shop_web").unwrap();
@@ -137,7 +139,8 @@ fn structure_and_harmless_literals_stay_readable() {
 
 #[test]
 fn a_value_is_masked_if_either_side_is_secret() {
-    let (variable, literal) = ("environment: {A: $VALUE}", "environment: {A: b}");
+    let variable = "environment: {A: $VALUE}";
+    let literal = "environment: {A: b}";
     let both = "environment.A: (hidden) -> (hidden)";
     for (old, new, expected) in [
         (variable, literal, both),
@@ -157,7 +160,8 @@ fn a_value_is_masked_if_either_side_is_secret() {
 #[test]
 fn a_value_of_unknown_origin_is_masked() {
     let with = |value: &str| stack(&format!("environment: {{A: {value}}}"), "");
-    let (running, wanted) = (with("a"), with("b"));
+    let running = with("a");
+    let wanted = with("b");
     let stored_by_0_2_0 = Stack {
         from_environment: [].into(),
         ..running.clone()
@@ -209,7 +213,8 @@ fn problems_do_not_quote_secret_values() {
 fn the_history_stores_nothing_that_the_plan_masks() {
     let keys = "command: $VALUE, env_file: app.env, labels: {a: $VALUE}, volumes: ['share:/share'], \
                 healthcheck: {test: $VALUE}, logging: {options: {a: $VALUE}}, deploy: {labels: {a: $VALUE}}";
-    let (old, new) = (stack(keys, "old-marked"), stack(keys, "new-marked"));
+    let old = stack(keys, "old-marked");
+    let new = stack(keys, "new-marked");
     let stored = swarmer_plan::deploys::changed(&plan(Some(&old), &new));
     let stored = format!("{stored:?}");
     assert!(stored.contains("environment.FROM_FILE"), "{stored}");

@@ -42,7 +42,8 @@ impl EnvFile<'_> {
         variables: &mut Variables,
     ) -> Result<Vec<String>, ConfigErrors> {
         let text = self.with_line_feeds();
-        let (mut rest, mut warnings) = (text.trim_start(), Vec::new());
+        let mut rest = text.trim_start();
+        let mut warnings = Vec::new();
         while !rest.is_empty() {
             let before = &text[..text.len() - rest.len()];
             let line = || 1 + before.matches('\n').count();
@@ -173,7 +174,8 @@ fn statement(text: &str) -> Result<(Statement<'_>, &str), Problem> {
 
 /// Reads up to the closing quote, which may be on a later line.
 fn quoted(text: &str, quote: char) -> Result<(String, &str), Problem> {
-    let (mut characters, mut value) = (text.chars(), String::new());
+    let mut characters = text.chars();
+    let mut value = String::new();
     while let Some(character) = characters.next() {
         if character == quote {
             return Ok((value, characters.as_str()));

@@ -88,7 +88,8 @@ impl Filled {
             }
             (Some('+'), None) => {}
             (Some('?'), None) => {
-                let (name, why) = (name.to_owned(), characters.as_str().to_owned());
+                let name = name.to_owned();
+                let why = characters.as_str().to_owned();
                 return Err(Problem::Variable { name, why });
             }
             _ => return Err(invalid()),

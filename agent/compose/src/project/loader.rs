@@ -134,7 +134,8 @@ impl<'p> Loader<'p> {
                 if node.value != Value::Null {
                     continue;
                 }
-                let (value, uses) = (self.look_up(name, variable), self.uses.get_mut());
+                let value = self.look_up(name, variable);
+                let uses = self.uses.get_mut();
                 if is_environment {
                     uses.add_value(
                         node.number,

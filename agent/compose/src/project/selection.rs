@@ -111,7 +111,8 @@ impl Project<'_> {
             };
             let files = existing(FILES);
             if let [used, ignored, ..] = files.as_slice() {
-                let (used, ignored) = (self.shown(used), self.shown(ignored));
+                let used = self.shown(used);
+                let ignored = self.shown(ignored);
                 warnings.push(format!("{ignored} is ignored, because {used} exists"));
             }
             if let Some(file) = files.into_iter().next() {
@@ -147,7 +148,8 @@ impl Selection {
             .iter()
             .map(|path| project.absolute(path))
             .collect();
-        let (start, mut warnings) = (directory_of(&files), Vec::new());
+        let start = directory_of(&files);
+        let mut warnings = Vec::new();
         let mut variables = project.stored.cloned().unwrap_or_default();
         let reads_default = project.stored.is_none() && env_files.is_empty();
         if reads_default || !env_files.is_empty() {

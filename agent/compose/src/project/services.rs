@@ -176,7 +176,8 @@ fn describe_env_file(
     earlier: Option<&Variables>,
     loader: &mut Loader<'_>,
 ) {
-    let (uses, chosen) = (loader.uses.get_mut(), &loader.selection.env_files);
+    let uses = loader.uses.get_mut();
+    let chosen = &loader.selection.env_files;
     let filled = values.iter().filter(|(_, value)| !value.is_empty());
     uses.of_env_files
         .extend(filled.map(|(name, _)| name.clone()));

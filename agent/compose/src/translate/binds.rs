@@ -121,14 +121,16 @@ fn omit_source_code(
     survey: &Survey,
 ) -> bool {
     let is_omitted = |candidate: &mut ServiceMount<'_>| {
-        let (mount, build) = (&candidate.mount, candidate.build_context.as_deref());
+        let mount = &candidate.mount;
+        let build = candidate.build_context.as_deref();
         candidate.key.as_deref() == Some(key)
             && build
                 .is_some_and(|build| is_source_code(&mount.source, &mount.target, survey, build))
     };
     let omitted: Vec<_> = mounts.extract_if(.., is_omitted).collect();
     for code in &omitted {
-        let (service, target) = (code.service, &code.mount.target);
+        let service = code.service;
+        let target = &code.mount.target;
         context.notes.warn(service, format!(
             "the source directory {key} is not mounted at {target}, so the image must contain the code. To ship the directory instead, use `--config {key}`"
         ));

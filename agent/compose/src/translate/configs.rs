@@ -31,7 +31,8 @@ pub(super) fn ship(
     all: &[ServiceMount<'_>],
     shipped: &mut Stack,
 ) {
-    let (key, target) = (one.key.as_deref().unwrap_or_default(), &one.mount.target);
+    let key = one.key.as_deref().unwrap_or_default();
+    let target = &one.mount.target;
     let others = all
         .iter()
         .filter(|other| other.service == one.service && other.mount.target != *target);

@@ -53,7 +53,8 @@ pub(super) fn read<'t>(
         let mut errors = context.errors.borrow_mut();
         field.wrong_key("image", "an image, or the key `build`", &mut errors);
     }
-    let (image, mut unused) = (image.unwrap_or_default(), BTreeSet::new());
+    let image = image.unwrap_or_default();
+    let mut unused = BTreeSet::new();
     let mut service = Service {
         name,
         field: field.clone(),
@@ -84,8 +85,10 @@ fn resources(context: &Context<'_>, service: &mut Service<'_>, keys: &mut Keys<'
     let period = keys.number::<i64>("cpu_period").filter(|time| *time > 0);
     let quota = keys.number::<i64>("cpu_quota");
     let quota = quota.map(|time| time.saturating_mul(1_000_000_000) / period.unwrap_or(CPU_PERIOD));
-    let (cpus, memory) = (keys.processors("cpus"), keys.bytes("mem_limit"));
-    let (pids, reserved) = (keys.number("pids_limit"), keys.bytes("mem_reservation"));
+    let cpus = keys.processors("cpus");
+    let memory = keys.bytes("mem_limit");
+    let pids = keys.number("pids_limit");
+    let reserved = keys.bytes("mem_reservation");
     let rows = [
         ("cpu_quota", quota, "Limits", "NanoCPUs", "limits.cpus"),
         ("cpus", cpus, "Limits", "NanoCPUs", "limits.cpus"),

@@ -26,7 +26,8 @@ pub(super) fn private_owner(
 ) -> Option<u32> {
     let local = context.inputs.files;
     let (mode, local_owner) = local.mode_and_owner(file.path)?;
-    let (key, name) = (file.key, file_name(file.key).to_ascii_lowercase());
+    let key = file.key;
+    let name = file_name(file.key).to_ascii_lowercase();
     let needs_mode = file.has_private_key || PRIVATE_NAMES.iter().any(|end| name.ends_with(end));
     if mode & 0o077 != 0 || !(needs_mode || file.is_secret) {
         return None;

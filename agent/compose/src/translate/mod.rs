@@ -127,7 +127,8 @@ impl Translation {
 
 impl LoadedProject {
     pub fn translate(&self, inputs: &Inputs<'_>) -> Result<Translation, ConfigErrors> {
-        let (mut root, notes) = (self.root.clone(), Notes::default());
+        let mut root = self.root.clone();
+        let notes = Notes::default();
         let errors = RefCell::new(Diagnostics::default());
         unsupported::remove(&mut root, &notes, &mut errors.borrow_mut());
         // The sections use only the stack's name and the two functions, because the project is already parsed.

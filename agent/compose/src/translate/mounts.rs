@@ -199,7 +199,8 @@ fn mark_caches(context: &Context<'_>, service: &mut Service<'_>, all: &mut [Serv
             let mut is_used = false;
             for one in all.iter_mut().filter(|mount| mount.service == service.name) {
                 if word == "true" || one.mount.target == normalized(word) {
-                    (one.is_cache, is_used) = (true, true);
+                    one.is_cache = true;
+                    is_used = true;
                 }
             }
             if !is_used {

@@ -29,7 +29,8 @@ pub fn mount_key(path: &str, project_directory: &str, home: Option<&str>) -> Str
 
 /// Writes an absolute path as seen from `directory`.
 pub(super) fn relative(path: &str, directory: &str) -> String {
-    let (path, directory) = (components(path), components(directory));
+    let path = components(path);
+    let directory = components(directory);
     let common = path.iter().zip(&directory).take_while(|(a, b)| a == b);
     let common = common.count();
     let mut parts = match directory.len() - common {

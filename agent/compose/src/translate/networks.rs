@@ -11,7 +11,8 @@ pub(super) const HOST_NETWORK: &str = "host network";
 
 /// Returns a question for each service that asks for the node's network.
 pub(super) fn translate(context: &Context<'_>, services: &mut [Service<'_>]) -> Vec<PortQuestion> {
-    let (mut links, mut questions) = (Vec::new(), Vec::new());
+    let mut links = Vec::new();
+    let mut questions = Vec::new();
     for service in services.iter_mut() {
         questions.extend(network_mode(context, service));
         let container_name = service.field.get("container_name");

@@ -73,7 +73,9 @@ impl Port {
         let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
         let mut parts = ports.rsplitn(3, ':');
         let mut next = || parts.next().unwrap_or_default();
-        let (target, published, address) = (next(), next(), next());
+        let target = next();
+        let published = next();
+        let address = next();
         Self::new(address, published, target, protocol)
     }
 
@@ -108,7 +110,8 @@ impl Port {
             }
         };
         let published = self.published.map(|ports| format!("{}:", range(ports)));
-        let (published, target) = (published.unwrap_or_default(), range(self.target));
+        let published = published.unwrap_or_default();
+        let target = range(self.target);
         format!("{published}{target}/{}", self.protocol)
     }
 }
@@ -174,10 +177,12 @@ pub(super) fn publish(
     routed: &[u16],
     uses_proxy: bool,
 ) -> Vec<PortQuestion> {
-    let (name, notes) = (service.name, context.notes);
+    let name = service.name;
+    let notes = context.notes;
     let mut questions: Vec<PortQuestion> = Vec::new();
     for port in ports {
-        let (text, target) = (port.text(), port.target.0);
+        let text = port.text();
+        let target = port.target.0;
         let key = format!("{name} {text}");
         let answer = context.inputs.choices.ports.get(&key).copied();
         let user = reserved_by(context, port, uses_proxy).filter(|_| answer != Some(true));

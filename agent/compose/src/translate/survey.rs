@@ -95,7 +95,9 @@ pub(super) fn is_placeholder(file: &LocalFile) -> bool {
 }
 
 fn walk(local: &dyn LocalFiles, root: &str) -> Result<Survey, String> {
-    let (mut files, mut pending, mut entries) = (Vec::new(), vec![String::new()], 0);
+    let mut files = Vec::new();
+    let mut pending = vec![String::new()];
+    let mut entries = 0;
     while let Some(directory) = pending.pop() {
         let mut names = local.list(&join(root, &directory), MAX_ENTRIES + 1)?;
         names.retain(|name| !SKIPPED.contains(&name.as_str()));

@@ -205,7 +205,8 @@ impl Volumes {
         else {
             return;
         };
-        let (source, options) = (&one.mount.source, &spec["VolumeOptions"]);
+        let source = &one.mount.source;
+        let options = &spec["VolumeOptions"];
         let driver = &options["DriverConfig"];
         let is_local = matches!(driver["Name"].as_str(), None | Some("" | "local"))
             && driver["Options"]

@@ -211,11 +211,13 @@ mod tests {
     /// Returns the name and content of each file in the root directory of the descriptor in sector `descriptor`.
     fn listing(image: &[u8], descriptor: usize) -> Vec<(Vec<u8>, Vec<u8>)> {
         let root = descriptor * SECTOR + 156;
-        let (mut at, size) = (number(image, root + 2) * SECTOR, number(image, root + 10));
+        let mut at = number(image, root + 2) * SECTOR;
+        let size = number(image, root + 10);
         let end = at + size;
         let mut found = Vec::new();
         while at < end && image[at] != 0 {
-            let (start, length) = (number(image, at + 2) * SECTOR, number(image, at + 10));
+            let start = number(image, at + 2) * SECTOR;
+            let length = number(image, at + 10);
             let name = image[at + 33..at + 33 + image[at + 32] as usize].to_vec();
             found.push((name, image[start..start + length].to_vec()));
             at += image[at] as usize;

@@ -26,7 +26,9 @@ impl Seed {
     /// `multiplier` is `timing.multiplier`.
     #[must_use]
     pub fn new(servers: &Servers, machine: &Machine, token: &Secret, multiplier: u32) -> Self {
-        let (stack, dc, name) = (&servers.stack, &servers.dc, &machine.name);
+        let stack = &servers.stack;
+        let dc = &servers.dc;
+        let name = &machine.name;
         Self {
             user_data: user_data::render(servers, machine, token, multiplier),
             meta_data: format!("instance-id: {stack}-{dc}-{name}\nlocal-hostname: {name}\n"),

@@ -241,7 +241,8 @@ pub(super) fn choice<T: Serialize + Copy + 'static, const N: usize>(choices: [T;
 
 /// A duration in Go's syntax, such as "1h30m". The limits `from` and `to` are inclusive.
 pub(super) fn duration(default: Duration, from: Duration, to: Duration) -> Key<Duration> {
-    let (low, high) = (duration::format(from), duration::format(to));
+    let low = duration::format(from);
+    let high = duration::format(to);
     let schema = json!({
         "type": "string",
         "pattern": "^\\+?(([0-9]+(\\.[0-9]*)?|\\.[0-9]+)(ns|us|µs|μs|ms|s|m|h))+$",

@@ -114,7 +114,8 @@ fn one_part<'a>(text: &str, rest: &'a str) -> Result<(u64, &'a str), DurationErr
     reason = "Go does the same, and digits beyond a nanosecond don't count"
 )]
 fn fraction(digits: &str, scale: u64) -> u64 {
-    let (mut value, mut divisor) = (0u64, 1.0f64);
+    let mut value = 0u64;
+    let mut divisor = 1.0f64;
     for digit in digits.bytes() {
         let next = value
             .checked_mul(10)
@@ -157,7 +158,8 @@ pub fn format(span: Duration) -> String {
 }
 
 fn decimal(nanos: u64, unit: u64, name: &str) -> String {
-    let (whole, part) = (nanos / unit, nanos % unit);
+    let whole = nanos / unit;
+    let part = nanos % unit;
     if part == 0 {
         return format!("{whole}{name}");
     }

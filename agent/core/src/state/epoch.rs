@@ -111,7 +111,8 @@ impl Recovery {
         let is_lost =
             |member: &Member| member.role == Role::Server && !kept.contains_key(&member.id);
         for lost in state.members().filter(|member| is_lost(member)) {
-            let (name, address) = (lost.name.to_string(), Some(lost.rpc()));
+            let name = lost.name.to_string();
+            let address = Some(lost.rpc());
             former.insert(lost.id, FormerServer { name, address });
         }
         let number = newest.max(epoch_of(state)).number + 1;

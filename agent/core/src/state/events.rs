@@ -86,7 +86,8 @@ impl Events {
     }
 
     fn add(&mut self, event: Event) {
-        let (index, group) = (event.index, group(&event.subject));
+        let index = event.index;
+        let group = group(&event.subject);
         self.last = index;
         self.rows.insert(index, Arc::new(event));
         let of_subject = self.by_subject.entry(group).or_default();
@@ -153,7 +154,8 @@ impl State {
         let (subject, change, cause) = match op {
             Op::TokenPut(_) | Op::TokenRevoke(_) if !changes.has_touched(&Topic::Trust) => return,
             Op::TokenPut(row) => {
-                let (token, role) = (row.id, row.role);
+                let token = row.id;
+                let role = row.role;
                 let description = cut(&row.description, TEXT);
                 let created = Change::TokenCreated {
                     token,
@@ -184,7 +186,8 @@ impl State {
                     Subject::Service(name) => Subject::Service(cut(name, NAME)),
                     Subject::Refused(name) => Subject::Refused(cut(name, NAME)),
                 };
-                let (what, seen) = (cut(what, TEXT), cut(seen, TEXT));
+                let what = cut(what, TEXT);
+                let seen = cut(seen, TEXT);
                 (subject, Change::Reported { what, seen }, *cause)
             }
             _ => return,

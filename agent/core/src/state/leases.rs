@@ -21,7 +21,8 @@ impl State {
         let same_boot = before.boot == Some(boot);
         // A member that has never held its lease has no boot ID yet.
         let about_another = before.boot.is_some() && !same_boot;
-        let (status, is_new) = (before.status, before.boot.is_none());
+        let status = before.status;
+        let is_new = before.boot.is_none();
         let mut member = Member::clone(before);
         match event {
             // A late renewal by the process that is leaving does not make the member alive again.

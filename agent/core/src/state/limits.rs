@@ -112,7 +112,8 @@ impl State {
             }
             _ => return None,
         };
-        let (stored, limit) = (self.stored().of(resource), self.limits().of(resource));
+        let stored = self.stored().of(resource);
+        let limit = self.limits().of(resource);
         let is_over =
             |more: u64, stored: u64, limit| more > 0 && stored.saturating_add(more) > limit;
         let full = is_over(more.number, stored.number, limit.number)
@@ -127,7 +128,8 @@ impl State {
     }
 
     fn more_for_rows(&self, rows: &Registration) -> Amount {
-        let (catalog, node) = (&self.catalog, rows.node.name.as_str());
+        let catalog = &self.catalog;
+        let node = rows.node.name.as_str();
         let more = |new: Amount, before: Option<Amount>| new.minus(before.unwrap_or_default());
         let of_node = match catalog.node(node) {
             Some(_) if rows.skip_node_update => Amount::default(),

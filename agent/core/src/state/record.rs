@@ -81,7 +81,8 @@ impl<T> Record<T> {
 
 impl<T: Serialize> Record<T> {
     pub fn encode(&self, body: &T) -> Result<Bytes, RecordError> {
-        let (key, v) = (self.prefix, VERSION.number());
+        let key = self.prefix;
+        let v = VERSION.number();
         serde_json::to_vec(&Versioned { v, body })
             .map(Bytes::from)
             .map_err(|cause| RecordError::Malformed { key, cause })
@@ -119,7 +120,8 @@ impl<T: DeserializeOwned> Record<T> {
 
     /// The name, the encoded value and the index of each record under the prefix.
     pub fn entries(self, state: &State) -> impl Iterator<Item = (&str, &Bytes, u64)> {
-        let (entries, skip) = (state.internal_under(self.prefix), self.prefix.len());
+        let entries = state.internal_under(self.prefix);
+        let skip = self.prefix.len();
         entries.map(move |(key, bytes, index)| (&key[skip..], bytes, index))
     }
 }

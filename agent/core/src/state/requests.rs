@@ -29,7 +29,8 @@ impl Requests {
     pub(super) fn reply(&self, request: &RequestId) -> Option<Reply> {
         let answered = self.nodes.get(&request.node)?.get(&request.boot)?;
         if request.seq <= answered.settled {
-            let (node, seq) = (request.node, request.seq);
+            let node = request.node;
+            let seq = request.seq;
             return Some(Reply::Refused(Refusal::Settled { node, seq }));
         }
         answered.replies.get(&request.seq).cloned()

@@ -40,7 +40,9 @@ impl State {
             changes,
         );
         for entry in &saved.entries {
-            let (key, value, flags) = (entry.key.clone(), entry.value.clone(), entry.flags);
+            let key = entry.key.clone();
+            let value = entry.value.clone();
+            let flags = entry.flags;
             self.write_kv(
                 &KvOp::Put {
                     key,

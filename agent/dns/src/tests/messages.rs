@@ -111,7 +111,8 @@ fn the_order_changes_from_answer_to_answer() {
     let responder = world.responder();
     let mut shuffler = crate::shuffler::Shuffler::seeded(3);
     let mut first = |_| {
-        let (packet, mut out) = (named(RecordType::A, Some(4096)), Vec::new());
+        let packet = named(RecordType::A, Some(4096));
+        let mut out = Vec::new();
         let client = "127.0.0.1".parse().unwrap();
         responder.respond(&packet, client, Transport::Udp, &mut shuffler, &mut out);
         Message::from_vec(&out).unwrap().answers[0].data.clone()

@@ -144,7 +144,8 @@ fn z3_only_the_apex_has_ns_records_and_an_unready_server_sends_resolvers_on() {
 
 #[test]
 fn z2_a_flood_uses_up_only_its_own_share() {
-    let (public, now) = (Public::default(), clock::now());
+    let public = Public::default();
+    let now = clock::now();
     let admits = |network: u8, transport, at| {
         public.admit(IpAddr::from([203, 0, network, 1]), transport, at) == Admission::Answer
     };

@@ -232,10 +232,8 @@ async fn queries_of_local_containers_are_forwarded_at_the_nodes_address() {
 
 #[tokio::test]
 async fn only_containers_use_the_container_recursors() {
-    let (hosts, containers) = (
-        Upstream::start(Manner::Good).await,
-        Upstream::start(Manner::Good).await,
-    );
+    let hosts = Upstream::start(Manner::Good).await;
+    let containers = Upstream::start(Manner::Good).await;
     let mut config = config("127.0.0.1", vec![hosts.address]);
     config.container_recursors = Some(vec![containers.address]);
     let question = query("go.dev.", RecordType::A, None);

@@ -85,7 +85,8 @@ mod tests {
 
     #[test]
     fn a_code_works_once_and_is_no_token() {
-        let (logins, by) = (Logins::default(), Some(TokenId([1; 8])));
+        let logins = Logins::default();
+        let by = Some(TokenId([1; 8]));
         let code = logins.add(Kind::Code, by);
         assert_eq!(logins.operator(&code, &State::default()), None);
         assert_eq!(logins.find(Kind::Code, &code), Some(by));

@@ -37,7 +37,8 @@ pub(crate) async fn mask(api: &Api, grant: Grant, pretty: bool, response: Respon
     };
     // A plain string, such as the leader's address, is not masked, so that it never waits for the Docker Engine.
     if !value.is_string() {
-        let (services, state) = (api.features().swarm_services().await, api.store().state());
+        let services = api.features().swarm_services().await;
+        let state = api.store().state();
         Mask::of_stacks(
             |stack| previews::sees_stack(&state, &grant, stack),
             &services,

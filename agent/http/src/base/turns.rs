@@ -64,7 +64,8 @@ mod tests {
             own: Semaphore::new(1),
             others: Semaphore::new(1),
         };
-        let (host, container) = (Via::Host, Via::Container(ContainerAccess::Read));
+        let host = Via::Host;
+        let container = Via::Container(ContainerAccess::Read);
         let state = State::default();
         // Returns `Some(true)` for an immediate permit, `Some(false)` if none is needed, and `None` if it must wait.
         let take = |via, uri| {

@@ -225,7 +225,8 @@ fn with_reason(reply: Reply, status: &str) -> Reply {
 
 pub async fn health_by_id(api: Api, request: Request) -> Outcome {
     let id = request.argument("Missing service ID")?;
-    let (dc, text) = (api.node().dc.as_str(), wants_text(&request));
+    let dc = api.node().dc.as_str();
+    let text = wants_text(&request);
     let reply = api.local().read(|rows| {
         let service = rows.service(id)?;
         let view = health_view(rows, service, dc);
@@ -252,7 +253,8 @@ pub async fn health_by_id(api: Api, request: Request) -> Outcome {
 
 pub async fn health_by_name(api: Api, request: Request) -> Outcome {
     let name = request.argument("Missing service Name")?;
-    let (dc, text) = (api.node().dc.as_str(), wants_text(&request));
+    let dc = api.node().dc.as_str();
+    let text = wants_text(&request);
     let (views, worst) = api.local().read(|rows| {
         let named = rows
             .services

@@ -154,7 +154,9 @@ fn parse_spec(
     caller: &Caller,
 ) -> Result<CheckSpec, Problem> {
     let span = |key: &str| input.duration(key).map(Option::unwrap_or_default);
-    let (interval, ttl, timeout) = (span("Interval")?, span("TTL")?, span("Timeout")?);
+    let interval = span("Interval")?;
+    let ttl = span("TTL")?;
+    let timeout = span("Timeout")?;
     let probe = probe_of(input, shown, (interval, ttl), caller)?;
     let runs_command = matches!(
         probe,

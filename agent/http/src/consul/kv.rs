@@ -51,7 +51,8 @@ pub(crate) fn check_key(key: &str) -> Result<(), Problem> {
 
 pub(crate) async fn get(api: Api, request: Request) -> Outcome {
     check_key(request.tail())?;
-    let (key, query) = (request.tail(), &request.query);
+    let key = request.tail();
+    let query = &request.query;
     if query.has("keys") || query.has("recurse") {
         // The index of a prefix without keys is the whole store's, so any write ends the wait. Spring's
         // clients rely on that: they wait for one prefix after the other.
@@ -104,7 +105,8 @@ fn subtree(state: &State, request: &Request) -> Outcome {
 }
 
 fn keys(state: &State, request: &Request) -> Outcome {
-    let (prefix, query) = (request.tail(), &request.query);
+    let prefix = request.tail();
+    let query = &request.query;
     // The misspelling is Consul's own, and clients have copied it.
     let separator = query.some("separator").or_else(|| query.some("seperator"));
     let kv = state.kv();

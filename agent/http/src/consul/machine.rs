@@ -48,7 +48,8 @@ fn memory(text: &str) -> Value {
         })
         .collect();
     let of = |key| sizes.get(key).copied().unwrap_or_default();
-    let (total, available) = (of("MemTotal"), of("MemAvailable"));
+    let total = of("MemTotal");
+    let available = of("MemAvailable");
     json!({
         "total": total,
         "available": available,

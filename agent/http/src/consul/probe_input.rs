@@ -29,7 +29,8 @@ pub(crate) fn probe_of(
             "{kind} checks are not run by this agent: use TCP, a HEALTHCHECK of the container, or a script (Args) that an operator registers"
         )));
     }
-    let (command, udp) = (command(input)?, input.text("UDP")?);
+    let command = command(input)?;
+    let udp = input.text("UDP")?;
     let runs_command = command.is_some();
     let asks = if !shown.http.is_empty() {
         Some(Probe::Http(http(shown)))
@@ -79,7 +80,8 @@ fn command(input: &Object) -> Result<Option<Probe>, Problem> {
 }
 
 fn alias(input: &Object) -> Result<Option<Probe>, Problem> {
-    let (node, service) = (input.text("AliasNode")?, input.text("AliasService")?);
+    let node = input.text("AliasNode")?;
+    let service = input.text("AliasService")?;
     let is_given = !(node.is_empty() && service.is_empty());
     Ok(is_given.then_some(Probe::Alias { node, service }))
 }

@@ -117,7 +117,8 @@ fn service_rows(input: &Object, node: &str) -> Result<Vec<ServiceRow>, Problem> 
     let Some(given) = input.object("Service")? else {
         return Ok(Vec::new());
     };
-    let (name, id) = (given.text("Service")?, given.text("ID")?);
+    let name = given.text("Service")?;
+    let id = given.text("ID")?;
     match (name.is_empty(), id.is_empty()) {
         (true, true) => Ok(Vec::new()),
         (true, false) => Err(Problem::failed(
@@ -136,7 +137,8 @@ fn check_rows(input: &Object, node: &str) -> Result<Vec<CheckRow>, Problem> {
 }
 
 pub(crate) fn check_row(input: &Object, node: &str) -> Result<CheckRow, Problem> {
-    let (id, name) = (input.text("CheckID")?, input.text("Name")?);
+    let id = input.text("CheckID")?;
+    let name = input.text("Name")?;
     let on = input.text("Node")?;
     if !on.is_empty() && !on.eq_ignore_ascii_case(node) {
         return Err(Problem::Failed(format!(

@@ -17,7 +17,8 @@ pub(crate) fn check(
     checks: &[LocalCheck],
 ) -> Result<(), Problem> {
     let state = api.store().state();
-    let (catalog, node) = (state.catalog(), api.node().name.as_str());
+    let catalog = state.catalog();
+    let node = api.node().name.as_str();
     let rows = api.local().read(|local| {
         let is_new = service.is_some_and(|row| local.service(&row.id).is_none())
             || checks

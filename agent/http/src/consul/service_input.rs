@@ -156,7 +156,8 @@ fn weights(input: &Object) -> Result<Weights, ServiceProblem> {
             .number::<u16>(key)
             .map_err(|_| ServiceProblem::Weights("DNS Weight must be between 0 and 65535"))
     };
-    let (passing, warning) = (weight("Passing")?, weight("Warning")?);
+    let passing = weight("Passing")?;
+    let warning = weight("Warning")?;
     if passing == 0 {
         return Err(ServiceProblem::Weights("Passing must be greater than 0"));
     }

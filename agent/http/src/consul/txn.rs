@@ -146,9 +146,11 @@ fn value(input: &Object, key: &str) -> Result<Bytes, Wrong> {
 }
 
 fn parse_kv(input: &Object) -> Result<TxnOp, Wrong> {
-    let (verb, key) = (input.text("Verb")?, input.text("Key")?);
+    let verb = input.text("Verb")?;
+    let key = input.text("Key")?;
     check_key(&key)?;
-    let (index, flags) = (input.number("Index")?, input.number("Flags")?);
+    let index = input.number("Index")?;
+    let flags = input.number("Flags")?;
     let value = value(input, &key)?;
     let session = input.text("Session")?;
     let session = || -> Result<SessionId, Wrong> {
@@ -268,7 +270,8 @@ fn on_node(api: &Api, node: &str) -> Result<Registration, Problem> {
 fn parse_service_op(api: &Api, input: &Object, verb: &str) -> Result<TxnOp, Wrong> {
     let node = input.text("Node")?;
     let input = input.object("Service")?.unwrap_or_default();
-    let (id, name) = (input.text("ID")?, input.text("Service")?);
+    let id = input.text("ID")?;
+    let name = input.text("Service")?;
     let row = RowId::Service {
         node: node.clone(),
         id: if id.is_empty() { name.clone() } else { id },
@@ -291,7 +294,8 @@ fn parse_service_op(api: &Api, input: &Object, verb: &str) -> Result<TxnOp, Wron
 fn parse_check(api: &Api, input: &Object, verb: &str) -> Result<TxnOp, Wrong> {
     let input = input.object("Check")?.unwrap_or_default();
     let node = input.text("Node")?;
-    let (id, name) = (input.text("CheckID")?, input.text("Name")?);
+    let id = input.text("CheckID")?;
+    let name = input.text("Name")?;
     let row = RowId::Check {
         node: node.clone(),
         id: if id.is_empty() { name } else { id },

@@ -95,7 +95,8 @@ pub fn serve_plain(
         };
         let stop = shutdown.clone();
         let serve = move |stream, memory: BodyMemory, place| {
-            let (server, stop) = (Arc::clone(&server), stop.clone());
+            let server = Arc::clone(&server);
+            let stop = stop.clone();
             let containers = Arc::clone(&containers);
             async move {
                 let origin = Origin::of(&stream);
@@ -122,7 +123,9 @@ pub fn serve_tls(
         let limits = ConnectionLimits::new(KNOWN, UNKNOWN);
         let stop = shutdown.clone();
         let serve = move |stream, memory: BodyMemory, place| {
-            let (tls, server, stop) = (tls.clone(), Arc::clone(&server), stop.clone());
+            let tls = tls.clone();
+            let server = Arc::clone(&server);
+            let stop = stop.clone();
             async move { tls_connection(stream, place, &tls, &server, &memory, &stop).await }
         };
         run(listener, shutdown, |address| limits.admit(address), serve).await;
@@ -243,7 +246,8 @@ pub fn serve_unix(
         let limits = ConnectionLimits::new(KNOWN, (0, 0));
         let stop = shutdown.clone();
         let serve = move |stream, memory: BodyMemory, place| {
-            let (server, stop) = (Arc::clone(&server), stop.clone());
+            let server = Arc::clone(&server);
+            let stop = stop.clone();
             async move {
                 connection(stream, &server, |_| ready(Caller::socket()), &memory, &stop).await;
                 drop::<Place>(place);
@@ -314,7 +318,8 @@ async fn run<L, C, F>(
     C: Fn(L::Stream, BodyMemory, Place) -> F,
     F: Future<Output = ()> + Send + 'static,
 {
-    let (mut connections, shares) = (JoinSet::new(), BodyMemory::shares());
+    let mut connections = JoinSet::new();
+    let shares = BodyMemory::shares();
     loop {
         let accepted = tokio::select! {
             () = shutdown.begun() => break,
@@ -352,7 +357,8 @@ async fn connection<S, C>(
     let service = service_fn(|request: Request<Incoming>| {
         let caller = caller(&request);
         async move {
-            let (caller, own) = (caller.await, Some(memory.clone()));
+            let caller = caller.await;
+            let own = Some(memory.clone());
             let answer = server.answer(request.map(Body::new), caller, own).await;
             Ok::<_, Infallible>(memory.hold(answer))
         }

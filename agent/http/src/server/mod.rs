@@ -76,7 +76,8 @@ impl Server {
         if !limits.has_room(body.len()) {
             return Problem::Busy.reply().into();
         }
-        let (status, headers) = (head.status.as_u16(), head.headers);
+        let status = head.status.as_u16();
+        let headers = head.headers;
         Reply {
             status,
             headers,

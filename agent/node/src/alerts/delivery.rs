@@ -78,7 +78,8 @@ impl Delivery {
     }
 
     async fn record_success(&self, id: Option<&str>) -> Result<(), AlertError> {
-        let (name, now) = (self.name.as_str(), clock::unix_millis());
+        let name = self.name.as_str();
+        let now = clock::unix_millis();
         self.context
             .edit(|alerts| alerts.delivered(name, id, now))
             .await
@@ -93,8 +94,10 @@ impl Delivery {
                 (pause, error.retry_after.unwrap_or_default().max(least))
             }
         };
-        (self.retry_at, self.not_before) = (clock::now() + pause, clock::now() + required);
-        let (name, now) = (self.name.as_str(), clock::unix_millis());
+        self.retry_at = clock::now() + pause;
+        self.not_before = clock::now() + required;
+        let name = self.name.as_str();
+        let now = clock::unix_millis();
         tracing::warn!(again_in = ?pause, "cannot deliver to alert target {name}: {error}");
         self.context
             .edit(|alerts| alerts.failed(name, &error.cause, now))
@@ -106,7 +109,8 @@ impl Delivery {
         if let Err(error) = Box::pin(send::heartbeat(&self.context.key, &self.target)).await {
             return self.record_failure(&error).await;
         }
-        (self.not_before, self.retries) = (next, Retries::new());
+        self.not_before = next;
+        self.retries = Retries::new();
         self.record_success(None).await
     }
 }
@@ -135,7 +139,8 @@ impl Round for Delivery {
             return Ok(Next::After(Duration::ZERO));
         }
         let (alerts, _) = ALERTS.read_or_default(&self.context.store.state())?;
-        let (outbox, name) = (&alerts.outbox, self.name.as_str());
+        let outbox = &alerts.outbox;
+        let name = self.name.as_str();
         self.refused
             .retain(|id| outbox.waiting_for(name).any(|alert| alert.id == *id));
         let pause = self.retry_at.saturating_duration_since(clock::now());
@@ -155,7 +160,8 @@ impl Round for Delivery {
             Ok(()) => {
                 tracing::info!(id = message.id, "sent an alert to target {}", self.name);
                 self.not_before = clock::now() + self.target.format.min_interval();
-                (self.accepted, self.retries) = (Some(message.id), Retries::new());
+                self.accepted = Some(message.id);
+                self.retries = Retries::new();
                 self.retry_at = clock::now();
                 self.refused.clear();
             }

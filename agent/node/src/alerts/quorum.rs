@@ -80,8 +80,10 @@ impl QuorumWatch {
             if loss.delivered.contains(&name) || self.senders.contains_key(&name) {
                 continue;
             }
-            let (key, message) = (self.context.key.clone(), loss.message.clone());
-            let (accepted, own_name) = (Arc::clone(&self.accepted), name.clone());
+            let key = self.context.key.clone();
+            let message = loss.message.clone();
+            let accepted = Arc::clone(&self.accepted);
+            let own_name = name.clone();
             let sender = task::spawn("quorum alert", async move {
                 deliver(&key, &own_name, &target, &message).await;
                 accepted.lock().insert(own_name);

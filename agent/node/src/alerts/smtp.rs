@@ -62,7 +62,8 @@ fn transport(
 /// A repeated delivery has the same `Message-ID`, and the mails of one incident have the same `References`.
 fn compose(settings: &MailSettings, message: &Message) -> Result<Mail, lettre::error::Error> {
     let (subject, body) = formats::mail(message);
-    let (cluster, domain) = (message.cluster.replace(':', "."), settings.from.domain());
+    let cluster = message.cluster.replace(':', ".");
+    let domain = settings.from.domain();
     // RFC 3834: no vacation replies.
     let automatic = HeaderName::new_from_ascii_str("Auto-Submitted");
     let mut mail = Mail::builder()

@@ -135,7 +135,8 @@ fn http(scheme: &str, parts: Parts<'_>) -> Result<TargetUrl, UrlError> {
             // ntfy accepts an access token as the password of an empty user name.
             let is_token = !user.is_empty() && !user.contains(':');
             let user = format!("{}{user}", if is_token { ":" } else { "" });
-            let (root, topic) = (uri(&user, &format!("{root}/"))?, topic.to_owned());
+            let root = uri(&user, &format!("{root}/"))?;
+            let topic = topic.to_owned();
             Protocol::Ntfy { root, topic }
         }
         ("", _) => Protocol::Webhook(uri(user, path)?),
@@ -186,7 +187,9 @@ fn mail(parts: Parts<'_>, implicit_tls: bool) -> Result<TargetUrl, UrlError> {
         _ if parts.user.is_empty() => None,
         _ => return Err(UrlError("it has a user name, but no password")),
     };
-    let (mut from, mut to, mut helo) = (None, Vec::new(), None);
+    let mut from = None;
+    let mut to = Vec::new();
+    let mut helo = None;
     let pairs = parts.query.trim_start_matches('?').split('&');
     for pair in pairs.filter(|pair| !pair.is_empty()) {
         match pair.split_once('=') {

@@ -57,7 +57,8 @@ mod tests {
 
     #[test]
     fn only_the_cluster_can_read_a_stored_url() {
-        let (key, url) = (DataKey::generate(), "https://me:password@a.test/secret");
+        let key = DataKey::generate();
+        let url = "https://me:password@a.test/secret";
         let target = new_target(&key, url, false).unwrap();
         let stored = serde_json::to_string(&target).unwrap();
         assert!(!stored.contains("password") && !stored.contains("secret"));

@@ -31,7 +31,8 @@ pub(super) async fn wait_for(network: &AdminNetwork) -> Result<IpAddr, AgentErro
             .collect::<Vec<_>>()
             .join(", ");
         if started.elapsed() >= TIMEOUT {
-            let (wanted, waited) = (network.to_string(), TIMEOUT.as_secs());
+            let wanted = network.to_string();
+            let waited = TIMEOUT.as_secs();
             return Err(AgentError::NoAddress {
                 wanted,
                 waited,

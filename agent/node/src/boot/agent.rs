@@ -160,7 +160,8 @@ impl Agent {
         );
         self.tasks.critical("rpc", serving);
         if self.node.role == Role::Worker {
-            let (token, rpc_server) = (self.token.clone(), Arc::clone(&self.rpc_server));
+            let token = self.token.clone();
+            let rpc_server = Arc::clone(&self.rpc_server);
             self.tasks.spawn("worker token", async move {
                 if let Some(token) = token.get(&shutdown).await {
                     rpc_server.set_worker(token);

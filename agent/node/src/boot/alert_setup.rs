@@ -9,7 +9,8 @@ use crate::alerts::{Context, Monitor, QuorumWatch};
 use crate::http;
 
 pub(super) fn start(joined: &Joined<'_>) {
-    let (agent, api) = (joined.agent, joined.agent.api.clone());
+    let agent = joined.agent;
+    let api = joined.agent.api.clone();
     let Some(authority) = agent.api.parts().authority.get() else {
         return;
     };

@@ -10,8 +10,11 @@ use crate::registry::ExpiryLoop;
 
 pub(super) fn start(joined: &Joined<'_>) {
     let agent = joined.agent;
-    let (config, tasks, shutdown) = (&agent.config, &agent.tasks, agent.tasks.shutdown());
-    let (images, grace) = (agent.api.parts().images.get(), config.timing.cleanup);
+    let config = &agent.config;
+    let tasks = &agent.tasks;
+    let shutdown = agent.tasks.shutdown();
+    let images = agent.api.parts().images.get();
+    let grace = config.timing.cleanup;
     if let (Some(images), Ok(engine)) = (images, docker_setup::manager(config, &agent.engine)) {
         let expiry = ExpiryLoop::run(images.clone(), engine, grace, shutdown);
         tasks.spawn("expiry of built images", expiry);
@@ -23,8 +26,10 @@ pub(super) fn start(joined: &Joined<'_>) {
     if let Some((engine, disk)) = engine.clone() {
         let guard = BuildMemoryGuard::run(Arc::clone(&engine), shutdown.clone());
         tasks.spawn("build memory", guard);
-        let (store, report) = (Arc::clone(&agent.store), Arc::clone(&joined.report));
-        let (node, data) = (agent.node.id, agent.disk.clone());
+        let store = Arc::clone(&agent.store);
+        let report = Arc::clone(&joined.report);
+        let node = agent.node.id;
+        let data = agent.disk.clone();
         let collector = Collector::new(node, engine, store, report, data, disk, grace);
         tasks.spawn("image collector", Box::pin(collector.run(shutdown.clone())));
     }

@@ -52,7 +52,8 @@ use crate::swarm::{
 
 /// Serves the registry's port: a server stores images, a worker asks the servers.
 pub(super) fn registry(joined: &Joined<'_>, listener: TcpListener) -> Result<(), AgentError> {
-    let (agent, shutdown) = (joined.agent, joined.agent.tasks.shutdown());
+    let agent = joined.agent;
+    let shutdown = joined.agent.tasks.shutdown();
     let certificates = &agent.certificates;
     let peers = Peers::new(
         agent.node.id,
@@ -85,7 +86,8 @@ pub(super) fn registry(joined: &Joined<'_>, listener: TcpListener) -> Result<(),
 
 /// This server's images, and what looks after them.
 fn images(joined: &Joined<'_>, peers: Peers) -> Result<Images, AgentError> {
-    let (agent, tasks) = (joined.agent, &joined.agent.tasks);
+    let agent = joined.agent;
+    let tasks = &joined.agent.tasks;
     let directory = agent.config.images();
     let bucket = match &agent.config.registry.storage {
         Storage::S3(s3) => Some(Arc::new(Bucket::new(s3, read_secret)?)),
@@ -93,7 +95,8 @@ fn images(joined: &Joined<'_>, peers: Peers) -> Result<Images, AgentError> {
     };
     let images = Images::open(&directory, peers, bucket.clone());
     let images = images.map_err(|cause| AgentError::Images { directory, cause })?;
-    let (node, report) = (Arc::clone(&agent.node), Arc::clone(&joined.report));
+    let node = Arc::clone(&agent.node);
+    let report = Arc::clone(&joined.report);
     let grace = agent.config.timing.cleanup;
     let upkeep = UpkeepLoop::run(images.clone(), node, report, grace, tasks.shutdown());
     tasks.critical("images", upkeep);
@@ -133,7 +136,8 @@ pub(super) fn front_certificate(node: &LocalNode) -> Result<Option<FrontCertific
 /// Members and operators authenticate with their certificate, people with a token.
 fn registry_authorizer(joined: &Joined<'_>) -> Authorizer {
     let agent = joined.agent;
-    let (certificates, api) = (joined.certificates(), agent.api.clone());
+    let certificates = joined.certificates();
+    let api = agent.api.clone();
     let role = agent.node.role;
     Arc::new(move |credential| match credential {
         Credential::Certificate(der) => certificates
@@ -210,7 +214,8 @@ pub(super) fn swarm(joined: &Joined<'_>) -> Option<watch::Receiver<SwarmStatus>>
             before_restore: volume_setup::bar_others(agent),
             before_activation: Box::new(volume_setup::unlabel_rolled_back(agent)),
             networks: {
-                let (docker, admin) = (docker.clone(), agent.config.admin_network.clone());
+                let docker = docker.clone();
+                let admin = agent.config.admin_network.clone();
                 let store = Arc::clone(&agent.store);
                 Box::new(move || {
                     let members: Vec<_> = store
@@ -234,7 +239,8 @@ pub(super) fn swarm(joined: &Joined<'_>) -> Option<watch::Receiver<SwarmStatus>>
     );
     let shutdown = agent.tasks.shutdown();
     agent.tasks.critical("swarm", swarm.run(shutdown));
-    let (engine, report) = (Arc::clone(&agent.engine), Arc::clone(&joined.report));
+    let engine = Arc::clone(&agent.engine);
+    let report = Arc::clone(&joined.report);
     let exits = report_causes(
         engine,
         report,
@@ -268,9 +274,11 @@ pub(super) fn swarm(joined: &Joined<'_>) -> Option<watch::Receiver<SwarmStatus>>
 
 /// Downloads a Swarm snapshot or a stack definition from another server.
 fn fetcher(joined: &Joined<'_>) -> deploys::Fetch {
-    let (peers, leader) = (Arc::clone(&joined.peers), Arc::clone(&joined.leader));
+    let peers = Arc::clone(&joined.peers);
+    let leader = Arc::clone(&joined.leader);
     Box::new(move |server, digest, size| {
-        let (peers, leader) = (Arc::clone(&peers), Arc::clone(&leader));
+        let peers = Arc::clone(&peers);
+        let leader = Arc::clone(&leader);
         async move { transfer::fetch(&peers, &leader, server, &digest, size).await }.boxed()
     })
 }
@@ -292,7 +300,8 @@ pub(super) fn deploys(joined: &Joined<'_>, server: &RaftServer) {
         engine: Arc::clone(&agent.engine),
         deploys: Arc::clone(&deploys),
     };
-    let (is_manager, report) = (agent.config.manages_swarm(), Arc::clone(&joined.report));
+    let is_manager = agent.config.manages_swarm();
+    let report = Arc::clone(&joined.report);
     let jobs = Scheduler::run(agent.node.id, runner, is_manager, report, shutdown.clone());
     agent.tasks.critical("scheduled jobs", Box::pin(jobs));
     let undeployed = deploys::UndeployedReporter::run(
@@ -306,7 +315,8 @@ pub(super) fn deploys(joined: &Joined<'_>, server: &RaftServer) {
     let carrying = deploys::run(Arc::clone(&deploys), agent.config.timing.cleanup, shutdown);
     agent.tasks.critical("deploys", carrying);
     if let Ok(engine) = manager(&agent.config, &agent.engine) {
-        let (store, shutdown) = (Arc::clone(&agent.store), agent.tasks.shutdown());
+        let store = Arc::clone(&agent.store);
+        let shutdown = agent.tasks.shutdown();
         let finisher = Finisher::run(Arc::clone(&store), Arc::clone(&engine), shutdown.clone());
         agent.tasks.critical("one-off services", Box::pin(finisher));
         let failures = FailureReporter {
@@ -352,7 +362,8 @@ pub(super) fn inventory(joined: &Joined<'_>) -> Result<(), AgentError> {
 }
 
 fn join_info(joined: &Joined<'_>) -> Arc<dyn JoinInfo> {
-    let (node, store) = (&joined.agent.node, Arc::clone(&joined.agent.store));
+    let node = &joined.agent.node;
+    let store = Arc::clone(&joined.agent.store);
     match node.role {
         Role::Server => Arc::new(FromState { store, me: node.id }),
         _ => Arc::new(FromServer { store }),
@@ -362,13 +373,15 @@ fn join_info(joined: &Joined<'_>) -> Arc<dyn JoinInfo> {
 /// Runs this node's checks, some of them in containers, and registers its containers as services. Returns
 /// the Swarm's tasks on this node.
 pub(super) fn checks_and_registrator(joined: &Joined<'_>) -> watch::Receiver<Option<Vec<Task>>> {
-    let (agent, tasks) = (joined.agent, &joined.agent.tasks);
+    let agent = joined.agent;
+    let tasks = &joined.agent.tasks;
     let docker = &agent.config.docker;
     let engine = Arc::clone(&agent.engine) as Arc<dyn Containers>;
     let engine = docker.enabled.then_some(engine);
     let services = || Arc::clone(&agent.services);
     let ports = agent.node.ports;
-    let (store, shutdown) = (Arc::clone(&agent.store), tasks.shutdown().clone());
+    let store = Arc::clone(&agent.store);
+    let shutdown = tasks.shutdown().clone();
     let checks = checks::run(services(), store, engine.clone(), ports, shutdown);
     tasks.critical("checks", checks);
     if docker.enabled && agent.config.http.containers == ContainerAccess::Full {
@@ -393,9 +406,11 @@ pub(super) fn checks_and_registrator(joined: &Joined<'_>) -> watch::Receiver<Opt
 /// Configures this node's proxy. A Swarm manager also finds the tasks that all proxies must drain.
 fn proxy(joined: &Joined<'_>, tasks: watch::Receiver<Option<Vec<Task>>>) {
     let agent = joined.agent;
-    let (node, store) = (Arc::clone(&agent.node), Arc::clone(&agent.store));
+    let node = Arc::clone(&agent.node);
+    let store = Arc::clone(&agent.store);
     if let Ok(engine) = manager(&agent.config, &agent.engine) {
-        let (node, store) = (Arc::clone(&node), Arc::clone(&store));
+        let node = Arc::clone(&node);
+        let store = Arc::clone(&store);
         let draining = DrainLoop::run(node, store, engine, agent.tasks.shutdown());
         agent.tasks.critical("task draining", draining);
     }
@@ -442,7 +457,8 @@ pub(super) fn engine_proxy(joined: &Joined<'_>, listener: TcpListener) -> Result
 
 /// Admits operators for as long as their certificates are accepted.
 fn admit_operators(joined: &Joined<'_>) -> Admit {
-    let (certificates, node) = (joined.certificates(), Arc::clone(&joined.agent.node));
+    let certificates = joined.certificates();
+    let node = Arc::clone(&joined.agent.node);
     Arc::new(move |shown| {
         let next = format!(
             "run `swarmer login ADDRESS` to get an operator certificate, then `swarmer docker {}:{} -- ARGS`",
@@ -473,8 +489,10 @@ fn unix_seconds(time: std::time::SystemTime) -> String {
 /// Called with every new certificate: reports its expiry, and writes it where the engine looks for
 /// its credentials for the registry.
 pub(super) fn on_certificate(joined: &Joined<'_>) -> Box<dyn Fn(&NodeCredentials) + Send + Sync> {
-    let (node, report) = (Arc::clone(&joined.agent.node), Arc::clone(&joined.report));
-    let (docker, front) = (joined.agent.config.docker.enabled, joined.front.clone());
+    let node = Arc::clone(&joined.agent.node);
+    let report = Arc::clone(&joined.report);
+    let docker = joined.agent.config.docker.enabled;
+    let front = joined.front.clone();
     Box::new(move |credentials| {
         if let Ok(validity) = Validity::of_pem(&credentials.certificate) {
             report.set(facts::CERTIFICATE_EXPIRES, unix_seconds(validity.not_after));

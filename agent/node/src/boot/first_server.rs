@@ -100,7 +100,8 @@ impl Round for Writer {
             return Ok(Next::OnTick);
         }
         // A directory that the agent cannot write to is reported once for each change.
-        let (wanted, path) = (self.saved.insert(wanted), self.directory.join(FILE.key()));
+        let wanted = self.saved.insert(wanted);
+        let path = self.directory.join(FILE.key());
         if !wanted.addresses.is_empty() {
             disk::make_directory(&self.directory)?;
             disk::replace(&path, &FILE.encode(wanted).unwrap_or_default(), 0o600)?;

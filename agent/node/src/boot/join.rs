@@ -37,7 +37,9 @@ pub(super) fn sources(config: &Config) -> Result<Sources, AgentError> {
 
 /// Returns this node's credentials; `None`: the agent stops before it has any.
 pub(super) async fn join(agent: &Agent) -> Result<Option<NodeCredentials>, AgentError> {
-    let (node, disk, shutdown) = (&agent.node, &agent.disk, agent.tasks.shutdown());
+    let node = &agent.node;
+    let disk = &agent.disk;
+    let shutdown = agent.tasks.shutdown();
     if let Some(credentials) = credentials::load(disk)? {
         credentials::end_rejoin(disk)?;
         return rejoin(agent, credentials).await;
@@ -76,7 +78,9 @@ async fn rejoin(
     agent: &Agent,
     mut credentials: NodeCredentials,
 ) -> Result<Option<NodeCredentials>, AgentError> {
-    let (node, disk, shutdown) = (&agent.node, &agent.disk, agent.tasks.shutdown());
+    let node = &agent.node;
+    let disk = &agent.disk;
+    let shutdown = agent.tasks.shutdown();
     let directory = || disk.root().display().to_string();
     if credentials.place != (node.stack.clone(), node.dc.clone()) {
         return Err(AgentError::OtherCluster {
@@ -123,7 +127,8 @@ async fn rejoin(
 
 /// `false`: another agent runs with this node's data directory, and this one stops.
 async fn is_alone(agent: &Agent, credentials: &NodeCredentials) -> Result<bool, AgentError> {
-    let (node, certificates) = (&agent.node, &agent.certificates);
+    let node = &agent.node;
+    let certificates = &agent.certificates;
     certificates.trust(&credentials.ca)?;
     certificates.replace(&credentials.certificate, &node.key)?;
     let client = tls::rpc_client_config(Arc::clone(certificates))?;

@@ -39,7 +39,8 @@ pub(super) async fn bind(
                 source,
             })
     };
-    let (address, ports) = (node.address, node.ports);
+    let address = node.address;
+    let ports = node.ports;
     let mut http = Vec::new();
     // Plain HTTP stays on the host: it uses loopback, or the admin address if that is a loopback address.
     let plain = if address.is_loopback() {

@@ -31,7 +31,8 @@ pub(crate) fn load(
         Some(name) => name.clone(),
         None => host_name()?,
     };
-    let (listen, timing) = (&config.listen, config.timing);
+    let listen = &config.listen;
+    let timing = config.timing;
     Ok(LocalNode {
         id: disk.node_id(),
         boot: BootId(random::u64()),

@@ -58,7 +58,8 @@ pub(super) async fn run(
     listeners: MemberListeners,
     termination: &TerminationWatcher,
 ) -> Result<End, AgentError> {
-    let (node, tasks) = (&agent.node, &agent.tasks);
+    let node = &agent.node;
+    let tasks = &agent.tasks;
     agent.certificates.trust(&credentials.ca)?;
     agent
         .certificates
@@ -99,7 +100,8 @@ fn start_parts(
     listeners: MemberListeners,
 ) -> Result<Option<watch::Receiver<SwarmStatus>>, AgentError> {
     let agent = joined.agent;
-    let (node, tasks) = (&agent.node, &agent.tasks);
+    let node = &agent.node;
+    let tasks = &agent.tasks;
     match &joined.server {
         Some(server) => {
             raft_setup::serve_members(joined, server);
@@ -124,7 +126,8 @@ fn start_parts(
         docker_setup::engine_proxy(joined, listener)?;
     }
     serve_https(joined, listeners.https)?;
-    let (services, shutdown) = (&agent.services, tasks.shutdown());
+    let services = &agent.services;
+    let shutdown = tasks.shutdown();
     let sync = sync::run(
         Arc::clone(&agent.store),
         Arc::clone(services),
@@ -136,7 +139,8 @@ fn start_parts(
     volume_setup::check_losses(joined);
     offsite_setup::start(joined);
     disk_setup::start(joined);
-    let (sources, services) = (agent.sources.clone(), Arc::clone(services));
+    let sources = agent.sources.clone();
+    let services = Arc::clone(services);
     let machine = cloud_machine::learn(sources, services, node.boot, shutdown.clone());
     tasks.spawn("machine", machine);
     let data_dir = agent.config.data_dir.clone();
@@ -150,7 +154,8 @@ fn start_parts(
     if let Some(checks) = NodeChecks::new(&agent.config, node, &agent.store, &joined.report) {
         tasks.spawn("node checks", checks.run(shutdown.clone()));
     }
-    let (store, engine) = (&agent.store, &agent.engine);
+    let store = &agent.store;
+    let engine = &agent.engine;
     if let Some(probes) = OverlayProbes::new(&agent.config, node, store, engine, &joined.report) {
         tasks.spawn("overlay probes", probes.run(shutdown.clone()));
     }
@@ -207,7 +212,9 @@ impl Joined<'_> {
             LeaveReason::Termination(time) => time / 3,
             LeaveReason::OperatorRequest { .. } => Duration::MAX,
         };
-        let (node, disk, store) = (&agent.node, &agent.disk, &agent.store);
+        let node = &agent.node;
+        let disk = &agent.disk;
+        let store = &agent.store;
         let close_proxy = self.proxy_leave.close(limit);
         Ok(leave::leave(node, disk, store, raft, swarm, reason, close_proxy).await?)
     }

@@ -28,7 +28,8 @@ pub(super) fn start(joined: &Joined<'_>) {
         deploys: Arc::clone(deploys),
         images: parts.images.get().cloned(),
     };
-    let (report, shutdown) = (Arc::clone(&joined.report), agent.tasks.shutdown().clone());
+    let report = Arc::clone(&joined.report);
+    let shutdown = agent.tasks.shutdown().clone();
     let scheduler = Scheduler::run(context, report, shutdown);
     agent.tasks.critical("off-site backup", scheduler.boxed());
 }

@@ -72,7 +72,8 @@ pub(super) async fn connect(
     agent: &Agent,
     credentials: NodeCredentials,
 ) -> Result<Joined<'_>, AgentError> {
-    let (node, store) = (&agent.node, &agent.store);
+    let node = &agent.node;
+    let store = &agent.store;
     let client = tls::rpc_client_config(Arc::clone(&agent.certificates))?;
     let peers = Peers::new(credentials.cluster, Arc::new(move || Arc::clone(&client)));
     peers.use_epoch_of(Arc::clone(store));
@@ -162,7 +163,8 @@ async fn wait_for_proposer(raft: Raft) {
 
 /// Answers the other members' calls, and nodes that want to join.
 pub(super) fn serve_members(joined: &Joined<'_>, server: &RaftServer) {
-    let (agent, cluster) = (joined.agent, joined.credentials.cluster);
+    let agent = joined.agent;
+    let cluster = joined.credentials.cluster;
     let raft = server.raft.clone();
     let authority = Authority::new(
         Arc::clone(&agent.node),
@@ -187,7 +189,8 @@ pub(super) fn serve_members(joined: &Joined<'_>, server: &RaftServer) {
         agent.tasks.shutdown().clone(),
     );
     agent.tasks.critical("certificates of services", certify);
-    let (http, store) = (Arc::clone(&agent.http), Arc::clone(&agent.store));
+    let http = Arc::clone(&agent.http);
+    let store = Arc::clone(&agent.store);
     let services = Services {
         entry,
         sealed: vec![server.swarm_copies(agent), server.stored_deploys(agent)],
@@ -223,9 +226,12 @@ pub(super) fn serve_members(joined: &Joined<'_>, server: &RaftServer) {
 
 /// These tasks run on every server; most act only while it leads.
 pub(super) fn run_leader_tasks(joined: &Joined<'_>, server: &RaftServer) {
-    let (agent, tasks) = (joined.agent, &joined.agent.tasks);
-    let (timing, shutdown) = (agent.node.timing, tasks.shutdown());
-    let (raft, stopping) = (server.raft.clone(), shutdown.clone());
+    let agent = joined.agent;
+    let tasks = &joined.agent.tasks;
+    let timing = agent.node.timing;
+    let shutdown = tasks.shutdown();
+    let raft = server.raft.clone();
+    let stopping = shutdown.clone();
     tasks.critical("raft", async move {
         tokio::select! {
             why = raft.ended() => Err(why),
@@ -281,7 +287,8 @@ pub(super) fn follow(joined: &Joined<'_>) {
 
 /// Renews this node's lease.
 pub(super) fn keep_lease(joined: &Joined<'_>) {
-    let (node, tasks) = (&joined.agent.node, &joined.agent.tasks);
+    let node = &joined.agent.node;
+    let tasks = &joined.agent.tasks;
     let server = joined.server.as_ref();
     let lease = LeaseClient {
         node: node.id,

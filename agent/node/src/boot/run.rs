@@ -94,7 +94,8 @@ fn stop_when_readmitted(agent: &Agent) -> Arc<OnceLock<BTreeSet<SocketAddr>>> {
         token: agent.token.watch(),
         sources: agent.sources.clone(),
     };
-    let (readmitted, shutdown) = (Arc::new(OnceLock::new()), agent.tasks.shutdown().clone());
+    let readmitted = Arc::new(OnceLock::new());
+    let shutdown = agent.tasks.shutdown().clone();
     let result = Arc::clone(&readmitted);
     agent.tasks.spawn("readmission", async move {
         tokio::select! {

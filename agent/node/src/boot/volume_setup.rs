@@ -26,11 +26,13 @@ const FORCED: Duration = Duration::from_mins(5);
 
 /// After the registry. `None`: Docker is off.
 pub(super) fn start(joined: &Joined<'_>) -> Result<Option<Arc<Host>>, AgentError> {
-    let (agent, tasks) = (joined.agent, &joined.agent.tasks);
+    let agent = joined.agent;
+    let tasks = &joined.agent.tasks;
     if !agent.config.docker.enabled {
         return Ok(None);
     }
-    let (engine, report) = (|| Arc::clone(&agent.engine), || Arc::clone(&joined.report));
+    let engine = || Arc::clone(&agent.engine);
+    let report = || Arc::clone(&joined.report);
     let shutdown = || tasks.shutdown().clone();
     tasks.spawn(
         "volumes",
@@ -86,7 +88,8 @@ pub(super) fn start(joined: &Joined<'_>) -> Result<Option<Arc<Host>>, AgentError
 
 /// On a server, checks the backups after a recovery. Call this after [`start`].
 pub(super) fn check_losses(joined: &Joined<'_>) {
-    let (agent, parts) = (joined.agent, joined.agent.api.parts());
+    let agent = joined.agent;
+    let parts = joined.agent.api.parts();
     let Some(authority) = parts.authority.get() else {
         return;
     };
@@ -95,16 +98,19 @@ pub(super) fn check_losses(joined: &Joined<'_>) {
         store: Arc::clone(&agent.store),
         key: authority.data_key(),
     };
-    let (images, report) = (parts.images.get().cloned(), Arc::clone(&joined.report));
+    let images = parts.images.get().cloned();
+    let report = Arc::clone(&joined.report);
     let work = LossesLoop::run(restic, images, report, agent.tasks.shutdown().clone());
     agent.tasks.spawn("losses", work.boxed());
 }
 
 pub(super) fn bar_others(agent: &Agent) -> BeforeRestore {
-    let (engine, store) = (Arc::clone(&agent.engine), Arc::clone(&agent.store));
+    let engine = Arc::clone(&agent.engine);
+    let store = Arc::clone(&agent.store);
     let me = agent.node.id;
     Box::new(move || {
-        let (engine, state) = (Arc::clone(&engine), store.state());
+        let engine = Arc::clone(&engine);
+        let state = store.state();
         async move {
             let barred = volumes::bar_others(&engine, &state, me).await;
             barred.map_err(|error| Chain(&error).to_string())
@@ -116,9 +122,11 @@ pub(super) fn bar_others(agent: &Agent) -> BeforeRestore {
 pub(super) fn unlabel_rolled_back(
     agent: &Agent,
 ) -> impl Fn(String) -> BoxFuture<'static, bool> + use<> {
-    let (engine, store) = (Arc::clone(&agent.engine), Arc::clone(&agent.store));
+    let engine = Arc::clone(&agent.engine);
+    let store = Arc::clone(&agent.store);
     move |node| {
-        let (engine, store) = (Arc::clone(&engine), Arc::clone(&store));
+        let engine = Arc::clone(&engine);
+        let store = Arc::clone(&store);
         async move {
             let checked = volumes::unlabel_rolled_back(&store, &engine, &node).await;
             if let Err(error) = &checked {
@@ -143,7 +151,8 @@ pub(super) async fn evacuate(joined: &Joined<'_>, reason: LeaveReason) -> Option
         LeaveReason::OperatorRequest { force } => force.then_some(FORCED),
         LeaveReason::Termination(time) => Some(time * 2 / 3),
     };
-    let (agent, begun) = (joined.agent, clock::now());
+    let agent = joined.agent;
+    let begun = clock::now();
     let may_leave = volumes::evacuate(host, &agent.store, agent.node.id, patience).await;
     may_leave.then(|| match reason {
         LeaveReason::Termination(time) => {

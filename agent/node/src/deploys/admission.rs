@@ -89,7 +89,8 @@ impl Server<'_> {
                 Err(error) if request.is_dry_run => return ask_for_logins(error, &request.content),
                 planned => planned?,
             };
-        let (content, name) = (&request.content, &request.content.stack.name);
+        let content = &request.content;
+        let name = &request.content.stack.name;
         let present = deploys.present(name).await?;
         Box::pin(self.check(&request, &present, &mut plan)).await?;
         if plan.back_to.is_some() {
@@ -146,7 +147,8 @@ impl Server<'_> {
         present: &PresentStack,
         plan: &mut StackPlan,
     ) -> Result<(), DeployError> {
-        let (Content { stack, options }, project) = (&request.content, request.source.project());
+        let Content { stack, options } = &request.content;
+        let project = request.source.project();
         match request.source {
             Source::Rollback(number) => plan.back_to = Some(number),
             _ => options
@@ -168,7 +170,8 @@ impl Server<'_> {
 
     /// Records whose preview a new stack is, or whose variables it inherits.
     async fn record_pattern(&self, request: &DeployRequest) -> Result<(), DeployError> {
-        let (store, name) = (&self.deploys.store, &request.content.stack.name);
+        let store = &self.deploys.store;
+        let name = &request.content.stack.name;
         if let Some(pattern) = &request.pattern {
             return previews::claim(store, pattern, name).await;
         }
@@ -186,11 +189,9 @@ impl Server<'_> {
 
     /// Makes the changes that accompany a deploy.
     async fn accept(&self, request: &DeployRequest, plan: &StackPlan) -> Result<(), DeployError> {
-        let (content, project, store) = (
-            &request.content,
-            request.source.project(),
-            &self.deploys.store,
-        );
+        let content = &request.content;
+        let project = request.source.project();
+        let store = &self.deploys.store;
         let (record, _) = PROJECTS
             .named(&content.stack.name)
             .read_or_default(&store.state())?;

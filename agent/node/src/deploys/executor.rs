@@ -93,7 +93,8 @@ impl Executor {
 
     /// Each stack has its own task: one that waits for a network must not keep others waiting.
     fn spawn_for_stack(&self, stack: String) {
-        let (deploys, busy) = (Arc::clone(&self.deploys), Arc::clone(&self.busy));
+        let deploys = Arc::clone(&self.deploys);
+        let busy = Arc::clone(&self.busy);
         let log = Arc::clone(&self.log);
         if !busy.lock().insert(stack.clone()) {
             return;
@@ -123,7 +124,8 @@ impl Deploys {
     }
 
     async fn take_turns(&self, stack: &str) -> Result<(), DeployError> {
-        let (me, mut execution) = (self.node, None);
+        let me = self.node;
+        let mut execution = None;
         loop {
             let (history, index) = DEPLOYS.named(stack).read_or_default(&self.store.state())?;
             let ((Some(turn), verdict), Some(newest)) =

@@ -117,10 +117,8 @@ impl Deploys {
         let Some(start) = self.start_copy.get() else {
             return Ok(Vec::new());
         };
-        let (nodes, state) = (
-            self.engine.list_nodes(Filter::ALL).await?,
-            self.store.state(),
-        );
+        let nodes = self.engine.list_nodes(Filter::ALL).await?;
+        let state = self.store.state();
         let missing = Copies::of(&state).missing(&state, stack, &nodes);
         if missing.is_empty() {
             return Ok(Vec::new());
@@ -148,7 +146,8 @@ impl Deploys {
         present: &Observation,
     ) -> Result<BTreeMap<String, String>, DeployError> {
         let copies = Copies::of(&self.store.state());
-        let (mut chosen, mut new) = (BTreeMap::new(), BTreeSet::new());
+        let mut chosen = BTreeMap::new();
+        let mut new = BTreeSet::new();
         for (name, spec) in stack
             .services
             .iter()
@@ -210,7 +209,8 @@ impl Deploys {
 
     /// Whether the image's own registry provides the image of a stack's service now.
     pub(crate) async fn is_original_available(&self, spec: &Value) -> bool {
-        let (image, login) = (original_of(spec), self.job_login(spec).await);
+        let image = original_of(spec);
+        let login = self.job_login(spec).await;
         self.engine.access_soon(&image, login.as_deref()).await == Access::Granted
     }
 
@@ -219,7 +219,8 @@ impl Deploys {
         let name = failure.service.as_ref();
         let service = name.and_then(|name| present.service(name));
         let service = service.filter(|_| !failure.is_outside_change && !failure.timed_out);
-        let (tasks, nodes) = (&present.tasks, &present.nodes);
+        let tasks = &present.tasks;
+        let nodes = &present.nodes;
         service.is_some_and(|service| {
             let copies = Copies::of(&self.store.state());
             copies.repair(service, tasks, nodes).is_some()

@@ -51,7 +51,8 @@ impl Deploys {
 
     /// Uses a new login at once, for the nodes that have joined since the last deploy.
     pub(super) async fn start_job_pulls(&self, stack: &Stack, logins: &Logins) {
-        let (store, pulls) = (Arc::clone(&self.store), self.job_pulls(stack, logins).await);
+        let store = Arc::clone(&self.store);
+        let pulls = self.job_pulls(stack, logins).await;
         let _ = task::spawn("job-images", async move {
             for warning in pull_all(&store, pulls).await {
                 tracing::warn!("{warning}");
@@ -77,7 +78,8 @@ impl Deploys {
         let copies = Copies::of(&state);
         private.retain(|(spec, _)| copies.for_service(spec, &nodes).is_none());
         let nodes = nodes.into();
-        let (known, mut pulls) = (cluster_nodes(&state), Vec::new());
+        let known = cluster_nodes(&state);
+        let mut pulls = Vec::new();
         for (spec, login) in private {
             let allowed = allowed_nodes(spec, &nodes).into_iter();
             let allowed = allowed.filter_map(|node| known.get(string(&node["ID"])));

@@ -42,7 +42,8 @@ impl Deploys {
         let stored = self.open_value::<Logins>(&record.encrypted);
         let (history, _) = self.history(stack)?;
         let is_newer = |deploy: &&Deploy| stored.is_none() || deploy.content != record.after;
-        let (mut newer, mut may_fetch) = (Vec::new(), true);
+        let mut newer = Vec::new();
+        let mut may_fetch = true;
         for deploy in history.deploys.iter().rev().take_while(is_newer) {
             if may_fetch || self.stored.has(&deploy.content) {
                 match self.content(deploy).await {
@@ -85,7 +86,8 @@ impl Deploys {
             let (Some((offered, access)), Some(first)) = (answer, specs.first()) else {
                 continue;
             };
-            let (host, stored) = (registry_host(first), logins.get(first));
+            let host = registry_host(first);
+            let stored = logins.get(first);
             if access != Access::Granted {
                 let is_users = !options.context.inherited_logins.contains(&offered);
                 let warning = stored
@@ -123,10 +125,8 @@ impl Deploys {
             }
         }
         options.context.login_plan.refreshed = plan_refreshes(&mut logins, options, present, plan);
-        (
-            options.context.login_plan.logins,
-            options.context.login_plan.after,
-        ) = (logins, after);
+        options.context.login_plan.logins = logins;
+        options.context.login_plan.after = after;
         Ok(())
     }
 
@@ -173,7 +173,8 @@ impl Deploys {
     /// Carries out what [`Self::review_logins`] has decided. This is no deploy, because a pipeline that gets a new
     /// login for each of its runs would push all other deploys out of the history.
     pub async fn apply_logins(&self, content: &Content) -> Result<(), DeployError> {
-        let (stack, planned) = (&content.stack, &content.options.context.login_plan);
+        let stack = &content.stack;
+        let planned = &content.options.context.login_plan;
         let mut logins = planned.logins.clone();
         for service in &planned.refreshed {
             let refresh = || Box::pin(self.engine.refresh_login(service, &planned.logins));
@@ -245,7 +246,8 @@ fn plan_refreshes(
     present: &Observation,
     plan: &mut StackPlan,
 ) -> Vec<String> {
-    let (outdated, mut refreshed) = (std::mem::take(&mut logins.outdated), Vec::new());
+    let outdated = std::mem::take(&mut logins.outdated);
+    let mut refreshed = Vec::new();
     for service in &present.services {
         let name = name(&service["Spec"]);
         let refresh = Refresh::of(service, &present.tasks);

@@ -33,7 +33,8 @@ impl Deploys {
         let job_problems = jobs::prepare(&mut content.stack);
         self.store.linearize().await?;
         let Content { stack, options } = content;
-        let (observation, now) = (self.observe(&stack.name).await?, clock::unix_millis());
+        let observation = self.observe(&stack.name).await?;
+        let now = clock::unix_millis();
         let (volumes, _) = VOLUMES.read_or_default(&self.store.state())?;
         let (pins, _) = PINS.read_or_default(&self.store.state())?;
         let pins = StackPins {

@@ -130,7 +130,8 @@ impl Deploys {
         content: &Content,
     ) -> Vec<(String, Option<String>)> {
         let Content { stack, options } = content;
-        let (mut lookups, kept) = (Vec::new(), self.kept_images(&stack.name));
+        let mut lookups = Vec::new();
+        let kept = self.kept_images(&stack.name);
         for (name, spec) in &stack.services {
             let image = string(&container_spec(spec)["Image"]);
             let check = policy

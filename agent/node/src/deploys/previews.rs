@@ -35,7 +35,8 @@ pub async fn check(
     if is_own() {
         return Ok(());
     }
-    let (cluster, state) = (Box::pin(survey(store, engine)).await?, store.state());
+    let cluster = Box::pin(survey(store, engine)).await?;
+    let state = store.state();
     let is_unused = is_new_stack(&state, stack)
         && cluster
             .stacks()

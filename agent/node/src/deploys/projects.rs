@@ -89,7 +89,8 @@ impl Deploys {
         plan: &StackPlan,
         started: Option<u64>,
     ) -> Result<(), DeployError> {
-        let (Content { stack, options }, now) = (content, clock::unix_millis());
+        let Content { stack, options } = content;
+        let now = clock::unix_millis();
         self.update_project(&stack.name, |record| {
             if !record.accept(plan, started.unwrap_or(now), now) {
                 return Err(DeployError::Overtaken);
@@ -195,10 +196,8 @@ impl Deploys {
         present: &Observation,
     ) -> Result<BTreeMap<String, String>, DeployError> {
         let state = self.store.state();
-        let (volumes, restores) = (
-            VOLUMES.read_or_default(&state)?.0,
-            RESTORES.read_or_default(&state)?.0,
-        );
+        let volumes = VOLUMES.read_or_default(&state)?.0;
+        let restores = RESTORES.read_or_default(&state)?.0;
         Ok(undone_jobs(stack, present, &volumes, &restores))
     }
 

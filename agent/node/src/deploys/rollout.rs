@@ -175,10 +175,12 @@ impl Deploys {
         let observation = self.observe(&stack.name).await?;
         let step = Box::pin(self.next_step(deploy, execution, &observation)).await?;
         let Content { stack, options } = &execution.content;
-        let (rollout, elapsed) = (&mut execution.rollout, clock::now() - execution.begun);
+        let rollout = &mut execution.rollout;
+        let elapsed = clock::now() - execution.begun;
         match step {
             RolloutStep::Apply { services, is_last } => {
-                (execution.waiting, execution.is_at_start) = (None, false);
+                execution.waiting = None;
+                execution.is_at_start = false;
                 self.change_verdict(deploy, |verdict| {
                     verdict.attempted.extend(services.iter().cloned());
                     verdict.waiting.clear();
@@ -434,9 +436,12 @@ impl Deploys {
 
     /// Asked before each write to the Swarm, because this server may have been paused meanwhile.
     fn is_still_mine(&self, stack: &str, number: u64) -> MayContinue {
-        let (store, me, stack) = (Arc::clone(&self.store), self.node, stack.to_owned());
+        let store = Arc::clone(&self.store);
+        let me = self.node;
+        let stack = stack.to_owned();
         Arc::new(move || {
-            let (store, stack) = (Arc::clone(&store), stack.clone());
+            let store = Arc::clone(&store);
+            let stack = stack.clone();
             async move {
                 if store.linearize().await.is_err() {
                     return false;

@@ -118,10 +118,8 @@ async fn changed_volumes(
     if !declared_mounts(&content.stack).any(may_differ) {
         return Vec::new();
     }
-    let (inventories, state) = (
-        inventory::collect(&server.deploys.store, &[]).await,
-        server.deploys.store.state(),
-    );
+    let inventories = inventory::collect(&server.deploys.store, &[]).await;
+    let state = server.deploys.store.state();
     let present = state.members().flat_map(|member| {
         let volumes = inventories
             .get(&member.id)
@@ -144,7 +142,8 @@ async fn changed_volumes(
 
 /// Looks up the `VOLUME` paths of the stack's images: in the cluster's registry, or else on the nodes.
 async fn image_volumes(server: &Server<'_>, stack: &Stack) -> ImageVolumes {
-    let (mut found, mut unknown) = (ImageVolumes::new(), Vec::new());
+    let mut found = ImageVolumes::new();
+    let mut unknown = Vec::new();
     let copies = Copies::of(&server.deploys.store.state());
     for image in images_to_inspect(stack) {
         let name = copies

@@ -95,10 +95,8 @@ impl Deploys {
         let mut specs: BTreeMap<String, Value> = specs.collect();
         specs.retain(|name, spec| content.has_service(name) && replica_count(spec) != Some(0));
         let state = self.store.state();
-        let (present, setting) = (
-            swarmer_plan::swarm::services(&state)?,
-            proxy::setting(&state)?,
-        );
+        let present = swarmer_plan::swarm::services(&state)?;
+        let setting = proxy::setting(&state)?;
         let outlook = Outlook::of(&present, &specs, setting.as_ref(), None);
         Ok(outlook.sites.iter().flat_map(Route::of).collect())
     }

@@ -177,7 +177,8 @@ impl Deploys {
 
     /// Deletes the verdicts older than `age` whose deploys are in no history.
     pub(super) async fn delete_unused_verdicts(&self, age: Duration) -> Result<(), DeployError> {
-        let (named, state) = (self.named()?, self.store.state());
+        let named = self.named()?;
+        let state = self.store.state();
         let before = clock::unix_millis().saturating_sub(duration::millis(age));
         let mut deletions = Vec::new();
         for (content, record, index) in VERDICTS.entries(&state) {

@@ -218,7 +218,8 @@ impl Collector {
     /// A server can ask only the leader, and a worker any server. A question that none of them knows would be
     /// repeated in vain.
     fn can_ask(&self) -> bool {
-        let (state, leader) = (self.store.state(), self.store.contact().leader);
+        let state = self.store.state();
+        let leader = self.store.contact().leader;
         let mut servers = state.members().filter(|member| member.role == Role::Server);
         servers.any(|server| {
             let is_asked = !self.store.is_replica() || Some(server.id) == leader;
@@ -245,7 +246,8 @@ impl Collector {
         if self.own == self.saved {
             return;
         }
-        let (data, own) = (self.data.clone(), self.own.clone());
+        let data = self.data.clone();
+        let own = self.own.clone();
         let write = move || data.write_versioned(FILE, VERSION, &own).map(|()| own);
         match tokio::task::spawn_blocking(write).await {
             Ok(Ok(saved)) => self.saved = saved,

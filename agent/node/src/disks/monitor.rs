@@ -70,11 +70,11 @@ impl Monitor {
 
     /// Returns each low disk once, and tells the collector whether the engine's disk is among them.
     fn low_disks(&self) -> Vec<LowDisk> {
-        let (registry, root) = (
-            self.registry.as_ref().map(|(path, _)| path),
-            self.engine_root(),
-        );
-        let (mut devices, mut disks, mut is_engine_low) = (Vec::new(), Vec::new(), false);
+        let registry = self.registry.as_ref().map(|(path, _)| path);
+        let root = self.engine_root();
+        let mut devices = Vec::new();
+        let mut disks = Vec::new();
+        let mut is_engine_low = false;
         let (data, images) = root.as_ref().map(|root| (&root.data, &root.images)).unzip();
         for path in [Some(&self.data_dir), data, images, registry]
             .into_iter()
@@ -155,7 +155,8 @@ impl Round for Monitor {
         let text = serde_json::to_string(&disks).unwrap_or_default();
         self.report.set(facts::LOW_DISKS, text);
         if disks.is_empty() {
-            (self.last, self.measuring) = (None, None);
+            self.last = None;
+            self.measuring = None;
             *self.measured.lock() = Measured::default();
         } else {
             self.measure_if_due(&disks);

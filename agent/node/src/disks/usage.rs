@@ -59,7 +59,8 @@ impl Sources {
             measured.lock().parts.insert(usage, (device(place), bytes));
         };
         if let Some((directory, images)) = &self.registry {
-            let (all, backups) = (size_of(directory.clone()).await, images.backup_bytes());
+            let all = size_of(directory.clone()).await;
+            let backups = images.backup_bytes();
             set(Usage::Backups, directory, backups.min(all));
             set(
                 Usage::RegistryImages,

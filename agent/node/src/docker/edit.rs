@@ -124,7 +124,8 @@ impl LocalEngine {
 
     /// `node`: as the engine has it. If it has changed since, the update is refused.
     pub(super) async fn update_node(&self, node: &Value, spec: &Value) -> Result<(), EngineError> {
-        let (id, version) = (string(&node["ID"]), &node["Version"]["Index"]);
+        let id = string(&node["ID"]);
+        let version = &node["Version"]["Index"];
         let path = format!("/nodes/{id}/update?version={version}");
         self.post("node update", &path, spec).await.map(drop)
     }

@@ -225,7 +225,8 @@ pub(super) fn replicas_of(service: &Service) -> Option<Replicas> {
 /// The previous specification, changed so that the service can pass through it without harm: new tasks come
 /// first, and are gone before they start. `None`: there is none, or passing through it would close a port.
 fn version_before(found: &Value, wanted: Replicas) -> Option<Value> {
-    let (now, mut before) = (&found["Spec"], found["PreviousSpec"].clone());
+    let now = &found["Spec"];
+    let mut before = found["PreviousSpec"].clone();
     let is_other = before.is_object() && before["TaskTemplate"] != now["TaskTemplate"];
     let on_host = endpoint_ports(now).any(|port| port["PublishMode"] == "host");
     if !is_other || before["EndpointSpec"] != now["EndpointSpec"] || on_host {

@@ -37,10 +37,8 @@ impl LocalEngine {
         imported?;
         let commit = async {
             let container = self.create_stopped(&files).await?;
-            let (repository, tag) = (
-                ImageRef(target).repository(),
-                ImageRef(target).tag().unwrap_or_default(),
-            );
+            let repository = ImageRef(target).repository();
+            let tag = ImageRef(target).tag().unwrap_or_default();
             let path = format!(
                 "/commit?container={container}&repo={}&tag={}",
                 escape(repository),

@@ -101,7 +101,8 @@ impl LocalEngine {
         };
         // Docker's containerd store adds the architecture to the image that it has, whose names must stay.
         let id = |found: Option<Value>| found.map(|image| string(&image["Id"]).to_owned());
-        let (earlier, now) = (id(earlier), id(self.inspect_image(tagged).await));
+        let earlier = id(earlier);
+        let now = id(self.inspect_image(tagged).await);
         if now != earlier && now != id(self.inspect_image(image).await) {
             self.untag(tagged).await;
         }

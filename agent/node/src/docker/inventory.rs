@@ -25,7 +25,8 @@ pub struct Inventory {
 impl LocalEngine {
     /// The containers are listed last, so that a new volume does not seem to be unused.
     pub async fn inventory(&self) -> Result<Inventory, EngineError> {
-        let (volumes, act) = (self.get("volume ls", "/volumes").await, "container ls");
+        let volumes = self.get("volume ls", "/volumes").await;
+        let act = "container ls";
         let body = self.send(act, Request::get("/containers/json")).await?;
         let containers = self
             .polled

@@ -100,7 +100,8 @@ impl LocalEngine {
         usual: Duration,
         call: impl Future<Output = T>,
     ) -> Result<T, EngineError> {
-        let (mut call, mut after) = (Box::pin(call), Duration::ZERO);
+        let mut call = Box::pin(call);
+        let mut after = Duration::ZERO;
         loop {
             let limit = self.latency().timeout(usual);
             if limit <= after {

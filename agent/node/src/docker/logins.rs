@@ -69,7 +69,8 @@ impl LocalEngine {
         let tasks = self
             .list_tasks(Filter::services(&[string(&service["ID"])]))
             .await?;
-        let (refresh, login) = (Refresh::of(&service, &tasks), logins.get(&service["Spec"]));
+        let refresh = Refresh::of(&service, &tasks);
+        let login = logins.get(&service["Spec"]);
         if refresh == Refresh::Possible && login.is_some() {
             let path = update_path(&service, "");
             let request = Request {

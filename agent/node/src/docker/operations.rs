@@ -55,10 +55,8 @@ impl LocalEngine {
             Ok(_) | Err(EngineError::Api { status: 409, .. }) => {}
             Err(error) => return Err(error),
         }
-        let (act, path) = (
-            "network connect",
-            format!("/networks/{FORWARD_NETWORK}/connect"),
-        );
+        let act = "network connect";
+        let path = format!("/networks/{FORWARD_NETWORK}/connect");
         let connected = self.post(act, &path, &json!({ "Container": id })).await;
         // Another connection may have connected the container at the same time.
         match self.known_address(id).await? {

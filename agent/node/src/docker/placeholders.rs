@@ -24,10 +24,8 @@ impl LocalEngine {
         let filter = escape(&json!({ "label": [LABEL] }).to_string());
         let path = format!("/containers/json?all=true&filters={filter}");
         let body = self.send("container ls", Request::get(&path)).await?;
-        let (listed, mut missing) = (
-            self.polled.placeholders.list("container ls", body)?,
-            volumes.clone(),
-        );
+        let listed = self.polled.placeholders.list("container ls", body)?;
+        let mut missing = volumes.clone();
         let mut result = Ok(());
         for container in listed.iter() {
             if !missing.remove(string(&container["Labels"][LABEL])) {

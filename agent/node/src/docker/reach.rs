@@ -64,7 +64,8 @@ mod tests {
     async fn a_dead_manager_is_not_chosen() {
         let alive = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let dead = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let (alive, gone) = (alive.local_addr().unwrap(), dead.local_addr().unwrap());
+        let alive = alive.local_addr().unwrap();
+        let gone = dead.local_addr().unwrap();
         drop(dead);
         let listed = [gone.to_string(), alive.to_string()];
         assert_eq!(answering(&listed).await, Some(alive.to_string()));

@@ -102,7 +102,8 @@ fn lacking(service: &Service) -> Option<(String, u64, u64)> {
     let spec = service.spec.as_ref()?;
     let mode = spec.mode.as_ref()?;
     let tasks = service.service_status.as_ref()?;
-    let (running, wanted) = (tasks.running_tasks?, tasks.desired_tasks?);
+    let running = tasks.running_tasks?;
+    let wanted = tasks.desired_tasks?;
     let job = mode.replicated_job.is_some() || mode.global_job.is_some();
     (running < wanted && !job && !runs_once(spec))
         .then(|| (spec.name.clone().unwrap_or_default(), running, wanted))
@@ -121,7 +122,8 @@ fn is_down(node: &Node) -> bool {
 }
 
 fn node(answer: Node) -> SwarmNode {
-    let (inspect, down) = (failover::as_json(&answer), is_down(&answer));
+    let inspect = failover::as_json(&answer);
+    let down = is_down(&answer);
     let spec = answer.spec.unwrap_or_default();
     let status = answer.status.unwrap_or_default();
     let manages = answer.manager_status;

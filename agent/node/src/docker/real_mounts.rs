@@ -48,7 +48,8 @@ impl Directory {
     /// Whether it contains a file. Empty directories and sockets are not data. A tree that cannot be read, or
     /// that is too large to search, counts as data.
     fn has_data(&self) -> bool {
-        let (mut pending, mut visited) = (vec![self.path.clone()], 0);
+        let mut pending = vec![self.path.clone()];
+        let mut visited = 0;
         while let Some(directory) = pending.pop() {
             let entries = match fs::read_dir(directory) {
                 Ok(entries) => entries,
@@ -86,7 +87,8 @@ impl RealMounts {
 pub(super) fn classify(volumes: &Value, containers: &Value) -> RealMounts {
     let mut found = RealMounts::default();
     for volume in items(volumes) {
-        let (name, options) = (string(&volume["Name"]), &volume["Options"]);
+        let name = string(&volume["Name"]);
+        let options = &volume["Options"];
         let is_local = volume["Driver"] == "local";
         let is_plain = is_local && options.as_object().is_none_or(|all| all.is_empty());
         if !is_plain {

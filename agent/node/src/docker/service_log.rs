@@ -151,7 +151,8 @@ impl LocalEngine {
             .tail(&tail)
             .build();
         let read = self.call("service logs", self.timeout, async |docker| {
-            let (mut log, mut lines) = (docker.task_logs(id, Some(options)), Vec::new());
+            let mut log = docker.task_logs(id, Some(options));
+            let mut lines = Vec::new();
             while let Some(output) = log.next().await {
                 let Some(line) = line(id, node, &output?) else {
                     continue;

@@ -187,7 +187,8 @@ fn statuses(
                 let found = own.iter().filter(|tasks| fits(tasks));
                 found.count() as u64
             };
-            let (ended, given_up) = (count(has_ended), count(is_given_up));
+            let ended = count(has_ended);
+            let given_up = count(is_given_up);
             let counted = service.service_status.clone().unwrap_or_default();
             let all = counted.running_tasks.unwrap_or(0) + ended;
             // Tasks that failed once on a node that takes none any more are no loss.

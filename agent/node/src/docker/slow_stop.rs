@@ -68,7 +68,8 @@ impl LocalEngine {
         if is_rolled_back(found) && !is_old(&found["UpdatedAt"]) {
             return Ok(());
         }
-        let (mut wanted, mut before) = (found["Spec"].clone(), found["PreviousSpec"].clone());
+        let mut wanted = found["Spec"].clone();
+        let mut before = found["PreviousSpec"].clone();
         set_awaited(&mut wanted, None);
         // A rollback leaves this label behind.
         remove_label(&mut wanted, PASSING);

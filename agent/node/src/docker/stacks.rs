@@ -349,7 +349,8 @@ impl LocalEngine {
         let asked = written.filter_map(|service| {
             let mut spec = stack.services.get(&service.name)?.clone();
             refer(&mut spec, &found.files);
-            let (present, later) = (found.service(&service.name), &later);
+            let present = found.service(&service.name);
+            let later = &later;
             if options.recreates(present.map(|service| &service["Spec"]), &spec) {
                 return None;
             }

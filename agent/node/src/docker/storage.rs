@@ -43,7 +43,8 @@ pub(super) struct RunningBuild {
 
 impl Drop for RunningBuild {
     fn drop(&mut self) {
-        let (key, now) = (std::mem::take(&mut self.key), clock::unix_millis());
+        let key = std::mem::take(&mut self.key);
+        let now = clock::unix_millis();
         self.additions.pending.lock().builds.insert(key, Some(now));
         self.additions.build_ended.notify_one();
     }
@@ -76,7 +77,8 @@ impl Additions {
 
     /// Returns the builds and the pulled images. A running build is returned again by the next call.
     pub(crate) fn take(&self) -> (Vec<Build>, BTreeSet<String>) {
-        let (mut pending, now) = (self.pending.lock(), clock::unix_millis());
+        let mut pending = self.pending.lock();
+        let now = clock::unix_millis();
         let builds = pending.builds.iter().map(|((began, image), ended)| Build {
             image: image.clone(),
             began: *began,

@@ -38,7 +38,8 @@ pub(crate) async fn report_causes(
     shutdown: Shutdown,
 ) {
     let reporting = async {
-        let (mut causes, mut kills) = (ExitCauses::default(), MemoryKills::default());
+        let mut causes = ExitCauses::default();
+        let mut kills = MemoryKills::default();
         report.set(EXIT_CAUSES, causes.to_fact());
         loop {
             // An engine that does not answer is reported elsewhere.
@@ -70,7 +71,8 @@ async fn follow(
     report: &Report,
     machine_is_stopping: IsStopping,
 ) -> Result<(), EngineError> {
-    let (mut events, begun) = (engine.events().await?, clock::now());
+    let mut events = engine.events().await?;
+    let begun = clock::now();
     let older = engine.running().await?;
     let listed = clock::now();
     causes.retain_signals(&older);

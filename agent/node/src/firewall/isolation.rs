@@ -24,7 +24,8 @@ pub(crate) async fn isolate(
     data_dir: &Path,
     original: &BTreeSet<IpAddr>,
 ) -> Result<(), IsolationError> {
-    let (path, rules) = (data_dir.join(FILE), rehearsal::rules(original));
+    let path = data_dir.join(FILE);
+    let rules = rehearsal::rules(original);
     if disk::read(&path)?.as_deref() != Some(rules.as_bytes()) {
         disk::replace(&path, rules.as_bytes(), 0o600)?;
     } else if Nft::default().list(TABLE).await.is_ok() {

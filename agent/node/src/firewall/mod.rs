@@ -101,7 +101,8 @@ impl Firewall {
             self.rules.members.clone_from(&saved.members);
         }
         let (sender, peers) = watch::channel(saved.as_ref().map(|saved| saved.swarm.clone()));
-        let (store, engine) = (Arc::clone(&self.store), Arc::clone(&self.engine));
+        let store = Arc::clone(&self.store);
+        let engine = Arc::clone(&self.engine);
         let peer_loop = PeerLoop::new(store, engine, self.rules.address, sender).run(shutdown);
         let table_loop = TableLoop {
             members: self.store.watch(vec![Topic::Members]),

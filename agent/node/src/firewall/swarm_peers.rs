@@ -67,7 +67,8 @@ impl PeerLoop {
         };
         let reply = self.store.leader().ok()?.http(call).await.ok()?;
         let settings: NetworkSettings = serde_json::from_slice(&reply.body).ok()?;
-        let (nodes, data_port) = (settings.swarm_nodes, Some(settings.data_port?));
+        let nodes = settings.swarm_nodes;
+        let data_port = Some(settings.data_port?);
         let is_listed = nodes.contains(&self.address?);
         is_listed.then_some(SwarmPeers { nodes, data_port })
     }

@@ -132,7 +132,8 @@ impl Parts {
             return authority.granted(text);
         }
         let token: Token = text.parse().ok()?;
-        let (role, id) = (token.role(), token.id());
+        let role = token.role();
+        let id = token.id();
         if role != Role::Worker {
             return None;
         }

@@ -105,7 +105,8 @@ impl NodeChecks {
         let Some(first) = bridges.iter().min_by_key(|bridge| bridge.kind) else {
             return Vec::new();
         };
-        let (gateway, firewall) = (first.network.addr(), rules.firewall());
+        let gateway = first.network.addr();
+        let firewall = rules.firewall();
         let blocked = |destination: Ipv4Addr, port: Port| {
             let is_blocked = move |bridge: &&BridgeInterface| {
                 rules.drops(&Packet {

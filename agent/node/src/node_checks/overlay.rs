@@ -112,10 +112,12 @@ impl OverlayProbes {
             let state = self.store.state();
             probes::neighbours(self.node.id, state.members().map(Arc::as_ref))
         };
-        let (nft, sent) = (Nft::default(), self.send(&neighbours));
+        let nft = Nft::default();
+        let sent = self.send(&neighbours);
         let is_same = |(known, _): &(_, Instant)| *known == neighbours && sent == self.found.sent;
         let since = self.exchange.take().filter(is_same).map(|(_, since)| since);
-        (self.found.sent, self.found.heard) = (sent, BTreeMap::new());
+        self.found.sent = sent;
+        self.found.heard = BTreeMap::new();
         if since.is_some() && neighbours.is_empty() {
             self.exchange = since.map(|since| (neighbours, since));
         } else if let Some(since) = since

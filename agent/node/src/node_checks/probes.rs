@@ -20,7 +20,8 @@ const IPTABLES_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Resolves `name` with the host's resolver, as the Docker Engine does for a pull.
 pub(super) async fn host_resolves(name: &str) -> bool {
-    let (name, (result, received)) = (name.to_owned(), oneshot::channel());
+    let name = name.to_owned();
+    let (result, received) = oneshot::channel();
     // The lookup cannot be cancelled, and the runtime would wait for one of its own threads when the agent stops.
     let _ = std::thread::Builder::new().spawn(move || {
         let _ = result.send((name.as_str(), 0).to_socket_addrs().is_ok());

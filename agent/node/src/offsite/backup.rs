@@ -62,9 +62,11 @@ impl Job<'_> {
         let snapshots = self.repository.restic.check_owner(self.me).await?;
         self.record_backups(&snapshots).await?;
         self.change(|progress| {
-            (progress.attempt, progress.epoch) = (manifest.time, Some(self.me.epoch));
+            progress.attempt = manifest.time;
+            progress.epoch = Some(self.me.epoch);
             let health = &mut progress.health;
-            (health.failure, health.taken_over) = (None, false);
+            health.failure = None;
+            health.taken_over = false;
             health.gaps.clone_from(&gaps);
         })
         .await?;
@@ -128,9 +130,11 @@ impl Job<'_> {
         requested: bool,
         full: bool,
     ) -> Result<Draft> {
-        let (context, restic) = (self.context, &self.repository.restic);
+        let context = self.context;
+        let restic = &self.repository.restic;
         context.store.linearize().await?;
-        let (state, time) = (context.store.state(), clock::unix_millis());
+        let state = context.store.state();
+        let time = clock::unix_millis();
         let manifest = Manifest {
             format: FORMAT,
             version: VERSION.to_owned(),
@@ -142,7 +146,8 @@ impl Job<'_> {
             expect: state.cluster().map_or(1, |cluster| cluster.expect),
             ..Manifest::default()
         };
-        let (mut draft, mut files) = (Draft { manifest, gaps }, Files::default());
+        let mut draft = Draft { manifest, gaps };
+        let mut files = Files::default();
         self.add_swarm(&state, &mut draft, &mut files)?;
         self.add_deploys(&state, &mut draft, &mut files).await?;
         let images = self.stage_images(&state, &mut draft).await?;
@@ -150,10 +155,8 @@ impl Job<'_> {
 
         Box::pin(self.store_volumes(&state, volumes, snapshots, &mut draft)).await?;
         if let Some((exported, images)) = images.zip(context.images.as_ref()) {
-            let (path, tags) = (
-                images.export_directory().join(IMAGES),
-                [IMAGES_TAG.to_owned()],
-            );
+            let path = images.export_directory().join(IMAGES);
+            let tags = [IMAGES_TAG.to_owned()];
             draft.manifest.images = Some(ImagesPart {
                 snapshot: restic.store(&path, CLUSTER_HOST, time, &tags, full).await?,
                 bytes: exported.bytes,
@@ -162,7 +165,8 @@ impl Job<'_> {
         }
         let Draft { mut manifest, gaps } = draft;
         manifest.omitted.extend(gaps.iter().cloned());
-        let (secrets, path) = (self.secrets(&state)?, context.staging().join(DIRECTORY));
+        let secrets = self.secrets(&state)?;
+        let path = context.staging().join(DIRECTORY);
         let directory = path.clone();
         let manifest = blocking(move || {
             files.add_state(&state, &secrets)?;

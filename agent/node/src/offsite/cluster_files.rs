@@ -116,7 +116,8 @@ fn decrypt_all(directory: PathBuf, manifest: Manifest) -> Result<Contents> {
     if state.cluster().map(|cluster| cluster.cluster) != Some(manifest.cluster) {
         return Err(refused(format!("{STATE} belongs to another cluster")));
     }
-    let (key, ca) = (DataKey::from_bytes(secrets.data_key), &secrets.authority);
+    let key = DataKey::from_bytes(secrets.data_key);
+    let ca = &secrets.authority;
     Ca::from_parts(&ca.cert_pem, &pki::open(&key, CA_KEY, &ca.sealed_key)?)?;
     let swarm = manifest.swarm.iter();
     let swarm = swarm.map(|digest| format!("{}/{digest}", SWARM_FILES.directory));

@@ -245,7 +245,8 @@ impl Job<'_> {
             }
         });
         stored.await?;
-        let (what, to) = ("the off-site backup was configured", &self.setting.to.shown);
+        let what = "the off-site backup was configured";
+        let to = &self.setting.to.shown;
         self.context
             .add_event(what, format!("its repository is {to}"))
             .await;

@@ -32,13 +32,15 @@ impl Job<'_> {
     }
 
     async fn delete_expired(&self, snapshots: &[Snapshot], short: bool) -> Result {
-        let (restic, progress) = (&self.repository.restic, self.progress()?);
+        let restic = &self.repository.restic;
+        let progress = self.progress()?;
         let retention = RETENTION
             .read_or_default(&self.context.store.state())?
             .0
             .offsite
             .unwrap_or_default();
-        let (expired, now) = (expired(snapshots, retention, short), clock::unix_millis());
+        let expired = expired(snapshots, retention, short);
+        let now = clock::unix_millis();
         if expired.is_empty() && progress.health.maintenance_failure.is_none() {
             return Ok(());
         }
@@ -56,7 +58,8 @@ impl Job<'_> {
 
     /// Reads the slice that is due. A requested backup checks at least the structure, and a repair reads everything.
     async fn check_due(&self, requested: bool, is_repairing: bool) -> Result {
-        let (progress, now) = (self.progress()?, clock::unix_millis());
+        let progress = self.progress()?;
+        let now = clock::unix_millis();
         if is_repairing {
             return self.check_all().await.map(drop);
         }
@@ -105,8 +108,10 @@ impl Job<'_> {
     /// If damage is known, removes the damaged packs, so that the backup that follows stores their data again.
     /// Returns whether it has done so.
     pub(super) async fn repair(&self, requested: bool) -> Result<bool> {
-        let (restic, progress) = (&self.repository.restic, self.progress()?);
-        let (now, last) = (clock::unix_millis(), progress.repair_attempt);
+        let restic = &self.repository.restic;
+        let progress = self.progress()?;
+        let now = clock::unix_millis();
+        let last = progress.repair_attempt;
         let may_repair = requested || last.is_none_or(|then| now.abs_diff(then) >= REPAIR_EVERY);
         if progress.health.damage.is_none() || !may_repair {
             return Ok(false);
@@ -122,11 +127,10 @@ impl Job<'_> {
 
     /// Ends a repair. The backup has healed the snapshots that share its data, so only the others are forgotten.
     pub(super) async fn forget_incomplete(&self) -> Result {
-        let (restic, state) = (&self.repository.restic, self.context.store.state());
-        let (all, pins) = (
-            VOLUMES.read_or_default(&state)?.0,
-            PINS.read_or_default(&state)?.0,
-        );
+        let restic = &self.repository.restic;
+        let state = self.context.store.state();
+        let all = VOLUMES.read_or_default(&state)?.0;
+        let pins = PINS.read_or_default(&state)?.0;
         let mut incomplete = Vec::new();
         for snapshot in restic.snapshots().await? {
             if repair_may_forget(&snapshot, &all, &pins)

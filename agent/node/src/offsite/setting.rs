@@ -48,7 +48,8 @@ pub fn record_after_restore(
     address: &str,
     environment: Environment,
 ) -> Result<Offsite> {
-    let (stored, now) = (OFFSITE.read_or_default(state)?.0, clock::unix_millis());
+    let stored = OFFSITE.read_or_default(state)?.0;
+    let now = clock::unix_millis();
     let every = stored.setting.map(|setting| setting.every);
     Ok(Offsite {
         key: stored.key,

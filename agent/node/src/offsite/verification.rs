@@ -21,7 +21,8 @@ impl Job<'_> {
     /// Returns sentences that describe what was checked.
     pub(super) async fn verify(&self) -> Result<Vec<String>> {
         self.begin().await?;
-        let (repository, staging) = (&self.repository, self.context.staging());
+        let repository = &self.repository;
+        let staging = self.context.staging();
         let snapshots = repository.restic.check_owner(self.me).await?;
         self.record_backups(&snapshots).await?;
         if let Some(damage) = self.check_all().await? {
@@ -63,7 +64,8 @@ impl Job<'_> {
                 Some(_) => ", in its own repository (only the index was checked)",
                 None => "",
             };
-            let (bytes, time) = (size(volume.bytes), clock::utc(volume.time));
+            let bytes = size(volume.bytes);
+            let time = clock::utc(volume.time);
             lines.push(format!("  volume {name}: {bytes}, from {time} UTC{place}"));
         }
         lines.extend(manifest.omitted);

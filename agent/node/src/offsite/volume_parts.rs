@@ -35,8 +35,10 @@ pub(super) enum Source {
 impl Job<'_> {
     /// Backs up all volumes, and waits for the results. Returns a sentence for each failure.
     pub(super) async fn refresh_volumes(&self) -> Result<Vec<String>> {
-        let (store, since) = (&self.context.store, clock::unix_millis());
-        let (mut active, mut requests) = (clock::now(), 0);
+        let store = &self.context.store;
+        let since = clock::unix_millis();
+        let mut active = clock::now();
+        let mut requests = 0;
         loop {
             let all = record::read(store).await?;
             let pins = PINS.read_or_default(&store.state())?.0;
@@ -76,9 +78,11 @@ impl Job<'_> {
         snapshots: &[Snapshot],
         is_repairing: bool,
     ) -> Result<BTreeMap<String, Source>> {
-        let (all, key) = (VOLUMES.read_or_default(state)?.0, &self.context.key);
+        let all = VOLUMES.read_or_default(state)?.0;
+        let key = &self.context.key;
         let states = BACKUP_STATES.read_or_default(state)?.0;
-        let (mut chosen, mut sources) = (newest_backups(&all, &states), BTreeMap::new());
+        let mut chosen = newest_backups(&all, &states);
+        let mut sources = BTreeMap::new();
         let pins = PINS.read_or_default(state)?.0;
         for (name, volume) in &all.volumes {
             if let Some(awaited) = pins.awaited(name, volume) {
@@ -97,7 +101,8 @@ impl Job<'_> {
                 bytes: size.map(|size| size.bytes).or(volume.bytes).unwrap_or(0),
                 external: None,
             };
-            let (restic, copy) = (&self.repository.restic, copy_of(snapshots, &part.snapshot));
+            let restic = &self.repository.restic;
+            let copy = copy_of(snapshots, &part.snapshot);
             let damaged = match copy.filter(|_| is_repairing) {
                 Some(copy) if !restic.is_complete(&copy.id).await? => Some(copy.id.clone()),
                 _ => None,
@@ -154,7 +159,8 @@ impl Job<'_> {
         mut snapshots: Vec<Snapshot>,
         draft: &mut Draft,
     ) -> Result {
-        let (mut parts, mut absent) = (BTreeMap::new(), BTreeMap::new());
+        let mut parts = BTreeMap::new();
+        let mut absent = BTreeMap::new();
         let mut is_listed = true;
         for (name, source) in sources {
             let part = match source {

@@ -82,7 +82,8 @@ impl Acme<'_> {
             Some(order) => order,
             None => self.begin(account, attempt).await?,
         };
-        let (authority, name) = (self.account.authority, attempt.name);
+        let authority = self.account.authority;
+        let name = attempt.name;
         let key = records::open_key(authority, name, &attempt.record.order_key)?;
         self.answer_challenges(name, &mut order).await?;
         self.wait_while(OrderStatus::Pending, &mut order).await?;
@@ -152,7 +153,8 @@ impl Acme<'_> {
             }
             placed => placed?,
         };
-        let (store, name) = (self.account.store, attempt.name);
+        let store = self.account.store;
+        let name = attempt.name;
         let key = NodeKey::generate()?.pem();
         attempt.record.order = order.url().to_owned();
         attempt.record.order_at = self.ca.to_owned();

@@ -87,7 +87,8 @@ impl<'a> AcmeAccount<'a> {
             terms_of_service_agreed: true,
             only_return_existing: false,
         };
-        let (directory, binding) = (self.directory.to_owned(), self.binding()?);
+        let directory = self.directory.to_owned();
+        let binding = self.binding()?;
         let created = self.builder().create(&new, directory, binding.as_ref());
         let (account, credentials) = created.await?;
         let credentials = serde_json::to_vec(&credentials).map_err(Error::Json)?;

@@ -109,7 +109,8 @@ impl ProxyConfigServer {
     /// Signs the certificate with which the proxy of `caller` authenticates to other proxies. Returns the CA's
     /// certificate and the signed one.
     fn recognise(&self, caller: NodeId, request: &[u8]) -> Result<(String, String), PkiError> {
-        let (ca, request) = (self.authority.ca()?, Csr::from_der(request)?);
+        let ca = self.authority.ca()?;
+        let request = Csr::from_der(request)?;
         let lifetime = Lifetime(self.node.certificate);
         let signed = ca.sign_entry(&request, caller, clock::wall(), lifetime)?;
         Ok((ca.cert_pem().to_owned(), signed))

@@ -110,7 +110,8 @@ impl DrainLoop {
 
     /// Lists the watched tasks, records those that are stopping, and returns the time until the next listing.
     async fn poll(&mut self) -> Result<Duration, ProxyError> {
-        let (mut services, mut nodes) = (Vec::new(), Vec::new());
+        let mut services = Vec::new();
+        let mut nodes = Vec::new();
         for updated in self.watched.keys() {
             match updated {
                 Updated::Service(id) => services.push(id.as_str()),
@@ -141,7 +142,8 @@ impl DrainLoop {
         let versions = tasks
             .iter()
             .filter_map(|task| task["Version"]["Index"].as_u64());
-        let (versions, now) = (versions.fold(0, u64::wrapping_add), clock::now());
+        let versions = versions.fold(0, u64::wrapping_add);
+        let now = clock::now();
         if versions != self.last_change.0 {
             self.last_change = (versions, now);
         }
@@ -151,7 +153,8 @@ impl DrainLoop {
 
     async fn record(&mut self, stopping: &BTreeSet<String>) -> Result<(), ProxyError> {
         let (known, _) = DRAINING.read_or_default(&self.store.state())?;
-        let (mut wanted, now) = (known.clone(), clock::unix_millis());
+        let mut wanted = known.clone();
+        let now = clock::unix_millis();
         wanted.update(stopping, now);
         if wanted == known {
             return Ok(());

@@ -133,13 +133,15 @@ impl Link {
     async fn serve(&self, stream: UnixStream, inspector: &Inspector) -> Result<(), ProxyError> {
         let (reader, mut writer) = stream.into_split();
         let mut lines = BufReader::new(reader).lines();
-        let (mut tasks, mut inspections) = (self.tasks.clone(), inspector.results.clone());
+        let mut tasks = self.tasks.clone();
+        let mut inspections = inspector.results.clone();
         let mut known = Known::new()?;
         let mut sent = BTreeMap::new();
         let mut problems: Vec<Trouble> = Vec::new();
         let draining = watch::Sender::new(false);
         let mut drained = Box::pin(self.leave.drained(draining.subscribe()));
-        let (mut is_leaving, mut is_closed) = (false, self.leave.closed.is_begun());
+        let mut is_leaving = false;
+        let mut is_closed = self.leave.closed.is_begun();
         let mut fetching = Box::pin(self.fetch(known.ask(&self.node)?));
         loop {
             tokio::select! {
@@ -202,9 +204,12 @@ impl Link {
         known: &Known,
         inspector: &Inspector,
     ) -> Option<(Instances, Vec<Unreachable>)> {
-        let (tasks, inspections) = (self.tasks.borrow(), inspector.results.borrow());
-        let (tasks, inspections) = (tasks.as_ref()?, inspections.as_ref()?);
-        let (sites, draining) = (known.sites()?, &known.news.as_ref()?.draining);
+        let tasks = self.tasks.borrow();
+        let inspections = inspector.results.borrow();
+        let tasks = tasks.as_ref()?;
+        let inspections = inspections.as_ref()?;
+        let sites = known.sites()?;
+        let draining = &known.news.as_ref()?.draining;
         let instances = Instances::of(sites, tasks, inspections, draining);
         let staying = tasks.iter().filter(|task| !draining.contains(&task.id));
         let staying: Vec<Task> = staying.cloned().collect();
@@ -404,7 +409,8 @@ impl Known {
         };
         let mut add = |subject: &str, message| messages.push((subject.to_owned(), message));
         if let Some(credentials) = self.credentials.clone() {
-            let (id, address) = (node.id, node.address);
+            let id = node.id;
+            let address = node.address;
             let message = AgentMessage::Node {
                 id,
                 address,

@@ -227,7 +227,8 @@ pub(super) fn sealed(
         let since = at.duration_since(SystemTime::UNIX_EPOCH);
         since.unwrap_or_default().as_secs()
     };
-    let (begins, ends) = (seconds(validity.not_before), seconds(validity.not_after));
+    let begins = seconds(validity.not_before);
+    let ends = seconds(validity.not_after);
     Ok(Certificate {
         by: by.to_owned(),
         chain,

@@ -144,7 +144,8 @@ impl TaskInspector {
                     },
                 ) = self.inspections.get(*id)
                 {
-                    let (id, address) = (task.id.clone(), SocketAddr::new(*ip, *port));
+                    let id = task.id.clone();
+                    let address = SocketAddr::new(*ip, *port);
                     let probing =
                         task_probe::probe(address, inspection.overlay_address(task, *port));
                     probes.push(async move { (id, address.port(), probing.await) });

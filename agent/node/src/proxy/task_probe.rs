@@ -23,7 +23,8 @@ const PLAIN_REQUEST: &[u8] =
 /// Finds a process of the container. The engine's process ID is valid only if the engine shares the agent's PID
 /// namespace, so it is checked against the process's control group.
 pub(super) async fn process_of(task: &Task) -> Option<u64> {
-    let (container, reported) = (task.id.clone(), task.pid);
+    let container = task.id.clone();
+    let reported = task.pid;
     let finding = tokio::task::spawn_blocking(move || {
         let belongs = |pid: &u64| {
             let groups = fs::read_to_string(format!("/proc/{pid}/cgroup"));
@@ -158,7 +159,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_protocol_is_recognized_by_the_response_to_a_client_hello() {
-        let (alert, refusal) = (&b"\x15\x03\x03\0\x02\x02\x28"[..], &b"HTTP/1.0 400 Bad"[..]);
+        let alert = &b"\x15\x03\x03\0\x02\x02\x28"[..];
+        let refusal = &b"HTTP/1.0 400 Bad"[..];
         let settings = &[0, 0, 0, 4, 0, 0, 0, 0, 0][..];
         for (to_hello, to_plain, expected) in [
             (alert, refusal, Some(BackendProtocol::Https)),

@@ -20,7 +20,8 @@ pub async fn unreachable(store: &Store) -> Vec<(String, Unreachable)> {
     let Ok(Some(Answer::Status(status))) = tokio::time::timeout(TIMEOUT, asking).await else {
         return Vec::new();
     };
-    let (state, mut found) = (store.state(), Vec::new());
+    let state = store.state();
+    let mut found = Vec::new();
     for lease in &status.leases {
         if let Some(member) = state.member(lease.node)
             && member.status == MemberStatus::Alive

@@ -113,7 +113,8 @@ impl Images {
                     .await
             }
             Target::Referrers { repository, digest } => {
-                let (repository, digest) = (named(repository)?, parsed(digest)?);
+                let repository = named(repository)?;
+                let digest = parsed(digest)?;
                 self.referrers(repository, &digest, &query).await
             }
             Target::Tags { repository: name } => {

@@ -103,7 +103,8 @@ impl Blobs {
     }
 
     pub(super) fn path(&self, digest: &Digest) -> PathBuf {
-        let (algorithm, hex) = (digest.algorithm().as_str(), digest.hex());
+        let algorithm = digest.algorithm().as_str();
+        let hex = digest.hex();
         let directory = self.root.join(BLOBS).join(algorithm);
         directory.join(&hex[..2]).join(hex)
     }
@@ -298,7 +299,9 @@ impl Blobs {
             Some(slot) => slot.lock().await.take(),
             None => None,
         };
-        let (from, to, digest) = (self.upload_path(id), self.path(digest), digest.clone());
+        let from = self.upload_path(id);
+        let to = self.path(digest);
+        let digest = digest.clone();
         let deleted = Arc::clone(&self.deleted);
         blocking(move || {
             let mut upload = match known {

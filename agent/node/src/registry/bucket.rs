@@ -185,7 +185,8 @@ impl Bucket {
     pub(super) async fn old_images(&self) -> Result<Vec<OldImage>, BucketError> {
         let prefix = self.at("docker/registry/v2/repositories");
         let found: Vec<_> = self.store.list(Some(&prefix)).try_collect().await?;
-        let (mut files, mut tags) = (Vec::new(), Vec::new());
+        let mut files = Vec::new();
+        let mut tags = Vec::new();
         for object in found {
             match self.read_name(&object.location) {
                 Some(tag @ OldFile::Tag { .. }) => {
@@ -211,7 +212,8 @@ fn address(s3: &S3) -> (String, bool) {
         };
         return (format!("{scheme}{endpoint}"), true);
     }
-    let (bucket, region) = (&s3.bucket, &s3.region);
+    let bucket = &s3.bucket;
+    let region = &s3.region;
     let host = format!("s3.{region}.{}", swarmer_clouds::aws::domain(region));
     // Amazon's certificates are for one label before that.
     let is_label = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';

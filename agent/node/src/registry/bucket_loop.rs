@@ -156,7 +156,8 @@ impl BucketLoop {
                     match self.images.take_over(&image).await {
                         Ok(()) => count += 1,
                         Err(error) if error.is_about_image() => {
-                            let (name, digest) = (&image.repository, &image.digest);
+                            let name = &image.repository;
+                            let digest = &image.digest;
                             tracing::warn!(%name, %digest, %error, "skipping an incomplete image while importing from the bucket");
                         }
                         Err(error) => return Err(BucketLoopError::TakeOver(error.to_string())),

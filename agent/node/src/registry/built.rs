@@ -120,7 +120,8 @@ impl Images {
         let Some((bytes, index)) = found else {
             return Ok(());
         };
-        let (value, expect) = (Some(bytes.into()), Some(index));
+        let value = Some(bytes.into());
+        let expect = Some(index);
         let put = Op::InternalPut { key, value, expect };
         store.compare_and_set(put).await.map(drop)
     }
@@ -189,7 +190,8 @@ impl ExpiryLoop {
         }
         used.extend(all.values().flat_map(History::images).cloned());
         let used: Vec<ImageName> = used.iter().filter_map(|it| ImageName::parse(it)).collect();
-        let (rules, now) = (policy(store), clock::unix_millis() / 1000);
+        let rules = policy(store);
+        let now = clock::unix_millis() / 1000;
         for name in self.images.index.repositories().into_keys() {
             // An operator's retention rule replaces the default.
             let has_rule = rules.iter().any(|rule| rule.is_about(&name));

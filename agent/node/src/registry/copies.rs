@@ -186,7 +186,8 @@ impl Images {
             Purpose::Request => u64::MAX,
             Purpose::Replication => REPLICATION_RATE,
         };
-        let (id, (sender, pieces)) = (Uuid::new_v4(), mpsc::channel(WAITING));
+        let id = Uuid::new_v4();
+        let (sender, pieces) = mpsc::channel(WAITING);
         let sending = send(body, vec![sender], rate);
         let (sent, stored) = tokio::join!(sending, self.blobs.append(id, 0, pieces));
         let done = match sent.and(stored) {
@@ -213,7 +214,8 @@ pub(super) async fn send(
     mut takers: Vec<Sender<Piece>>,
     rate: u64,
 ) -> io::Result<()> {
-    let (begun, mut sent) = (clock::now(), 0);
+    let begun = clock::now();
+    let mut sent = 0;
     while let Some(piece) = body.next().await {
         let piece = match piece {
             Ok(piece) => piece,

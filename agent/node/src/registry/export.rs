@@ -29,7 +29,8 @@ pub(crate) struct Exported {
 
 /// Returns the blobs that the images need, and the entries of an OCI image index for their tags.
 fn image_index(state: &State) -> (BTreeSet<Digest>, Vec<Value>) {
-    let (mut manifests, mut tags) = (BTreeMap::new(), Vec::new());
+    let mut manifests = BTreeMap::new();
+    let mut tags = Vec::new();
     for (key, value, _) in state.internal_under(PREFIX) {
         match ImageRecord::parse(key) {
             Some(ImageRecord::Manifest { digest, .. }) => {
@@ -93,7 +94,8 @@ impl Images {
         volume: &str,
         into: &Path,
     ) -> io::Result<Exported> {
-        let (prefix, mut files) = (format!("{RESTIC}{volume}/"), Vec::new());
+        let prefix = format!("{RESTIC}{volume}/");
+        let mut files = Vec::new();
         for (key, value, _) in state.internal_under(&prefix) {
             let digest = serde_json::from_slice::<ResticFile>(value)?.digest;
             let hex = digest.hex();
@@ -109,7 +111,8 @@ impl Images {
     }
 
     async fn export(&self, files: Vec<(PathBuf, Digest)>) -> io::Result<Exported> {
-        let (mut exported, mut present) = (Exported::default(), Vec::new());
+        let mut exported = Exported::default();
+        let mut present = Vec::new();
         for (path, digest) in files {
             match self.make_local(&digest).await {
                 Ok(()) => present.push((path, digest)),

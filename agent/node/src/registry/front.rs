@@ -91,7 +91,8 @@ impl Front {
 
     pub async fn run(self, listener: TcpListener, shutdown: Shutdown) {
         let serve = |stream, peer, place| {
-            let (front, shutdown) = (self.clone(), shutdown.clone());
+            let front = self.clone();
+            let shutdown = shutdown.clone();
             front.connection(stream, peer, place, shutdown)
         };
         ACCEPT_LOOP.run(listener, &shutdown, serve).await;
@@ -167,7 +168,8 @@ impl Front {
             return None;
         }
         let client = || {
-            let (certified, headers) = (self.certified(certificate), request.headers());
+            let certified = self.certified(certificate);
+            let headers = request.headers();
             let (role, token) = match admission(&self.authorize, certified, headers) {
                 Admission::Granted(_) if counts_for_client(certified, headers) => {
                     return certificate_holder(certificate, peer.ip());
@@ -186,7 +188,8 @@ impl Front {
                 address: Some(peer.ip()),
             }
         };
-        let (method, path) = (request.method().as_str(), request.uri().path());
+        let method = request.method().as_str();
+        let path = request.uri().path();
         Some(self.audit.begin(Interface::Registry, method, path, client))
     }
 

@@ -72,7 +72,8 @@ impl ImageCopier {
     async fn copy(&self, missing: &MissingCopy, login: Option<&str>) -> Result<(), String> {
         let repository = missing.repository.as_deref();
         let repository = repository.ok_or("its name is too long or unusual for a repository")?;
-        let (image, registry_root) = (&missing.image, self.images.blobs.root());
+        let image = &missing.image;
+        let registry_root = self.images.blobs.root();
         check_room(registry_root, 0)?;
         if self.engine.inspect_image(image).await.is_none()
             && let Some(root) = self.engine.image_root().await
@@ -82,7 +83,8 @@ impl ImageCopier {
         let pulled = self.engine.pull_missing(image, login).await;
         let local = self.engine.inspect_image(image).await;
         let bytes = local.as_ref().and_then(|found| found["Size"].as_u64());
-        let (mut parts, mut failure) = (BTreeMap::new(), None);
+        let mut parts = BTreeMap::new();
+        let mut failure = None;
         for architecture in &missing.architectures {
             let target = format!("{}/{repository}:{}", missing.host, part_tag(architecture));
             let pushed = async {
@@ -130,7 +132,8 @@ impl ImageCopier {
 
     /// Another server may still have an image that its registry has deleted. Workers are not trusted with a copy.
     async fn push_from_other_server(&self, image: &str, architecture: &str, target: &str) -> bool {
-        let (store, me) = (self.images.peers.store(), self.images.peers.me());
+        let store = self.images.peers.store();
+        let me = self.images.peers.me();
         let servers: Vec<_> = store.state().members().cloned().collect();
         for server in servers {
             if server.role != Role::Server

@@ -100,7 +100,8 @@ impl ImageCopyLoop {
     }
 
     async fn expire(&self) -> Result<(), DeployError> {
-        let (index, store) = (&self.images.index, self.images.peers.store());
+        let index = &self.images.index;
+        let store = self.images.peers.store();
         let repositories = index.repositories_with_prefix(COPIES);
         if repositories.is_empty() {
             return Ok(());
@@ -137,7 +138,8 @@ impl ImageCopyLoop {
 }
 
 fn repaired(spec: &Value) -> NewEvent {
-    let (name, original) = (string(&spec["Name"]), original_of(spec));
+    let name = string(&spec["Name"]);
+    let original = original_of(spec);
     let image = ImageRef(&original).short();
     let (what, seen) = if names_copy(spec) {
         (

@@ -103,10 +103,8 @@ impl Images {
         volume: &str,
         before: u64,
     ) -> Result<(), StoreError> {
-        let (state, prefix) = (
-            self.peers.store().state(),
-            format!("{RESTIC}{volume}/locks/"),
-        );
+        let state = self.peers.store().state();
+        let prefix = format!("{RESTIC}{volume}/locks/");
         let old = state
             .internal_under(&prefix)
             .filter(|(_, _, index)| *index < before);

@@ -79,7 +79,8 @@ fn file(file: File, length: u64, headers: &HeaderMap) -> Answer {
             if from >= to {
                 return Ok(None);
             }
-            let (most, reader) = (PIECE.min(to - from), Arc::clone(&file));
+            let most = PIECE.min(to - from);
+            let reader = Arc::clone(&file);
             let piece = blocking(move || piece(&reader, from, most)).await?;
             let next = from + piece.len() as u64;
             Ok::<_, BoxError>(Some((Frame::data(piece), (file, next))))

@@ -56,7 +56,8 @@ impl Round for RereadLoop {
     type Error = Infallible;
 
     async fn round(&mut self) -> Result<Next, Infallible> {
-        let (blobs, last) = (Arc::clone(&self.images.blobs), self.last.take());
+        let blobs = Arc::clone(&self.images.blobs);
+        let last = self.last.take();
         let shutdown = self.shutdown.clone();
         let slowly = move |read: usize| {
             std::thread::sleep(Duration::from_secs(read as u64) / RATE);

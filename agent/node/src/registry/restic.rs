@@ -136,7 +136,8 @@ impl Images {
             .restic_store_bytes(content)
             .await
             .map_err(|refusal| refusal.to_string())?;
-        let (id, record) = (file.digest.hex().to_owned(), json!(file).to_string());
+        let id = file.digest.hex().to_owned();
+        let record = json!(file).to_string();
         let written = self
             .index
             .write(format!("{RESTIC}{volume}/keys/{id}"), Some(record.into()))

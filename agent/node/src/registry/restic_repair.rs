@@ -35,7 +35,8 @@ impl Images {
         let Some(digest) = Digest::parse(&format!("sha256:{id}")) else {
             return Ok(());
         };
-        let (blobs, checked) = (Arc::clone(&self.blobs), digest.clone());
+        let blobs = Arc::clone(&self.blobs);
+        let checked = digest.clone();
         if let Err(error) = blocking(move || blobs.check(&checked, |_| Ok(()))).await {
             tracing::warn!(%digest, %error, "cannot read a pack of a backup repository");
             return Ok(());

@@ -128,7 +128,8 @@ mod tests {
 
     /// The entries of an image that version 0.1.0 stored, with a part that is a manifest, too.
     fn store_as_0_1_0(cluster: &Cluster, repository: &str, tag: &str, byte: u8) {
-        let (image, part) = (digest(byte), digest(byte + 100));
+        let image = digest(byte);
+        let part = digest(byte + 100);
         let record = r#"{"media_type":"m","size":1,"content":1,"pushed":5"#;
         for (key, value) in [
             (manifest_key(repository, &part), format!("{record}}}")),
@@ -141,7 +142,8 @@ mod tests {
                 format!(r#"{{"digest":"{image}","pushed":5}}"#),
             ),
         ] {
-            let (value, expect) = (Some(value.into()), None);
+            let value = Some(value.into());
+            let expect = None;
             cluster.apply(Op::InternalPut { key, value, expect });
         }
     }

@@ -57,7 +57,8 @@ impl Images {
         let tag = |tag: &String| (tag.clone(), TagRecord::new(image.digest.clone(), now));
         let tags = tags.map(tag).collect();
         let record = ManifestRecord::new(manifest, content.len(), now);
-        let (repository, digest) = (&image.repository, &image.digest);
+        let repository = &image.repository;
+        let digest = &image.digest;
         self.index.put(repository, digest, &record, tags).await
     }
 
@@ -68,9 +69,11 @@ impl Images {
         if !old.exists() {
             return Ok(());
         }
-        let (blobs, root) = (std::sync::Arc::clone(&self.blobs), old.clone());
+        let blobs = std::sync::Arc::clone(&self.blobs);
+        let root = old.clone();
         let (files, tags) = super::blobs::blocking(move || {
-            let (mut files, mut tags) = (Vec::new(), Vec::new());
+            let mut files = Vec::new();
+            let mut tags = Vec::new();
             for path in walk(&root)? {
                 let name = path.strip_prefix(blobs.root()).unwrap_or(&path);
                 match OldFile::parse(&name.display().to_string()) {
@@ -133,7 +136,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let manifest = r#"{"schemaVersion": 2, "manifests": []}"#;
         let hex = "0a4be3fb1364bd1528d01ef54e2d12aa989d343f6f2fbe996e150a28e2b4a580";
-        let (digest, tags) = (format!("sha256:{hex}"), "repositories/app/_manifests");
+        let digest = format!("sha256:{hex}");
+        let tags = "repositories/app/_manifests";
         for (name, text) in [
             (format!("blobs/sha256/0a/{hex}/data"), manifest),
             (format!("{tags}/revisions/sha256/{hex}/link"), &digest),

@@ -143,7 +143,8 @@ impl UpkeepLoop {
     }
 
     async fn clean(&self, needed: BTreeSet<Digest>) {
-        let (blobs, images) = (Arc::clone(&self.images.blobs), self.images.clone());
+        let blobs = Arc::clone(&self.images.blobs);
+        let images = self.images.clone();
         // When disk space is low, content that is in the bucket is deleted here.
         let is_low = blobs.is_low();
         let is_needed = move |digest: &Digest| {

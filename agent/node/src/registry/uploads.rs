@@ -217,7 +217,8 @@ impl Images {
         from: u64,
         body: Incoming,
     ) -> Result<(Upload, u64), Refusal> {
-        let (mut takers, mut receiving) = (Vec::new(), Vec::new());
+        let mut takers = Vec::new();
+        let mut receiving = Vec::new();
         for server in &upload.servers {
             let (sender, pieces) = mpsc::channel(WAITING);
             takers.push(sender);

@@ -59,7 +59,8 @@ impl Download {
     /// Downloads the cluster's state, which is small, and chooses the backups of the volumes.
     pub async fn begin(source: Source, work: WorkDirectory, on_step: OnStep<'_>) -> Result<Self> {
         on_step("Opening the repository");
-        let (environment, cache) = (source.environment.clone(), work.join("restic"));
+        let environment = source.environment.clone();
+        let cache = work.join("restic");
         let repository =
             Repository::open(&source.address, environment, &source.key, &cache).await?;
         let backups = repository.backups().await?;

@@ -75,7 +75,9 @@ pub async fn install(
         machine,
         disk,
     };
-    let (disk, node, key) = (&installer.disk, &installer.node, &installer.key);
+    let disk = &installer.disk;
+    let node = &installer.node;
+    let key = &installer.key;
     let (volumes, _) = VOLUMES.read_or_default(download.state())?;
     let awaited = awaited(&download.volumes, &volumes, &download.repository, key)?;
     if download.is_rehearsal() {
@@ -142,13 +144,15 @@ fn awaited_volumes(
 impl Installer<'_> {
     /// The new epoch is newer than that of any earlier recovery or restore that has used the repository.
     async fn take_over(&self, on_step: OnStep<'_>) -> Result<Recovery> {
-        let (download, cluster) = (self.download, self.download.cluster.cluster);
+        let download = self.download;
+        let cluster = self.download.cluster.cluster;
         let owner = download.repository.owner().await?;
         let known = owner
             .filter(|owner| owner.cluster == cluster)
             .map(|owner| owner.epoch);
         let newest = epoch_of(download.state()).max(known.unwrap_or_default());
-        let (member, now) = (self.node.member(), clock::unix_millis());
+        let member = self.node.member();
+        let now = clock::unix_millis();
         let recovery = Recovery::of_restore(download.state(), newest, &member, now, random::u64());
         if download.is_rehearsal() {
             return Ok(Recovery {
@@ -259,7 +263,8 @@ impl Installer<'_> {
     }
 
     fn offsite_record(&self) -> Result<Op> {
-        let (state, source) = (self.download.state(), &self.download.source);
+        let state = self.download.state();
+        let source = &self.download.source;
         let mut offsite = record_after_restore(
             state,
             &self.key,
@@ -312,7 +317,8 @@ impl Installer<'_> {
     }
 
     fn write_credentials(&self) -> Result {
-        let (node, cluster) = (&self.node, self.download.cluster.cluster);
+        let node = &self.node;
+        let cluster = self.download.cluster.cluster;
         let secrets = self.download.secrets().clone();
         let credentials = NodeCredentials {
             node: node.id,

@@ -93,7 +93,8 @@ pub struct Machine {
 impl Machine {
     /// Refuses a configuration or a Docker Engine that cannot take the cluster.
     pub async fn check(config: Config, cluster: &ClusterInfo, has_swarm: bool) -> Result<Self> {
-        let (stack, dc) = (&cluster.stack, &cluster.dc);
+        let stack = &cluster.stack;
+        let dc = &cluster.dc;
         if (config.role, &config.stack, &config.dc) != (Role::Server, stack, dc) {
             return Err(refused(format!(
                 "this machine is configured as a {} of {}:{}, but the backup needs a server of {stack}:{dc}: correct the configuration file, or delete it",

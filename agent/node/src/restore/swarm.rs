@@ -123,7 +123,8 @@ impl SwarmRecovery<'_> {
         engine: &LocalEngine,
         begun: u64,
     ) -> Result<(Vec<StoppedService>, BTreeSet<String>)> {
-        let (mut stopped, mut ids) = (Vec::new(), BTreeSet::new());
+        let mut stopped = Vec::new();
+        let mut ids = BTreeSet::new();
         for listed in engine.list_services(Filter::ALL).await? {
             let id = string(&listed["ID"]);
             let service = engine.editable_service(id).await?;
@@ -220,7 +221,8 @@ fn block_containers(root: &Path) -> Result {
 
 /// An engine that was restarted meanwhile has created the directory again.
 fn allow_containers(root: &Path) -> Result {
-    let (directory, renamed) = (root.join(CONTAINERS), root.join(RENAMED));
+    let directory = root.join(CONTAINERS);
+    let renamed = root.join(RENAMED);
     if directory.exists() {
         fs::remove_dir(&renamed).map_err(cannot("delete", &renamed))
     } else {
@@ -256,7 +258,8 @@ mod tests {
             };
             (StatusCode::OK, answer)
         });
-        let (engine, stopped) = (LocalEngine::new(&socket), ["db".to_owned()].into());
+        let engine = LocalEngine::new(&socket);
+        let stopped = ["db".to_owned()].into();
         end_tasks(&engine, "own", &stopped).await.unwrap();
         assert!(was_written.load(Ordering::SeqCst));
     }

@@ -64,7 +64,8 @@ mod tests {
 
     #[test]
     fn t6_workers_may_not_read_the_index_or_ask_in_another_nodes_name() {
-        let (boot, settled) = (BootId(1), 0);
+        let boot = BootId(1);
+        let settled = 0;
         let request = RequestId {
             node: ME,
             boot,
@@ -84,7 +85,8 @@ mod tests {
 
     #[test]
     fn t6_only_servers_may_ask_for_a_nodes_images_and_containers() {
-        let (image, login) = (String::new(), String::new());
+        let image = String::new();
+        let login = String::new();
         let push = Open::Push {
             image: String::new(),
             architecture: String::new(),

@@ -341,7 +341,8 @@ impl Services {
                 let moved = new_address::accept(&self.store, &now).await;
                 let moved = moved.map_err(|error| CallError::Failed(error.to_string()))?;
                 if moved == Moved::RunsTwice {
-                    let (node, at) = (now.id, now.rpc());
+                    let node = now.id;
+                    let at = now.rpc();
                     let news = LeaseUpdate::RunsTwice { node, at };
                     self.leases.report(news).await;
                 }
@@ -358,7 +359,8 @@ impl Services {
             }
             Question::Proxy(ask) => Answer::Proxy(self.entry.answer(caller.node, &ask).await),
             Question::Directories(request) => {
-                let (store, engine) = (&self.store, &self.engine);
+                let store = &self.store;
+                let engine = &self.engine;
                 let answer = volumes::answer_directories(store, engine, caller.node, &request);
                 let answer = Box::pin(answer).await;
                 answer.map_err(|error| CallError::Failed(error.to_string()))?

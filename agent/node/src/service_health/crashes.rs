@@ -59,7 +59,8 @@ pub(super) async fn record(
             series: Vec::new(),
         });
         let was_killed = found.iter().any(|crash| crash.exit_code == KILLED);
-        let (begun, mut events) = (crashes.add(found), Vec::<NewEvent>::new());
+        let begun = crashes.add(found);
+        let mut events = Vec::<NewEvent>::new();
         let older = crashes.series.len() - begun;
         for series in crashes.series.iter_mut().skip(older) {
             let mut lines = deploys

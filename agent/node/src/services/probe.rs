@@ -49,7 +49,8 @@ pub(super) struct Means {
 
 /// Runs a check once, for no longer than its timeout. Without `secrets`, an HTTP check has no output.
 pub(super) async fn run(spec: &CheckSpec, secrets: Option<Secrets>, means: &Means) -> Finding {
-    let (limit, most) = (spec.timeout, spec.output_max);
+    let limit = spec.timeout;
+    let most = spec.output_max;
     match &spec.probe {
         // Commands are ended at the timeout. The catalog answers at once.
         Probe::Script { args } => return script::run(args, limit, most).await,
@@ -79,7 +80,8 @@ pub(super) async fn run(spec: &CheckSpec, secrets: Option<Secrets>, means: &Mean
 }
 
 async fn answer(spec: &CheckSpec, means: &Means) -> Finding {
-    let (reach, own_ports) = (spec.reach, means.own_ports);
+    let reach = spec.reach;
+    let own_ports = means.own_ports;
     let allowed: AddressFilter = Arc::new(move |to| reach.allows(to, is_agent(to, own_ports)));
     match &spec.probe {
         Probe::Tcp { address } => tcp(address, &allowed).await,

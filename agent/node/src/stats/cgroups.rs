@@ -29,7 +29,8 @@ pub(crate) fn find(id_of: impl Fn(&str) -> Option<String>) -> BTreeMap<String, G
         hierarchy if hierarchy.exists() => (Cgroups::V1, hierarchy),
         _ => (Cgroups::V2, ROOT.into()),
     };
-    let (mut found, mut unread) = (BTreeMap::new(), vec![PathBuf::new()]);
+    let mut found = BTreeMap::new();
+    let mut unread = vec![PathBuf::new()];
     while let Some(parent) = unread.pop() {
         let entries = fs::read_dir(root.join(&parent))
             .into_iter()

@@ -100,7 +100,8 @@ impl Collector {
             };
             (member.name.to_string(), frames)
         });
-        let (mut all, mut missing) = (Frames::new(), Vec::new());
+        let mut all = Frames::new();
+        let mut missing = Vec::new();
         let mut reads = stream::iter(reads).buffer_unordered(AT_ONCE);
         while let Some((name, frames)) = reads.next().await {
             match frames {

@@ -32,7 +32,8 @@ fn offset(range: Range, start: u64) -> u64 {
 }
 
 fn read_slot(file: &File, range: Range, start: u64) -> Option<Frame> {
-    let (mut header, offset) = ([0; HEADER], offset(range, start));
+    let mut header = [0; HEADER];
+    let offset = offset(range, start);
     file.read_exact_at(&mut header, offset).ok()?;
     let [sum @ .., low, high] = header;
     let mut bytes = vec![0; u16::from_le_bytes([low, high]).into()];
@@ -81,7 +82,8 @@ impl Rings {
     pub(super) fn add(&self, measured: &Frame) -> io::Result<()> {
         for range in Range::ALL {
             let file = self.open(range)?;
-            let (start, _slot) = (range.floor(measured.start), self.slot.lock());
+            let start = range.floor(measured.start);
+            let _slot = self.slot.lock();
             let mut frame = read_slot(&file, range, start).unwrap_or(Frame {
                 start,
                 ..Frame::default()

@@ -77,10 +77,8 @@ impl Counters {
     }
 
     fn services(&mut self, tasks: &[Task], elapsed: Duration) -> BTreeMap<String, Usage> {
-        let (mut before, mut services) = (
-            std::mem::take(&mut self.containers),
-            BTreeMap::<String, Usage>::new(),
-        );
+        let mut before = std::mem::take(&mut self.containers);
+        let mut services = BTreeMap::<String, Usage>::new();
         let mut groups = None;
         let containers = tasks.iter().filter_map(|task| {
             let (group, earlier) = match before.remove(&task.id) {
@@ -139,7 +137,8 @@ impl Counters {
 
 impl Sampler {
     pub(crate) async fn run(self, shutdown: Shutdown) {
-        let (rings, proxy) = (Arc::clone(&self.rings), Arc::clone(&self.proxy));
+        let rings = Arc::clone(&self.rings);
+        let proxy = Arc::clone(&self.proxy);
         let running = Running {
             sampler: self,
             counters: Counters::default(),
@@ -183,12 +182,11 @@ impl Round for Running {
             directories,
             ..
         } = &self.sampler;
-        let (rings, tasks, directories) = (
-            Arc::clone(rings),
-            tasks.borrow().clone(),
-            directories.clone(),
-        );
-        let (mut counters, requests) = (std::mem::take(&mut self.counters), requests(proxy));
+        let rings = Arc::clone(rings);
+        let tasks = tasks.borrow().clone();
+        let directories = directories.clone();
+        let mut counters = std::mem::take(&mut self.counters);
+        let requests = requests(proxy);
         let start = clock::unix_millis().saturating_sub(INTERVAL_MILLIS / 2) / 1000;
         let sample = move || {
             let usage = counters
@@ -248,11 +246,10 @@ mod tests {
             service_name: format!("warehouse_service-{number}"),
             ..Task::default()
         };
-        let (tasks, directory) = (
-            Vec::from_iter((1..=200).map(task)),
-            tempfile::tempdir().unwrap(),
-        );
-        let (rings, mut counters) = (Rings::new(directory.path().to_owned()), Counters::default());
+        let tasks = Vec::from_iter((1..=200).map(task));
+        let directory = tempfile::tempdir().unwrap();
+        let rings = Rings::new(directory.path().to_owned());
+        let mut counters = Counters::default();
         let mut busy = Requests::default();
         (1..500).for_each(|millis| busy.record(Duration::from_millis(millis), false));
         let route = |task: &Task| {
@@ -275,7 +272,8 @@ mod tests {
                 .unwrap()
         };
         for_each_group("mkdir");
-        let (begun, memory) = (nanos(), field(&own("status"), "RssAnon").unwrap());
+        let begun = nanos();
+        let memory = field(&own("status"), "RssAnon").unwrap();
         let mut measured = 0;
         for start in (0..100).map(|round| round * SAMPLE_INTERVAL) {
             let frame = counters

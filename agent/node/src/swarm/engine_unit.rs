@@ -62,7 +62,8 @@ impl EngineUnit {
 
     /// Records that this node's engine is stopped, or demoted as if it were; `false`: another one is.
     pub(super) async fn announce(&self, half_demoted: bool) -> Result<bool, WorkError> {
-        let (store, node) = (&self.store, self.node);
+        let store = &self.store;
+        let node = self.node;
         store.linearize().await?;
         let state = store.state();
         let members = state.members();

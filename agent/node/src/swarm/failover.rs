@@ -70,7 +70,8 @@ impl Observer {
             self.volume_reports(store, &records, &swarm.failover),
         );
         let seen = &mut swarm.failover;
-        (seen.unreachable, seen.volume_reports) = (unreachable, reports);
+        seen.unreachable = unreachable;
+        seen.volume_reports = reports;
         if seen.needs_tasks() {
             let tasks = engine.wanted_tasks(&seen.services).await;
             let tasks = tasks.inspect_err(|error| tracing::debug!("failover waits: {error}"));
@@ -125,7 +126,8 @@ async fn unreachable(
             && matches!(member.status, MemberStatus::Lapsed | MemberStatus::Failed)
             && is_up
         {
-            let (id, probe) = (entry.swarm.clone(), engine.probe(member.address));
+            let id = entry.swarm.clone();
+            let probe = engine.probe(member.address);
             probes.push(async move { (!probe.await).then_some(id) });
         }
     }

@@ -147,7 +147,8 @@ impl SwarmLoop {
 
     pub fn run(self, shutdown: &Shutdown) -> BoxFuture<'static, ()> {
         let looper = Looper::new("swarm", SETTLED, shutdown);
-        let (engine, report) = (Arc::clone(&self.engine), Arc::clone(&self.report.node));
+        let engine = Arc::clone(&self.engine);
+        let report = Arc::clone(&self.report.node);
         let volumes = failover::report_volumes(engine, report, shutdown.clone());
         Box::pin(join(looper.run(self), volumes).map(drop))
     }
@@ -156,7 +157,8 @@ impl SwarmLoop {
         self.isolate_rehearsal().await?;
         let mut observed = self.observe().await?;
         if let Some(swarm) = &mut observed.swarm {
-            let (engine, own) = (&*self.engine, &observed.engine.node);
+            let engine = &*self.engine;
+            let own = &observed.engine.node;
             self.failover.observe(engine, &self.store, own, swarm).await;
         }
         let (mut next, mut records) = self.decide(&observed)?;
@@ -181,17 +183,16 @@ impl SwarmLoop {
         };
         self.report.known(&next.status);
         let changed = !next.steps.is_empty();
-        let (mut forwarded, root) = (Ok(true), &observed.engine.root);
+        let mut forwarded = Ok(true);
+        let root = &observed.engine.root;
         for step in next.steps {
             // A node without nftables must still be able to join.
             if matches!(step, SwarmStep::Forward(_)) {
                 forwarded = self.perform(step, &records, root).await;
                 continue;
             }
-            let (state, silence) = (
-                self.store.state(),
-                self.silence.so_far(records.generation()),
-            );
+            let state = self.store.state();
+            let silence = self.silence.so_far(records.generation());
             let event = events::event(&step, &state.name_of(self.node), silence, &records, &state);
             if !self.perform(step, &records, root).await? {
                 return Ok(Next::After(Duration::from_millis(50)));

@@ -70,7 +70,8 @@ fn routes(table: &str) -> Vec<Ipv4Net> {
     };
     let networks = table.lines().skip(1).filter_map(|line| {
         let columns: Vec<&str> = line.split_whitespace().collect();
-        let (to, mask) = (address(columns.get(1)?)?, address(columns.get(7)?)?);
+        let to = address(columns.get(1)?)?;
+        let mask = address(columns.get(7)?)?;
         Ipv4Net::with_netmask(to, mask).ok()
     });
     networks.filter(|to| to.prefix_len() > 0).collect()

@@ -61,7 +61,8 @@ impl Silence {
     /// Records that no engine works as a manager now.
     pub(super) fn record(&mut self, term: u64, generation: u64) {
         if generation != self.generation || self.since.is_none_or(|(before, _)| before != term) {
-            (self.since, self.generation) = (Some((term, clock::now())), generation);
+            self.since = Some((term, clock::now()));
+            self.generation = generation;
         }
     }
 }

@@ -187,7 +187,8 @@ impl SwarmLoop {
             return Ok(());
         };
         let networks = (server.networks)();
-        let (engine, advertise) = (&self.engine, self.advertise);
+        let engine = &self.engine;
+        let advertise = self.advertise;
         engine.init(advertise, generation, force, networks).await
     }
 

@@ -147,7 +147,9 @@ impl Engine for FakeEngine {
                 .iter_mut()
                 .find(|node| node.id == self.node())
                 .unwrap();
-            (own.ready, own.reachable, own.down) = (false, false, true);
+            own.ready = false;
+            own.reachable = false;
+            own.down = true;
             Ok(())
         })
     }
@@ -160,7 +162,8 @@ impl Engine for FakeEngine {
             let node = &mut nodes[at];
             match change {
                 NodeChange::Promote => {
-                    (node.manager, node.reachable) = (true, true);
+                    node.manager = true;
+                    node.reachable = true;
                     node.manages_at = Some(format!("{}:2377", node.address));
                 }
                 NodeChange::Demote => (node.manager, node.reachable) = (false, false),
@@ -208,7 +211,8 @@ fn run(cluster: &Arc<Cluster>, world: &Arc<Mutex<World>>, number: u8, role: Role
     });
     let directory = tempfile::tempdir().unwrap();
     let disk = DataDir::open(directory.path()).unwrap();
-    let (node, store) = (LocalNode::of(&member(number, role)), cluster.store());
+    let node = LocalNode::of(&member(number, role));
+    let store = cluster.store();
     let (mut this, status) = SwarmLoop::new(
         &node,
         Arc::clone(&store),
@@ -329,7 +333,9 @@ async fn a_stopped_engine_joins_later_and_a_node_that_left_is_removed_from_the_s
 
 #[tokio::test(start_paused = true)]
 async fn s4_the_silence_before_a_recovery_does_not_justify_a_second_one() {
-    let (mut silence, term, minute) = (Silence::default(), 7, Duration::from_secs(60));
+    let mut silence = Silence::default();
+    let term = 7;
+    let minute = Duration::from_secs(60);
     for generation in [0, 1] {
         silence.record(term, generation);
         tokio::time::advance(minute).await;
@@ -345,7 +351,8 @@ async fn s4_a_manager_does_not_take_the_generation_of_a_swarm_that_does_not_list
     let mut server = run(&cluster, &Arc::default(), 1, Role::Server);
     until(&mut server, "manager, ready").await;
     let (mut recovered, _) = server.engine.seen().unwrap();
-    (recovered.generation, recovered.nodes[0].id) = (2, "s2".into());
+    recovered.generation = 2;
+    recovered.nodes[0].id = "s2".into();
     *server.engine.relayed.lock().unwrap() = Some(recovered);
     // Each round reports its status before its steps, and one round may have begun already.
     for _ in 0..3 {

@@ -126,7 +126,8 @@ impl Coordinator {
     }
 
     async fn lead(&mut self, members: &Nodes, records: &Records) -> Result {
-        let (recorded, pins) = (&records.volumes, &records.pins);
+        let recorded = &records.volumes;
+        let pins = &records.pins;
         let context = Arc::clone(&self.context);
         let is_recorded = |name: &str| recorded.volumes.contains_key(name);
         let list = || context.engine.services_with_volumes(is_recorded);
@@ -174,7 +175,8 @@ impl Coordinator {
         services: &[ServiceVolumes],
         listed: &[Value],
     ) -> Result {
-        let (recorded, pins) = (&records.volumes, &records.pins);
+        let recorded = &records.volumes;
+        let pins = &records.pins;
         let context = Arc::clone(&self.context);
         let labels = self.admit_labels(recorded, services).await;
         let learn = |all: &mut Volumes| self.learn(all, services, pins, &labels);
@@ -267,7 +269,8 @@ impl Coordinator {
     /// directory for it, and of those on which a stray task is stopping. It also forgets old holdings, and those
     /// of unreachable nodes.
     fn expire_holdings(&mut self, members: &Nodes, services: &[ServiceVolumes], pins: &Pins) {
-        let (before, mut expired) = (std::mem::take(&mut self.started), BTreeSet::new());
+        let before = std::mem::take(&mut self.started);
+        let mut expired = BTreeSet::new();
         for ServiceVolumes { name, tasks, .. } in services {
             if before.get(name) != Some(&tasks.started) {
                 expired.extend(&tasks.nodes);
@@ -381,7 +384,8 @@ impl Round for Coordinator {
     async fn urgent_work(&mut self) {
         let is_urgent = |all: &Volumes| is_failing_over(all, clock::unix_millis());
         // This does not update `self.seen`, because `wake` must notice the same change afterwards.
-        let (mut seen, mut has_begun) = (self.seen, is_urgent(&self.records.volumes));
+        let mut seen = self.seen;
+        let mut has_begun = is_urgent(&self.records.volumes);
         while !has_begun {
             self.change_since(seen).await;
             let state = self.context.store.state();

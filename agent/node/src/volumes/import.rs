@@ -44,7 +44,8 @@ impl Import<'_> {
         position: &ImportPosition,
         part: Bytes,
     ) -> Result<ImportPosition> {
-        let (mut link, mut rest) = (self.resume(position).await?, &part[..]);
+        let mut link = self.resume(position).await?;
+        let mut rest = &part[..];
         while !rest.is_empty() {
             let (changes, after) = postcard::take_from_bytes::<&[u8]>(rest)
                 .map_err(|error| refused(format!("the uploaded part is malformed: {error}")))?;
@@ -59,7 +60,8 @@ impl Import<'_> {
     pub(crate) async fn complete(&self, position: &ImportPosition, key: &DataKey) -> Result {
         let nodes = survey::all(self.store, self.engine).await?;
         self.decide(&nodes, &[], check_unused).await?;
-        let (mut link, mark) = (self.resume(position).await?, random::u64());
+        let mut link = self.resume(position).await?;
+        let mark = random::u64();
         link.directory::<Option<String>>(DirectoryCommand::Install(mark))
             .await?;
         link.directory::<()>(DirectoryCommand::Release).await?;

@@ -72,7 +72,8 @@ impl LocalRestic {
         let Some(volume) = volume.filter(|volume| volume.repository.is_own()) else {
             return Ok(());
         };
-        let (files, mut incomplete) = (images.restic_file_names(name), BTreeSet::new());
+        let files = images.restic_file_names(name);
+        let mut incomplete = BTreeSet::new();
         for Backup { time, snapshot, .. } in &volume.backups {
             let prefix = format!("snapshots/{snapshot}");
             let order = ResticCommand::IsComplete(snapshot.clone());
@@ -160,10 +161,8 @@ impl LocalRestic {
             return Err(refused(why));
         }
         let volume = record::find(&mut all, name)?;
-        let (key, own) = (
-            record::password(&self.key, volume)?,
-            record::environment(&self.key, volume, repository)?,
-        );
+        let key = record::password(&self.key, volume)?;
+        let own = record::environment(&self.key, volume, repository)?;
         let mut former = own.clone();
         former.insert(record::PASSWORD.to_owned(), former_key.to_owned());
         // The first listing refuses a wrong key or a foreign repository before anything is changed.

@@ -127,7 +127,8 @@ pub(super) fn member_tls(store: &Store) -> Result<&Arc<ClientConfig>> {
 
 /// All nodes with their present holdings.
 pub(super) async fn all(store: &Arc<Store>, engine: &LocalEngine) -> Result<Vec<Node>> {
-    let (listed, tls) = (engine.list_nodes(Filter::ALL).await?, member_tls(store)?);
+    let listed = engine.list_nodes(Filter::ALL).await?;
+    let tls = member_tls(store)?;
     let deadline = clock::now() + RECORDED_WITHIN;
     let (state, members) = loop {
         let state = store.state();
@@ -161,11 +162,10 @@ pub(crate) async fn unlabel_rolled_back(
     engine: &LocalEngine,
     swarm_id: &str,
 ) -> Result {
-    let (state, tls) = (store.state(), member_tls(store)?);
-    let (members, mut volumes) = (
-        NODES.read_or_default(&state)?.0,
-        VOLUMES.read_or_default(&state)?.0.volumes,
-    );
+    let state = store.state();
+    let tls = member_tls(store)?;
+    let members = NODES.read_or_default(&state)?.0;
+    let mut volumes = VOLUMES.read_or_default(&state)?.0.volumes;
     let Some((&node, _)) = members
         .nodes
         .iter()

@@ -45,7 +45,8 @@ fn registry(json: bool) -> Registry {
         .default_string_value("a".to_owned())
         .default_borrowed_str_value("a")
         .default_borrowed_bytes_value(&[0; 16]);
-    let (mut tracer, samples) = (Tracer::new(config), Samples::new());
+    let mut tracer = Tracer::new(config);
+    let samples = Samples::new();
     trace!(tracer, samples, IpAddr, SocketAddr, Result<(), String>);
     trace!(
         tracer,
@@ -187,7 +188,8 @@ fn split(line: &str) -> BTreeSet<&str> {
 
 #[test]
 fn released_fields_are_where_they_were() {
-    let (now, in_postcard) = (present(), registry(false));
+    let now = present();
+    let in_postcard = registry(false);
     let holds = |old: &String| {
         let (name, _) = old.split_once([':', ' ']).unwrap();
         let is_struct = |line: &String| line.starts_with(&format!("{name}: "));

@@ -95,7 +95,8 @@ fn title(message: &Message) -> String {
 
 /// The body, followed by the time and the ID. A message may be delivered late or twice.
 fn text(message: &Message) -> String {
-    let (body, time) = (message.body(), rfc_3339(message.time));
+    let body = message.body();
+    let time = rfc_3339(message.time);
     let text = format!("{}\nTime: {time}, ID: {}", body.trim_end(), message.id);
     text.trim_start().to_owned()
 }

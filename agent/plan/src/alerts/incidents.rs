@@ -78,7 +78,8 @@ pub(super) fn update(incidents: &mut Incidents, outbox: &mut Outbox, seen: &Obse
         };
         // When a reported problem ends, its consequences get the whole waiting time to recover.
         if incident.is_covered && cover == Cover::None && incident.report.is_none() {
-            (incident.began, incident.episodes) = (seen.now, 1);
+            incident.began = seen.now;
+            incident.episodes = 1;
         }
         incident.is_covered = cover == Cover::Reported;
         if cover == Cover::None && !seen.is_muted && incident.is_due(key, seen.now) {
@@ -141,7 +142,8 @@ impl Incident {
         let absent_for = self.cleared.map(|cleared| now - cleared);
         if seen.problems.contains_key(key) {
             if self.episodes == 0 || absent_for.is_some_and(|gap| gap >= RECOVERY) {
-                (self.began, self.is_covered) = (now, false);
+                self.began = now;
+                self.is_covered = false;
                 self.episodes = self.episodes.saturating_add(1);
             }
             self.cleared = None;
@@ -171,7 +173,8 @@ impl Incident {
         let Some(report) = self.report.take() else {
             return false;
         };
-        (self.was_resolved, self.episodes) = (true, 0);
+        self.was_resolved = true;
+        self.episodes = 0;
         outbox.push(report.resolution(key, cleared, seen), report.targets);
         true
     }

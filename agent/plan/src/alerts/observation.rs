@@ -166,7 +166,8 @@ impl Observation {
         let verdicts = Verdicts::read(state, history);
         for deploy in unseen {
             let summary = verdicts.summary(history, deploy);
-            let (number, report) = (deploy.number, summary.report);
+            let number = deploy.number;
+            let report = summary.report;
             // The message about a failed deploy includes the result of its automatic rollback.
             let is_rollback =
                 verdict_of(state, deploy).is_some_and(|verdict| verdict.undoes.is_some());

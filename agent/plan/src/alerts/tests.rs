@@ -482,7 +482,8 @@ fn a_message_that_is_always_refused_holds_up_no_other_incident() {
 #[test]
 fn a_newer_server_sends_the_alerts_of_an_old_leader() {
     let [first, second] = [1, 2].map(NodeId::from_u128);
-    let (new, mixed) = (test_cluster::state("0.3.0"), test_cluster::state("0.2.0"));
+    let new = test_cluster::state("0.3.0");
+    let mixed = test_cluster::state("0.2.0");
     assert_eq!(responsible_server(&new, first), Some(first));
     assert_eq!(responsible_server(&new, second), Some(second));
     assert_eq!(responsible_server(&mixed, first), Some(second));

@@ -147,7 +147,8 @@ const PHRASES: [(&str, &str, Level); 21] = [
 ];
 
 pub(super) fn topic_and_level(finding: &Finding) -> (String, Level) {
-    let (code, problem) = (code_of(finding), finding.problem.as_str());
+    let code = code_of(finding);
+    let problem = finding.problem.as_str();
     let by_wording = code.is_empty() || BY_WORDING.contains(&code);
     let listed = if by_wording {
         // A single word matches only the whole problem.

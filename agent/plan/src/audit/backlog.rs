@@ -40,8 +40,10 @@ impl Backlog {
             }
         }
         if entries.len() >= 2 * limit {
-            (entry.by, entry.from) = (Actor::new(ActorRole::Several, None), None);
-            (entry.method, entry.path) = ("*".to_owned(), "*".to_owned());
+            entry.by = Actor::new(ActorRole::Several, None);
+            entry.from = None;
+            entry.method = "*".to_owned();
+            entry.path = "*".to_owned();
             if count_in(entries, &entry) {
                 return;
             }

@@ -90,7 +90,8 @@ impl Class {
     /// The class of a finished request; `None` if it is not recorded.
     #[must_use]
     pub fn of(entry: &Entry) -> Option<Self> {
-        let (role, path) = (entry.by.role, entry.path.as_str());
+        let role = entry.by.role;
+        let path = entry.path.as_str();
         let is_operator = matches!(role, ActorRole::Root | ActorRole::Operator);
         let succeeded = entry.status.is_some_and(|status| status < 400);
         let is_refused = match entry.api {

@@ -34,7 +34,8 @@ impl Observer {
         while let Some(head) = self.requests.next_head(&mut bytes) {
             self.requests.position = head.body.unwrap_or_default();
             let mut words = head.first_line.split(' ');
-            let (method, target) = (words.next(), words.next());
+            let method = words.next();
+            let target = words.next();
             // Anything else is the input of a raw stream, which may be secret.
             if words.next().is_some_and(|word| word.starts_with("HTTP/")) {
                 self.unanswered.push_back(Exchange {
@@ -195,7 +196,8 @@ mod tests {
 
     /// Plays the turns of client and engine in pieces of `size` bytes.
     fn observe(turns: &[(&str, &str)], size: usize) -> Vec<String> {
-        let (mut observer, mut seen) = (Observer::default(), Vec::new());
+        let mut observer = Observer::default();
+        let mut seen = Vec::new();
         for (client, engine) in turns {
             for piece in client.as_bytes().chunks(size) {
                 seen.extend(observer.client_sent(piece, 0));

@@ -133,8 +133,10 @@ fn secrets_in_a_path_or_a_query_are_not_recorded() {
 
 #[test]
 fn a_flood_of_key_writes_and_refused_requests_removes_no_change() {
-    let (mut state, mut backlog) = (cluster(), Backlog::default());
-    let (operator, http) = (ActorRole::Operator, Interface::Http);
+    let mut state = cluster();
+    let mut backlog = Backlog::default();
+    let operator = ActorRole::Operator;
+    let http = Interface::Http;
     let removal = entry(operator, http, "DELETE /v1/swarmer/stacks/shop", 200, 1);
     let key = entry(operator, http, "PUT /v1/kv/a", 200, 2);
     let mut add = |backlog: &mut Backlog, entry: Entry, is_due: bool| {
@@ -170,7 +172,8 @@ fn storing_entries_wakes_no_watcher() {
     let mut state = cluster();
     for class in Class::ALL {
         let append = storage::append(&state, class, &[key_write(1, 1)]).unwrap();
-        let (command, mut changed) = (Command::new(ClusterTime(0), append.put), Vec::new());
+        let command = Command::new(ClusterTime(0), append.put);
+        let mut changed = Vec::new();
         let reply = state.apply(state.index() + 1, &command, &mut changed);
         assert_eq!((reply, changed), (Reply::Bool(true), Vec::new()));
     }
@@ -195,7 +198,8 @@ fn a_full_backlog_counts_every_request() {
 
 #[test]
 fn a_batch_that_arrives_twice_is_stored_once_and_key_writes_are_counted_for_an_hour() {
-    let (mut state, mut backlog) = (cluster(), Backlog::default());
+    let mut state = cluster();
+    let mut backlog = Backlog::default();
     for time in [1000, 1000, 2000, 2000, 4_000_000] {
         append(&mut state, Class::Keys, &[key_write(1, time)]);
         append(&mut state, Class::Operators, &[key_write(1, time)]);
@@ -214,7 +218,8 @@ fn two_servers_do_not_overwrite_each_others_entries() {
     let mut state = cluster();
     for time in [1, 2] {
         let plan = |key| storage::append(&state, Class::Operators, &[key_write(key, time)]);
-        let (first, second) = (plan(1).unwrap(), plan(2).unwrap());
+        let first = plan(1).unwrap();
+        let second = plan(2).unwrap();
         assert_eq!(apply(&mut state, first.put), Reply::Bool(true));
         assert_eq!(apply(&mut state, second.put), Reply::Bool(false));
     }
@@ -222,7 +227,8 @@ fn two_servers_do_not_overwrite_each_others_entries() {
 
 #[test]
 fn the_log_and_a_stacks_history_name_a_deployer() {
-    let (mut state, id) = (cluster(), TokenId([1; 8]));
+    let mut state = cluster();
+    let id = TokenId([1; 8]);
     let row = RestrictedTokenRow {
         grant: Grant::Deployer("shop".parse().unwrap()),
         description: "CI".to_owned(),
@@ -256,7 +262,8 @@ fn a_stacks_history_names_an_operator_s_token() {
         ("", 0, "the cluster's first operator token, through"),
         ("", 5, "operator 0101010101010101, through"),
     ] {
-        let (mut state, id) = (cluster(), TokenId([1; 8]));
+        let mut state = cluster();
+        let id = TokenId([1; 8]);
         let row = swarmer_core::model::TokenRow {
             id,
             role: swarmer_core::model::Role::Operator,

@@ -70,11 +70,13 @@ impl NewDeploy<'_> {
     /// Returns `None` if the deploy needs no backup. `previous` is the backup of the deploy before it.
     #[must_use]
     pub fn backup(&self, previous: Option<&DeployBackup>) -> Option<DeployBackup> {
-        let (last, planned) = (self.history.deploys.last(), &self.plan.services);
+        let last = self.history.deploys.last();
+        let planned = &self.plan.services;
         if last.is_none() && planned.iter().all(|service| service.act == Act::Create) {
             return None;
         }
-        let (mut at_risk, mut is_needed) = (BTreeSet::new(), false);
+        let mut at_risk = BTreeSet::new();
+        let mut is_needed = false;
         for service in planned.iter().filter(|service| service.is_written()) {
             let name = &service.name;
             if self.stack.is_awaited(name) && !self.skipped.contains(name) {
@@ -231,7 +233,8 @@ impl DeployBackup {
     /// Returns `None` while the deploy waits for its backup, or if it has ended before that.
     #[must_use]
     pub fn link(&self, all: &Volumes) -> Option<BackupLink> {
-        let (mut ids, mut volumes) = (BTreeMap::new(), BTreeSet::new());
+        let mut ids = BTreeMap::new();
+        let mut volumes = BTreeSet::new();
         for (name, time) in &self.times {
             let mut backups = all
                 .volumes

@@ -198,11 +198,13 @@ mod tests {
 
     #[test]
     fn d1_a_deploy_begins_when_two_servers_have_it_and_continues_without_the_first() {
-        let (mut history, verdict) = (history(Progress::Wanted), Verdict::new(0, DEFAULT_TIMEOUT));
+        let mut history = history(Progress::Wanted);
+        let verdict = Verdict::new(0, DEFAULT_TIMEOUT);
         let turn = |history: &History, me, up: &[NodeId]| {
             servers(up, up).turn(me, history, Some(&verdict), 0)
         };
-        let (all, without) = ([A, B, C], [A, C]);
+        let all = [A, B, C];
+        let without = [A, C];
         assert_eq!(turn(&history, B, &all), None, "only it has the content");
         assert_eq!(turn(&history, A, &all), Some(Action::Replicate(1)));
         assert_eq!(turn(&history, C, &all), None, "one more is enough");

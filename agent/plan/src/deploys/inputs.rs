@@ -131,7 +131,9 @@ impl Comparison<'_> {
         if !plan.changes() {
             return Vec::new();
         }
-        let (before, now, name) = (self.before, self.now, &stack.name);
+        let before = self.before;
+        let now = self.now;
+        let name = &stack.name;
         let mut mistakes = Vec::from_iter(self.other_project(name, plan));
         let is_read = |file: &&String| {
             now.files

@@ -135,7 +135,8 @@ impl Refresh {
     /// `service` and `tasks` are as Docker lists them.
     #[must_use]
     pub fn of(service: &Value, tasks: &[Value]) -> Self {
-        let (spec, summary) = (&service["Spec"], Tasks::of(service, tasks));
+        let spec = &service["Spec"];
+        let summary = Tasks::of(service, tasks);
         let template = &spec["TaskTemplate"];
         let own = || {
             tasks
@@ -239,10 +240,8 @@ mod tests {
     #[test]
     fn a_new_login_restarts_no_task_and_repeats_no_command() {
         let template = |restart: &str, constraints: &[&str]| json!({ "RestartPolicy": { "Condition": restart }, "Placement": { "Constraints": constraints } });
-        let (single, job) = (
-            json!({ "Replicated": { "Replicas": 1 } }),
-            json!({ "ReplicatedJob": {} }),
-        );
+        let single = json!({ "Replicated": { "Replicas": 1 } });
+        let job = json!({ "ReplicatedJob": {} });
         let pin = ["node.labels.volume.db == here"];
         for (mode, restart, constraints, state, expected) in [
             (&single, "any", &[][..], "running", Refresh::Possible),

@@ -105,7 +105,8 @@ impl<'c> Check<'c> {
         let stages = [Stage::Finished, Stage::Healthy, Stage::Started];
         let stage = stages.into_iter().find(is_reached);
         let stage = stage.unwrap_or(Stage::Pending);
-        let (healthy, finished) = (count(Stage::Healthy), count(Stage::Finished));
+        let healthy = count(Stage::Healthy);
+        let finished = count(Stage::Finished);
         let mut active = observation
             .tasks_of(self.service)
             .filter(|task| task.is_active());

@@ -60,12 +60,14 @@ impl Restarts<'_> {
             .iter()
             .filter(|service| self.gets_new_tasks(service));
         let mut replaced: BTreeSet<String> = replaced.map(|service| service.name.clone()).collect();
-        let (jobs, mut restarted) = (jobs(stack), BTreeSet::new());
+        let jobs = jobs(stack);
+        let mut restarted = BTreeSet::new();
         while let Some((planned, how)) = plan.services.iter_mut().find_map(|planned| {
             let how = self.reason(stack, &planned.name, &replaced, &jobs)?;
             Some((planned, how))
         }) {
-            (planned.act, planned.how) = (Act::Update, how);
+            planned.act = Act::Update;
+            planned.how = how;
             replaced.insert(planned.name.clone());
             restarted.insert(planned.name.clone());
         }
@@ -104,7 +106,8 @@ impl Restarts<'_> {
         replaced: &BTreeSet<String>,
         jobs: &BTreeSet<String>,
     ) -> Option<String> {
-        let (spec, is_job) = (stack.services.get(name)?, jobs.contains(name));
+        let spec = stack.services.get(name)?;
+        let is_job = jobs.contains(name);
         let is_off = is_template(spec) || replica_count(spec) == Some(0);
         if replaced.contains(name) || is_off || is_job && self.is_rollback {
             return None;
@@ -162,7 +165,8 @@ impl Restarts<'_> {
 /// The services that must restart if these are replaced, because those have no virtual IP.
 #[must_use]
 pub fn front_servers(stack: &Stack, replaced: &BTreeSet<String>) -> Vec<String> {
-    let (jobs, names) = (jobs(stack), stack.services.keys());
+    let jobs = jobs(stack);
+    let names = stack.services.keys();
     names
         .filter(|name| !cached_backends(stack, name, replaced, &jobs).is_empty())
         .cloned()

@@ -106,7 +106,8 @@ impl Evidence<'_> {
                 fails_deploy: true,
             });
         }
-        let (url, has_answered) = (route.url(), self.answered.contains(&route.id()));
+        let url = route.url();
+        let has_answered = self.answered.contains(&route.id());
         let (text, patience) = match response.filter(|_| !is_good)? {
             Response::NoProxy(why) => {
                 return Some(Problem {

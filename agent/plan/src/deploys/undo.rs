@@ -175,7 +175,8 @@ mod tests {
             act,
             keys: keys.to_owned(),
         });
-        let (mut history, failed) = (History::default(), Progress::Failed("no".into()));
+        let mut history = History::default();
+        let failed = Progress::Failed("no".into());
         history.add(deploy(1, Progress::Done));
         history.add(Deploy {
             changes: changes.into(),

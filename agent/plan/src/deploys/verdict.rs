@@ -354,7 +354,8 @@ mod tests {
     /// One letter per deploy: in progress, succeeded or failed. `F` failed and wants an automatic rollback, and
     /// after `>` follows that rollback. `o` is a deploy that version 0.2.0 considers running.
     fn stack(script: &str) -> (History, Verdicts) {
-        let (mut history, mut verdicts) = (History::default(), Verdicts::default());
+        let mut history = History::default();
+        let mut verdicts = Verdicts::default();
         let mut undoes = None;
         for letter in script.chars() {
             let number = history.next();

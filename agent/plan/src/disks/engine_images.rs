@@ -192,7 +192,8 @@ mod tests {
         }
 
         fn builds(&mut self, image: &str, ended: u64) {
-            let (image, began) = (names(image).remove(0), 0);
+            let image = names(image).remove(0);
+            let began = 0;
             self.builds.record(Build {
                 image,
                 began,
@@ -204,7 +205,8 @@ mod tests {
     #[test]
     fn i5_a_deployed_image_goes_when_no_history_service_or_container_needs_it() {
         for image in ["R/shop/web@sha256:1", "postgres@sha256:1"] {
-            let (mut node, deployed) = (Node::default(), "name:tag@sha256:1");
+            let mut node = Node::default();
+            let deployed = "name:tag@sha256:1";
             assert!(!node.deletes(0, image, "", deployed));
             assert!(!node.deletes(1, image, deployed, ""));
             node.containers.insert("id".to_owned());

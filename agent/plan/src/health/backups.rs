@@ -91,10 +91,8 @@ fn maintenance(name: &str, health: &BackupHealth, now: u64) -> Vec<Finding> {
     if let Some(thinned) =
         thinned.filter(|thinning| now.saturating_sub(thinning.time) < REPORTED_FOR)
     {
-        let (deleted, ago) = (
-            thinned.deleted,
-            duration::ago(now.saturating_sub(thinned.time)),
-        );
+        let deleted = thinned.deleted;
+        let ago = duration::ago(now.saturating_sub(thinned.time));
         let finding = Finding::warns(codes::VOLUME_BACKUPS_THINNED, format!("volume {name}"), "has fewer backups than usual")
             .evidence(format!(
                 "The repository's disk was nearly full {ago}. Backups deleted early: {deleted}."
@@ -160,7 +158,8 @@ mod tests {
 
     #[test]
     fn failed_maintenance_warns_until_it_succeeds_and_thinning_for_a_day() {
-        let (time, deleted) = (0, 3);
+        let time = 0;
+        let deleted = 3;
         let health = BackupHealth {
             check_failure: Some(failure()),
             cleanup_failure: Some(failure()),

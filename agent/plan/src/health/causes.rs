@@ -128,7 +128,8 @@ mod tests {
     #[test]
     fn services_and_volumes_of_a_dead_node_are_grouped_under_it() {
         let mut status = whole();
-        (status.members[3].status, status.members[3].id) = ("failed".into(), NodeId::from_u128(7));
+        status.members[3].status = "failed".into();
+        status.members[3].id = NodeId::from_u128(7);
         report(&mut status.members[3], facts::SWARM_TASKS, "api,web");
         let volume = Summary {
             name: "data".into(),
@@ -156,7 +157,8 @@ mod tests {
     #[test]
     fn a_dead_server_is_the_cause_of_its_lost_vote() {
         let mut status = whole();
-        (status.members[2].status, status.members[2].voter) = ("failed".into(), false);
+        status.members[2].status = "failed".into();
+        status.members[2].voter = false;
         status.voters.pop();
         let expected = "s3 is unreachable > the cluster has 2 of 3 voting servers";
         assert_eq!(grouped(&status), [expected]);

@@ -88,7 +88,8 @@ impl Crash {
     /// Reads a task as Docker lists it. `None` if the task has not crashed within [`QUIET`].
     #[must_use]
     pub fn read(task: &Value, node: &str, now: u64) -> Option<Self> {
-        let (status, container) = (&task["Status"], &task["Status"]["ContainerStatus"]);
+        let status = &task["Status"];
+        let container = &task["Status"]["ContainerStatus"];
         let time = unix_millis(&status["Timestamp"]);
         let has_crashed = TaskView::of(task).state() == TaskState::Failed
             && !string(&container["ContainerID"]).is_empty()
@@ -156,7 +157,8 @@ impl Crashes {
                     if crash.time - series.last < QUIET
                         && crash.version == series.first.version =>
                 {
-                    (series.last, series.count) = (crash.time, series.count + 1);
+                    series.last = crash.time;
+                    series.count += 1;
                 }
                 _ => {
                     begun += 1;
@@ -334,7 +336,9 @@ mod tests {
 
     #[test]
     fn a_day_in_a_crash_loop_is_one_series_with_few_writes() {
-        let (mut crashes, mut begun, mut writes) = (Crashes::default(), 0, 0);
+        let mut crashes = Crashes::default();
+        let mut begun = 0;
+        let mut writes = 0;
         for seconds in (6..86_400).step_by(6) {
             let before = crashes.clone();
             begun += crashes.add(vec![crash(seconds, 1)]);

@@ -39,10 +39,8 @@ fn low_disk(member: &MemberSummary, disk: &LowDisk) -> Finding {
         Finding::fails(codes::NODE_DISK_FULL, name, problem)
             .cost("The disk is full. Containers cannot write, and deploys and backups on this node fail. The node recovers by itself when there is space again.")
     } else {
-        let (thinned, refused) = (
-            disk_limits::backups_low(disk.total) >> 20,
-            disk_limits::registry_reserve(disk.total) >> 20,
-        );
+        let thinned = disk_limits::backups_low(disk.total) >> 20;
+        let refused = disk_limits::registry_reserve(disk.total) >> 20;
         Finding::warns(codes::NODE_DISK_FILLING, name, problem).cost(if disk.has_registry {
 format!(
                 "Below {thinned} MiB, fewer backups are kept. Below {refused} MiB, this server stores no more images or backups."

@@ -52,7 +52,8 @@ pub fn explain_lost_volumes(
     if !status.findings.iter().any(is_about_loss) {
         return;
     }
-    let (all, applications) = (pinned(status), applications());
+    let all = pinned(status);
+    let applications = applications();
     let mut findings = std::mem::take(&mut status.findings);
     for finding in findings.iter_mut().filter(|finding| is_about_loss(finding)) {
         let is_lost = |volume: &&Summary| {
@@ -150,7 +151,8 @@ mod tests {
 
     /// The finding with this code, after `change` has happened to w1, which has the volumes of the stack `shop`.
     fn explained(code: &str, change: fn(&mut ClusterStatus)) -> Finding {
-        let (mut status, node) = (whole(), NodeId::from_u128(7));
+        let mut status = whole();
+        let node = NodeId::from_u128(7);
         status.members[3].id = node;
         let volume = |name: &str, age: Option<u64>| {
             let backup = |age| json!({ "time": status.time - age, "snapshot": "a", "paused": 0, "asked": false });

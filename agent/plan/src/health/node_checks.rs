@@ -79,7 +79,9 @@ fn dns(status: &ClusterStatus, node: &MemberSummary, problem: &Problem) -> Optio
 }
 
 fn host_dns(status: &ClusterStatus, node: &MemberSummary) -> Finding {
-    let (name, stack, dc) = (&node.name, &status.stack, &status.dc);
+    let name = &node.name;
+    let stack = &status.stack;
+    let dc = &status.dc;
     let line = format!("{} {}", node.address, registry_names(stack, dc).join(" "));
     Finding::warns(codes::NODE_HOST_DNS_WRONG, name, format!("cannot resolve registry.service.{dc}.{stack}"))
         .evidence("The name is not in /etc/hosts, and the host's resolver does not ask the agent.")
@@ -121,9 +123,12 @@ fn container_dns(name: &str, found: EngineDns, agent: IpAddr) -> Finding {
 }
 
 fn blocked_bridges(node: &MemberSummary, problems: &[Problem]) -> Option<Finding> {
-    let (dns, api) = (node.ports.dns, node.ports.http);
-    let (mut used, mut blocks_dns) = (None, false);
-    let (mut bridges, mut commands) = (BTreeSet::new(), Vec::new());
+    let dns = node.ports.dns;
+    let api = node.ports.http;
+    let mut used = None;
+    let mut blocks_dns = false;
+    let mut bridges = BTreeSet::new();
+    let mut commands = Vec::new();
     for problem in problems {
         let (firewall, bridge, ports) = match *problem {
             Problem::DnsBlocked { firewall, bridge } => {
@@ -145,7 +150,8 @@ fn blocked_bridges(node: &MemberSummary, problems: &[Problem]) -> Option<Finding
             "Containers on this node cannot look up services or keys over HTTP.",
         )
     };
-    let (firewall, bridges) = (used?, Vec::from_iter(bridges));
+    let firewall = used?;
+    let bridges = Vec::from_iter(bridges);
     let problem = format!("has a firewall that keeps its containers from {what}");
     Some(
         Finding::warns(codes::NODE_FIREWALL_BLOCKS_CONTAINERS, &node.name, problem)
@@ -163,7 +169,8 @@ fn blocked_bridges(node: &MemberSummary, problems: &[Problem]) -> Option<Finding
 fn allow_bridge(firewall: Firewall, bridge: Bridge, ports: &[Port]) -> Vec<String> {
     let bridge = bridge.pattern();
     let command = |port: &Port| {
-        let (number, protocol) = (port.number(), port.protocol());
+        let number = port.number();
+        let protocol = port.protocol();
         match firewall {
             Firewall::Ufw => format!("ufw prepend allow in on {bridge} to any port {number}"),
             Firewall::Iptables => {
@@ -194,7 +201,8 @@ fn blocked_ports(
         _ => "NETWORK_OF_THE_NODES".to_owned(),
     };
     let commands = ports.iter().map(|port| {
-        let (number, protocol) = (port.number(), port.protocol());
+        let number = port.number();
+        let protocol = port.protocol();
         match firewall {
             Firewall::Ufw => {
                 format!("ufw prepend allow from $node to any port {number} proto {protocol}")
@@ -228,7 +236,9 @@ fn blocked_ports(
 }
 
 fn unreachable_port(node: &MemberSummary, port: u16, from: &[&str]) -> Finding {
-    let (name, address, port) = (&node.name, &node.address, Port::Tcp(port));
+    let name = &node.name;
+    let address = &node.address;
+    let port = Port::Tcp(port);
     Finding::warns(codes::NODE_SWARM_PORT_UNREACHABLE, name, format!("cannot be reached on the Swarm's port {port}"))
         .evidence(format!(
             "Connections from {} to this port get no answer, although connections to the agent do.",
@@ -276,11 +286,13 @@ mod tests {
 
     fn cluster(reports: &[(usize, &[Problem])]) -> ClusterStatus {
         let mut status = whole();
-        (status.dc, status.stack) = ("dev".into(), "test".into());
+        status.dc = "dev".into();
+        status.stack = "test".into();
         for (number, member) in (1..).zip(&mut status.members) {
             member.id = NodeId::from_u128(number);
             member.address = format!("10.0.0.{number}");
-            (member.ports.dns, member.ports.http) = (53, 8500);
+            member.ports.dns = 53;
+            member.ports.http = 8500;
         }
         for (at, problems) in reports {
             let text = serde_json::to_string(problems).unwrap();
@@ -299,7 +311,8 @@ mod tests {
             },
             agent,
         };
-        let (firewall, bridge) = (Firewall::Ufw, Bridge::Default);
+        let firewall = Firewall::Ufw;
+        let bridge = Bridge::Default;
         let cases: [(&[Problem], &str); 7] = [
             (
                 &[Problem::HostDns {

@@ -164,7 +164,8 @@ mod tests {
 
     fn fail(offsite: &mut Summary) {
         let why = "access denied".to_owned();
-        (offsite.newest, offsite.health.failure) = (None, Some(Failure { time: 0, why }));
+        offsite.newest = None;
+        offsite.health.failure = Some(Failure { time: 0, why });
     }
 
     fn lose(offsite: &mut Summary) {

@@ -209,7 +209,8 @@ mod tests {
 
     /// Four nodes that hear everything from each other, until `edit` changes their reports.
     fn found(edit: impl Fn(&mut [ProbeReport])) -> Vec<Finding> {
-        let (mut status, sent) = (whole(), Probe::all(1500, true));
+        let mut status = whole();
+        let sent = Probe::all(1500, true);
         status.members.truncate(4);
         let one = |own: u128| ProbeReport {
             mtu: Some(1500),

@@ -75,7 +75,8 @@ fn of_pins(status: &ClusterStatus) -> Vec<Finding> {
 }
 
 fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<Finding> {
-    let (name, owner) = (&volume.name, &volume.owner);
+    let name = &volume.name;
+    let owner = &volume.owner;
     let mut members = status.members.iter();
     let member = members.find(|member| Some(member.id) == volume.node);
     let waits = volume.blocked.as_ref();

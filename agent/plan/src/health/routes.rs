@@ -31,7 +31,8 @@ pub fn failing_routes(status: &ClusterStatus) -> Vec<Finding> {
 
 /// Returns the failures and the successes.
 fn outcomes(traffic: &Traffic) -> (u64, u64) {
-    let (errors, successes) = (traffic.errors, traffic.successes);
+    let errors = traffic.errors;
+    let successes = traffic.successes;
     if traffic.check.has_failed() {
         (errors.saturating_add(traffic.unanswered), successes)
     } else {
@@ -71,7 +72,8 @@ fn failed_check(traffic: &Traffic) -> Option<Finding> {
 }
 
 fn finding(traffic: &Traffic, now: u64) -> Finding {
-    let (service, (failures, successes)) = (&traffic.service, outcomes(traffic));
+    let service = &traffic.service;
+    let (failures, successes) = outcomes(traffic);
     let all = failures.saturating_add(successes);
     let check = match traffic.check {
         Check::Failed(Some(status)) => format!(" The proxy's own request got status {status}."),
@@ -176,10 +178,8 @@ mod tests {
             found([&traffic(0, &[(50, Some(1))], Passed); 3], "alive"),
             ""
         );
-        let (bad, good) = (
-            traffic(0, &[(9, None); 3], Passed),
-            traffic(50, &[], Pending),
-        );
+        let bad = traffic(0, &[(9, None); 3], Passed);
+        let good = traffic(50, &[], Pending);
         assert_eq!(found([&bad, &good, &good], "alive"), "");
     }
 }

@@ -197,7 +197,8 @@ impl Slot<'_> {
         let elapsed = now.saturating_sub(task.since);
         Some(match (task.state.as_str(), previous) {
             ("running", Some(previous)) if previous.has_failed() && elapsed < RECOVERED_AFTER => {
-                let (when, why) = (ago(elapsed), previous.exit_reason());
+                let when = ago(elapsed);
+                let why = previous.exit_reason();
                 SlotState::Starting(format!("restarted {when}: {why}"))
             }
             ("running", _) => SlotState::Running,
@@ -254,7 +255,8 @@ impl Slot<'_> {
         if self.task.state == "running" && now.saturating_sub(self.task.since) >= needed {
             return None;
         }
-        let (count, period) = (exits.len(), age(now.saturating_sub(first.since)));
+        let count = exits.len();
+        let period = age(now.saturating_sub(first.since));
         let why = last.exit_reason();
         let verb = if last.has_failed() {
             "failed"
@@ -403,8 +405,11 @@ impl Service {
 
     fn decide(&self, now: u64) -> (Health, Option<String>) {
         let slots = self.slots();
-        let (mut running, mut completed, mut on_reachable_nodes) = (0_u64, 0_u64, 0_u64);
-        let (mut starting, mut vacant) = (Vec::new(), None);
+        let mut running = 0_u64;
+        let mut completed = 0_u64;
+        let mut on_reachable_nodes = 0_u64;
+        let mut starting = Vec::new();
+        let mut vacant = None;
         for slot in &slots {
             let state = match self.mode.is_job() {
                 true => Some(slot.job_state(now)),

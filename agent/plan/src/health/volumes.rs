@@ -10,7 +10,8 @@ use crate::volumes::{ImmovableMount, Summary, pinned};
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let places = places(status);
-    let (mut in_use, pinned) = (in_use(status, &places), pinned(status));
+    let mut in_use = in_use(status, &places);
+    let pinned = pinned(status);
     in_use.retain(|used| {
         pinned
             .iter()
@@ -34,8 +35,10 @@ fn without_data(
     let volume = volumes.iter().find(|volume| !volume.left.is_empty())?;
     // If the service has moved more than once, the newest volume is the one that it used last.
     let old = volume.left.iter().max_by_key(|old| old.volume.made)?;
-    let (service, name) = (&volume.service, &volume.here.volume.name);
-    let (here, there) = (&volume.here.node.name, &old.node.name);
+    let service = &volume.service;
+    let name = &volume.here.volume.name;
+    let here = &volume.here.node.name;
+    let there = &old.node.name;
     let command = match pinned
         .iter()
         .find(|summary| summary.services.contains(service))

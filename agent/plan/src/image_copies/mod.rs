@@ -145,7 +145,8 @@ impl Copies {
         };
         let mut found: BTreeMap<String, MissingCopy> = BTreeMap::new();
         for (name, spec) in &stack.services {
-            let (image, needed) = (original_of(spec), self.architectures(spec, nodes));
+            let image = original_of(spec);
+            let needed = self.architectures(spec, nodes);
             let is_wanted = is_opted_in(spec) && is_outside(state, &image) && !needed.is_empty();
             if !is_wanted || self.name(&stack.name, &image, &needed).is_some() {
                 continue;
@@ -225,7 +226,8 @@ impl Copies {
 
     /// Docker pulls by the digest, so the original's tag need not exist in the repository.
     fn name(&self, stack: &str, image: &str, needed: &Architectures) -> Option<String> {
-        let (host, repository) = (self.host.as_ref()?, copy_repository(stack, image)?);
+        let host = self.host.as_ref()?;
+        let repository = copy_repository(stack, image)?;
         let (_, digest) = self.index(&repository, needed)?;
         Some(match ImageRef(image).tag() {
             Some(tag) => format!("{host}/{repository}:{tag}@{digest}"),
@@ -285,7 +287,8 @@ fn registry_host(state: &State) -> Option<String> {
         .next()?
         .port;
     let cluster = state.cluster()?;
-    let (dc, stack) = (&cluster.dc, &cluster.stack);
+    let dc = &cluster.dc;
+    let stack = &cluster.stack;
     Some(format!("{REGISTRY_SERVICE}.service.{dc}.{stack}:{port}"))
 }
 

@@ -206,7 +206,8 @@ fn a_service_changes_to_its_copy_only_while_a_task_lacks_the_image() {
 
 #[test]
 fn a_copy_that_a_node_cannot_use_is_given_up_at_most_once() {
-    let (partial, named) = (copies(&["amd64"]), spec(&copy()));
+    let partial = copies(&["amd64"]);
+    let named = spec(&copy());
     for (copies, node) in [
         (&copies(&[]), "x86"),
         (&partial, "arm"),
@@ -294,7 +295,8 @@ fn each_return_to_an_original_waits_twice_as_long() {
 
 #[test]
 fn a_kept_image_limits_its_service_to_the_architectures_of_the_copy() {
-    let (copies, mut wanted) = (copies(&["amd64"]), spec("vendor.example/db:1"));
+    let copies = copies(&["amd64"]);
+    let mut wanted = spec("vendor.example/db:1");
     let kept = copies.kept_images("shop", &history(&[image(1)]));
     assert!(kept.apply(&mut wanted));
     assert_eq!(copies.for_service(&wanted, &nodes("x86 arm")), Some(copy()));

@@ -197,7 +197,8 @@ impl Run {
     }
 
     pub(super) fn end(&mut self, state: RunState, message: &str, now: u64) {
-        (self.state, self.ended) = (state, Some(now));
+        self.state = state;
+        self.ended = Some(now);
         self.set_message(message);
     }
 }

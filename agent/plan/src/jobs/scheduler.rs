@@ -144,7 +144,8 @@ pub fn step<'a>(name: &str, stored: Option<&Job>, swarm: &'a Observation, now: u
 
 fn adopt_template(name: &str, job: &mut Job, template: &Value, now: u64) {
     let spec = &template["Spec"];
-    let (settings, error) = (Settings::of(spec), template::error(name, spec));
+    let settings = Settings::of(spec);
+    let error = template::error(name, spec);
     let old = &job.settings;
     let is_same = (&old.cron, &old.time_zone) == (&settings.cron, &settings.time_zone);
     // A deploy starts no run, so the earlier due times of a new schedule are not made up.
@@ -155,9 +156,13 @@ fn adopt_template(name: &str, job: &mut Job, template: &Value, now: u64) {
     let stack = spec["Labels"][STACK_LABEL].as_str().map(str::to_owned);
     // Stacks `shop` and `shop_eu` can give a service the same name, and must not see each other's runs.
     if job.stack != stack {
-        (job.stack, job.runs, job.is_paused) = (stack, Vec::new(), false);
+        job.stack = stack;
+        job.runs = Vec::new();
+        job.is_paused = false;
     }
-    (job.settings, job.error, job.is_stopped) = (settings, error, is_stopped(spec));
+    job.settings = settings;
+    job.error = error;
+    job.is_stopped = is_stopped(spec);
 }
 
 /// After the clock was set back, neither the schedule nor a timeout waits for the clock to catch up.
@@ -288,7 +293,8 @@ fn is_down(node: Option<&Value>) -> bool {
 /// `task` is null if the service has none. `elapsed` counts from the run's start.
 fn follow_task(run: &mut Run, task: &Value, node: Option<&Value>, elapsed: u64, now: u64) {
     let status = &task["Status"];
-    let (state, error) = (string(&status["State"]), &*masked_error(task));
+    let state = string(&status["State"]);
+    let error = &*masked_error(task);
     if let Some(node) = node {
         run.node = Some(string(&node["Description"]["Hostname"]).to_owned());
     }

@@ -96,7 +96,8 @@ impl World {
         let runs = &mut self.swarm.runs;
         match round.pop() {
             Some(Work::Store(job, index)) if index == self.index => {
-                (self.job, self.index) = (job, index + 1);
+                self.job = job;
+                self.index = index + 1;
             }
             Some(Work::Store(..)) => round.clear(),
             Some(Work::Create(spec)) => {
@@ -193,7 +194,9 @@ fn j1_a_job_runs_once_per_minute_through_30_leader_changes() {
         let mut dice = Dice(0x9e37_79b9_7f4a_7c15_u64.wrapping_mul(seed));
         let mut world = World::new("2026-12-27 10:00", &[(CRON_LABEL, "* * * * *")]);
         let first = world.now;
-        let (mut round, mut skew, mut elected) = (Vec::new(), 0, first);
+        let mut round = Vec::new();
+        let mut skew = 0;
+        let mut elected = first;
         let mut paused: Vec<(u64, Vec<Work>)> = Vec::new();
         let mut changes = 0;
         let mut next_change = first + MINUTE;
@@ -206,7 +209,8 @@ fn j1_a_job_runs_once_per_minute_through_30_leader_changes() {
                     paused.push((world.now + dice.below(MINUTE), std::mem::take(&mut round)));
                 }
                 round.clear();
-                (skew, elected) = (dice.below(4 * SECOND), world.now + dice.below(15 * SECOND));
+                skew = dice.below(4 * SECOND);
+                elected = world.now + dice.below(15 * SECOND);
             }
             let now = world.now;
             for (_, round) in paused.iter_mut().filter(|(until, _)| *until <= now) {

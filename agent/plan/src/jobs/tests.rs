@@ -137,7 +137,8 @@ fn a_failed_run_is_not_retried_and_is_a_finding_until_one_succeeds() {
     assert_eq!(problem(&world).unwrap(), expected);
     assert_eq!((world.started.len(), world.swarm.runs.len()), (1, 0));
     world.task.1 = 0;
-    let (job, now) = (world.job.as_mut().unwrap(), world.now);
+    let job = world.job.as_mut().unwrap();
+    let now = world.now;
     let run = job.request_run(NAME, "one", now).unwrap();
     assert!(is_run(&run.service));
     assert_eq!(job.request_run(NAME, "one", now + 1), Ok(run));
@@ -318,7 +319,8 @@ fn another_server_schedules_while_the_leader_is_too_old() {
 fn a_cluster_without_jobs_tries_each_server_once_after_a_deploy() {
     let hand_overs = |servers: &mut Schedulers| {
         let next = std::iter::from_fn(|| {
-            (servers.recorded, servers.has_newer_deploy) = (Some(servers.hand_over()?), false);
+            servers.recorded = Some(servers.hand_over()?);
+            servers.has_newer_deploy = false;
             (1..=3).find(|id| NodeId::from_u128(*id) == servers.current())
         });
         next.take(5).collect::<Vec<_>>()

@@ -181,7 +181,8 @@ fn i1_only_a_new_recovery_with_one_server_allows_a_single_replica() {
     };
     let mut progress = AfterRecovery::default().in_epoch(epoch(1), 1);
     assert!(!progress.has_second_server);
-    (progress.has_second_server, progress.is_searched) = (true, true);
+    progress.has_second_server = true;
+    progress.is_searched = true;
     progress.unchecked.insert("db".to_owned());
     assert_eq!(progress.clone().in_epoch(epoch(1), 1), progress);
     assert!(progress.clone().in_epoch(epoch(2), 2).has_second_server);

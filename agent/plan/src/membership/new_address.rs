@@ -76,7 +76,8 @@ mod tests {
 
     #[test]
     fn r12_a_new_address_counts_if_the_key_answers_there_and_nowhere_else() {
-        let (own, other) = (Some(KeyFingerprint([3; 32])), Some(KeyFingerprint([4; 32])));
+        let own = Some(KeyFingerprint([3; 32]));
+        let other = Some(KeyFingerprint([4; 32]));
         for (now, at_old, at_new, verdict) in [
             (member(9, 1), None, own, Verdict::Accept),
             (member(9, 1), other, own, Verdict::Accept),

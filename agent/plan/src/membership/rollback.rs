@@ -65,7 +65,8 @@ mod tests {
     #[test]
     fn r13_servers_rejoin_one_at_a_time_and_only_while_the_swarm_works() {
         let [first, second] = [1, 2].map(NodeId::from_u128);
-        let (both, mut logs) = ([first, second], ServerLogs::default());
+        let both = [first, second];
+        let mut logs = ServerLogs::default();
         let request = |node| RejoinRequest {
             node,
             unreachable_for: LABELS_SAVED_AFTER,

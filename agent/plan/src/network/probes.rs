@@ -140,7 +140,8 @@ pub fn table(senders: &BTreeSet<IpAddr>) -> String {
         .iter()
         .filter(|sender| sender.is_ipv4() == first.is_ipv4());
     let senders: Vec<String> = same_family.map(ToString::to_string).collect();
-    let (senders, seconds) = (senders.join(", "), WINDOW.as_secs());
+    let senders = senders.join(", ");
+    let seconds = WINDOW.as_secs();
     let key = format!("{ip} saddr . meta l4proto . meta length");
     let record = format!("{ip} saddr {{ {senders} }} update @heard {{ {key} }} drop");
     format!(

@@ -168,7 +168,8 @@ mod tests {
     #[test]
     fn a_failure_names_the_likely_mistake() {
         use Purpose::{Backup, Configure, Restore};
-        let (denied, wrong) = ("Stat: Access Denied", "wrong password or no key found");
+        let denied = "Stat: Access Denied";
+        let wrong = "wrong password or no key found";
         let missing = "unable to open config file: Stat: The specified key does not exist";
         let unknown = "unable to open config file: The Access Key Id you provided does not exist";
         let environment = [("AWS_ACCESS_KEY_ID".to_owned(), String::new())].into();

@@ -25,7 +25,8 @@ impl Owner {
     /// The cluster that has this state.
     #[must_use]
     pub fn of(state: &State) -> Option<Self> {
-        let (cluster, epoch) = (state.cluster()?.cluster, epoch_of(state));
+        let cluster = state.cluster()?.cluster;
+        let epoch = epoch_of(state);
         Some(Self { cluster, epoch })
     }
 }
@@ -47,7 +48,9 @@ impl Claim {
     fn read(snapshot: &Snapshot) -> Option<Self> {
         let mut parts = snapshot.values("epoch").next()?.split('.');
         let mut next = || parts.next()?.parse().ok();
-        let (number, time, id) = (next()?, next()?, next()?);
+        let number = next()?;
+        let time = next()?;
+        let id = next()?;
         let owner = Owner {
             cluster: snapshot.value("cluster")?,
             epoch: Epoch { number, time, id },
@@ -111,8 +114,10 @@ mod tests {
     use super::*;
 
     fn owner(cluster: u128, number: u64) -> Owner {
-        let (time, id) = (number * 1000, u64::MAX);
-        let (cluster, epoch) = (ClusterId::from_u128(cluster), Epoch { number, time, id });
+        let time = number * 1000;
+        let id = u64::MAX;
+        let cluster = ClusterId::from_u128(cluster);
+        let epoch = Epoch { number, time, id };
         Owner { cluster, epoch }
     }
 
@@ -126,7 +131,10 @@ mod tests {
 
     #[test]
     fn only_the_last_claimant_or_a_later_epoch_of_it_may_write() {
-        let (me, earlier, later, other) = (owner(1, 1), owner(1, 0), owner(1, 2), owner(2, 0));
+        let me = owner(1, 1);
+        let earlier = owner(1, 0);
+        let later = owner(1, 2);
+        let other = owner(2, 0);
         for (claimants, expected) in [
             (&[][..], Claimable),
             (&[me], Owned),

@@ -213,7 +213,8 @@ impl Offsite {
     /// Ends the backups and cancels all requests. The key stays.
     pub fn turn_off(&mut self) {
         self.needs_repository = false;
-        (self.setting, self.progress) = (None, Progress::default());
+        self.setting = None;
+        self.progress = Progress::default();
         for request in self.requests.clone() {
             self.answer(Answer {
                 id: request.id,
@@ -231,14 +232,17 @@ mod tests {
     const HOUR: u64 = Setting::DEFAULT_INTERVAL;
 
     fn setting(address: &str) -> Setting {
-        let (shown, sealed) = (address.to_owned(), String::new());
-        let (to, every) = (Repository { shown, sealed }, HOUR);
+        let shown = address.to_owned();
+        let sealed = String::new();
+        let to = Repository { shown, sealed };
+        let every = HOUR;
         Setting { to, every }
     }
 
     #[test]
     fn a_backup_is_due_after_the_interval_and_sooner_after_a_failure_or_recovery() {
-        let (epoch, mut offsite) = (Epoch::default(), Offsite::default());
+        let epoch = Epoch::default();
+        let mut offsite = Offsite::default();
         let due = |offsite: &Offsite, epoch| {
             [RETRY_AFTER - 1, RETRY_AFTER, HOUR].map(|now| offsite.is_due(epoch, now))
         };
@@ -265,7 +269,8 @@ mod tests {
 
     #[test]
     fn turning_off_cancels_the_requests_and_keeps_the_key() {
-        let (id, task) = (7, Task::Verify);
+        let id = 7;
+        let task = Task::Verify;
         let mut offsite = Offsite {
             key: "key".to_owned(),
             requests: vec![Request { id, task }],

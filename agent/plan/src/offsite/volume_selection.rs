@@ -59,7 +59,8 @@ pub fn carry_over(
     mut previous: BTreeMap<String, VolumePart>,
     now: u64,
 ) -> CarriedOver {
-    let (summaries, mut carried) = (all.summaries(), CarriedOver::default());
+    let summaries = all.summaries();
+    let mut carried = CarriedOver::default();
     let mut failed = absent.clone();
     failed.retain(|name, why| why.is_some() && previous.contains_key(name));
     for cause in failed.keys() {
@@ -313,7 +314,8 @@ mod tests {
 
     #[test]
     fn a_repair_keeps_awaited_and_foreign_snapshots() {
-        let (all, mut pins) = (volumes(&[("data", "db", &[])]), Pins::default());
+        let all = volumes(&[("data", "db", &[])]);
+        let mut pins = Pins::default();
         let awaited = AwaitedRestore {
             lost_mark: 1,
             snapshot: "a".to_owned(),
@@ -338,7 +340,8 @@ mod tests {
         }
         all.volumes.get_mut("busy").unwrap().job = Some((VolumeJobKind::Move, 1));
         all.volumes.get_mut("off").unwrap().schedule.every = 0;
-        let (mut pins, mut awaited) = (Pins::default(), AwaitedRestore::default());
+        let mut pins = Pins::default();
+        let mut awaited = AwaitedRestore::default();
         awaited.lost_mark += 1;
         pins.awaited.insert("awaited".to_owned(), awaited);
         let found = refresh(&all, &pins, 10);

@@ -93,7 +93,8 @@ impl ServiceState<'_> {
     }
 
     fn scale(&self, replicas: u64) -> Result<ChangeCheck, Obstacle> {
-        let (name, spec) = (name(self.service), &self.service["Spec"]);
+        let name = name(self.service);
+        let spec = &self.service["Spec"];
         // Scaling to 0 repairs a job to which plain Docker has given replicas. It never pauses the schedule.
         let is_repair = replicas == 0 && spec["Mode"]["Replicated"]["Replicas"].as_u64() > Some(0);
         if is_template(spec) && !is_repair {
@@ -145,7 +146,8 @@ impl ServiceState<'_> {
     }
 
     fn restart(&self) -> Result<ChangeCheck, Obstacle> {
-        let (name, spec) = (name(self.service), &self.service["Spec"]);
+        let name = name(self.service);
+        let spec = &self.service["Spec"];
         if is_template(spec) {
             return Err(scheduled_job(name, "restarted"));
         }
@@ -175,7 +177,8 @@ impl ServiceState<'_> {
 
     /// Swarm restores the whole previous specification, with its replica count and its rollback policy.
     fn roll_back(&self) -> ChangeCheck {
-        let (spec, previous) = (&self.service["Spec"], &self.service["PreviousSpec"]);
+        let spec = &self.service["Spec"];
+        let previous = &self.service["PreviousSpec"];
         let mut check = if spec["TaskTemplate"] == previous["TaskTemplate"] {
             ChangeCheck::default()
         } else {
@@ -188,10 +191,8 @@ impl ServiceState<'_> {
 
     /// The risk of running `spec` with this many replicas.
     fn second_writer(&self, spec: &Value, replicas: u64) -> Option<String> {
-        let (name, present) = (
-            name(self.service),
-            Replicas::of_service(self.service)?.asked,
-        );
+        let name = name(self.service);
+        let present = Replicas::of_service(self.service)?.asked;
         let mut data = written_data(spec);
         let has_run = self.run_tasks.iter().any(Task::is_running);
         if has_run && present == 0 && replicas > 0 && !data.is_empty() {
@@ -219,7 +220,8 @@ impl ServiceState<'_> {
     /// The risks of replacing the service's tasks with tasks of `spec`. `policy` is the field with the update order.
     fn replace_tasks(&self, spec: &Value, policy: &str) -> ChangeCheck {
         let name = name(self.service);
-        let (data, volumes) = (written_data(spec), ServiceVolumes::of(name, spec));
+        let data = written_data(spec);
+        let volumes = ServiceVolumes::of(name, spec);
         if data.is_empty() || volumes.replicas == Some(0) {
             return ChangeCheck::default();
         }
@@ -273,7 +275,8 @@ impl ServiceState<'_> {
 /// Why a restart would start no task. `short` is the name by which the operator addresses the service.
 #[must_use]
 pub fn nothing_to_restart(service: &Value, short: &str) -> Option<Obstacle> {
-    let (name, spec) = (name(service), &service["Spec"]);
+    let name = name(service);
+    let spec = &service["Spec"];
     if is_finished(spec) {
         let next = format!("Run it again with `swarmer run {short}`.");
         return Some(Obstacle::new(format!("{name} has finished"), next));

@@ -75,7 +75,8 @@ impl Run<'_> {
     /// What the operator has to confirm: the service's own command would write to its data a second time.
     #[must_use]
     pub fn risk(&self) -> Option<String> {
-        let (name, data) = (name(self.service), written_data(&self.service["Spec"]));
+        let name = name(self.service);
+        let data = written_data(&self.service["Spec"]);
         let is_own_command =
             self.overrides.command.is_empty() && self.overrides.entrypoint.is_none();
         let is_risky =
@@ -243,7 +244,8 @@ impl Run<'_> {
 
     /// Without a pinned volume, the run goes to the node of a task, which has the image and any unpinned data.
     fn constraints(&self) -> Result<Vec<String>, Obstacle> {
-        let (name, spec) = (name(self.service), &self.service["Spec"]);
+        let name = name(self.service);
+        let spec = &self.service["Spec"];
         let mut constraints =
             words(&spec["TaskTemplate"]["Placement"]["Constraints"]).unwrap_or_default();
         constraints.retain(|constraint| !slow_stop::is_constraint(constraint));

@@ -61,8 +61,10 @@ impl StopProgress {
 /// whose previous container is still stopping.
 #[must_use]
 pub fn contested_data<'s>(stopped: &'s Value, other: &Value) -> Vec<&'s str> {
-    let (name, other_name) = (string(&stopped["Name"]), string(&other["Name"]));
-    let (volumes, theirs) = (ServiceVolumes::of(name, stopped), written_data(other));
+    let name = string(&stopped["Name"]);
+    let other_name = string(&other["Name"]);
+    let volumes = ServiceVolumes::of(name, stopped);
+    let theirs = written_data(other);
     let is_copy = other_name == name || is_run_of(other_name, name);
     let is_exclusive = |data: &str| volumes.writes.contains(data) && !volumes.shared.contains(data);
     let mut data = written_data(stopped);
@@ -73,7 +75,8 @@ pub fn contested_data<'s>(stopped: &'s Value, other: &Value) -> Vec<&'s str> {
 /// Describes what [`contested_data`] has found for a service that is running.
 #[must_use]
 pub fn second_writer(stopped: &Value, other: &Value) -> String {
-    let (name, data) = (string(&stopped["Name"]), contested_data(stopped, other));
+    let name = string(&stopped["Name"]);
+    let data = contested_data(stopped, other);
     let writer = match string(&other["Name"]) {
         other if other == name => "its previous container",
         other => other,

@@ -38,7 +38,8 @@ impl Task {
     }
 
     fn of(task: &Value) -> Self {
-        let (status, text) = (&task["Status"], |value: &Value| string(value).to_owned());
+        let status = &task["Status"];
+        let text = |value: &Value| string(value).to_owned();
         Self {
             id: text(&task["ID"]),
             service_id: text(&task["ServiceID"]),

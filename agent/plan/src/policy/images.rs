@@ -149,7 +149,8 @@ mod tests {
         for row in table.lines() {
             let expected: Vec<&str> = row.split_whitespace().collect();
             let image = expected[0];
-            let (short, repository) = (without_digest(image), repository(image));
+            let short = without_digest(image);
+            let repository = repository(image);
             let mut found = vec![image, &short, &repository];
             found.extend(is_name(image).then_some("name"));
             found.extend(is_internal(image, &BTreeSet::from([5000])).then_some("internal"));

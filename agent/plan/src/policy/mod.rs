@@ -180,7 +180,8 @@ impl<'a> Policy<'a> {
 
     /// Why a service may not run this image, apart from [`Self::image_check`]. It completes "The service".
     fn image_problem(&self, service: &str, image: &str) -> Option<String> {
-        let (stack, resource) = (self.stack, Resource::image(image));
+        let stack = self.stack;
+        let resource = Resource::image(image);
         let is_own = self.cluster.owner(stack, &resource) == Owner::ThisStack;
         if repository_of_copy(image).is_some() {
             Some(format!(
@@ -208,12 +209,12 @@ impl<'a> Policy<'a> {
     /// Whether the image may be in the cluster's registry. A host with the same port counts as an outside registry
     /// only for the repositories that an operator has deployed in this stack.
     fn is_internal(&self, image: &str) -> bool {
-        let (cluster, stack, resource) = (self.cluster, self.stack, Resource::image(image));
+        let cluster = self.cluster;
+        let stack = self.stack;
+        let resource = Resource::image(image);
         let is_given = || {
-            let (mut given, mut running) = (
-                cluster.owners.given(stack),
-                cluster.services_of(stack).flat_map(uses),
-            );
+            let mut given = cluster.owners.given(stack);
+            let mut running = cluster.services_of(stack).flat_map(uses);
             // A deployer may itself have deployed a repository below the stack's name.
             given.any(|(_, given)| given.overlaps(&resource))
                 || !images::is_below(stack, image) && running.any(|used| used.overlaps(&resource))
@@ -419,7 +420,8 @@ impl<'a> Policy<'a> {
     /// A prefix never proves ownership. It only limits the unused names that a deployer may claim, so that it
     /// cannot take a name which another stack will need.
     fn prefix_problem(&self, resource: &Resource) -> Option<String> {
-        let (stack, name) = (self.stack, resource.1.to_ascii_lowercase());
+        let stack = self.stack;
+        let name = resource.1.to_ascii_lowercase();
         let has_prefix =
             |stack: &str| name.starts_with(&format!("{}_", stack.to_ascii_lowercase()));
         if !has_prefix(stack) || !is_name(&name) {
@@ -441,10 +443,8 @@ impl<'a> Policy<'a> {
 /// Gives a protected service the digest that it runs, even if its tag has moved. Returns `false` if `spec` names
 /// another image.
 fn keep_image(spec: &mut Value, present: &Value) -> bool {
-    let (wanted, running) = (
-        &container_spec(spec)["Image"],
-        &container_spec(present)["Image"],
-    );
+    let wanted = &container_spec(spec)["Image"];
+    let running = &container_spec(present)["Image"];
     let is_same = wanted == running || *wanted == present["Labels"][IMAGE_LABEL];
     if is_same {
         spec["TaskTemplate"]["ContainerSpec"]["Image"] = running.clone();

@@ -112,7 +112,8 @@ impl Resource {
 
     /// Whether the holder of one resource would interfere with the holder of the other.
     pub(super) fn overlaps(&self, other: &Self) -> bool {
-        let (one, two) = (self.1.as_str(), other.1.as_str());
+        let one = self.1.as_str();
+        let two = other.1.as_str();
         match self.0 {
             kind if kind != other.0 => false,
             // Paths of one host name share its cookies, and a longer path takes requests from a shorter one.
@@ -162,7 +163,8 @@ impl fmt::Display for Resource {
 
 /// Everything that a service uses.
 pub(super) fn uses(spec: &Value) -> BTreeSet<Resource> {
-    let (task, container) = (&spec["TaskTemplate"], container_spec(spec));
+    let task = &spec["TaskTemplate"];
+    let container = container_spec(spec);
     let mut all = claims(spec);
     let mut add = |kind, name: &str| all.extend([Resource::new(kind, name)]);
     for mount in volume_mounts(spec) {
@@ -270,7 +272,8 @@ fn volume_mounts(spec: &Value) -> impl Iterator<Item = &Value> {
 }
 
 fn settings(spec: &Value) -> Vec<String> {
-    let (task, container) = (&spec["TaskTemplate"], container_spec(spec));
+    let task = &spec["TaskTemplate"];
+    let container = container_spec(spec);
     let mut found = Vec::new();
     let volumes = items(&container["Mounts"]).map(|mount| &mount["VolumeOptions"]);
     for (key, value) in volumes.chain([spec, container]).flat_map(labels) {

@@ -25,10 +25,8 @@ pub fn side_effects(stack: &Stack, services: &[Value]) -> Vec<StackProblem> {
         .iter()
         .partition(|spec| stack.services.contains_key(string(&spec["Name"])));
     after.extend(stack.services.values());
-    let (served, mut problems) = (
-        BTreeSet::from_iter(stack.services.values().flat_map(hosts)),
-        Vec::new(),
-    );
+    let served = BTreeSet::from_iter(stack.services.values().flat_map(hosts));
+    let mut problems = Vec::new();
     for spec in replaced {
         let name = string(&spec["Name"]);
         problems.extend(hosts(spec).difference(&served).map(|host| StackProblem {
@@ -55,7 +53,8 @@ fn hosts(spec: &Value) -> BTreeSet<String> {
 
 /// The names that some service resolves to this stack and to another one, each with that other stack.
 fn ambiguous<'s>(stack: &str, specs: &[&'s Value]) -> BTreeSet<(&'s str, &'s str)> {
-    let (mut by_network, mut views) = (BTreeMap::<&str, Vec<(&str, &str)>>::new(), BTreeSet::new());
+    let mut by_network = BTreeMap::<&str, Vec<(&str, &str)>>::new();
+    let mut views = BTreeSet::new();
     for spec in specs {
         let networks = || items(&spec["TaskTemplate"]["Networks"]);
         for network in networks() {

@@ -49,7 +49,8 @@ const NODE_NETWORKS: [&str; 2] = ["host", "bridge"];
 /// How a service has access to its host. The answer completes "The service". Networks must have their names.
 #[must_use]
 pub fn host_access(spec: &Value) -> Option<String> {
-    let (task, container) = (&spec["TaskTemplate"], container_spec(spec));
+    let task = &spec["TaskTemplate"];
+    let container = container_spec(spec);
     if let Some(why) = items(&container["Mounts"]).find_map(mount_problem) {
         return Some(why);
     }

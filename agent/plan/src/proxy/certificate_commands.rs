@@ -111,7 +111,8 @@ mod tests {
     #[test]
     fn renew_ends_a_pause_and_orders_early_only_with_force() {
         let start = |record| Ok(Renewal::Start(Box::new(record)));
-        let (none, fresh) = (Certificate::default(), issued(LE, 500, LATER));
+        let none = Certificate::default();
+        let fresh = issued(LE, 500, LATER);
         let due = issued(LE, 0, LATER);
         for (record, force, expected) in [
             (paused(none.clone(), DAY), false, start(none)),

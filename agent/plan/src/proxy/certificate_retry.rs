@@ -138,7 +138,8 @@ mod tests {
 
     #[test]
     fn a_name_that_fails_for_a_year_is_not_suspended_by_lets_encrypt() {
-        let (mut record, mut now) = (issued(LE, 0, NOW + 90 * DAY), NOW);
+        let mut record = issued(LE, 0, NOW + 90 * DAY);
+        let mut now = NOW;
         while now < NOW + 365 * DAY {
             record = record.failed(&failure(false, None), LE, now);
             now = record.next;

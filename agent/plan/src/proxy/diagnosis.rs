@@ -133,7 +133,8 @@ fn wrong_protocol(
     if found == configured || (found, configured) == (BackendProtocol::Http, BackendProtocol::H2c) {
         return None;
     }
-    let ((speaks, label), (sends, _)) = (describe(found), describe(configured));
+    let (speaks, label) = describe(found);
+    let (sends, _) = describe(configured);
     lasting(
         format!("{address} speaks {speaks}, but the proxy sends {sends}"),
         format!("Set the label `swarmer.protocol: {label}`."),

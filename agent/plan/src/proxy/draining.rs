@@ -146,7 +146,8 @@ mod tests {
 
     #[test]
     fn entries_expire_and_repeating_them_changes_nothing() {
-        let (mut record, stopping) = (Draining::default(), ["c1".to_owned()].into());
+        let mut record = Draining::default();
+        let stopping = ["c1".to_owned()].into();
         record.update(&stopping, 0);
         let first = record.clone();
         record.update(&stopping, EXPIRY - 1);

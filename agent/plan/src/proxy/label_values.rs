@@ -125,7 +125,8 @@ pub(super) fn login(text: &str) -> Result<Login, String> {
             "the bcrypt cost of the hash is above {MAX_BCRYPT_COST}, so checking a password would take seconds"
         ));
     }
-    let (name, hash) = (name.to_owned(), hash.to_owned());
+    let name = name.to_owned();
+    let hash = hash.to_owned();
     Ok(Login { name, hash })
 }
 

@@ -39,8 +39,10 @@ pub fn sites(all: &[SwarmService], zones: Option<&Zones>) -> Sites {
     let mut services: Vec<&SwarmService> = all.iter().filter(labelled).collect();
     // If two services have the same host name and path, the older one keeps them.
     services.sort_by_key(|service| (service.labels.get(CREATED).cloned(), service.id.clone()));
-    let (mut problems, mut owners) = (Vec::new(), Owners::new());
-    let (mut sites, mut auth_sites) = (BTreeMap::new(), Vec::new());
+    let mut problems = Vec::new();
+    let mut owners = Owners::new();
+    let mut sites = BTreeMap::new();
+    let mut auth_sites = Vec::new();
     let mut taken = Vec::new();
     for service in services {
         let mut labels = ServiceLabels::read(&service.labels);

@@ -221,7 +221,8 @@ impl PublicZone {
         if !self.has_resolved {
             return;
         }
-        let (wildcard, all) = (format!("*.{}", self.name), &inventory.certificates);
+        let wildcard = format!("*.{}", self.name);
+        let all = &inventory.certificates;
         if all.get(&wildcard).is_none_or(|certificate| {
             certificate.failures == 0
                 || certificate.is_issued_by(&inventory.ca)
@@ -329,10 +330,8 @@ mod tests {
 
     #[test]
     fn z1_the_answer_follows_the_probes_and_is_never_empty() {
-        let (mut health, [a, b]) = (
-            AddressHealth::default(),
-            [1, 2].map(|last| IpAddr::from([192, 0, 2, last])),
-        );
+        let mut health = AddressHealth::default();
+        let [a, b] = [1, 2].map(|last| IpAddr::from([192, 0, 2, last]));
         let mut after = |first, second, times| {
             for _ in 0..times {
                 health.update([(a, first), (b, second)]);

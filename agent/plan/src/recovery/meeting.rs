@@ -103,7 +103,8 @@ mod tests {
     }
 
     fn recovery() -> Recovery {
-        let (name, address) = ("s2".to_owned(), None);
+        let name = "s2".to_owned();
+        let address = None;
         Recovery {
             epoch: epoch(1),
             by: "s1".to_owned(),

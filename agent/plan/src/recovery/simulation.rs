@@ -118,7 +118,8 @@ impl World {
         let Some(mut followers) = self.followers(at) else {
             return;
         };
-        let (write, leader) = (self.next(), self.servers[at].clone());
+        let write = self.next();
+        let leader = self.servers[at].clone();
         let mut history = leader.history.clone().unwrap();
         for other in self.reachable(at) {
             let server = &mut self.servers[other];
@@ -179,7 +180,8 @@ impl World {
 
     /// The operator confirms anything, also when the lost servers are only cut off.
     fn recover(&mut self, at: usize, is_interrupted: bool) {
-        let (me, time) = (self.servers[at].id, self.next());
+        let me = self.servers[at].id;
+        let time = self.next();
         let Some(mut history) = self.servers[at].history.clone() else {
             return;
         };
@@ -189,7 +191,8 @@ impl World {
         };
         assert!(!self.sees_leader(at), "a working cluster was recovered");
         for lost in plan.lost {
-            let (name, address) = (lost.name, None);
+            let name = lost.name;
+            let address = None;
             history
                 .former
                 .insert(lost.node, FormerServer { name, address });
@@ -199,8 +202,10 @@ impl World {
             .iter()
             .map(|follower| follower.node)
             .chain([me]);
-        let (number, id) = (plan.newest.number + 1, 0);
-        (history.epoch, history.term) = (Epoch { number, time, id }, time);
+        let number = plan.newest.number + 1;
+        let id = 0;
+        history.epoch = Epoch { number, time, id };
+        history.term = time;
         history.voters = [me].into();
         self.servers[at].known = Some(Recovery {
             isolated_from: [].into(),
@@ -238,7 +243,8 @@ impl World {
             Reaction::Follow => self.servers[at].known = Some(newest),
             Reaction::SetAside => {
                 self.servers[at].id = NodeId::from_u128(self.next().into());
-                (self.servers[at].known, self.servers[at].history) = (None, None);
+                self.servers[at].known = None;
+                self.servers[at].history = None;
                 self.set_aside += 1;
             }
             Reaction::Ignore | Reaction::Report => {}
@@ -279,7 +285,8 @@ fn simulate(seed: u64) -> World {
 
 #[test]
 fn e3_returning_servers_never_change_the_recovered_history() {
-    let (mut recoveries, mut set_aside) = (0, 0);
+    let mut recoveries = 0;
+    let mut set_aside = 0;
     for seed in 0..600 {
         let mut world = simulate(seed);
         let everybody = 0..world.servers.len();

@@ -58,7 +58,8 @@ pub fn expired_builds(
     let is_old = |built: Option<u64>| built.is_some_and(|built| built < before);
     let mut newest: Vec<_> = repository.tags.iter().collect();
     newest.sort_by_key(|(_, record)| Reverse(record.built));
-    let (mut tags, mut roots) = (Vec::new(), Vec::new());
+    let mut tags = Vec::new();
+    let mut roots = Vec::new();
     let mut counts: BTreeMap<&Digest, usize> = BTreeMap::new();
     for (tag, record) in newest {
         let count = counts.entry(&record.digest).or_default();

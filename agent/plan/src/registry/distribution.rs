@@ -25,7 +25,8 @@ pub enum OldFile {
 
 #[must_use]
 pub fn blob_path(digest: &Digest) -> String {
-    let (algorithm, hex) = (digest.algorithm().as_str(), digest.hex());
+    let algorithm = digest.algorithm().as_str();
+    let hex = digest.hex();
     let first = hex.get(..2).unwrap_or_default();
     format!("{ROOT}/blobs/{algorithm}/{first}/{hex}/data")
 }
@@ -64,7 +65,8 @@ mod tests {
     #[test]
     fn distribution_s_files_are_recognized() {
         let digest = Digest::new(Algorithm::Sha256, &[15; 32]);
-        let (hex, repository) = ("0f".repeat(32), "team/app".to_owned());
+        let hex = "0f".repeat(32);
+        let repository = "team/app".to_owned();
         let path = format!("{ROOT}/blobs/sha256/0f/{hex}/data");
         assert_eq!(blob_path(&digest), path);
         assert_eq!(OldFile::parse(&path), Some(OldFile::Blob(digest.clone())));

@@ -188,7 +188,8 @@ mod tests {
 
     #[test]
     fn keys_say_what_they_are_about() {
-        let (repository, tag) = ("team/app", "1.0");
+        let repository = "team/app";
+        let tag = "1.0";
         let key = tag_key(repository, tag);
         assert_eq!(
             ImageRecord::parse(&key),

@@ -59,7 +59,8 @@ pub fn under_short_names(
         });
         let by_digest = image.digest.clone().map(|digest| (None, digest));
         found.extend(by_tag.into_iter().chain(by_digest).map(|(tag, digest)| {
-            let (repository, digest) = (repository.clone(), Some(digest));
+            let repository = repository.clone();
+            let digest = Some(digest);
             ImageName {
                 repository,
                 tag,

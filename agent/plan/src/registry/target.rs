@@ -89,13 +89,11 @@ mod tests {
             "a/referrers/b",
         ] {
             let digest = "sha256:0f";
-            let (upload, manifest) = (
-                |id| Target::Upload { repository, id },
-                |reference| Target::Manifest {
-                    repository,
-                    reference,
-                },
-            );
+            let upload = |id| Target::Upload { repository, id };
+            let manifest = |reference| Target::Manifest {
+                repository,
+                reference,
+            };
             for (end, target) in [
                 ("tags/list", Target::Tags { repository }),
                 ("manifests/1.0", manifest("1.0")),

@@ -59,7 +59,8 @@ pub fn replace_credentials<E: From<StateError> + From<RecordError>>(
         .chain(pins.unpinned.values_mut())
     {
         volume.key = new_password()?;
-        (volume.repository, volume.schedule.to) = (Repository::default(), Repository::default());
+        volume.repository = Repository::default();
+        volume.schedule.to = Repository::default();
     }
     if index != 0 {
         changes.extend([put(&VOLUMES, &volumes)?, put(&PINS, &pins)?]);
@@ -93,7 +94,8 @@ pub fn replace_strings<E: From<StateError>>(
                 .map(|part| Ok(replace(key, part)?.unwrap_or_else(|| part.to_owned())));
             Ok::<_, E>(parts.collect::<Result<Vec<_>, E>>()?.join(separator))
         };
-        let (new_key, new_text) = (rewrite(key, "/")?, rewrite(text, "\"")?);
+        let new_key = rewrite(key, "/")?;
+        let new_text = rewrite(text, "\"")?;
         if new_key != key || new_text != text {
             changes.extend([
                 Op::put_raw(key.to_owned(), None),

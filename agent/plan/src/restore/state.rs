@@ -116,7 +116,8 @@ impl NewCluster<'_> {
         for (name, volume) in &mut volumes.volumes {
             cancel_jobs(volume);
             if self.recovery.is_rehearsal() {
-                (volume.schedule.every, volume.schedule.to) = (0, Repository::default());
+                volume.schedule.every = 0;
+                volume.schedule.to = Repository::default();
             }
             let source = self
                 .volumes
@@ -194,7 +195,9 @@ pub(super) fn apply(state: &mut State, clock: u64, op: Op) -> Result<(), StateEr
 }
 
 fn cancel_jobs(volume: &mut Volume) {
-    (volume.job, volume.request, volume.blocked) = (None, None, None);
+    volume.job = None;
+    volume.request = None;
+    volume.blocked = None;
     volume.stopped = false;
     // The restored volume is replicated again, and a host that still has a replica sets it aside.
     volume.pair = None;

@@ -243,7 +243,8 @@ fn member(number: u8, name: &str, role: Role) -> Member {
 
 /// A server and a worker, in the middle of a deploy and of a volume's move.
 fn busy_cluster() -> State {
-    let (server, worker) = (member(1, "s1", Role::Server), member(2, "w1", Role::Worker));
+    let server = member(1, "s1", Role::Server);
+    let worker = member(2, "w1", Role::Worker);
     let volume = Volume {
         stopped: true,
         job: Some((VolumeJobKind::Move, 1)),

@@ -67,7 +67,8 @@ mod tests {
             external: None,
         };
         let parts = ["data", "other", "wal"].map(|name| (name.to_owned(), part.clone()));
-        let (parts, group) = (parts.into(), ["data", "wal"].map(str::to_owned).into());
+        let parts = parts.into();
+        let group = ["data", "wal"].map(str::to_owned).into();
         for (data, wal, expected) in cases {
             let mut listings = BTreeMap::new();
             for (name, times) in [("data", data), ("wal", wal)] {

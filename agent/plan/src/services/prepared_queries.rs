@@ -142,7 +142,8 @@ impl Names<'_> {
 pub fn find(state: &State, query: &ServiceQuery) -> Vec<Instance> {
     let mut found = state.catalog().instances(&query.service);
     found.retain(|instance| {
-        let (node, service) = (&instance.node, &instance.service);
+        let node = &instance.node;
+        let service = &instance.service;
         let has = |tag: &str| {
             service
                 .tags

@@ -108,7 +108,8 @@ impl CatalogRows {
     /// register services on this node in the catalog; like Consul's agents, ours removes them when
     /// it compares everything, once a minute or two.
     pub fn ignore_foreign(&mut self, written: &WrittenIds) {
-        let (services, checks) = (&written.services, &written.checks);
+        let services = &written.services;
+        let checks = &written.checks;
         self.services
             .retain(|row| services.contains(&row.id.to_lowercase()));
         self.checks

@@ -69,7 +69,8 @@ mod tests {
 
     /// The latency after consecutive calls that took these milliseconds.
     fn after(calls: &[u64]) -> Latency {
-        let (mut latency, mut now) = (Latency::default(), Duration::ZERO);
+        let mut latency = Latency::default();
+        let mut now = Duration::ZERO;
         for millis in calls {
             let asked = now;
             now += Duration::from_millis(*millis);

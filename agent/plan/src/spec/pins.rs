@@ -272,7 +272,8 @@ pub fn groups<'a>(
 /// Describes in sentences how these services endanger a pinned volume's data.
 #[must_use]
 pub fn misuse(volume: &str, services: &[ServiceVolumes]) -> Vec<String> {
-    let (mut found, mut writers) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut writers = Vec::new();
     let is_user =
         |service: &&ServiceVolumes| service.mounts.contains(volume) && !is_run(&service.name);
     for service in services.iter().filter(is_user) {

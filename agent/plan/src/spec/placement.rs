@@ -33,7 +33,8 @@ pub(crate) fn meets(node: &Value, constraint: &str) -> bool {
     let Some((key, value)) = parts else {
         return true;
     };
-    let (key, about) = (key.trim(), &node["Description"]);
+    let key = key.trim();
+    let about = &node["Description"];
     let has = match key.to_ascii_lowercase().as_str() {
         "node.id" => &node["ID"],
         "node.hostname" => &about["Hostname"],

@@ -50,7 +50,8 @@ impl Replicas {
     /// exactly the raised count: that update keeps the label, and changes either the count or nothing at all.
     #[must_use]
     pub fn of_service(service: &Value) -> Option<Self> {
-        let (spec, previous) = (&service["Spec"], &service["PreviousSpec"]);
+        let spec = &service["Spec"];
+        let previous = &service["PreviousSpec"];
         let replicas = Self::of_spec(spec)?;
         let was_scaled = spec["Labels"][TEMPORARY_REPLICAS]
             == previous["Labels"][TEMPORARY_REPLICAS]

@@ -80,7 +80,8 @@ impl Stack {
     /// The service itself, and everything that it depends on, also indirectly.
     #[must_use]
     pub fn with_dependencies(&self, service: &str) -> BTreeSet<String> {
-        let (mut found, mut pending) = (BTreeSet::new(), vec![service]);
+        let mut found = BTreeSet::new();
+        let mut pending = vec![service];
         while let Some(name) = pending.pop() {
             if found.insert(name.to_owned()) {
                 let direct = self

@@ -200,7 +200,8 @@ pub fn is_current(task: &Value, node: &Value, service: &Value) -> bool {
         return run_of(task) == run;
     }
     let number = |value: &Value| value.as_u64().unwrap_or(0);
-    let (own, wanted) = (&task["Spec"], &service["Spec"]["TaskTemplate"]);
+    let own = &task["Spec"];
+    let wanted = &service["Spec"]["TaskTemplate"];
     // Swarm keeps a task if only the placement has changed and its node still qualifies.
     let is_placed = own["Placement"] == wanted["Placement"] || qualifies(node, service);
     is_placed
@@ -217,7 +218,8 @@ fn qualifies(node: &Value, service: &Value) -> bool {
 /// Docker's error for a task, with the task's secrets masked. It quotes a command that cannot be started.
 #[must_use]
 pub fn masked_error(task: &Value) -> String {
-    let (error, mut secrets) = (string(&task["Status"]["Err"]), Secrets::default());
+    let error = string(&task["Status"]["Err"]);
+    let mut secrets = Secrets::default();
     if error.contains(['"', '=']) {
         secrets.add(task, &task["Spec"]["ContainerSpec"]);
     }

@@ -48,7 +48,8 @@ impl UsedPorts<'_> {
     pub fn conflicts(&self, stack: &Stack, plan: &StackPlan) -> Vec<StackProblem> {
         let mut problems = Vec::new();
         for (name, spec) in &stack.services {
-            let (all, allowed) = (items(self.nodes), allowed_nodes(spec, self.nodes));
+            let all = items(self.nodes);
+            let allowed = allowed_nodes(spec, self.nodes);
             let everywhere = self.listeners(all);
             let where_it_runs = self.listeners(allowed.into_iter());
             for port in endpoint_ports(spec) {
@@ -153,7 +154,8 @@ fn protocol(port: &Value) -> &str {
 }
 
 fn conflict(service: &str, port: &Value, listeners: &[(&str, Listener)]) -> Option<String> {
-    let (number, protocol) = (port["PublishedPort"].as_u64()?, protocol(port));
+    let number = port["PublishedPort"].as_u64()?;
+    let protocol = protocol(port);
     let mut taken = listeners.iter().filter(|(_, listener)| {
         u64::from(listener.port) == number && listener.protocols.contains(&protocol)
     });

@@ -24,7 +24,8 @@ pub fn is_too_old(version: &str) -> bool {
 /// Returns `wanted` with the `present` value of each such setting.
 #[must_use]
 pub fn without_new_settings(present: &Value, wanted: &Value) -> Value {
-    let (mut spec, old) = (wanted.clone(), container_spec(present));
+    let mut spec = wanted.clone();
+    let old = container_spec(present);
     let new = &mut spec["TaskTemplate"]["ContainerSpec"];
     if let Some(variables) = new.get_mut("Env").and_then(Value::as_array_mut) {
         variables.retain(|variable| {
@@ -82,10 +83,8 @@ fn keep_file_modes(old: &Value, new: &mut Value, is_meant: impl Fn(&Value) -> bo
             .into_iter()
             .flatten();
         for reference in references.filter(|reference| is_shipped(string(&reference[name]))) {
-            let (wanted, mut had) = (
-                &reference["File"],
-                items(&old[list]).map(|reference| &reference["File"]),
-            );
+            let wanted = &reference["File"];
+            let mut had = items(&old[list]).map(|reference| &reference["File"]);
             let had = had.find(|file| file["Name"] == wanted["Name"] && !is_private(file));
             if let Some(file) = had.filter(|_| is_private(wanted) && is_meant(wanted)) {
                 kept.push(string(&file["Name"]).to_owned());
@@ -134,7 +133,8 @@ fn is_shipped(name: &str) -> bool {
 /// `changes` are those that the deploy leaves out.
 #[must_use]
 pub fn warning(changes: &ServiceChanges) -> StackProblem {
-    let (name, mut keys) = (&changes.name, changes.keys());
+    let name = &changes.name;
+    let mut keys = changes.keys();
     keys.retain(|key| !key.starts_with("deploy."));
     StackProblem {
         service: Some(name.clone()),
@@ -176,8 +176,10 @@ mod tests {
             spec["UpdateConfig"]["Order"] = json!(order);
             spec
         };
-        let (shared, first) = (json!({ SHARED_LABEL: "true" }), Some("start-first"));
-        let (added, own) = (["CMD", "x", PORT_CHECK], ["CMD", "x"]);
+        let shared = json!({ SHARED_LABEL: "true" });
+        let first = Some("start-first");
+        let added = ["CMD", "x", PORT_CHECK];
+        let own = ["CMD", "x"];
         for (had, was_shared, test, restarts, order) in [
             (&[][..], false, &added[..], false, None),
             (&[], true, &added, false, first),
@@ -240,7 +242,8 @@ mod tests {
                 true,
             ),
         ] {
-            let (present, wanted) = (spec(&present), spec(&wanted));
+            let present = spec(&present);
+            let wanted = spec(&wanted);
             assert!(service_changes("db", Some(&present), &wanted).replaces_tasks());
             let kept = without_new_settings(&present, &wanted);
             let found = service_changes("db", Some(&present), &kept).replaces_tasks();

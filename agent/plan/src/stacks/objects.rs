@@ -69,7 +69,8 @@ pub struct Networks<'n> {
 impl<'n> Networks<'n> {
     /// Each changed network, with its changed keys and its services.
     fn changed(&self) -> impl Iterator<Item = (&'n Value, Vec<String>, Vec<&'n str>)> {
-        let (stack, services) = (self.stack, self.services);
+        let stack = self.stack;
+        let services = self.services;
         self.present.iter().filter_map(move |network| {
             let name = string(&network["Name"]);
             let keys = network_differences(network, stack.networks.get(name)?);
@@ -98,7 +99,8 @@ impl<'n> Networks<'n> {
     #[must_use]
     pub fn problems(&self, strictness: Strictness<'_>) -> Vec<StackProblem> {
         let problems = self.changed().filter_map(|(network, keys, users)| {
-            let (name, keys) = (string(&network["Name"]), keys.join(", "));
+            let name = string(&network["Name"]);
+let keys = keys.join(", ");
             let what = format!("network {name} exists with other settings ({keys}), and Docker cannot change a network");
             if !self.is_own(network) {
                 return Some(StackProblem::warning("network_changed", format!(
@@ -153,10 +155,8 @@ pub fn volume_problems(
 ) -> Vec<StackProblem> {
     let mut problems = Vec::new();
     for (_, mount) in declared_mounts(stack) {
-        let (name, driver) = (
-            string(&mount["Source"]),
-            &mount["VolumeOptions"]["DriverConfig"],
-        );
+        let name = string(&mount["Source"]);
+        let driver = &mount["VolumeOptions"]["DriverConfig"];
         let wanted = volume_settings(string(&driver["Name"]), &driver["Options"]);
         // Swarm expands templates for each task, and a volume that was created by hand needs no options in the file.
         let differing = present.iter().filter(|volume| {

@@ -161,7 +161,8 @@ mod tests {
     fn d7_a_failed_job_is_retired_until_the_next_deploy() {
         let service = |spec: &Value, run: u64| json!({ "Spec": spec, "JobStatus": { "JobIteration": { "Index": run } } });
         let task = |state: &str, desired: &str| json!({ "JobIteration": { "Index": 2 }, "Status": { "State": state }, "DesiredState": desired });
-        let (active, failure) = (service(&job("a:1"), 2), task("failed", "shutdown"));
+        let active = service(&job("a:1"), 2);
+        let failure = task("failed", "shutdown");
         assert_eq!(retired(&active, [&failure, &task("new", "ready")]), None);
         let recovered = retired(&active, [&failure, &task("complete", "complete")]);
         assert!(retired_at(&recovered.unwrap()).is_some());

@@ -51,7 +51,8 @@ pub fn irreversible(stack: &Stack, written: &[&str]) -> Vec<String> {
     let written = written
         .iter()
         .filter_map(|name| stack.services.get_key_value(*name));
-    let (mut irreversible, jobs) = (BTreeSet::new(), jobs(stack));
+    let mut irreversible = BTreeSet::new();
+    let jobs = jobs(stack);
     for (name, spec) in written {
         // Even a service that looks like a server may do its work only once.
         if jobs.contains(name) || is_never_restarted(spec) {

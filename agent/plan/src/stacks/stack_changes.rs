@@ -263,7 +263,8 @@ pub fn service_changes(name: &str, present: Option<&Value>, wanted: &Value) -> S
     let old = present.map(facts).unwrap_or_default();
     let mut changes = Vec::new();
     for key in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
-        let (old, new) = (old.get(key), new.get(key));
+        let old = old.get(key);
+        let new = new.get(key);
         let old = present.map_or_else(Vec::new, |_| or_default(old, new));
         changes.extend(compare(key, &old, &or_default(new, Some(&old))));
     }
@@ -340,7 +341,8 @@ fn images<'f>(old: Option<&'f Fact>, new: Option<&'f Fact>) -> (Option<String>, 
         let image = string(&fact.value);
         image.split_once('@').unwrap_or((image, ""))
     };
-    let (old, new) = (old.map(split), new.map(split));
+    let old = old.map(split);
+    let new = new.map(split);
     let new = new.map(|(name, digest)| match old {
         Some(old) if old.0 == name && !digest.is_empty() && old.1 != digest => {
             format!("{name} (new digest)")
@@ -352,10 +354,8 @@ fn images<'f>(old: Option<&'f Fact>, new: Option<&'f Fact>) -> (Option<String>, 
 
 /// Describes how often a job runs. Returns `None` for a service that is not a job.
 fn how_a_job_runs(act: Act, wanted: &Value) -> Option<String> {
-    let (job, on_each) = (
-        &wanted["Mode"]["ReplicatedJob"],
-        &wanted["Mode"]["GlobalJob"],
-    );
+    let job = &wanted["Mode"]["ReplicatedJob"];
+    let on_each = &wanted["Mode"]["GlobalJob"];
     if job.is_null() && on_each.is_null() {
         return None;
     }

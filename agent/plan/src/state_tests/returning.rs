@@ -69,8 +69,10 @@ fn l5_a_worker_stays_while_it_owns_a_volume() {
 
 #[test]
 fn t14_only_a_node_that_timed_out_and_was_neither_barred_nor_replaced_may_join_again() {
-    let (mut test, mut absent) = (TestState::formed(), AbsentNodes::default());
-    let (second, third) = (failed(&mut test, 2), failed(&mut test, 3));
+    let mut test = TestState::formed();
+    let mut absent = AbsentNodes::default();
+    let second = failed(&mut test, 2);
+    let third = failed(&mut test, 3);
     absent.add(&third);
     assert_eq!(
         absent.readmission(&test.state, id(3)),
@@ -138,7 +140,8 @@ fn labels_follow_a_node_that_returns_but_not_its_replacement() {
         };
         assert_eq!(Vec::from_iter(settings.labels.keys()), ["gpu"]);
         failed(&mut test, 3);
-        (settings.is_returning, settings.node) = (is_returning, "removed".into());
+        settings.is_returning = is_returning;
+        settings.node = "removed".into();
         test.does(
             NODE_SETTINGS
                 .named(&id(3).to_string())

@@ -59,7 +59,8 @@ impl Current {
     /// `end` is the end of the newest complete frame, in Unix seconds.
     #[must_use]
     pub fn of(frames: &Frames, end: u64) -> Self {
-        let (mut this, mut routes) = (Self::default(), BTreeMap::<_, Requests>::new());
+        let mut this = Self::default();
+        let mut routes = BTreeMap::<_, Requests>::new();
         let is_within =
             |frame: &Frame, seconds| (end.saturating_sub(seconds)..end).contains(&frame.start);
         for (node, own) in frames {

@@ -134,7 +134,8 @@ impl Graphs {
     /// Adds the requests of each route, and the CPU and memory of each service.
     pub fn add_services(&mut self, frames: &Frames) {
         let [mut cpu, mut memory] = [const { Columns::<f64>::new() }; 2];
-        let (mut routes, placed) = (Columns::<Requests>::new(), self.placed(frames));
+        let mut routes = Columns::<Requests>::new();
+        let placed = self.placed(frames);
         // A node that ran for a part of an interval has only that share of the service's mean.
         let mut longest = BTreeMap::<usize, u64>::new();
         for (position, _, frame) in &placed {
@@ -170,7 +171,8 @@ impl Graphs {
                 _ => requests.latency(0.95).map(|seconds| seconds * 1e3),
             };
             let lines = routes.iter().map(|(route, intervals)| {
-                let (mut total, none) = (Requests::default(), Requests::default());
+                let mut total = Requests::default();
+                let none = Requests::default();
                 let values = (0..).zip(intervals).zip(is_sampled).map(
                     |((position, requests), is_sampled)| {
                         let requests = requests.as_ref().or(is_sampled.then_some(&none))?;

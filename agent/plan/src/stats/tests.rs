@@ -103,14 +103,12 @@ fn nodes_are_added_up_and_a_time_without_samples_is_a_gap() {
 
 #[test]
 fn a_long_interval_counts_a_service_once_across_a_failover_and_has_no_dip_at_its_end() {
-    let (dead, mut survivor) = (
-        with_requests(sample(NOW, 900), 30, 0),
-        Frame {
-            start: NOW,
-            samples: 1,
-            ..Frame::default()
-        },
-    );
+    let dead = with_requests(sample(NOW, 900), 30, 0);
+    let mut survivor = Frame {
+        start: NOW,
+        samples: 1,
+        ..Frame::default()
+    };
     survivor.add(&sample(NOW, 900));
     survivor.add(&Frame::default());
     let mut graphs = Graphs::new(Range::Day, NOW + 25);

@@ -151,10 +151,12 @@ pub(super) fn steps(view: &SwarmInput<'_>, swarm: &SwarmView, nodes: &Nodes) -> 
             && !is_unreachable(view, nodes, node)
     };
     let tasks = seen.tasks.as_deref().unwrap_or_default();
-    let (changing, recorded) = (&view.records.changing, &view.records.failovers);
+    let changing = &view.records.changing;
+    let recorded = &view.records.failovers;
     let changing = changing.as_ref().map(|at| at.value.clone());
     let recorded = recorded.as_ref().map(|at| at.value.clone());
-    let (changing, recorded) = (changing.unwrap_or_default(), recorded.unwrap_or_default());
+    let changing = changing.unwrap_or_default();
+    let recorded = recorded.unwrap_or_default();
     let mut planner = Planner {
         tasks,
         dead: dead.map(|node| node.id.as_str()).collect(),

@@ -40,7 +40,8 @@ fn begin(view: &SwarmInput<'_>) -> Option<Plan> {
     if source == Source::Engine && view.engine.has_empty_log {
         return Some(super::leave(true));
     }
-    let (me, outlook) = (view.members.get(&view.me)?, view.outlook?);
+    let me = view.members.get(&view.me)?;
+    let outlook = view.outlook?;
     let next = view.records.next_revival(me, source, outlook.now);
     let steps = vec![SwarmStep::RecordRevival(next)];
     Some(Plan::new(Status::Waiting(Waiting::Reviving), steps))

@@ -58,7 +58,8 @@ pub(super) fn steps(view: &SwarmInput<'_>, swarm: &SwarmView) -> Vec<SwarmStep> 
     }
     // Once the join token is recorded, only a recovery can replace the Swarm. A recovery needs the records of the
     // managers and their nodes, so the first token waits for them.
-    let (tokens, before) = (plan.tokens(), view.records.tokens.as_ref());
+    let tokens = plan.tokens();
+    let before = view.records.tokens.as_ref();
     if before.map_or(nodes.nodes.contains_key(&view.me), |at| at.value != tokens) {
         steps.push(SwarmStep::RecordTokens(tokens));
     }
@@ -256,7 +257,8 @@ impl<'a> SwarmLeaderPlan<'a> {
     /// Whether the node's tasks were told to stop. A demoted engine loses its session with the managers for many
     /// seconds, so tasks that were not told before would keep running.
     fn is_drained(&self, node: &str) -> bool {
-        let (engine, leaving) = (self.view.engine, self.view.leaving.unwrap_or_default());
+        let engine = self.view.engine;
+        let leaving = self.view.leaving.unwrap_or_default();
         let is_told = node != engine.node || engine.running == 0 || leaving >= DRAIN_ARRIVES;
         let availability = self.node(node).map(|node| node.availability);
         is_told && availability == Some(Availability::Drain)

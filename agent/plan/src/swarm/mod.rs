@@ -299,7 +299,8 @@ fn stay(view: &SwarmInput<'_>) -> Plan {
 /// Whether this server's engine joined at another address, and is no manager any more. It can't manage
 /// the Swarm from here until it joins again.
 fn has_moved(view: &SwarmInput<'_>) -> bool {
-    let (nodes, managers) = (&view.records.nodes, &view.records.managers);
+    let nodes = &view.records.nodes;
+    let managers = &view.records.managers;
     let entry = nodes
         .as_ref()
         .and_then(|at| at.value.nodes.get(&view.me))

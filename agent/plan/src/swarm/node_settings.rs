@@ -59,10 +59,8 @@ pub fn is_urgent(state: &State) -> bool {
 
 /// `listed` has the Swarm's nodes as Docker lists them.
 pub fn steps(state: &State, listed: &[Value]) -> Result<Vec<Step>, RecordError> {
-    let (recorded, absent) = (
-        NODES.read_or_default(state)?.0.nodes,
-        ABSENT.read_or_default(state)?.0,
-    );
+    let recorded = NODES.read_or_default(state)?.0.nodes;
+    let absent = ABSENT.read_or_default(state)?.0;
     let swarm_node = |id: NodeId| {
         listed.iter().find(|node| {
             recorded

@@ -114,7 +114,8 @@ mod tests {
             has_data: true,
             ..web([1, 1, 1])
         };
-        let (none, others) = (BTreeMap::new(), BTreeSet::from(["web"]));
+        let none = BTreeMap::new();
+        let others = BTreeSet::from(["web"]);
         assert_eq!(
             next("pause", &[with_data], &none, &BTreeSet::new()),
             Next::Drain

@@ -385,7 +385,8 @@ impl Machine {
     }
 
     pub fn begins(&mut self, step: UpgradeStep, now: u64) {
-        (self.step, self.since) = (step, now);
+        self.step = step;
+        self.since = now;
     }
 
     /// Whether this is the system that the machine had before.

@@ -126,7 +126,9 @@ mod tests {
 
     #[test]
     fn the_repository_of_an_unpinned_volume_is_not_adopted() {
-        let (all, mut pins, states) = (volumes(None), Pins::default(), BackupStates::default());
+        let all = volumes(None);
+        let mut pins = Pins::default();
+        let states = BackupStates::default();
         let old = Volume {
             repository: repository("/mnt/old"),
             ..Volume::default()

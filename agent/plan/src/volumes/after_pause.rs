@@ -25,7 +25,8 @@ pub enum AfterPause {
 /// `container` is the result of `docker inspect`, and `uptime` is the time since the container started.
 #[must_use]
 pub fn after_pause(container: &Value, uptime: Duration) -> AfterPause {
-    let (state, config) = (&container["State"], &container["Config"]);
+    let state = &container["State"];
+    let config = &container["Config"];
     let is_task = !string(&config["Labels"]["com.docker.swarm.task.id"]).is_empty();
     if !is_task || state["Running"] != true || state["Health"]["Status"] != "unhealthy" {
         return AfterPause::Forget;

@@ -105,7 +105,8 @@ mod tests {
     fn a_deploy_names_each_path_that_gets_an_anonymous_volume() {
         let mount =
             |kind, source, target| json!([{ "Type": kind, "Source": source, "Target": target }]);
-        let (image, file) = (Some("declares that VOLUME"), Some("gives it no name"));
+        let image = Some("declares that VOLUME");
+        let file = Some("gives it no name");
         for (name, mounts, reason) in [
             ("postgres", Value::Null, image),
             ("postgres", mount("volume", "db", "/srv/db"), image),

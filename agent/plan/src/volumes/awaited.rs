@@ -248,7 +248,8 @@ mod tests {
     fn groups_are_restored_in_turn_and_a_failed_one_does_not_delay_the_others() {
         let mut cluster = Restored::new(&[30]);
         assert_eq!(cluster.next(&["b"]), "Nothing");
-        let (time, why) = (90_000, "damaged".to_owned());
+        let time = 90_000;
+        let why = "damaged".to_owned();
         cluster
             .volume("a")
             .end(VolumeJobKind::Restore, Some(Failure { time, why }));

@@ -181,7 +181,8 @@ mod tests {
     use super::*;
 
     fn size((bytes, files): (u64, u64)) -> BackupSize {
-        let (time, files) = (0, Some(files));
+        let time = 0;
+        let files = Some(files);
         BackupSize { time, bytes, files }
     }
 

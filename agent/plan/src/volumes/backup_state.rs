@@ -249,7 +249,8 @@ mod tests {
         let files = Some(1);
         let size = BackupSize { time, bytes, files };
         let shrunk = Vec::from_iter(states.of("db", volume).shrinkage("db", volume, size));
-        let (mut thinned, mut held) = (0, Vec::new());
+        let mut thinned = 0;
+        let mut held = Vec::new();
         states.edit("db", volume, |state| {
             thinned = state.add(
                 volume,
@@ -302,7 +303,8 @@ mod tests {
 
     #[test]
     fn settings_are_reverted_until_a_backup_confirms_them() {
-        let (mut states, mut volume) = (BackupStates::default(), Volume::default());
+        let mut states = BackupStates::default();
+        let mut volume = Volume::default();
         let set = |states: &mut BackupStates, volume: &mut Volume, command: &str| {
             states.edit("db", volume, |state| state.remember_settings(volume));
             volume.schedule.before = command.to_owned();

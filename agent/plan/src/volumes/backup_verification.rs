@@ -72,7 +72,8 @@ mod tests {
     fn every_slice_is_read_once_a_week_at_any_backup_interval() {
         for minutes in [1, 15, 60, 100, 7 * 60, 24 * 60, 50 * 60, 100 * 60, 167 * 60] {
             let every = minutes * 60_000;
-            let (mut verification, mut read) = (Verification::default(), BTreeMap::new());
+            let mut verification = Verification::default();
+            let mut read = BTreeMap::new();
             let mut count = 0;
             // Each backup takes a moment, which delays the next one.
             let times = (0..).map(|index| index * (every + 20_000));

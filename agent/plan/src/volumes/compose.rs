@@ -110,10 +110,12 @@ fn edited(text: &str, service: &str, all: &[String], pins: &[String]) -> Option<
         };
     }
     if let Some((open, close)) = lines[at].find('[').zip(lines[at].find(']')) {
-        let (before, after) = (&lines[at][..open], &lines[at][close..]);
+        let before = &lines[at][..open];
+        let after = &lines[at][close..];
         lines[at] = format!("{before}[{}{after}", all.join(", "));
     } else {
-        let (below, margin) = (block(&lines, at), inside(&lines, at)?);
+        let below = block(&lines, at);
+        let margin = inside(&lines, at)?;
         let mut items = lines[below.clone()].to_vec();
         items.retain(|line| !names_a_host(line.trim_start_matches([' ', '-', '"', '\''])));
         items.extend(pins.iter().map(|pin| format!("{margin}- {pin}")));
@@ -130,7 +132,8 @@ fn indent(line: &str) -> Option<usize> {
 
 /// The lines of the value of the key in line `at`. A list may have the same indentation as its key.
 fn block(lines: &[String], at: usize) -> Range<usize> {
-    let (own, mut end) = (indent(&lines[at]), at + 1);
+    let own = indent(&lines[at]);
+    let mut end = at + 1;
     for (number, line) in lines.iter().enumerate().skip(at + 1) {
         match indent(line) {
             None => {}

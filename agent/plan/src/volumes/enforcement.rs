@@ -173,7 +173,8 @@ impl Pin<'_> {
             let stray = state.strays.entry(id).or_default();
             // A job may run for long, and the record must not change in every round.
             if stray.service.is_empty() || now.abs_diff(stray.time) > StrayTask::WATCHED / 2 {
-                (stray.service, stray.time) = (service.name.clone(), now);
+                stray.service = service.name.clone();
+                stray.time = now;
             }
         }
         let contested: BTreeSet<&String> = state.conflicts.values().flatten().collect();
@@ -192,7 +193,8 @@ impl Pin<'_> {
 
     /// The findings about tasks on the owner that use another directory than the pinned one.
     fn owner_findings(&self, state: &PinState, owner: &str) -> Vec<Finding> {
-        let (name, subject) = (self.name, format!("volume {}", self.name));
+        let name = self.name;
+        let subject = format!("volume {}", self.name);
         let quarantine = |volume: &str| {
             let path = self.owner?.holding(volume).quarantine?;
             Some(format!(
@@ -228,7 +230,8 @@ impl Pin<'_> {
     }
 
     fn findings(&self, state: &PinState, owner: &str) -> Vec<Finding> {
-        let (name, pin) = (self.name, constraint(self.name));
+        let name = self.name;
+        let pin = constraint(self.name);
         let node_name = |id: &str| self.node(id).map_or(id, |node| &node.name).to_owned();
         let subject = format!("volume {name}");
         let mut found = Vec::new();
@@ -244,7 +247,8 @@ impl Pin<'_> {
                 )));
         }
         for (id, stray) in state.strays.iter().filter(|(_, stray)| stray.is_reported) {
-            let (node, service) = (node_name(id), &stray.service);
+            let node = node_name(id);
+            let service = &stray.service;
             let problem =
                 format!("is on {owner}, but a task of {service} used another directory on {node}");
             found.push(Finding::fails(codes::VOLUME_STRAY_TASK, &subject, problem)

@@ -156,7 +156,8 @@ mod tests {
     }
 
     fn is_skipped_after(change: Change) -> bool {
-        let (idle, next) = (Input::with(|_| {}).idle().unwrap(), Input::with(change));
+        let idle = Input::with(|_| {}).idle().unwrap();
+        let next = Input::with(change);
         idle.is_repeated_by(next.indexes, &next.swarm_nodes, &next.view())
     }
 
@@ -204,7 +205,8 @@ mod tests {
             |input| input.volume().job = Some((VolumeJobKind::Backup, 1)),
             |input| input.volume().request = Some(VolumeRequest::Move(NodeId::default())),
             |input| {
-                let (time, why) = (39_000, "the disk is full".to_owned());
+                let time = 39_000;
+                let why = "the disk is full".to_owned();
                 let failures = &mut input.volume().failures;
                 failures.insert(VolumeJobKind::Cleanup, Failure { time, why });
             },

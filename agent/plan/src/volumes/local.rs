@@ -107,7 +107,8 @@ pub(crate) fn in_use<'a>(status: &ClusterStatus, places: &'a [Place<'a>]) -> Vec
 
 /// The unpinned volumes on `node` whose services would start on another node, with empty volumes, if it were drained.
 pub(crate) fn left_behind_by_drain(status: &ClusterStatus, node: NodeId) -> Vec<String> {
-    let (places, pinned) = (places(status), pinned(status));
+    let places = places(status);
+    let pinned = pinned(status);
     let is_left_behind = |used: &InUse<'_>| {
         let follows_pin = pinned
             .iter()

@@ -70,15 +70,15 @@ pub fn task_start(
     node: &str,
     waited: Duration,
 ) -> TaskStart {
-    let (mut failures, mut is_starting, mut reason) = (0, false, None);
+    let mut failures = 0;
+    let mut is_starting = false;
+    let mut reason = None;
     for task in tasks {
         if earlier.contains(string(&task["ID"])) {
             continue;
         }
-        let (state, error) = (
-            TaskView::of(task).raw_state(),
-            Some(masked_error(task)).filter(|error| !error.is_empty()),
-        );
+        let state = TaskView::of(task).raw_state();
+        let error = Some(masked_error(task)).filter(|error| !error.is_empty());
         let is_wanted = matches!(
             TaskView::of(task).desired_state(),
             TaskState::Running | TaskState::Ready
@@ -149,7 +149,8 @@ mod tests {
             (vec![wanted("starting")], 599, Waiting),
             (vec![wanted("starting")], 600, timeout(600)),
         ] {
-            let (earlier, waited) = (["old".to_owned()].into(), Duration::from_secs(waited));
+            let earlier = ["old".to_owned()].into();
+            let waited = Duration::from_secs(waited);
             assert_eq!(
                 task_start(&tasks, &earlier, "to", waited),
                 expected,

@@ -174,7 +174,9 @@ impl<'a> Placement<'a> {
     }
 
     pub(super) fn rate(&self, node: &Node) -> Rating {
-        let (mut rivals, mut strangers, mut together) = (0, 0, 0);
+        let mut rivals = 0;
+        let mut strangers = 0;
+        let mut together = 0;
         let mut arriving = vec![&self.own];
         let has_room = self.has_room(node, &arriving);
         for sibling in &self.siblings {

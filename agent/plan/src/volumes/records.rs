@@ -233,7 +233,8 @@ impl Volume {
 
     /// Records the end of a job, and clears the request for a job of that kind.
     pub fn end(&mut self, kind: VolumeJobKind, failure: Option<Failure>) {
-        (self.job, self.destination) = (None, None);
+        self.job = None;
+        self.destination = None;
         match (
             self.request.take_if(|request| request.kind() == kind),
             &failure,
@@ -347,7 +348,8 @@ impl Volumes {
             }
             if other == name {
                 volume.failures.remove(&request.kind());
-                (volume.request, volume.with_stack) = (Some(request.clone()), false);
+                volume.request = Some(request.clone());
+                volume.with_stack = false;
             }
         }
     }

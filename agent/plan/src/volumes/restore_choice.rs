@@ -72,7 +72,8 @@ impl RestoreChoice {
     /// Chooses the newest backup of each service's volumes, which loses the least data.
     #[must_use]
     pub fn of_groups(all: &Volumes, complete: &CompleteBackups) -> Self {
-        let (summaries, mut choice) = (all.summaries(), Self::default());
+        let summaries = all.summaries();
+        let mut choice = Self::default();
         let mut moments: BTreeMap<&String, BTreeSet<u64>> = BTreeMap::new();
         for (name, times) in complete {
             let Some(newest) = times.last() else {

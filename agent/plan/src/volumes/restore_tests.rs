@@ -64,7 +64,8 @@ fn with_view<T>(
     nodes: &[Node],
     decide: impl FnOnce(&VolumesInput<'_>) -> T,
 ) -> T {
-    let (volumes, pins) = (&Volumes { volumes }, &Pins::default());
+    let volumes = &Volumes { volumes };
+    let pins = &Pins::default();
     decide(&VolumesInput {
         volumes,
         pins,
@@ -131,7 +132,8 @@ fn v4_a_restore_that_failed_after_replacing_the_directory_can_be_undone() {
         (true, false, None, 10),
         (false, true, None, 10),
     ] {
-        (volume.stopped, volume.request) = (stopped, request);
+        volume.stopped = stopped;
+        volume.request = request;
         volume.blocked = is_blocked.then(String::new);
         let next = restores.undo_state("db", &volume).next;
         assert_eq!(next.unwrap().time, expected, "{stopped} {is_blocked}");
@@ -153,7 +155,8 @@ fn a_dropped_job_without_a_request_fails_until_its_services_run() {
         (VolumeJobKind::Backup, false, None, false),
     ] {
         let mut volume = db(on_w1(1))["db"].clone();
-        (volume.job, volume.stopped) = (Some((kind, 8)), stopped);
+        volume.job = Some((kind, 8));
+        volume.stopped = stopped;
         let mut log = volume.clone();
         log.request = request;
         let volumes = [("db".to_owned(), volume), ("log".to_owned(), log)].into();
@@ -228,7 +231,8 @@ fn an_undo_after_a_move_returns_to_the_node_that_has_the_data() {
 }
 
 fn request(backup: u64, to: Option<NodeId>, requested: u64) -> SeparateRestore {
-    let (volume, progress) = ("db".to_owned(), RestoreProgress::Requested);
+    let volume = "db".to_owned();
+    let progress = RestoreProgress::Requested;
     SeparateRestore {
         volume,
         backup,
@@ -302,9 +306,11 @@ fn a_service_that_is_scaled_up_does_not_wait_for_a_backup() {
         (1, VolumeJobKind::Backup, true, 1, None),
         (1, VolumeJobKind::Backup, false, 2, None),
     ] {
-        let (mut volumes, mut nodes) = (db(on_w1(1)), nodes());
+        let mut volumes = db(on_w1(1));
+        let mut nodes = nodes();
         let volume = volumes.get_mut("db").unwrap();
-        (volume.job, volume.stopped) = (Some((kind, 8)), stopped);
+        volume.job = Some((kind, 8));
+        volume.stopped = stopped;
         let holding = Holding {
             mark: Some(mark),
             ..Holding::default()

@@ -74,7 +74,8 @@ impl UndoPoint {
     /// must contain one group only. The data is not copied, so the volumes return to the node that has it.
     pub fn owners(&self, view: &VolumesInput<'_>) -> Result<BTreeMap<String, Owner>, String> {
         let volumes = &view.volumes.volumes;
-        let (group, mut owners) = (volumes.keys().cloned().collect(), BTreeMap::new());
+        let group = volumes.keys().cloned().collect();
+        let mut owners = BTreeMap::new();
         for (name, home) in self
             .previous
             .iter()
@@ -122,7 +123,8 @@ impl Restores {
             });
             found.cloned()
         };
-        let (next, undone) = (newest(false), newest(true));
+        let next = newest(false);
+        let undone = newest(true);
         // A restore that fails after it has replaced the directory leaves the previous mark in the record.
         let is_unfinished = undone.as_ref().is_some_and(|point| {
             volume.stopped && (volume.blocked.is_some() || volume.request == Some(point.request()))

@@ -37,7 +37,8 @@ impl Volume {
             // The refusals of other requests advise a restore, which would now lose writes.
             self.failures.clear();
         }
-        (self.backup_counter, self.is_rolled_back) = (None, false);
+        self.backup_counter = None;
+        self.is_rolled_back = false;
     }
 }
 

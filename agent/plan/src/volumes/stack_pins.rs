@@ -33,7 +33,8 @@ impl StackPins<'_> {
                 }
             }
         }
-        let (pinned, jobs) = (self.pinned(stack), jobs(stack));
+        let pinned = self.pinned(stack);
+        let jobs = jobs(stack);
         for (name, spec) in &mut stack.services {
             let present = self.service(name);
             for volume in self.missing(name, spec, &pinned) {
@@ -183,7 +184,8 @@ impl StackPins<'_> {
         let problems = new.filter_map(|service| {
             let is_mounted = |pin: &&String| services.iter().any(|service| service.mounts.contains(*pin));
             let pin = service.pins.iter().find(|pin| !is_mounted(pin))?;
-            let (name, own) = (&service.name, service.unpinned_write()?);
+            let name = &service.name;
+let own = service.unpinned_write()?;
             Some(StackProblem {
                 service: Some(name.clone()),
                 ..StackProblem::failure("volume_not_mounted", format!(

@@ -137,7 +137,8 @@ impl World {
             if let Next::Start(job) = self.with_view(|view| next(view, &group)) {
                 for name in &group {
                     let volume = self.volume(name);
-                    (volume.job, volume.destination) = (Some((job.kind(), 1)), job.destination());
+                    volume.job = Some((job.kind(), 1));
+                    volume.destination = job.destination();
                 }
                 let node = self
                     .nodes
@@ -152,13 +153,12 @@ impl World {
 
 #[test]
 fn new_volumes_of_a_stack_go_to_one_node_unless_their_services_cannot_or_should_not() {
-    let (none, on) = (
-        json!({}),
-        |node: &str| json!({ "constraint": format!("node.id == {node}") }),
-    );
+    let none = json!({});
+    let on = |node: &str| json!({ "constraint": format!("node.id == {node}") });
     let spread =
         json!({ "preferences": [{ "Spread": { "SpreadDescriptor": "node.labels.zone" } }] });
-    let (port, memory) = (json!({ "port": 5432 }), |gb: u64| json!({ "memory": gb }));
+    let port = json!({ "port": 5432 });
+    let memory = |gb: u64| json!({ "memory": gb });
     let apart = json!({ "constraint": "node.labels.volume.shop_a != here" });
     for (deploys, expected) in [
         ([&none, &none, &none], "n3 n3 n3"),
@@ -194,7 +194,8 @@ fn a_later_volume_joins_its_own_stack_if_there_is_room() {
     assert_eq!(later(all_small), "n1");
     let with_neighbour = |world: &mut World| {
         let mut stateless = service("other_web", &json!({ "memory": 3 }));
-        (stateless.pins, stateless.tasks.nodes) = (set(""), set("n1"));
+        stateless.pins = set("");
+        stateless.tasks.nodes = set("n1");
         world.services.push(stateless);
     };
     assert_eq!(later(with_neighbour), "n3");
@@ -229,7 +230,9 @@ fn the_volumes_of_a_drained_or_dead_node_stay_together() {
     let mut world = on_n1();
     world.nodes[0].holdings = None;
     world.services[2].constraints.push("node.id != n3".into());
-    let (time, to, lost) = (0, None, true);
+    let time = 0;
+    let to = None;
+    let lost = true;
     let requests = set("shop_a shop_b shop_c").into_iter();
     let requests = requests.map(|name| (name, VolumeRequest::Restore { time, to, lost }));
     world.volumes.ask_all(&requests.collect(), false, 0);
@@ -292,7 +295,8 @@ fn a_backup_takes_along_the_stack_s_volumes_whose_schedules_allow_it() {
         world.add("shop_files", 1, &json!({})).backups = vec![backup(9 * MINUTE)];
         world.now = 15 * MINUTE;
         change(&mut world);
-        let (db, files) = (set("shop_db"), set("shop_files"));
+        let db = set("shop_db");
+        let files = set("shop_files");
         world.with_view(|view| joins_backup(view, &db, &files).is_some())
     };
     assert!(joins(|_| {}));
@@ -327,10 +331,8 @@ fn a_request_for_one_volume_does_not_fail_the_backup_of_another() {
     let mut world = World::new();
     for name in ["shop_db", "shop_files"] {
         let volume = world.add(name, 1, &json!({}));
-        (volume.request, volume.job) = (
-            Some(VolumeRequest::Backup),
-            Some((VolumeJobKind::Backup, 1)),
-        );
+        volume.request = Some(VolumeRequest::Backup);
+        volume.job = Some((VolumeJobKind::Backup, 1));
     }
     world.volumes.ask("shop_db", &VolumeRequest::Move(id(2)), 0);
     let files = world.volume("shop_files");
@@ -357,7 +359,8 @@ fn a_stack_is_restored_to_one_moment_and_a_node_with_the_least_loss() {
             "{notes}"
         );
     };
-    let (all, usual) = (&world.volumes, complete(&[1, 2, 5002], &[1, 2]));
+    let all = &world.volumes;
+    let usual = complete(&[1, 2, 5002], &[1, 2]);
     check(
         RestoreChoice::of_stack(all, &usual),
         &[2, 2],

@@ -143,8 +143,10 @@ pub fn joins_backup(
     first: &BTreeSet<String>,
     other: &BTreeSet<String>,
 ) -> Option<NodeId> {
-    let (firsts, others) = (view.volumes.members(first), view.volumes.members(other));
-    let (firsts, others) = (firsts.as_slice(), others.as_slice());
+    let firsts = view.volumes.members(first);
+    let others = view.volumes.members(other);
+    let firsts = firsts.as_slice();
+    let others = others.as_slice();
     let is_sibling = |volume: &&Volume| firsts.iter().any(|first| first.stack == volume.stack);
     let is_requested = |all: &[&Volume]| all.iter().any(|volume| volume.request.is_some());
     let has_failed = |volume: &&Volume| volume.failures.contains_key(&VolumeJobKind::Backup);

@@ -159,7 +159,8 @@ fn v1_a_lost_home_is_replaced_only_on_request() {
     world.says("the volume's node w1 is unreachable");
     world.volume.request = Some(VolumeRequest::Move(W2));
     world.says("the volume's node w1 is unreachable");
-    let (time, lost) = (0, true);
+    let time = 0;
+    let lost = true;
     world.volume.request = Some(VolumeRequest::Restore {
         time,
         to: None,
@@ -215,7 +216,8 @@ fn copies_follow_the_schedule_and_wait_after_a_failure() {
     let mut world = World::settled();
     world.now = 15 * MINUTE;
     world.starts(Job::Backup { backup_server: S1 });
-    let (time, why) = (world.now, "full".to_owned());
+    let time = world.now;
+    let why = "full".to_owned();
     world
         .volume
         .end(VolumeJobKind::Backup, Some(Failure { time, why }));

@@ -97,7 +97,8 @@ pub(super) struct Wire {
 
 impl Wire {
     fn new(stream: impl Duplex + 'static, heads: Arc<Mutex<Vec<Head>>>) -> Self {
-        let (stream, trailers) = (BufReader::new(Box::new(stream) as Stream), String::new());
+        let stream = BufReader::new(Box::new(stream) as Stream);
+        let trailers = String::new();
         Self {
             stream,
             trailers,
@@ -190,8 +191,10 @@ impl Backend {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let (connections, heads) = (Arc::<AtomicUsize>::default(), Arc::default());
-        let (counted, recorded) = (Arc::clone(&connections), Arc::clone(&heads));
+        let connections = Arc::<AtomicUsize>::default();
+        let heads = Arc::default();
+        let counted = Arc::clone(&connections);
+        let recorded = Arc::clone(&heads);
         let address = listen(move |stream, _| {
             counted.fetch_add(1, Ordering::Relaxed);
             script(Wire::new(stream, Arc::clone(&recorded)))
@@ -272,7 +275,9 @@ pub(super) struct Proxy {
 impl Proxy {
     /// Starts a proxy with these sites and the addresses of their tasks.
     pub(super) async fn start(sites: Vec<(Site, Vec<SocketAddr>)>) -> Self {
-        let (shared, peers, ca) = (Shared::new(), Arc::new(Peers::default()), new_ca());
+        let shared = Shared::new();
+        let peers = Arc::new(Peers::default());
+        let ca = new_ca();
         let places = sites.iter().flat_map(|(site, _)| &site.places);
         for host in places.map(|place| place.host.as_str()).chain([SERVER_NAME]) {
             shared.take(AgentMessage::Certificate(
@@ -332,9 +337,11 @@ impl Proxy {
     pub(super) async fn behind_another_node(&self) -> Self {
         let sites = self.shared.now().sites().to_vec();
         let other = Self::start(sites.into_iter().map(|site| (site, Vec::new())).collect()).await;
-        let (ca, mut peers) = (new_ca(), BTreeMap::new());
+        let ca = new_ca();
+        let mut peers = BTreeMap::new();
         for (number, proxy) in [(1, self), (2, &other)] {
-            let (id, address) = (NodeId::from_u128(number), free_node_address());
+            let id = NodeId::from_u128(number);
+            let address = free_node_address();
             let key = NodeKey::generate().unwrap();
             let request = Csr::new(&key, "proxy").unwrap();
             let certificate = ca.sign_entry(&request, id, clock::wall(), Lifetime::default());

@@ -22,7 +22,8 @@ async fn replica(name: &str) -> Backend {
 
 #[tokio::test]
 async fn a_cookie_keeps_a_client_on_its_task_through_every_node() {
-    let (a, b) = (replica("a").await, replica("b").await);
+    let a = replica("a").await;
+    let b = replica("b").await;
     let sticky = Site {
         sticky: true,
         ..site("a.test")
@@ -66,7 +67,8 @@ async fn protected(app: SocketAddr, auth: &Backend, headers: &[&str]) -> Proxy {
         id: "auth".to_owned(),
         ..Site::default()
     };
-    let (app, auth) = (vec![app], vec![auth.address]);
+    let app = vec![app];
+    let auth = vec![auth.address];
     Proxy::start(vec![(site_of_app, app), (site_of_auth, auth)]).await
 }
 
@@ -76,7 +78,8 @@ async fn the_application_gets_only_the_identity_that_the_authentication_service_
         (&[][..], "remote-user", "ann"),
         (&["x-tenant"], "x-tenant", "a"),
     ] {
-        let (app, auth) = (Backend::ok().await, Backend::replying(ALLOWED).await);
+        let app = Backend::ok().await;
+        let auth = Backend::replying(ALLOWED).await;
         let proxy = protected(app.address, &auth, listed).await;
         let request = format!(
             "POST /app/a%2Fb?c HTTP/1.1\r\nHost: a.test:8443\r\nCookie: session=old\r\nConnection: {name}\r\n\

@@ -46,7 +46,8 @@ async fn health(proxy: &Proxy) -> u16 {
 
 #[tokio::test]
 async fn a_draining_task_gets_no_request_through_pooled_connections_or_tunnels() {
-    let (old, new) = (Backend::ok().await, Backend::ok().await);
+    let old = Backend::ok().await;
+    let new = Backend::ok().await;
     let near = Proxy::start(vec![(site("a.test"), vec![old.address, new.address])]).await;
     let far = near.behind_another_node().await;
     let post_through_both = async || {
@@ -245,7 +246,8 @@ async fn a_download_that_is_not_read_delays_no_other_request_through_the_same_no
         async move {
             let _ = stream.read(&mut [0; 4096]).await;
             stream.write_all(b"HTTP/1.0 200 OK\r\n\r\n").await.unwrap();
-            let (part, patience) = (vec![0; 1 << 20], Duration::from_millis(500));
+            let part = vec![0; 1 << 20];
+            let patience = Duration::from_millis(500);
             while let Ok(written) = timeout(patience, stream.write(&part)).await {
                 written.unwrap();
             }

@@ -84,7 +84,8 @@ async fn ignoring_bodies(status_of_post: u16) -> Backend {
                 Some("POST") => (status_of_post, "keep-alive"),
                 _ => (501, "close"),
             };
-            let (line, length) = (head.line(), head.line().len());
+            let line = head.line();
+            let length = head.line().len();
             let head = format!(
                 "HTTP/1.1 {status} X\r\nConnection: {connection}\r\nContent-Length: {length}"
             );

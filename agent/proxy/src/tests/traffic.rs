@@ -54,7 +54,8 @@ async fn hanging_and_abandoned_requests_are_counted_before_their_timeout() {
     let hanging = Proxy::before(&backend).await;
     let without_task = Proxy::start(vec![(site("a.test"), Vec::new())]).await;
     let wait = async |proxy: &Proxy| {
-        let (mut patient, mut impatient) = (proxy.connect().await, proxy.connect().await);
+        let mut patient = proxy.connect().await;
+        let mut impatient = proxy.connect().await;
         for wire in [&mut patient, &mut impatient] {
             wire.send("GET / HTTP/1.1\r\nHost: a.test\r\n\r\n").await;
         }

@@ -318,7 +318,8 @@ mod tests {
             data.write_atomic("host.json", text.as_bytes(), PRIVATE)?;
             data.read_versioned::<Host>("host.json", second)
         };
-        let (name, port) = ("a".to_owned(), 0);
+        let name = "a".to_owned();
+        let port = 0;
         let host = Some(Host { name, port });
         assert_eq!(read(r#"{"version":1,"body":"a"}"#).unwrap(), host);
         let later = r#"{"version":2,"body":{"name":"a","zone":"b"},"by":"c"}"#;

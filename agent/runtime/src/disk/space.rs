@@ -36,7 +36,8 @@ pub fn space(path: impl AsRef<Path>) -> io::Result<Space> {
 
 fn parse(figures: &str) -> Option<Space> {
     let (total, free) = figures.split_once(':')?;
-    let (total, free): (u64, u64) = (total.parse().ok()?, free.parse().ok()?);
+    let total: u64 = total.parse().ok()?;
+    let free: u64 = free.parse().ok()?;
     let used = total.checked_sub(free)?;
     Some(Space { total, free, used })
 }
@@ -56,7 +57,9 @@ mod tests {
 
     #[test]
     fn test_figures_are_the_total_and_the_free_bytes() {
-        let (total, free, used) = (100, 80, 20);
+        let total = 100;
+        let free = 80;
+        let used = 20;
         assert_eq!(parse("100:80"), Some(Space { total, free, used }));
         for invalid in ["", "100", "80:100", "100:", "1G:1", "3:2:1"] {
             assert_eq!(parse(invalid), None, "{invalid}");

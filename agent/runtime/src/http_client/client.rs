@@ -194,7 +194,8 @@ impl HttpClient {
             }
             head.uri = next;
             if !matches!(status.as_u16(), 307 | 308) && head.method != Method::HEAD {
-                (head.method, body) = (Method::GET, Bytes::new());
+                head.method = Method::GET;
+                body = Bytes::new();
             }
         }
         Err(HttpError {

@@ -106,7 +106,8 @@ impl Ca {
         let der =
             CertificateDer::from_pem_slice(cert_pem.as_bytes()).map_err(|_| CaError::NotPem)?;
         let key = NodeKey::from_der(key_der)?;
-        let (certificate, fingerprint) = (key_of(&der)?, key.fingerprint());
+        let certificate = key_of(&der)?;
+        let fingerprint = key.fingerprint();
         if certificate != fingerprint {
             return Err(CaError::KeyMismatch {
                 certificate,

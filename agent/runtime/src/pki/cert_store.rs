@@ -82,7 +82,8 @@ impl CertStore {
                 .map_err(|_| CertStoreError::NotPem)?;
         let leaf = chain.first().ok_or(CertStoreError::NotPem)?;
         let cluster = PeerIdentity::read(leaf)?.cluster;
-        let (certificate, key_print) = (key_of(leaf)?, key.fingerprint());
+        let certificate = key_of(leaf)?;
+        let key_print = key.fingerprint();
         if certificate != key_print {
             let key = key_print;
             return Err(CertStoreError::KeyMismatch { certificate, key }.into());
@@ -126,7 +127,8 @@ impl CertStore {
         let mut present = self.present.write();
         let next = change(present.clone());
         if let (Some(own), Some(trust)) = (&next.own, &next.trust) {
-            let (certificate, ca) = (own.cluster, trust.cluster());
+            let certificate = own.cluster;
+            let ca = trust.cluster();
             if certificate != ca {
                 return Err(CertStoreError::OtherCluster { certificate, ca }.into());
             }

@@ -95,7 +95,8 @@ impl Ca {
 
 /// A new self-signed certificate that is valid for no host name, for handshakes that have no other.
 pub fn default_certificate(now: SystemTime) -> Result<Arc<CertifiedKey>, PkiError> {
-    let (key, name) = (NodeKey::generate()?, "Swarmer default certificate");
+    let key = NodeKey::generate()?;
+    let name = "Swarmer default certificate";
     let mut params = params(now, DEFAULT_CERTIFICATE);
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
@@ -133,7 +134,8 @@ impl PeerTls {
     /// All arguments are in PEM.
     pub fn new(ca: &str, certificate: &str, key: &str) -> Result<Self, PkiError> {
         let trust = Trust::from_pem(ca)?;
-        let (chain, key) = (chain(certificate)?, private_key(key)?);
+        let chain = chain(certificate)?;
+        let key = private_key(key)?;
         let clock = || Arc::new(WallClock::system());
         let mut server = ServerConfig::builder_with_details(provider(), clock())
             .with_protocol_versions(&[&TLS13])
@@ -198,7 +200,8 @@ pub fn names_of(chain_pem: &str) -> Result<Vec<String>, PkiError> {
 
 /// A certificate with its key, both in PEM, if they belong together.
 pub fn certified(chain_pem: &str, key_pem: &str) -> Result<Arc<CertifiedKey>, PkiError> {
-    let (chain, key) = (chain(chain_pem)?, private_key(key_pem)?);
+    let chain = chain(chain_pem)?;
+    let key = private_key(key_pem)?;
     let unusable = |why: String| PkiError::from(CertStoreError::Key(why));
     let key = any_supported_type(&key).map_err(|error| unusable(error.to_string()))?;
     let certified = CertifiedKey::new(chain, key);

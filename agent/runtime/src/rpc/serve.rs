@@ -123,7 +123,9 @@ async fn accept(
     shutdown: Shutdown,
 ) {
     let serve = |tcp, address, place: Place| {
-        let (pick, handler, shutdown) = (Arc::clone(&pick), Arc::clone(&handler), shutdown.clone());
+        let pick = Arc::clone(&pick);
+        let handler = Arc::clone(&handler);
+        let shutdown = shutdown.clone();
         async move {
             tokio::select! {
                 () = shutdown.begun() => {}

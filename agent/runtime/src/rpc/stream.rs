@@ -99,7 +99,8 @@ impl FrameSink {
     }
 
     async fn push(&mut self, frame: Frame) -> Result<(), RpcError> {
-        let (address, size) = (self.address, frame.payload.len());
+        let address = self.address;
+        let size = frame.payload.len();
         if size > MAX_PAYLOAD {
             return Err(RpcError::TooLarge { address, size });
         }

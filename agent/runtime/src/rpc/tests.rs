@@ -59,7 +59,8 @@ impl Handler for Echo {
                 return;
             }
             let answer = move |request: Bytes| {
-                let (waiting, dropped) = (Arc::clone(&self.waiting), Arc::clone(&self.dropped));
+                let waiting = Arc::clone(&self.waiting);
+                let dropped = Arc::clone(&self.dropped);
                 async move {
                     match &request[..] {
                         b"wait" => {
@@ -96,7 +97,8 @@ impl Port {
         let key = NodeKey::generate().unwrap();
         let config = tls::join_server_config(&key).unwrap();
         let pick: PickConfig = Arc::new(move |_| Some(Arc::clone(&config)));
-        let (echo, shutdown) = (Arc::new(echo), Shutdown::new());
+        let echo = Arc::new(echo);
+        let shutdown = Shutdown::new();
         let handler = Arc::clone(&echo) as Arc<dyn Handler>;
         let _ = task::spawn("port", serve(listener, pick, handler, shutdown.clone()));
         Self {

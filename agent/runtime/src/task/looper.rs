@@ -226,7 +226,8 @@ mod tests {
             (NEVER, || Ok(Next::After(SOON))),
         ];
         for (tick, answer) in cases {
-            let (shutdown, mut rounds) = (Shutdown::new(), 0);
+            let shutdown = Shutdown::new();
+            let mut rounds = 0;
             let work = StopAfterFour {
                 shutdown: shutdown.clone(),
                 rounds: &mut rounds,
@@ -240,7 +241,8 @@ mod tests {
 
     #[tokio::test]
     async fn wake_ups_do_not_shorten_the_backoff_after_errors() {
-        let (shutdown, mut rounds) = (Shutdown::new(), 0);
+        let shutdown = Shutdown::new();
+        let mut rounds = 0;
         let started = clock::now();
         let work = StopAfterFour {
             shutdown: shutdown.clone(),
@@ -288,7 +290,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_shutdown_and_urgent_work_end_the_rest_but_wake_ups_do_not() {
-        let (shutdown, started) = (Shutdown::new(), clock::now());
+        let shutdown = Shutdown::new();
+        let started = clock::now();
         let looper = Looper::new("test", NEVER, &shutdown);
         soon(looper.run(Resting(shutdown.clone(), 0))).await;
         assert!(started.elapsed() >= SOON * 8, "two rests of 20 ms");

@@ -138,7 +138,8 @@ impl Tasks {
         // Hold the lock until the task is in the map, so that its `Report` cannot run before the insertion.
         let mut running = self.running.lock();
         report.number = running.last_key_value().map_or(0, |(last, _)| last + 1);
-        let (number, text) = (report.number, report.name.clone());
+        let number = report.number;
+        let text = report.name.clone();
         let handle = spawn(name, async move {
             let mut report = report;
             report.result = Some(future.await.into_result());

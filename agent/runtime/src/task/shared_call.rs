@@ -79,8 +79,9 @@ mod tests {
             begun.try_send(end).unwrap();
             async move { ended.await.unwrap() }
         });
-        let (mut early, mut late, mut later) =
-            (pin!(shared.ask()), pin!(shared.ask()), pin!(shared.ask()));
+        let mut early = pin!(shared.ask());
+        let mut late = pin!(shared.ask());
+        let mut later = pin!(shared.ask());
         assert!(early.as_mut().now_or_never().is_none());
         let first = calls.recv().await.unwrap();
         assert!(late.as_mut().now_or_never().is_none() && later.as_mut().now_or_never().is_none());

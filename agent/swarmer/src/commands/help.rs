@@ -232,7 +232,8 @@ const EXAMPLES: &[(&str, &[(&str, &str)])] = &[
 /// Adds the groups and the examples to the help of `swarmer` and its commands.
 pub(super) fn lay_out(mut root: Command, is_short: bool) -> Command {
     let styles = root.get_styles().clone();
-    let (header, literal) = (styles.get_header(), styles.get_literal());
+    let header = styles.get_header();
+    let literal = styles.get_literal();
     let list = |all: &[(&str, &str)]| {
         let mut groups = String::new();
         for (title, names) in all {

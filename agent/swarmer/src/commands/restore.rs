@@ -32,7 +32,8 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
             "Name blank hosts after the URL, such as root@HOST. Or use `sudo --preserve-env=NAME,NAME` with the variables that have the repository's credentials.",
         ));
     }
-    let (path, json) = (options.config, connect.json());
+    let path = options.config;
+    let json = connect.json();
     let existing = path.exists().then(|| read_config(path)).transpose()?;
     let data_dir = existing.as_ref().map(|config| config.data_dir.clone());
     let data_dir = data_dir.unwrap_or_else(|| DATA_FOLDER.into());

@@ -200,7 +200,8 @@ fn every_command_line_in_the_manual_parses() {
             for arguments in invocations(&snippet.code) {
                 in_blocks += usize::from(!snippet.is_in_sentence);
                 if let Some(error) = parse_error(&mut parser, &arguments, snippet.is_in_sentence) {
-                    let (number, code) = (snippet.line_number, &snippet.code);
+                    let number = snippet.line_number;
+                    let code = &snippet.code;
                     errors.push(format!("{page}:{number}: {code}\n{error}"));
                 }
             }

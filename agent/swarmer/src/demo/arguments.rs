@@ -63,10 +63,8 @@ impl Location {
     /// The directory of the demo that a subcommand is meant for. Without `--dir`, the user's own demo without engines
     /// comes before the machine's demo with engines.
     pub(super) fn directory(&self) -> PathBuf {
-        let (own, shared) = (
-            default_directory(),
-            PathBuf::from(docker::DEFAULT_DIRECTORY),
-        );
+        let own = default_directory();
+        let shared = PathBuf::from(docker::DEFAULT_DIRECTORY);
         match &self.dir {
             Some(named) => named.clone(),
             None if !record_file(&own).exists() && docker::exists(&shared) => shared,

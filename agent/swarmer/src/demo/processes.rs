@@ -45,7 +45,8 @@ pub(super) fn start_node(node: &DemoNode) -> Result<bool, DemoError> {
 
 /// Kills a node's agent, and waits until it has ended. Returns whether the node was running.
 pub(super) async fn kill_node(node: &DemoNode) -> Result<bool, DemoError> {
-    let (begun, mut was_running) = (clock::now(), false);
+    let begun = clock::now();
+    let mut was_running = false;
     while let Some(pid) = agent_of(node) {
         if begun.elapsed() > KILLED {
             return Err(DemoError::Unkillable(pid.as_raw_nonzero().to_string()));

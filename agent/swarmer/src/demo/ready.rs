@@ -103,7 +103,8 @@ async fn problem(node: &Node, nodes: &[Node]) -> Option<String> {
         Err(error) => return Some(error.to_string()),
     };
     let servers = nodes.iter().filter(|node| node.role == Role::Server);
-    let (known, servers) = (registries.len(), servers.count());
+    let known = registries.len();
+    let servers = servers.count();
     if known < servers {
         return Some(format!(
             "the node lists the registries of only {known} of {servers} servers"

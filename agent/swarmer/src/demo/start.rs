@@ -29,7 +29,8 @@ pub(super) async fn start(
     }
     let program = programs::own_file()?;
     let token = files::write_tokens(&dir)?;
-    let (servers, workers) = (arguments.servers, arguments.workers);
+    let servers = arguments.servers;
+    let workers = arguments.workers;
     // The addresses depend on the directory, so that a demo that is started there again has the same ones.
     let block =
         Block::claim(hash(&dir), servers + workers).map_err(|last| DemoError::NoPorts { last })?;

@@ -75,7 +75,8 @@ fn probe(request: &Check, container: &CheckContainer) -> Result<(), Failure> {
     let namespace = File::open(&container.namespace).map_err(failed)?;
     let entered = move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network));
     entered.map_err(|error| failed(error.into()))?;
-    let (runtime, text) = (super::runtime()?, files::lossy(&container.resolv_conf));
+    let runtime = super::runtime()?;
+    let text = files::lossy(&container.resolv_conf);
     let server = text
         .lines()
         .find_map(|line| line.strip_prefix("nameserver")?.trim().parse().ok());

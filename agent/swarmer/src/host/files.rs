@@ -67,7 +67,8 @@ mod tests {
     #[test]
     fn an_edit_keeps_the_link_and_the_mode() {
         let directory = tempfile::tempdir().unwrap();
-        let (link, file) = (directory.path().join("link"), directory.path().join("file"));
+        let link = directory.path().join("link");
+        let file = directory.path().join("file");
         symlink("file", &link).unwrap();
         edit(&link, b"first").unwrap();
         fs::set_permissions(&file, fs::Permissions::from_mode(0o640)).unwrap();

@@ -28,7 +28,9 @@ pub(super) fn all(others: &[Ipv4Addr]) -> io::Result<Vec<Crossing>> {
     let socket = Socket::new(Domain::IPV4, Type::RAW, Some(Protocol::ICMPV4))?;
     socket.set_read_timeout(Some(RESEND))?;
     // Only `UdpSocket` offers `recv_from` with an initialized buffer. It works on any datagram socket.
-    let (socket, mut packet, begun) = (UdpSocket::from(socket), vec![0; full], clock::now());
+    let socket = UdpSocket::from(socket);
+    let mut packet = vec![0; full];
+    let begun = clock::now();
     let is_open = |result: &Crossing| *result != Crossing::FullSize;
     while results.iter().any(is_open) && clock::now() - begun < LIMIT {
         for (address, _) in others

@@ -149,7 +149,8 @@ pub(super) fn keep_registry() -> Result<(), Failure> {
         .iter()
         .map(|interface| (interface.name.clone(), interface.ip()))
         .collect();
-    let (stack, dc) = (config.stack.as_str(), config.dc.as_str());
+    let stack = config.stack.as_str();
+    let dc = config.dc.as_str();
     let change = |file: &[u8]| match config.admin_network.pick(&own) {
         _ if !config.registry.enabled => etc_hosts::without_registry(file),
         Some(address) => etc_hosts::with_registry(file, address, stack, dc),

@@ -39,7 +39,8 @@ pub(super) async fn describe(source: BackupSource) -> Result<(), Failure> {
             "Run the command without --backup to finish that restore, or use blank hosts.",
         ));
     }
-    let (state, cluster) = (download.state(), &download.cluster);
+    let state = download.state();
+    let cluster = &download.cluster;
     let server = state.members().find(|member| member.role == Role::Server);
     report::line(&Backup {
         id: download.backup.snapshot.clone(),

@@ -179,7 +179,9 @@ fn remove_agent(runtime: &Runtime, record: &Record) -> Result<(), Failure> {
 
 /// Removes the node's private key and the cluster's CA from Docker's `certs.d`.
 fn remove_registry_credentials(config: &Config) -> Result<(), Failure> {
-    let (stack, dc, port) = (&config.stack, &config.dc, config.listen.registry);
+    let stack = &config.stack;
+    let dc = &config.dc;
+    let port = config.listen.registry;
     for zone in [format!("{dc}.{stack}"), stack.to_string(), dc.to_string()] {
         let directory = Path::new(CERTS).join(format!("registry.service.{zone}:{port}"));
         if directory.exists() {

@@ -30,10 +30,8 @@ pub(super) fn status() -> String {
 /// The arguments of a connection. Only the two replicas that the record names have its secret.
 pub(super) fn connection(assignment: &Assignment, own: Ipv4Addr, peer: Ipv4Addr) -> String {
     let pair = &assignment.pair;
-    let (first, second) = (
-        pair.owner.id.min(pair.standby.id),
-        pair.owner.id.max(pair.standby.id),
-    );
+    let first = pair.owner.id.min(pair.standby.id);
+    let second = pair.owner.id.max(pair.standby.id);
     let discard = if assignment.discards_data() {
         "--discard-my-data"
     } else {

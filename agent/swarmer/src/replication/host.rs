@@ -170,7 +170,8 @@ pub(super) async fn add_peer(key: &str, address: IpAddr) -> Result {
     {
         return Err("the other node has not reported a WireGuard key".into());
     }
-    let (endpoint, inside) = (SocketAddr::new(address, TUNNEL_PORT), tunnel_address(key));
+    let endpoint = SocketAddr::new(address, TUNNEL_PORT);
+    let inside = tunnel_address(key);
     run(
         &format!(
             "wg set {TUNNEL_INTERFACE} peer {key} endpoint {endpoint} allowed-ips {inside}/32"

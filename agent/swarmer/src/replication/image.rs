@@ -23,10 +23,8 @@ pub(super) struct Image<'a>(pub(super) &'a ReplicaPaths);
 
 /// Reserves the whole file, so that a full disk cannot fail its writes.
 async fn allocate(file: &Path, size: u64) -> Result {
-    let (space, present) = (
-        disk::space(file.parent().unwrap_or(file))?,
-        fs::metadata(file).map_or(0, |about| about.len()),
-    );
+    let space = disk::space(file.parent().unwrap_or(file))?;
+    let present = fs::metadata(file).map_or(0, |about| about.len());
     let usable = space.free.saturating_sub(volume_reserve(space.total));
     if size.saturating_sub(present) > usable {
         let size = swarmer_core::model::size(size);

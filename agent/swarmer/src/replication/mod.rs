@@ -103,7 +103,8 @@ async fn serve(data_dir: &Path) -> Result {
     };
     let cluster = Cluster::new(data_dir);
     let (mut host, mut is_reported) = check_host(data_dir, &root).await?;
-    let (mut running, mut needed) = (BTreeMap::<String, AbortOnDrop>::new(), clock::now());
+    let mut running = BTreeMap::<String, AbortOnDrop>::new();
+    let mut needed = clock::now();
     let mut checked = clock::now();
     loop {
         let is_asked = is_reported && !data_dir.join(HOST_CHECK).exists();

@@ -19,7 +19,8 @@ const SPARED: [&str; 2] = ["swarmer", "dockerd"];
 
 /// The ID of the device's mount in the namespace of the process or thread with this directory.
 fn mount_id(process: &Path, device: Drbd) -> std::io::Result<Option<String>> {
-    let (mounts, number) = (fs::read(process.join("mountinfo"))?, device.number());
+    let mounts = fs::read(process.join("mountinfo"))?;
+    let number = device.number();
     let mounts = String::from_utf8_lossy(&mounts);
     let line = mounts
         .lines()

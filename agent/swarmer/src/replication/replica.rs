@@ -109,7 +109,8 @@ impl LocalReplica {
         let mut logged = None;
         loop {
             let listed = |this: &Self| this.device().and_then(Drbd::listed);
-            let (before, begun) = (listed(&self), clock::now());
+            let before = listed(&self);
+            let begun = clock::now();
             let (outcome, is_answered) = match self.exchange(None).await {
                 Ok(reply)
                     if reply.assignment.is_none()
@@ -128,7 +129,8 @@ impl LocalReplica {
                 tracing::warn!(volume = self.paths.volume, "{problem}");
             }
             if is_answered {
-                (self.attended, self.problem) = (clock::now(), problem.clone());
+                self.attended = clock::now();
+                self.problem = problem.clone();
             }
             logged = problem;
             loop {
@@ -179,7 +181,8 @@ impl LocalReplica {
             compared_since: self.device().and_then(|drbd| Comparison(drbd).since()),
             problem: self.host.problem.clone().or_else(|| self.problem.clone()),
         };
-        let (volume, saved) = (self.paths.volume.clone(), self.saved);
+        let volume = self.paths.volume.clone();
+        let saved = self.saved;
         self.cluster
             .exchange(Exchange {
                 volume,
@@ -204,7 +207,8 @@ impl LocalReplica {
                 true => Image(&self.paths).retire(saved.was_active)?,
                 false => Image(&self.paths).set_aside()?,
             }
-            (self.saved, self.attached) = (None, None);
+            self.saved = None;
+            self.attached = None;
             return Ok(true);
         }
         let Some(assignment) = reply.assignment else {
@@ -215,7 +219,8 @@ impl LocalReplica {
         let device = self.observe()?;
         let step = next_step(&assignment, &device);
         if let Some(drbd) = self.device() {
-            let (pair, comparison) = (&assignment.pair, Comparison(drbd));
+            let pair = &assignment.pair;
+            let comparison = Comparison(drbd);
             let is_owner_starting =
                 pair.is_active && !pair.owner.report.is_mounted && !pair.is_deposed;
             if device.is_primary {
@@ -255,7 +260,8 @@ impl LocalReplica {
         let Some(before) = self.saved else { return };
         let mut saved = before;
         if saved.is_owner != assignment.is_owner {
-            (saved.is_owner, saved.epoch) = (assignment.is_owner, assignment.pair.epoch);
+            saved.is_owner = assignment.is_owner;
+            saved.epoch = assignment.pair.epoch;
         }
         saved.was_active |= assignment.pair.is_active;
         if saved != before

@@ -72,7 +72,8 @@ impl Upkeep {
         if self.is_damaged {
             mount::repair(drbd).await?;
         }
-        (self.is_damaged, self.filled) = (false, 0);
+        self.is_damaged = false;
+        self.filled = 0;
         let mounted = mount::mount(drbd, paths).await;
         self.is_damaged = mounted.is_err();
         mounted

@@ -115,7 +115,8 @@ pub(super) async fn wait_for_volumes(
     }
     on_step("Restoring the volumes");
     let poll = async || {
-        let (mut results, mut pending) = (Vec::new(), Vec::new());
+        let mut results = Vec::new();
+        let mut pending = Vec::new();
         for volume in list_volumes(client).await? {
             match installed
                 .volumes

@@ -31,7 +31,8 @@ fn warning(text: &str) -> String {
 /// The lines that precede the question whether the original cluster is gone. `machine` is this machine, if the
 /// command has no hosts.
 pub(crate) fn plan(download: &Download, machine: Option<&Machine>) -> Vec<String> {
-    let (manifest, cluster) = (download.manifest(), &download.cluster);
+    let manifest = download.manifest();
+    let cluster = &download.cluster;
     let id: String = download.backup.snapshot.chars().take(8).collect();
     let mut parts = vec!["the cluster's state".to_owned()];
     parts.extend(manifest.swarm.as_ref().map(|_| "the Swarm".to_owned()));

@@ -78,7 +78,8 @@ impl User {
     }
 
     fn log_in(&self, demo: &Demo, options: &str) -> Ran {
-        let (rpc, directory) = (demo.text(0, "rpc"), demo.dir.path().display());
+        let rpc = demo.text(0, "rpc");
+        let directory = demo.dir.path().display();
         self.ok(&format!(
             "swarmer login {rpc} --token-file {directory}/operator.token {options}"
         ))
@@ -91,7 +92,9 @@ fn value(demo: &Demo, key: &str) -> String {
 
 #[test]
 fn commands_go_to_the_default_cluster_and_never_to_another() {
-    let (first, second, user) = (Demo::start(1, 0), Demo::start(1, 0), User::new());
+    let first = Demo::start(1, 0);
+    let second = Demo::start(1, 0);
+    let user = User::new();
     user.fails("swarmer docker service ls", "swarmer login");
     // `swarmer cloud-init` makes such a directory before the cluster exists.
     user.ok("mkdir -p .swarmer/new/dc1 && touch .swarmer/new/dc1/token");
@@ -218,7 +221,8 @@ fn lists_accept_ls_and_list(user: &User) {
 
 #[test]
 fn status_fails_only_with_check_and_has_colours_only_on_a_terminal() {
-    let (demo, user) = (Demo::start(1, 0), User::new());
+    let demo = Demo::start(1, 0);
+    let user = User::new();
     user.log_in(&demo, "");
     user.ok("swarmer status --wait-healthy --timeout 1m && swarmer status --check");
     let unchecked = user.ok("swarmer status --nodes 2");

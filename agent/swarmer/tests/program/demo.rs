@@ -117,7 +117,8 @@ fn the_json_describes_every_node(demo: &Demo) {
 }
 
 fn keys_and_values_work_on_every_node(demo: &Demo) {
-    let (first, last) = (demo.http(0), demo.http(3));
+    let first = demo.http(0);
+    let last = demo.http(3);
     succeed(&[
         "kv", "put", "a/b c", "hello", "--flags", "7", "--http", first,
     ]);
@@ -172,7 +173,8 @@ fn status_ca_and_operator_commands_work(demo: &Demo) {
     assert!(ca.ends_with(&file), "{ca}");
 
     let operator = demo.dir.path().join("operator");
-    let (operator, rpc) = (operator.to_str().unwrap(), demo.text(1, "rpc"));
+    let operator = operator.to_str().unwrap();
+    let rpc = demo.text(1, "rpc");
     let token = demo.dir.path().join("operator.token");
     let token = ["--token-file", token.to_str().unwrap()];
     succeed(&[&["login", rpc, "--dir", operator][..], &token].concat());

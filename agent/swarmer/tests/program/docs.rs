@@ -39,7 +39,8 @@ fn tests(directory: &Path, found: &mut Vec<String>) {
         if path.is_dir() && !path.ends_with("node_modules") {
             tests(&path, found);
         } else if path.extension().is_some_and(|end| end == "rs") {
-            let (mut is_test, mut is_ignored) = (false, false);
+            let mut is_test = false;
+            let mut is_ignored = false;
             for line in fs::read_to_string(&path).unwrap().lines() {
                 let line = line.trim_start().trim_start_matches("async ");
                 is_test |= line.starts_with("#[test]") || line.starts_with("#[tokio::test");
@@ -48,7 +49,8 @@ fn tests(directory: &Path, found: &mut Vec<String>) {
                     if is_test && !is_ignored {
                         found.push(name.to_owned());
                     }
-                    (is_test, is_ignored) = (false, false);
+                    is_test = false;
+                    is_ignored = false;
                 }
             }
         }

@@ -129,10 +129,8 @@ async fn t6_root_on_a_worker_can_not_serve_the_clusters_images() {
     roots.add(der(&stolen.credentials.ca)).unwrap();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let docker = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider);
-    let (docker, shown) = (
-        docker.build().unwrap(),
-        der(&stolen.credentials.certificate),
-    );
+    let docker = docker.build().unwrap();
+    let shown = der(&stolen.credentials.certificate);
     for (name, trusted) in [
         ("worker-1.node.dev.demo", true),
         ("registry.service.dev.demo", false),

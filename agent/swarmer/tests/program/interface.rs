@@ -42,7 +42,8 @@ fn recorded(name: &str, now: &str) {
     }
     let before = fs::read_to_string(&path).unwrap_or_default();
     let lines = |text: &str| text.lines().map(str::to_owned).collect::<BTreeSet<_>>();
-    let (before_lines, now_lines) = (lines(&before), lines(now));
+    let before_lines = lines(&before);
+    let now_lines = lines(now);
     let gone: Vec<_> = before_lines.difference(&now_lines).collect();
     let new: Vec<_> = now_lines.difference(&before_lines).collect();
     assert!(
@@ -164,8 +165,10 @@ fn metrics_answers_and_the_data_folder_are_as_recorded_and_as_released() {
         directory,
     ]);
     let started: Value = serde_json::from_str(&started).unwrap();
-    let (mut metrics, mut files) = (String::new(), String::new());
-    let (mut released_metrics, mut released_files) = (Offers::default(), Offers::default());
+    let mut metrics = String::new();
+    let mut files = String::new();
+    let mut released_metrics = Offers::default();
+    let mut released_files = Offers::default();
     for (role, node) in ["server", "worker"]
         .iter()
         .zip(started["nodes"].as_array().unwrap())

@@ -215,7 +215,8 @@ fn the_operators_commands_build_without_the_agent() {
         let names = tree.lines().filter_map(|line| line.split(' ').next());
         names.map(str::to_owned).collect::<BTreeSet<_>>()
     };
-    let (cli, program) = (dependencies("swarmer-cli"), dependencies("swarmer"));
+    let cli = dependencies("swarmer-cli");
+    let program = dependencies("swarmer");
     for name in ["openraft", "bollard", "axum", "lettre", "object_store"] {
         assert!(program.contains(name), "{name} is no longer used");
         assert!(!cli.contains(name), "swarmer-cli depends on {name}");
@@ -288,7 +289,9 @@ fn first_names(tokens: &[Token]) -> Vec<&Token> {
     match tokens.first() {
         Some(first) if first.text != "{" => vec![first],
         _ => {
-            let (mut names, mut depth, mut fresh) = (Vec::new(), 0usize, false);
+            let mut names = Vec::new();
+            let mut depth = 0usize;
+            let mut fresh = false;
             for token in tokens {
                 match token.text.as_str() {
                     "{" => depth += 1,
@@ -340,7 +343,8 @@ fn end_of_group(tokens: &[Token], at: usize) -> usize {
 
 /// Tests are exempt from the rules.
 fn without_tests(tokens: &[Token]) -> Vec<Token> {
-    let (mut kept, mut at) = (Vec::new(), 0);
+    let mut kept = Vec::new();
+    let mut at = 0;
     while let Some(token) = tokens.get(at) {
         if !is_cfg_test(tokens, at) {
             kept.push(token.clone());

@@ -70,7 +70,8 @@ fn a_neighbour_fills_neither_memory_nor_log() -> Result<()> {
         ("heads", ports.registry),
         ("noise", ports.rpc),
     ] {
-        let (memory, log) = (node.resident_memory()?, node.log().len());
+        let memory = node.resident_memory()?;
+        let log = node.log().len();
         let held = neighbour(node, act, NEIGHBOUR, &[port])?;
         let memory = node.resident_memory()?.saturating_sub(memory);
         let log = node.log().len().saturating_sub(log);

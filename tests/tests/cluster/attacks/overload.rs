@@ -21,7 +21,8 @@ fn others_go_on(node: &Node, attack: impl FnOnce() -> Result<()> + Send) -> Resu
     let memory = node.resident_memory()?;
     thread::scope(|scope| {
         let attack = scope.spawn(attack);
-        let (mut slowest, mut grown) = (Duration::ZERO, 0);
+        let mut slowest = Duration::ZERO;
+        let mut grown = 0;
         while !attack.is_finished() {
             let start = Instant::now();
             node.kv_put("others", start.elapsed().as_nanos().to_string())?;

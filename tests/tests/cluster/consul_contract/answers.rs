@@ -318,7 +318,8 @@ fn answers_are_consuls() -> Result<()> {
             let answer = agent.ask(&expected.request)?;
             let differs = expected.notes.iter().any(|note| note.starts_with(DIFFERS));
             if same(&answer, &expected.answer) == differs {
-                let (request, consul) = (expected.request, expected.answer);
+                let request = expected.request;
+                let consul = expected.answer;
                 wrong.push_str(&format!("{request}\nConsul: {consul}Swarmer: {answer}\n"));
             }
         }

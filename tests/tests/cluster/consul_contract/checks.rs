@@ -85,7 +85,8 @@ fn an_operator_s_script_decides_whether_a_service_is_in_dns() -> Result<()> {
     let file = cluster().folder().join("scripted.json");
     fs::write(&file, json!({ "service": service }).to_string())?;
     let socket = worker().settings().data_dir.join("swarmer.sock");
-    let (file, socket) = (file.display().to_string(), socket.display().to_string());
+    let file = file.display().to_string();
+    let socket = socket.display().to_string();
     let register = ["services", "register", &file, "--socket", &socket];
     process::run(&mut worker().swarmer(&register)?)?;
     let is = |what: &str, instances: usize, output: &str| {

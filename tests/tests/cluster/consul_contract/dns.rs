@@ -92,7 +92,8 @@ fn row_20_critical_checks_and_maintenance_hide_instances() -> Result<()> {
             Ok(())
         })
     };
-    let (one, two) = ("192.0.2.201", "192.0.2.202");
+    let one = "192.0.2.201";
+    let two = "192.0.2.202";
     for service in ["row20-a", "row20-b"] {
         external(service, "row20-1", one, "passing")?;
         external(service, "row20-2", two, "passing")?;

@@ -12,7 +12,8 @@ const TTL: Duration = Duration::from_secs(10);
 
 #[test]
 fn row_04_a_held_key_is_not_given_to_another_session() -> Result<()> {
-    let (one, two) = (session("")?, session("{}")?);
+    let one = session("")?;
+    let two = session("{}")?;
     let path = |act: &str, session: &str| format!("/v1/kv/row4?{act}={session}");
     put(&path("acquire", &one), "1", 200, "true")?;
     put(&path("acquire", &two), "2", 200, "false")?;
@@ -33,7 +34,8 @@ fn row_04_a_held_key_is_not_given_to_another_session() -> Result<()> {
 #[test]
 fn row_05_nobody_gets_a_key_during_the_lock_delay() -> Result<()> {
     let delay = Duration::from_secs(2);
-    let (one, two) = (session(r#"{"LockDelay": "2s"}"#)?, session("")?);
+    let one = session(r#"{"LockDelay": "2s"}"#)?;
+    let two = session("")?;
     let take = |session: &str| format!("/v1/kv/row5?acquire={session}");
     put(&take(&one), "", 200, "true")?;
     let (took, freed) = wait::timed(|| {
@@ -61,7 +63,8 @@ fn row_06_a_session_lives_between_one_and_two_ttls() -> Result<()> {
         put("/v1/session/create", &body, 500, &text)?;
     }
     let body = r#"{"TTL": "10s"}"#;
-    let (left, renewed) = (session(body)?, session(body)?);
+    let left = session(body)?;
+    let renewed = session(body)?;
     let lives = |id: &str| {
         let found = json(&format!("/v1/session/info/{id}"))?;
         Ok::<_, anyhow::Error>(found.as_array().is_some_and(|found| !found.is_empty()))

@@ -78,7 +78,8 @@ impl Run {
         while !self.over.load(Ordering::Relaxed) {
             let number = self.count.fetch_add(1, Ordering::Relaxed);
             let key = format!("/v1/kv/{}{}", self.query, number / OF_ONE_KEY);
-            let (write, begin) = (random.chance(25), self.begun.elapsed().as_nanos());
+            let write = random.chance(25);
+            let begin = self.begun.elapsed().as_nanos();
             let (value, is_known) = if write {
                 let answer = connection.call("PUT", &key, number.to_string().as_bytes());
                 (

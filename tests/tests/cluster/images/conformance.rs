@@ -41,7 +41,8 @@ pub(crate) fn conforms(through: &str) -> Result<()> {
         let line = printed.lines().find(|line| line.trim().starts_with(kind));
         line.and_then(|line| line.rsplit(' ').next()?.parse::<u32>().ok())
     };
-    let (failed, skipped) = (count("FAIL."), count("Skip."));
+    let failed = count("FAIL.");
+    let skipped = count("Skip.");
     eprintln!("    {:?} passed", count("Pass."));
     let problems: Vec<&str> = printed
         .lines()

@@ -29,7 +29,8 @@ pub(crate) fn wait_healthy(cluster: &Cluster) -> Result<()> {
 
 /// Images that are acknowledged, and nobody pushes any more.
 fn push_some(cluster: &Cluster) -> Result<(Client, Acknowledged)> {
-    let (client, images) = (Client::of(cluster)?, Acknowledged::default());
+    let client = Client::of(cluster)?;
+    let images = Acknowledged::default();
     let _pusher = client.push("app", cluster.servers(), &images)?;
     cluster.wait("images are pushed", RECOVERS_WITHIN, || {
         ensure!(images.count() > 3, "{}", images.count());
@@ -48,7 +49,8 @@ fn i1_no_acknowledged_image_is_lost_when_servers_lose_power() -> Result<()> {
     let mut faults = Faults::from_environment();
     let cluster = Cluster::of(3).on_lossy_disks().registry().start()?;
     wait_healthy(&cluster)?;
-    let (client, images) = (Client::of(&cluster)?, Acknowledged::default());
+    let client = Client::of(&cluster)?;
+    let images = Acknowledged::default();
     let pushers = (0..CLIENTS).map(|number| {
         let name = format!("team-{number}/app");
         client.push(&name, cluster.servers(), &images)
@@ -69,7 +71,8 @@ fn i1_no_acknowledged_image_is_lost_when_servers_lose_power() -> Result<()> {
                 disk.crash_torn(&mut faults)
             };
             victim.start()?;
-            let (name, known) = (victim.name(), images.count());
+            let name = victim.name();
+            let known = images.count();
             phases.phase(&format!(
                 "round {round}: {name} lost {lost:?}; {known} images"
             ));
@@ -117,7 +120,8 @@ fn i1_without_syncs_a_power_cut_loses_images() -> Result<()> {
     cluster.start_all()?;
     cluster.wait_serving()?;
     wait_healthy(&cluster)?;
-    let (client, images) = (Client::of(&cluster)?, Acknowledged::default());
+    let client = Client::of(&cluster)?;
+    let images = Acknowledged::default();
     let pusher = client.push("app", cluster.servers(), &images)?;
     cluster.wait("images are pushed", RECOVERS_WITHIN, || {
         ensure!(images.count() > 5, "{}", images.count());
@@ -146,7 +150,8 @@ fn pushes_go_on_while_a_server_is_frozen_or_its_disk_is_full() -> Result<()> {
     let phases = Phases::of("pushes go on while a server is frozen, or its disk is full");
     let cluster = Cluster::of(3).on_lossy_disks().registry().start()?;
     wait_healthy(&cluster)?;
-    let (client, images) = (Client::of(&cluster)?, Acknowledged::default());
+    let client = Client::of(&cluster)?;
+    let images = Acknowledged::default();
     let others = ["s2", "s3"].map(|name| cluster.node(name));
     let _pusher = client.push("app", others, &images)?;
     let go_on = |why: &str| {
@@ -253,7 +258,8 @@ fn a_server_that_was_silent_serves_images_when_all_others_are_lost() -> Result<(
     wait_healthy(&cluster)?;
     let (client, images) = push_some(&cluster)?;
     wait_healthy(&cluster)?;
-    let (silent, worker) = (cluster.follower()?, cluster.node("w1"));
+    let silent = cluster.follower()?;
+    let worker = cluster.node("w1");
     let folder = cluster.folder().join(silent.name()).join("registry");
     cluster.wait("it has all images", RECOVERS_WITHIN, || {
         check_disk(&images, &folder)

@@ -54,7 +54,8 @@ fn a_bucket_outlives_the_whole_cluster() -> Result<()> {
     }
     let phases = Phases::of("a bucket outlives the whole cluster");
     let folder = Scratch::new("s3")?;
-    let (buckets, address) = (folder.path().join("buckets"), free_port()?);
+    let buckets = folder.path().join("buckets");
+    let address = free_port()?;
     fs::create_dir_all(buckets.join("images"))?;
     let mut server = serve_s3(&buckets, address)?;
     let s3 = format!(
@@ -114,7 +115,8 @@ fn images_of_cncf_distribution_are_taken_over() -> Result<()> {
     let client = Client::of(&cluster)?;
     let server = cluster.node("s2");
     server.terminate()?;
-    let (folder, address) = (cluster.folder().join("s2/registry"), free_port()?);
+    let folder = cluster.folder().join("s2/registry");
+    let address = free_port()?;
     let config = cluster.folder().join("registry.yml");
     let text = format!(
         "version: 0.1\nstorage: {{ filesystem: {{ rootdirectory: {} }} }}\nhttp: {{ addr: \"{address}\" }}\n",

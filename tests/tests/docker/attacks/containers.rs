@@ -243,7 +243,8 @@ fn t6_a_web_page_can_not_use_the_api_of_its_readers_node() -> Result<()> {
 fn t6_a_program_on_a_server_changes_no_other_nodes_services() -> Result<()> {
     let phases = Phases::of("a program on a server changes no other node's services");
     let cluster = Cluster::of(1).workers(1).start()?;
-    let (s1, w1) = (cluster.node("s1"), cluster.node("w1"));
+    let s1 = cluster.node("s1");
+    let w1 = cluster.node("w1");
     let web = r#"{"Name": "web", "Port": 80}"#;
     w1.http_put("/v1/agent/service/register", web)?.ok()?;
     phases.phase("w1 serves the web");

@@ -91,7 +91,8 @@ fn wait_for_queued_requests(web: &Web) -> Result<()> {
                 .iter()
                 .filter_map(|id| id.rsplit('-').next()?.parse::<usize>().ok());
             // Every second request is a POST.
-            let (sent, received) = (numbers.max().unwrap_or(0).div_ceil(2), posts.len());
+            let sent = numbers.max().unwrap_or(0).div_ceil(2);
+            let received = posts.len();
             ensure!(
                 received > before + 10 && received + 1 >= sent,
                 "{received} of {sent} have arrived"

@@ -60,7 +60,8 @@ impl Internet {
             .docker()
             .registry()
             .prepare()?;
-        let (mut proxies, s2) = (BTreeMap::new(), cluster.node("s2").address());
+        let mut proxies = BTreeMap::new();
+        let s2 = cluster.node("s2").address();
         for node in cluster.nodes() {
             node.reconfigure(|settings| settings.recursors = format!("[{UNBOUND}]"));
             let second = match node.name() {
@@ -110,10 +111,8 @@ impl Internet {
     }
 
     pub(crate) fn daemon(&mut self, program: &str, flag: &str, config: &str) -> Result<()> {
-        let (file, mut command) = (
-            self.cluster.folder().join(format!("{program}.conf")),
-            self.cluster.net().command(program),
-        );
+        let file = self.cluster.folder().join(format!("{program}.conf"));
+        let mut command = self.cluster.net().command(program);
         fs::write(
             &file,
             config.replace("DIR", &self.cluster.folder().display().to_string()),
@@ -128,14 +127,10 @@ impl Internet {
     }
 
     fn start_name_servers(&mut self) -> Result<()> {
-        let (directory, [s1, s3]) = (
-            self.cluster.folder(),
-            ["s1", "s3"].map(|name| self.cluster.node(name).address()),
-        );
-        let (soa, root) = (
-            "$TTL 300\n@ SOA ns.root. admin.root. 1 60 60 60 1\n",
-            format!(". 300 NS ns.root.\nns.root. 300 A {AUTHORITY}\n"),
-        );
+        let directory = self.cluster.folder();
+        let [s1, s3] = ["s1", "s3"].map(|name| self.cluster.node(name).address());
+        let soa = "$TTL 300\n@ SOA ns.root. admin.root. 1 60 60 60 1\n";
+        let root = format!(". 300 NS ns.root.\nns.root. 300 A {AUTHORITY}\n");
         fs::write(directory.join("hints"), &root)?;
         fs::write(
             directory.join("root.zone"),
@@ -161,7 +156,8 @@ impl Internet {
     }
 
     fn deploy(&self) -> Result<()> {
-        let (shop, cluster) = (self.shop()?, &self.cluster);
+        let shop = self.shop()?;
+        let cluster = &self.cluster;
         shop.fails(SET, "swarmer proxy on")?;
         shop.run(&format!("proxy on --ca {}", pebble::DIRECTORY))?;
         shop.fails(&SET.replace("apps", "mail"), "has mail records")?;
@@ -231,7 +227,8 @@ fn z4_visitors_avoid_a_server_that_dies_or_shuts_down() -> Result<()> {
         return Ok(());
     }
     let internet = Internet::start()?;
-    let (cluster, shop) = (&internet.cluster, internet.shop()?);
+    let cluster = &internet.cluster;
+    let shop = internet.shop()?;
     let s1 = cluster.node("s1").address().to_string();
     ensure!(
         !shop

@@ -56,7 +56,8 @@ fn confirm_after(node: &Node, meanwhile: impl FnOnce() -> Result<()>) -> Result<
     const ANSWER: &str =
         r#"(until [ -e "$0" ]; do sleep 0.1; done; echo y) | script -qec "$*" /dev/null"#;
     let [signal, log] = ["answer", "terminal.log"].map(|name| node.folder().join(name));
-    let (command, mut shell) = (node.swarmer_as_root(&["recover"])?, node.command("sh"));
+    let command = node.swarmer_as_root(&["recover"])?;
+    let mut shell = node.command("sh");
     shell.args(["-c", ANSWER]).arg(&signal);
     shell.arg(command.get_program()).args(command.get_args());
     let mut terminal = process::Process::spawn("recover", shell, &log)?;
@@ -67,7 +68,8 @@ fn confirm_after(node: &Node, meanwhile: impl FnOnce() -> Result<()>) -> Result<
     })?;
     meanwhile()?;
     fs::write(signal, "")?;
-    let (status, shown) = (terminal.exit(WITHIN)?, fs::read_to_string(log)?);
+    let status = terminal.exit(WITHIN)?;
+    let shown = fs::read_to_string(log)?;
     ensure!(status.success(), "{shown}");
     Ok(shown)
 }
@@ -169,7 +171,8 @@ fn e2_old_servers_with_a_quorum_do_not_change_the_recovered_cluster() -> Result<
     lab.heal_all()?;
     cluster.wait("both sides report the other", WITHIN, || {
         ensure!(w1.kv_get("side")?.as_deref() == Some(&b"new"[..]));
-        let (new, old) = (status(s1)?, status(s2)?);
+        let new = status(s1)?;
+        let old = status(s2)?;
         let has_both = new.contains("without s2 and s3") || new.contains("without s3 and s2");
         ensure!(
             has_both && old.contains("was recovered on s1"),
@@ -224,7 +227,8 @@ fn e2_old_servers_with_a_quorum_do_not_change_the_recovered_cluster() -> Result<
 #[test]
 fn a_worker_follows_a_survivor_that_has_a_new_address() -> Result<()> {
     let cluster = Cluster::of(3).workers(1).start()?;
-    let (s1, address) = (cluster.node("s1"), cluster.free_address(1));
+    let s1 = cluster.node("s1");
+    let address = cluster.free_address(1);
     cluster.servers().try_for_each(Node::kill)?;
     s1.reconfigure(|settings| settings.address = address);
     s1.start()?;

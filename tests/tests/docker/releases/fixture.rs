@@ -105,7 +105,8 @@ impl Fixture {
         let responses = serde_json::to_string_pretty(&responses)? + "\n";
         fs::write(self.path("answers.json"), responses)?;
 
-        let (cluster, directory) = (&server.cluster, server.cluster.folder());
+        let cluster = &server.cluster;
+        let directory = server.cluster.folder();
         cluster.shut_down("s1")?;
         server.sh(REMOVE_OLD_SWARM_BACKUPS)?;
         fs::write(directory.join("server.token"), cluster.token())?;
@@ -204,7 +205,8 @@ fn remove_fields(value: &mut Value, names: &[&str]) {
 pub(super) fn set_clock_ahead(cluster: &Cluster) -> Result<()> {
     let directory = cluster.folder().join("wrappers");
     fs::create_dir(&directory)?;
-    let (wrapper, restic) = (directory.join("restic"), binary::on_path("restic"));
+    let wrapper = directory.join("restic");
+    let restic = binary::on_path("restic");
     let restic = restic.context("restic is not installed")?;
     let script = format!(
         "#!/bin/sh\nexec {} --insecure-tls \"$@\"\n",

@@ -124,7 +124,8 @@ impl Server {
 
 /// A shell on the server, in the cluster's scratch directory. It has the agent's environment, and so its clock.
 fn shell(cluster: &Cluster, script: &str) -> Command {
-    let (node, directory) = (cluster.node("s1"), cluster.folder().display());
+    let node = cluster.node("s1");
+    let directory = cluster.folder().display();
     let mut command = node.command("sh");
     command.envs(node.settings().environment);
     command.envs([("NO_PROXY", "*"), ("no_proxy", "*")]);

@@ -87,7 +87,8 @@ impl Site {
         ) {
             return Ok(None);
         }
-        let (lab, token) = (Arc::new(Lab::new()?), new_token()?);
+        let lab = Arc::new(Lab::new()?);
+        let token = new_token()?;
         let guests = uml::start_cluster_of(program, &lab, 3, workers, &token)?;
         let operator = Operator::log_in(&lab, &guests[0], &token)?;
         let mut writers = Vec::new();

@@ -46,7 +46,8 @@ pub(super) fn deploys(ci: &User<'_>) -> Result<()> {
 
 pub(super) fn views(viewer: &User<'_>) -> Result<()> {
     let address = |name| viewer.cluster.node(name).address();
-    let (server, worker) = (address("s1"), address("w1"));
+    let server = address("s1");
+    let worker = address("w1");
     let at = |address: &str| format!("SWARMER_HTTP={address} swarmer ps");
     viewer.fails(&at(&format!("http://{server}")), "needs the HTTPS address")?;
     viewer.fails(&at(&format!("https://{worker}")), "The token was not sent")?;

@@ -81,10 +81,8 @@ fn values_that_look_alike_are_deployed(site: &Site, text: &str) -> Result<()> {
         site.cluster.engine("s1").docker(&list)
     };
     // The shell runs `sleep 9999 1` only if both numbers are inside the quotes.
-    let (short, long) = (
-        "command: sh -c 'sleep 9999' 1",
-        "command: sh -c 'sleep 9999 1'",
-    );
+    let short = "command: sh -c 'sleep 9999' 1";
+    let long = "command: sh -c 'sleep 9999 1'";
     deploy(short, "The replica is replaced")?;
     deploy(long, r#"-> ["sh","-c","sleep 9999 1"]"#)?;
     let command = running("{{.Command}}")?;

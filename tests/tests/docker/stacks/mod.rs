@@ -118,7 +118,7 @@ fn same(found: &BTreeMap<String, Value>, expected: &BTreeMap<String, Value>) -> 
     let mut different = String::new();
     for (name, expected) in expected {
         if found[name] != *expected {
-            let (found, expected) = (&found[name], expected);
+            let found = &found[name];
             different.push_str(&format!("{name}\n{found:#}\ninstead of\n{expected:#}\n"));
         }
     }

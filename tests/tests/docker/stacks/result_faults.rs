@@ -38,8 +38,11 @@ pub(crate) enum Victim {
 /// A migration, and two web replicas that wait for it. All containers have the label `version`.
 fn compose(kind: Kind, version: &str) -> String {
     let label = format!("labels: {{version: {version}}}");
-    let (mut migrate, mut web, mut image) = ("sleep 3", "exec sleep 9999", IMAGE.to_owned());
-    let (mut check, mut placement) = ("true", "");
+    let mut migrate = "sleep 3";
+    let mut web = "exec sleep 9999";
+    let mut image = IMAGE.to_owned();
+    let mut check = "true";
+    let mut placement = "";
     match kind {
         Kind::Good => {}
         Kind::LateJobFailure => migrate = "sleep 8; exit 1",
@@ -182,7 +185,8 @@ impl<'c> Operator<'c> {
             ensure!(result != Some("in_progress"), "{own:?}");
             Ok(result.context("no result")?.to_owned())
         })?;
-        let (version, printed) = (&deploy.version, deploy.cli.log_end(20));
+        let version = &deploy.version;
+        let printed = deploy.cli.log_end(20);
         let has_succeeded = result == "succeeded";
         let is_right = code.is_none_or(|code| (code == 0) == has_succeeded);
         ensure!(is_right, "exit code {code:?}, but {result}:\n{printed}");
@@ -294,7 +298,8 @@ impl<'c> Operator<'c> {
             let result = self
                 .verify(deploy, victim)
                 .with_context(|| deploy.version.clone())?;
-            let (version, kind) = (&deploy.version, deploy.kind);
+            let version = &deploy.version;
+            let kind = deploy.kind;
             eprintln!("    {version}: {kind:?}, {victim:?} killed after {after:?}: {result}");
         }
         self.cluster.wait_serving()

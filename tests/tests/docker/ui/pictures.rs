@@ -99,7 +99,8 @@ fn the_documentation_has_pictures() -> Result<()> {
     let cluster = plan.prepare()?;
     for node in cluster.nodes() {
         node.reconfigure(|settings| {
-            (settings.stack, settings.dc) = ("shop".to_owned(), "prod".to_owned());
+            settings.stack = "shop".to_owned();
+            settings.dc = "prod".to_owned();
         });
     }
     cluster.start_all()?;

@@ -118,7 +118,8 @@ fn i5_i6_filling_disks_are_reported_and_cleaned_and_a_full_one_stops_no_agent() 
     }
     let phases = Phases::of("disks fill up");
     let cluster = &start()?;
-    let (server, worker) = (cluster.node("s1"), cluster.node("w1"));
+    let server = cluster.node("s1");
+    let worker = cluster.node("w1");
     let Place::Machine(machine) = server.place() else {
         bail!("s1 is not on a machine of a lab");
     };
@@ -161,7 +162,8 @@ fn i5_i6_filling_disks_are_reported_and_cleaned_and_a_full_one_stops_no_agent() 
 
 fn check_cleanup(project: &Project<'_>, users_cache: &BTreeSet<String>) -> Result<()> {
     let cluster = project.cluster;
-    let (server, worker) = (cluster.node("s1"), cluster.node("w1"));
+    let server = cluster.node("s1");
+    let worker = cluster.node("w1");
     // The containerd image store keeps two copies of each layer that the engine has built.
     let store = sh(server, "docker info -f '{{.DriverStatus}}'")?;
     let copies = 1 + usize::from(store.contains("io.containerd.snapshotter"));
@@ -204,7 +206,8 @@ fn check_alerts(cluster: &Cluster, target: &Receiver) -> Result<()> {
 }
 
 fn check_full_disk(project: &Project<'_>, target: &Receiver) -> Result<()> {
-    let (cluster, server) = (project.cluster, project.cluster.node("s1"));
+    let cluster = project.cluster;
+    let server = project.cluster.node("s1");
     fill(server, "/var/lib/swarmer", 2)?;
     let mut command = server.command("sh");
     command.args([

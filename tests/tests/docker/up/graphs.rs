@@ -96,10 +96,8 @@ fn check_access(project: &Project<'_>, viewer: &str) -> Result<()> {
     ] {
         ensure!(scraped.contains(metric), "{scraped}");
     }
-    let (own, other) = (
-        create_token(project, "deployer --stack shop")?,
-        create_token(project, "deployer --stack sho")?,
-    );
+    let own = create_token(project, "deployer --stack shop")?;
+    let other = create_token(project, "deployer --stack sho")?;
     let seen = with_token(cluster, &own, "stats")?;
     ensure!(
         seen.contains("shop_worker") && seen.contains(r#""nodes":{}"#),

@@ -120,10 +120,8 @@ fn bad_input_changes_nothing(project: &Project<'_>) -> Result<()> {
 }
 
 fn down_with_volumes(project: &Project<'_>, volume: &str) -> Result<()> {
-    let (owner, key) = (
-        project.owner(volume)?,
-        project.run(&format!("volume key {volume}"))?,
-    );
+    let owner = project.owner(volume)?;
+    let key = project.run(&format!("volume key {volume}"))?;
     project.fails("down --volumes", "--yes")?;
     project.docker("service inspect blog_db")?;
     let text = project.prints("down --volumes --yes", "was set aside as")?;

@@ -232,7 +232,8 @@ impl<'c> Project<'c> {
             let script = service.as_object_mut().and_then(|keys| keys.remove("run"));
             let script = script.unwrap_or_else(|| "exec sleep 1000".into());
             service["command"] = serde_json::json!(["sh", "-c", script]);
-            (service["image"], service["stop_signal"]) = (BASE.into(), "SIGKILL".into());
+            service["image"] = BASE.into();
+            service["stop_signal"] = "SIGKILL".into();
         }
         self.write("compose.yaml", &file.to_string())
     }

@@ -23,7 +23,8 @@ fn t14_removed_nodes_return_with_their_engines_and_restored_data_wins() -> Resul
     let project = Project::new(cluster, "shop")?;
     let database = |volume: &str| json!({ "volumes": [format!("{volume}:/data")], "deploy": { "placement": { "constraints": ["node.hostname != s2", "node.hostname != s3", "node.hostname != w1"] } } });
     let mut web = database("none");
-    (web["volumes"], web["deploy"]["replicas"]) = (json!([]), json!(2));
+    web["volumes"] = json!([]);
+    web["deploy"]["replicas"] = json!(2);
     project.compose(json!({
         "services": { "kept": database("kept"), "restored": database("restored"), "web": web },
         "volumes": { "kept": {}, "restored": {} },

@@ -86,11 +86,10 @@ fn shows(project: &Project<'_>, host: &str, expected: &str) -> Result<()> {
 }
 
 fn check_rotation(cluster: &Cluster) -> Result<()> {
-    let (ann, bob) = (clone(cluster, "ann", 1, "")?, clone(cluster, "bob", 2, "")?);
-    let (pipeline, viewer) = (
-        clone(cluster, "ci", 2, "deployer --stack shop")?,
-        clone(cluster, "viewer", 2, "viewer")?,
-    );
+    let ann = clone(cluster, "ann", 1, "")?;
+    let bob = clone(cluster, "bob", 2, "")?;
+    let pipeline = clone(cluster, "ci", 2, "deployer --stack shop")?;
+    let viewer = clone(cluster, "viewer", 2, "viewer")?;
     ann.write("live.env", "PAY_KEY=live-old\r\nMAIL=ann\r\n")?;
     ann.write("test.env", "PAY_KEY=testing\n")?;
     ann.run("env import live.env")?;
@@ -168,10 +167,8 @@ pub(crate) fn remains(operator: &Project<'_>, prefix: &str) -> Result<Vec<String
 }
 
 fn check_previews(cluster: &Cluster) -> Result<()> {
-    let (ann, pipeline) = (
-        clone(cluster, "reviewer", 3, "")?,
-        clone(cluster, "pr", 3, "deployer --stack shop-pr-*")?,
-    );
+    let ann = clone(cluster, "reviewer", 3, "")?;
+    let pipeline = clone(cluster, "pr", 3, "deployer --stack shop-pr-*")?;
     ann.run("env set PAY_KEY=preview --name shop-pr-*")?;
     ann.run("env set PAY_KEY=private --name shop-pr-demo")?;
     ann.docker("volume create --label com.docker.stack.namespace=shop-pr-old shop-pr-old_data")?;

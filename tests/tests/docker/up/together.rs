@@ -33,7 +33,8 @@ fn volume(shop: &Project<'_>, name: &str) -> Result<Value> {
 
 /// The node that has both volumes, once no job is working on them.
 fn node(shop: &Project<'_>) -> Result<String> {
-    let (db, files) = (volume(shop, "shop_db")?, volume(shop, "shop_files")?);
+    let db = volume(shop, "shop_db")?;
+    let files = volume(shop, "shop_files")?;
     let is_idle = db["doing"].is_null() && files["doing"].is_null();
     ensure!(db["home"] == files["home"] && is_idle, "{db}\n{files}");
     Ok(db["home"].as_str().context("no node")?.to_owned())
@@ -81,7 +82,8 @@ fn deploy(shop: &Project<'_>) -> Result<()> {
     shop.prints("up", "nothing has changed")?;
     ensure!(!shop.run("stack history")?.contains("backup"));
     shop.run("volume backup --stack shop --every 1h")?;
-    let (db, files) = (volume(shop, "shop_db")?, volume(shop, "shop_files")?);
+    let db = volume(shop, "shop_db")?;
+    let files = volume(shop, "shop_files")?;
     ensure!(
         db["newest"]["time"] == files["newest"]["time"],
         "{db}\n{files}"

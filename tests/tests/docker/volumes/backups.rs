@@ -154,10 +154,8 @@ fn v4_a_lost_node_s_service_goes_on_with_the_newest_copy() -> Result<()> {
         &cluster,
         "volume backup shop_db --every 10s --before cat</data/rows>/data/dump",
     )?;
-    let (first, written) = (
-        about(&cluster, "shop_db")?["newest"].clone(),
-        shop.acknowledged()?.len(),
-    );
+    let first = about(&cluster, "shop_db")?["newest"].clone();
+    let written = shop.acknowledged()?.len();
     until(&cluster, "the schedule has made another", || {
         ensure!(about(&cluster, "shop_db")?["newest"] != first);
         Ok(())

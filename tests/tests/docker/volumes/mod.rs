@@ -140,7 +140,8 @@ pub(crate) fn plain_restic(
     volume: &str,
     token: &str,
 ) -> Result<std::process::Command> {
-    let (server, ca) = (server(cluster)?, cluster.folder().join("ca.pem"));
+    let server = server(cluster)?;
+    let ca = cluster.folder().join("ca.pem");
     let answer: Value = server.http_get("/v1/swarmer/ca")?.json()?;
     std::fs::write(&ca, answer["Certificate"].as_str().context("no CA")?)?;
     let key = run(&mut server.swarmer_as_root(&["volume", "key", volume])?)?;

@@ -66,7 +66,8 @@ fn config(name: &str, address: IpAddr, node: &Node, folder: &Path) -> Result<Str
     let programs =
         process::run(Command::new("sh").args(["-c", "ls -d /usr/lib/postgresql/*/bin"]))?;
     let programs = programs.lines().last().context("no PostgreSQL")?;
-    let (folder, consul) = (folder.display(), node.http_address());
+    let folder = folder.display();
+    let consul = node.http_address();
     Ok(format!(
         r#"scope: row24-db
 name: {name}

@@ -100,7 +100,8 @@ fn row_24_prometheus_scrapes_what_is_in_the_catalog() -> Result<()> {
     };
 
     // Agents serve their metrics on both ports: with a token, and to this machine without.
-    let (http, node) = (worker().http_address(), worker().address());
+    let http = worker().http_address();
+    let node = worker().address();
     let body = format!(
         r#"{{"Name": "row24-metrics", "Address": "{node}", "Port": {}, "Tags": ["metrics"],
             "Meta": {{"metrics_path": "/metrics"}}, "Check": {{"TTL": "10m", "Status": "passing"}}}}"#,
@@ -110,7 +111,8 @@ fn row_24_prometheus_scrapes_what_is_in_the_catalog() -> Result<()> {
     let exporter = r#"{"Name": "node-exporter", "Port": 9100}"#;
     put("/v1/agent/service/register", exporter, 200, "")?;
     let agent = format!("swarmer {node}:{} up", worker().settings().ports.https);
-    let (healthy, service) = (format!("healthy {http} up"), format!("services {http} up"));
+    let healthy = format!("healthy {http} up");
+    let service = format!("services {http} up");
     scrapes(&[healthy, service.clone(), agent.clone()])?;
 
     let failing = "/v1/agent/check/fail/service:row24-metrics";

@@ -70,7 +70,8 @@ fn nothing_is_left_after_interruptions_and_crashes() -> Result<()> {
     let phases = Phases::of("the demo leaves nothing behind after interruptions and crashes");
     let host = Host::start()?;
     let before = host.state()?;
-    let (begun, deploying) = ("docker-demo.json", "shop/compose.yaml");
+    let begun = "docker-demo.json";
+    let deploying = "shop/compose.yaml";
     // The host has a PID namespace of its own, so these commands see only its processes.
     let starter = "$(pgrep -fx 'swarmer demo --docker')";
     let trees = "$(pgrep -f '^unshare .*boot.sh swarmer-demo-')";

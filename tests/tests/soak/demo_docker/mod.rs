@@ -56,7 +56,8 @@ fn every_printed_command_works_and_nothing_is_left() -> Result<()> {
     }
     let phases = Phases::of("the demo's commands work as printed, and it leaves nothing behind");
     let host = Host::start()?;
-    let (settings, before) = (host.settings()?, host.state()?);
+    let settings = host.settings()?;
+    let before = host.state()?;
     host.fails("swarmer demo --docker", "repeat the command with sudo")?;
 
     phases.phase("the demo starts, and leaves the host's settings alone");

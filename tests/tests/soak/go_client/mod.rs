@@ -74,7 +74,8 @@ fn the_tests_of_consuls_go_client_pass() -> Result<()> {
     let status = Process::spawn("Consul's tests", tests, &log)?.exit(TAKES)?;
 
     let log = process::tail(&log, usize::MAX);
-    let (passed, failed) = (ended(&log, "--- PASS: "), ended(&log, "--- FAIL: "));
+    let passed = ended(&log, "--- PASS: ");
+    let failed = ended(&log, "--- FAIL: ");
     phases.phase(&format!(
         "{} passed, {} failed, {} do not apply",
         passed.len(),

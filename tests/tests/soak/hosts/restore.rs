@@ -27,7 +27,8 @@ fn a_lost_cluster_is_restored_on_blank_hosts() -> Result<()> {
         return Ok(());
     }
     let phases = Phases::of("all hosts are lost, and swarmer restore brings the application back");
-    let (site, storage) = (Site::new()?, Scratch::new("s3")?);
+    let site = Site::new()?;
+    let storage = Scratch::new("s3")?;
     let _s3 = serve_s3(&site, storage.path())?;
     let mut hosts = Vec::new();
     let result = run(&phases, &site, &mut hosts);

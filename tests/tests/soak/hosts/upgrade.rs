@@ -123,7 +123,9 @@ fn write(site: &Site, hosts: &[BootedMachine], is_over: &AtomicBool) -> Written 
 
 impl Written {
     fn verify(&self, site: &Site, server: &BootedMachine) -> Result<()> {
-        let (notes, keys, errors) = (self.notes.len(), self.keys.len(), &self.errors);
+        let notes = self.notes.len();
+        let keys = self.keys.len();
+        let errors = &self.errors;
         eprintln!(
             "    {notes} notes and {keys} keys were stored, and {} requests failed",
             errors.len()

@@ -51,11 +51,14 @@ fn push(cluster: &Cluster, node: &str, image: &str) -> Result<()> {
 /// number of failed pushes.
 fn push_while_servers_die(cluster: &Cluster, phases: &Phases) -> Result<(Vec<String>, usize)> {
     let failed = AtomicUsize::new(0);
-    let (over, pushed) = (AtomicBool::new(false), Mutex::new(Vec::new()));
+    let over = AtomicBool::new(false);
+    let pushed = Mutex::new(Vec::new());
     let lock = || pushed.lock().unwrap_or_else(PoisonError::into_inner);
     thread::scope(|scope| {
         for node in ["w1", "s2"] {
-            let (over, lock, failed) = (&over, &lock, &failed);
+            let over = &over;
+            let lock = &lock;
+            let failed = &failed;
             scope.spawn(move || {
                 for number in 0.. {
                     let image = format!("{APP}:{node}-{number}");
@@ -144,7 +147,8 @@ fn images_outlive_every_server() -> Result<()> {
         faults.map(|()| pulled)
     })?;
     ensure!(again? == digest, "another image");
-    let (took, usual) = (took.as_secs_f64(), usual.as_secs_f64());
+    let took = took.as_secs_f64();
+    let usual = usual.as_secs_f64();
     phases.phase(&format!(
         "it took {took:.1} s instead of {usual:.1} s, and the engine noticed nothing"
     ));

@@ -73,7 +73,8 @@ fn rolling_updates_under_load() -> Result<()> {
     );
 
     let total = |key| results.iter().map(|found| count(found, key)).sum::<u64>();
-    let (posts, failed_posts) = (total("Sent") / 2, total("FailedPosts"));
+    let posts = total("Sent") / 2;
+    let failed_posts = total("FailedPosts");
     ensure!(total("Failed") == failed_posts, "a GET failed");
     ensure!(
         failed_posts <= posts / 10_000,

@@ -66,8 +66,10 @@ fn proxies_of_version_0_2_0_and_todays_serve_together() -> Result<()> {
         return Ok(());
     }
     let phases = Phases::of("proxies of two versions serve the same services");
-    let (old, new) = (binary::swarmer_0_2_0()?, binary::swarmer()?);
-    let (old, new) = (old.as_path(), new.as_path());
+    let old = binary::swarmer_0_2_0()?;
+    let new = binary::swarmer()?;
+    let old = old.as_path();
+    let new = new.as_path();
     let mut web = Web::start(1, 1)?;
     web.swarmer(&["proxy", "on", "--ca", "cluster", "--nodes", "w1"])?;
     for (name, role) in NODES.into_iter().zip(["manager", "worker"]) {

@@ -41,7 +41,8 @@ fn the_zone_survives_reboots_a_frozen_proxy_and_two_dead_servers() -> Result<()>
     let mut internet = Internet::start()?;
     internet.outside(&format!("ip address add {BIND} dev lo"))?;
     internet.daemon("named", "-g", &format!(r#"options {{ directory "DIR"; pid-file none; session-keyfile none; listen-on {{ {BIND}; }}; listen-on-v6 {{ none; }}; allow-recursion {{ any; }}; dnssec-validation no; }}; controls {{ }}; zone "." {{ type hint; file "hints"; }};"#))?;
-    let (mut proxies, cluster) = (std::mem::take(&mut internet.proxies), &internet.cluster);
+    let mut proxies = std::mem::take(&mut internet.proxies);
+    let cluster = &internet.cluster;
     internet
         .shop()?
         .run("up --host web=shop.apps.example.com --host web=*.example.com")?;

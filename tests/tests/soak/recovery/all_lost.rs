@@ -81,7 +81,8 @@ fn a_restore_survives_kills_at_random_moments() -> Result<()> {
     if !is_possible(name, &[Need::Target(S3), Need::Program("curl")]) {
         return Ok(());
     }
-    let (mut faults, site) = (Faults::from_environment(), Site::start(1, 1)?);
+    let mut faults = Faults::from_environment();
+    let site = Site::start(1, 1)?;
     let certificate = site.deploy_shop()?;
     site.back_up_and_lose_all_machines()?;
     let _proxy = entry(site.first())?;

@@ -13,13 +13,12 @@ use crate::docker::recovery::epochs::{WITHIN, json, recover, wait_for_plan, wait
 #[ignore = "takes minutes: make soak"]
 fn e3_recoveries_with_seeded_kills_and_returning_servers() -> Result<()> {
     let phases = Phases::of("the same cluster is recovered again and again");
-    let (cluster, mut faults) = (
-        Cluster::of(3).workers(1).start()?,
-        Faults::from_environment(),
-    );
+    let cluster = Cluster::of(3).workers(1).start()?;
+    let mut faults = Faults::from_environment();
     for round in 0..rounds(5, 20) {
         let servers = faults.shuffled(cluster.servers().collect::<Vec<_>>());
-        let (survivor, lost) = (servers[0], &servers[1..]);
+        let survivor = servers[0];
+        let lost = &servers[1..];
         cluster.wait("a write", WITHIN, || {
             survivor.kv_put(&format!("round/{round}"), "kept")
         })?;
@@ -41,7 +40,8 @@ fn e3_recoveries_with_seeded_kills_and_returning_servers() -> Result<()> {
             recover(survivor, "--yes")
         })?;
         survivor.kv_put("newest", round.to_string())?;
-        let (took, was_done) = (begun.elapsed(), output.contains("already"));
+        let took = begun.elapsed();
+        let was_done = output.contains("already");
         phases.phase(&format!(
             "{round}: killed after {kill_after:?}, done before: {was_done}, writes after {took:.1?}"
         ));

@@ -30,7 +30,8 @@ fn a_shop_with_1_gb_recovers_from_the_loss_of_two_servers() -> Result<()> {
     }
     let phases = Phases::of("two of three servers are lost, one of them with a 1 GB database");
     let site = Site::start(3, 0)?;
-    let (cluster, certificate) = (&site.cluster, site.deploy_shop()?);
+    let cluster = &site.cluster;
+    let certificate = site.deploy_shop()?;
     let database = start_database(cluster)?;
     let database_node = owner(cluster, "data")?;
     let survivor = cluster

@@ -170,10 +170,8 @@ fn strike_after_command(site: &mut Site, fault: Fault, victim: &str) -> Result<(
 /// Each fault strikes the owner or the standby. The series begins with the kinds in `first`, so with few rounds the
 /// two tests together have each kind once. With all rounds, they have most combinations twice.
 fn run(test: &str, first: &[Fault]) -> Result<()> {
-    let (phases, mut dice) = (
-        Phases::of("three machines run PostgreSQL"),
-        Faults::from_environment(),
-    );
+    let phases = Phases::of("three machines run PostgreSQL");
+    let mut dice = Faults::from_environment();
     let Some(site) = Site::start(test)? else {
         return Ok(());
     };

@@ -35,7 +35,8 @@ fn mariadb_is_initialized_once_on_its_replica() -> Result<()> {
         .iter()
         .try_for_each(|guest| guest.sh(IMAGE).map(drop))?;
     let mut db = database("db", 0);
-    (db["image"], db["command"]) = (json!("maria:test"), json!(["sh", "-ec", MARIADB]));
+    db["image"] = json!("maria:test");
+    db["command"] = json!(["sh", "-ec", MARIADB]);
     let pinned = |volume| json!({ "placement": { "constraints": [format!("node.labels.volume.wiki_{volume} == here")] } });
     db["deploy"] = pinned("db");
     let web = json!({ "deploy": pinned("uploads"), "image": "busybox:test", "command": "sleep 9999", "volumes": ["uploads:/uploads"], "networks": ["host"] });

@@ -151,7 +151,8 @@ fn busy_owner(site: &Site, phases: &Phases) -> Result<()> {
 
 fn growth(site: &mut Site, phases: &Phases) -> Result<()> {
     phases.phase("longhorn#8513: the standby has no room for the growth");
-    let ((owner, standby), before) = (site.in_sync()?, size(site)?);
+    let (owner, standby) = site.in_sync()?;
+    let before = size(site)?;
     let ballast =
         "fallocate -l $(($(df -k --output=avail /var/lib | tail -n 1) - 700000))k /var/lib/ballast";
     site.guest(&standby).sh(ballast)?;

@@ -17,11 +17,10 @@ const CREDENTIALS: &str = "export AWS_ACCESS_KEY_ID=me AWS_SECRET_ACCESS_KEY=a-s
 
 fn upgrade(site: &mut Site, phases: &Phases) -> Result<()> {
     phases.phase("an upgrade reboots each node, but never the owner");
-    let (project, mut command) = (
-        site.operator.project(),
-        site.operator
-            .command("upgrade --yes --bake 2s --in-place")?,
-    );
+    let project = site.operator.project();
+    let mut command = site
+        .operator
+        .command("upgrade --yes --bake 2s --in-place")?;
     command.arg("echo {name} >next; mv next reboot; exit 255");
     let mut upgrade = Process::spawn("upgrade", command, &project.join("upgrade.log"))?;
     let log = || fs::read_to_string(project.join("upgrade.log")).unwrap_or_default();
@@ -48,7 +47,8 @@ fn upgrade(site: &mut Site, phases: &Phases) -> Result<()> {
 
 fn lose_standby(site: &mut Site, phases: &Phases) -> Result<()> {
     phases.phase("a standby that stays away is replaced");
-    let ((_, standby), third) = (site.in_sync()?, site.third()?);
+    let (_, standby) = site.in_sync()?;
+    let third = site.third()?;
     site.power_off(&standby)?;
     site.has_all_rows()?;
     site.pause_writers(true)?;

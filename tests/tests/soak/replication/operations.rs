@@ -201,7 +201,8 @@ fn promote(site: &mut Site, phases: &Phases) -> Result<()> {
 
 fn recover(site: &mut Site, phases: &Phases) -> Result<()> {
     phases.phase("the standby and the quorum are lost, and the cluster is recovered");
-    let ((owner, standby), third) = (site.in_sync()?, site.third()?);
+    let (owner, standby) = site.in_sync()?;
+    let third = site.third()?;
     site.power_off(&third)?;
     site.power_off(&standby)?;
     wait::until("the volume freezes", WITHIN, || {

@@ -16,7 +16,8 @@ fn a_volume_of_the_previous_release_fails_over_after_the_upgrade() -> Result<()>
     };
     site.run(|site| {
         site.operator.run("volume replicate shop_db --yes")?;
-        let ((owner, standby), third) = (site.in_sync()?, site.third()?);
+        let (owner, standby) = site.in_sync()?;
+        let third = site.third()?;
 
         phases.phase("each node gets the new program while the database writes");
         let program = binary::swarmer()?.display().to_string();

@@ -32,7 +32,8 @@ fn t10_an_old_release_refuses_restricted_tokens() -> Result<()> {
         process::run(&mut server.swarmer_as_root(&words)?)
     };
     let status = |token: &str, path: &str| {
-        let (address, port) = (server.address(), server.settings().ports.https);
+        let address = server.address();
+        let port = server.settings().ports.https;
         let mut curl = server.command("curl");
         curl.args([
             "-sk",

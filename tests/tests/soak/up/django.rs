@@ -217,7 +217,8 @@ class Migration(migrations.Migration):
 
     /// The titles of the alerts that have not been resolved.
     fn open_alerts(&self) -> Vec<String> {
-        let (mut open, resolved) = (self.messages("firing"), self.messages("resolved"));
+        let mut open = self.messages("firing");
+        let resolved = self.messages("resolved");
         open.retain(|message| {
             resolved
                 .iter()

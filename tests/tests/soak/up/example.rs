@@ -61,7 +61,8 @@ fn the_example_behaves_the_same_under_compose_and_swarmer() -> Result<()> {
 fn visit(project: &Project<'_>, tool: &dyn Fn(&str) -> Result<String>) -> Result<Vec<String>> {
     let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/visits/.");
     process::run(project.program("cp").args(["-r", example, "."]))?;
-    let (node, mut pages) = (project.cluster.node("s1"), Vec::new());
+    let node = project.cluster.node("s1");
+    let mut pages = Vec::new();
     for (greeting, before) in [
         ("", None),
         ("", None),

@@ -91,7 +91,8 @@ fn half_a_year_needs_no_repair_and_no_more_disk_or_memory() -> Result<()> {
         (1..=day).fold(format!("{release}:"), |page, row| format!("{page}{row},"))
     };
 
-    let (mut figures, mut memory) = (Vec::new(), Vec::new());
+    let mut figures = Vec::new();
+    let mut memory = Vec::new();
     for day in 1..=DAYS {
         release(project, day).with_context(|| format!("day {day}"))?;
         visitors[0].request("POST", &format!("/{day}"))?;

@@ -12,7 +12,8 @@ fn thirty_previews_leave_nothing_behind() -> Result<()> {
         return Ok(());
     }
     let cluster = &start_with(1, 0, "timing: { cleanup: 20s }")?;
-    let (server, operator) = (cluster.node("s1"), clone(cluster, "operator", 0, "")?);
+    let server = cluster.node("s1");
+    let operator = clone(cluster, "operator", 0, "")?;
     let _proxy = crate::docker::proxy::entry(server)?;
     operator.run("proxy on --ca cluster")?;
     operator.run("env set PAY_KEY=preview --name pr-*")?;
@@ -41,11 +42,9 @@ fn thirty_previews_leave_nothing_behind() -> Result<()> {
         pipeline.run(&format!("down --purge --yes --name pr-{number}"))?;
     }
     until(cluster, "the collectors have run", || {
-        let (left, images, now) = (
-            remains(&operator, "pr-1")?,
-            operator.docker("images")?,
-            files()?,
-        );
+        let left = remains(&operator, "pr-1")?;
+        let images = operator.docker("images")?;
+        let now = files()?;
         ensure!(
             left.is_empty() && !images.contains("pr-1") && now == before,
             "{left:?}\n{images}\n{now}"

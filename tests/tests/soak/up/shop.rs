@@ -63,10 +63,8 @@ fn a_project_is_updated_without_errors_and_its_data_survives_its_node() -> Resul
 
     write_dockerfile(&project, "two")?;
     let pages = pages_during(&project, || project.run("up").map(drop))?;
-    let (first, last) = (
-        pages.first().map(|page| page.trim()),
-        pages.last().map(|page| page.trim()),
-    );
+    let first = pages.first().map(|page| page.trim());
+    let last = pages.last().map(|page| page.trim());
     ensure!((first, last) == (Some("one"), Some("two")), "{pages:?}");
     eprintln!(
         "    an unchanged `up` took {took:?}; none of {} requests failed",

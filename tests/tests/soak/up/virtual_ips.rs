@@ -70,7 +70,8 @@ fn ten_releases_behind_nginx_fail_no_request() -> Result<()> {
         return Ok(());
     }
     let phases = Phases::of("two machines with IPVS and ESP form a cluster");
-    let (lab, token) = (Arc::new(Lab::new()?), new_token()?);
+    let lab = Arc::new(Lab::new()?);
+    let token = new_token()?;
     let mut guests = uml::start_cluster(&lab, 1, 1, &token)?;
     let operator = Operator(uml::Operator::log_in(&lab, &guests[0], &token)?);
     let released = release(&phases, &lab, &operator, &guests);
@@ -96,7 +97,8 @@ fn ten_releases_behind_nginx_fail_no_request() -> Result<()> {
 }
 
 fn release(phases: &Phases, lab: &Lab, operator: &Operator, guests: &[Guest]) -> Result<()> {
-    let (server, worker) = (&guests[0], &guests[1]);
+    let server = &guests[0];
+    let worker = &guests[1];
     phases.phase("the first deploy");
     operator.push_image(server)?;
     operator.run("swarm encryption on")?;
@@ -105,7 +107,8 @@ fn release(phases: &Phases, lab: &Lab, operator: &Operator, guests: &[Guest]) ->
     let options = format!("--host nginx:80={HOST} --ca cluster --publish nginx");
     let output = operator.deploy(0, "w1", &options)?;
     ensure!(!output.contains("IPVS"), "{output}");
-    let (proxy, mesh) = (format!("https://{HOST}"), format!("http://{HOST}:8080"));
+    let proxy = format!("https://{HOST}");
+    let mesh = format!("http://{HOST}:8080");
     // nginx does not run on the worker, so only the routing mesh can answer there.
     let visitors = &[
         Visitor::new(lab, "via-proxy", server.address().into(), &proxy)?,
@@ -148,10 +151,8 @@ struct Operator(uml::Operator);
 
 impl Operator {
     fn push_image(&self, server: &Guest) -> Result<()> {
-        let (script, tar) = (
-            format!("{BUSYBOX}{ADD_NGINX}"),
-            self.0.machine().folder().join("tar"),
-        );
+        let script = format!("{BUSYBOX}{ADD_NGINX}");
+        let tar = self.0.machine().folder().join("tar");
         process::run(
             self.0
                 .machine()

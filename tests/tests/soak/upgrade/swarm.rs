@@ -98,7 +98,8 @@ fn a_swarm_is_rolled_and_its_service_stays() -> Result<()> {
     let cluster = old_swarm(&lab, Some(&binary::old_release()?))?;
     let cloud = Cloud::of(&cluster, Some(&lab))?;
     start_run(&cluster)?;
-    let (over, begun) = (AtomicBool::new(false), Instant::now());
+    let over = AtomicBool::new(false);
+    let begun = Instant::now();
     let (rolled, without) = thread::scope(|scope| {
         let watcher = scope.spawn(|| {
             let mut without = Vec::new();

@@ -34,7 +34,8 @@ fn copy_and_check(cluster: &Cluster, database: &Postgres<'_>, count: usize) -> R
         database.check_copy(folder.path(), rows)?;
     }
     pauses.sort_unstable();
-    let (median, most) = (pauses[count / 2], pauses[count - 1]);
+    let median = pauses[count / 2];
+    let most = pauses[count - 1];
     eprintln!("    {count} copies are whole; paused for {median} ms at the median, {most} at most");
     Ok(())
 }
@@ -115,7 +116,8 @@ fn v2_a_database_and_its_copies_outlive_all_machines() -> Result<()> {
         })?;
         wait_whole(&cluster)?;
         status_says(&cluster, "health healthy")?;
-        let (rows, home) = (database.has_all()?, home(&cluster, "data")?);
+        let rows = database.has_all()?;
+        let home = home(&cluster, "data")?;
         phases.phase(&format!("{name} is new; all {rows} rows are on {home}"));
     }
     run(plain_restic(&cluster, "data", cluster.token())?.args(["check", "--read-data"]))?;

@@ -92,7 +92,8 @@ struct Operator<'c> {
 impl Operator<'_> {
     fn write_file(&self, constraints: &str) -> Result<PathBuf> {
         let directory = self.cluster.folder();
-        let (file, script) = (directory.join("shop.yml"), directory.join("database.sh"));
+        let file = directory.join("shop.yml");
+        let script = directory.join("database.sh");
         if !script.exists() {
             fs::write(&script, DATABASE)?;
         }
@@ -143,7 +144,8 @@ impl Operator<'_> {
 
     /// Returns the volume's node.
     fn scale_to_zero(&self) -> Result<String> {
-        let (cluster, owner) = (self.cluster, home(self.cluster, VOLUME)?);
+        let cluster = self.cluster;
+        let owner = home(self.cluster, VOLUME)?;
         docker(cluster, "service scale -d shop_db=0")?;
         until(cluster, "the database has stopped", || {
             let running = sh(cluster, &owner, "docker ps -qf name=shop_db")?;
@@ -166,7 +168,8 @@ impl Operator<'_> {
     /// Pruning containers also removes the agent's protection, so the volume may be deleted. The service must then
     /// wait for the restore.
     fn prune_and_restore(&self) -> Result<()> {
-        let (cluster, owner) = (self.cluster, self.scale_to_zero()?);
+        let cluster = self.cluster;
+        let owner = self.scale_to_zero()?;
         swarmer(cluster, &format!("volume backup {VOLUME}"))?;
         self.prune_all()?;
         let exists = format!("test -e /var/lib/docker/volumes/{VOLUME}/_data/PG_VERSION");
@@ -180,7 +183,8 @@ impl Operator<'_> {
     }
 
     fn drain(&self) -> Result<()> {
-        let (cluster, owner) = (self.cluster, home(self.cluster, VOLUME)?);
+        let cluster = self.cluster;
+        let owner = home(self.cluster, VOLUME)?;
         let set = |to: &str| docker(cluster, &format!("node update --availability {to} {owner}"));
         set("drain")?;
         until(cluster, "the volume has left the drained node", || {
@@ -202,7 +206,8 @@ impl Operator<'_> {
 
     /// The new volume must contain every row that the database had before the backup.
     fn restore_to_new_name(&self, rows: &Rows<'_>) -> Result<()> {
-        let (cluster, name) = (self.cluster, format!("drill{}", self.number));
+        let cluster = self.cluster;
+        let name = format!("drill{}", self.number);
         let before = rows.in_database()?;
         swarmer(cluster, &format!("volume backup {VOLUME}"))?;
         swarmer(cluster, &format!("volume restore {VOLUME} --as {name}"))?;
@@ -229,7 +234,8 @@ impl Operator<'_> {
     /// Drops the constraint while the only server's agent is stopped, so nothing stops a task on another node
     /// before it has acknowledged rows.
     fn deploy_without_server(&self, rows: &Rows<'_>) -> Result<()> {
-        let (cluster, owner) = (self.cluster, home(self.cluster, VOLUME)?);
+        let cluster = self.cluster;
+        let owner = home(self.cluster, VOLUME)?;
         let set = |to: &str| docker(cluster, &format!("node update --availability {to} {owner}"));
         // Swarm must choose another node, and a former owner starts no task until the volume's name is free.
         for node in cluster.nodes().iter().filter(|node| node.name() != owner) {
@@ -301,7 +307,8 @@ impl Operator<'_> {
         let cluster = self.cluster;
         let list = format!("ls -d /var/lib/docker/swarmer-volumes/{VOLUME}/aside-* || true");
         let places = until(cluster, "the missing rows have been set aside", || {
-            let (mut left, mut places) = (missing.clone(), Vec::new());
+            let mut left = missing.clone();
+            let mut places = Vec::new();
             for node in cluster.nodes().iter().map(|node| node.name()) {
                 for directory in sh(cluster, node, &list)?.lines() {
                     // A task that was stopped during `initdb` leaves a directory that does not start.

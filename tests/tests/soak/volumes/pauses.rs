@@ -37,7 +37,8 @@ fn the_pause_for_many_files_is_about_as_long_as_find() -> Result<()> {
         );
         sh(&cluster, "w1", &fill)?;
         let find = format!("find {DATA} -printf '%s %C@' > /dev/null");
-        let (mut pauses, mut finds) = (Vec::new(), Vec::new());
+        let mut pauses = Vec::new();
+        let mut finds = Vec::new();
         for _ in 0..3 {
             pauses.push(Duration::from_millis(back_up(&cluster)?));
             sh(&cluster, "w1", &find)?;

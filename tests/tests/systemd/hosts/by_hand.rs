@@ -30,7 +30,8 @@ done
 #[ignore = "keeps machines running for manual work"]
 fn machines() -> Result<()> {
     let wanted = std::env::var("SWARMER_HOSTS").context("SWARMER_HOSTS must list the machines")?;
-    let (site, scripts) = (Site::new()?, Scratch::new("by-hand")?);
+    let site = Site::new()?;
+    let scripts = Scratch::new("by-hand")?;
     let directory = scripts.path();
     let boot = |(traits, number)| site.boot(&format!("host{number}"), &parse(traits)?);
     let hosts: Vec<BootedMachine> = (wanted.split(',').zip(1..))

@@ -72,7 +72,8 @@ impl News {
 impl StackClient {
     /// Waits for the deploy's result, or with `--detach` only for its start, and prints `success` or the plan.
     pub(crate) async fn finish(&self, plan: &StackPlan, success: &str) -> Result<(), Failure> {
-        let (detach, name) = (self.options.detach, &self.stack.name);
+        let detach = self.options.detach;
+        let name = &self.stack.name;
         let problems = plan.problems.iter();
         for problem in problems.filter(|problem| problem.code == StackProblem::IMAGE_NOT_COPIED) {
             output::note(&format!("warning: {}", clean(&problem.what)));
@@ -129,7 +130,8 @@ impl StackClient {
             Target::Socket(socket) => other_servers::beside(socket),
             _ => None,
         };
-        let (mut news, mut last_result) = (News::default(), clock::now());
+        let mut news = News::default();
+        let mut last_result = clock::now();
         let name = &self.stack.name;
         let no_result =
             |why: String| format!("cannot get the result of deploy {number} of {name}: {why}");
@@ -255,7 +257,8 @@ impl StackClient {
     }
 
     fn failed(&self, deploy: &DeploySummary) -> Failure {
-        let (name, report) = (&self.stack.name, &deploy.report);
+        let name = &self.stack.name;
+        let report = &deploy.report;
         let mut found = format!(
             "deploy {} of {name} failed: {}",
             deploy.number,

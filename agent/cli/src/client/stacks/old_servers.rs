@@ -182,7 +182,8 @@ fn waits_for(
             "Run `swarmer ui` to see the service's log.",
         ));
     }
-    let (running, desired) = (service.running, service.desired);
+    let running = service.running;
+    let desired = service.desired;
     let text = match (desired, service.ended) {
         (0, 1..) => format!("{} has completed", service.name),
         _ => format!("{}: {running} of {desired} replicas running", service.name),

@@ -172,7 +172,8 @@ async fn put(operator: &AgentClient, chain: &str, key: &str) -> Result<Vec<Strin
 
 /// Stores the certificates that the server accepts, and prints a note about the others.
 async fn put_all(operator: &AgentClient, all: Vec<Certificate>) -> Result<Vec<String>, Failure> {
-    let (mut names, mut left_out) = (Vec::new(), Vec::new());
+    let mut names = Vec::new();
+    let mut left_out = Vec::new();
     for Certificate { name, chain, key } in all {
         match put(operator, &chain, &key).await {
             Ok(stored) => names.extend(stored),
@@ -273,10 +274,8 @@ mod tests {
 
     #[test]
     fn questions_are_asked_only_about_valid_public_certificates() {
-        let (later, proxy) = (
-            u64::from(u32::MAX),
-            json!({ "Setting": { "ca": "letsencrypt" } }),
-        );
+        let later = u64::from(u32::MAX);
+        let proxy = json!({ "Setting": { "ca": "letsencrypt" } });
         for (by, ends, in_use, removal_lines, asks_on_change) in [
             ("letsencrypt", later, true, 3, true),
             ("letsencrypt", later, false, 1, false),

@@ -185,7 +185,8 @@ fn directory_of(file: &Path) -> Result<PathBuf, Failure> {
 /// Returns the request's body, with the file and everything that it refers to on this machine, and its stack.
 fn read(file: &Path, text: &str, name: &str) -> Result<(Value, Stack), Failure> {
     let directory = directory_of(file)?;
-    let (variables, files) = (RefCell::new(BTreeMap::new()), RefCell::new(BTreeMap::new()));
+    let variables = RefCell::new(BTreeMap::new());
+    let files = RefCell::new(BTreeMap::new());
     let variable = |name: &str| {
         let value = std::env::var(name).ok()?;
         variables
@@ -200,7 +201,8 @@ fn read(file: &Path, text: &str, name: &str) -> Result<(Value, Stack), Failure> 
             .insert(path.to_owned(), STANDARD.encode(&content));
         Some(content)
     };
-    let (label, directory) = (file.display().to_string(), directory.display().to_string());
+    let label = file.display().to_string();
+    let directory = directory.display().to_string();
     let compose = ComposeFile {
         name: &label,
         text,

@@ -22,13 +22,12 @@ pub(crate) fn offer(
     wanted: bool,
     asked: bool,
 ) -> Result<Option<String>, Failure> {
-    let (mut changed, mut lines) = (text.to_owned(), Vec::new());
+    let mut changed = text.to_owned();
+    let mut lines = Vec::new();
     for (name, spec) in &stack.services {
         let pins = missing_pins(&ServiceVolumes::of(name, spec));
-        let (short, shown) = (
-            name_in_file(name, &stack.name).unwrap_or(name),
-            pins.join(", "),
-        );
+        let short = name_in_file(name, &stack.name).unwrap_or(name);
+        let shown = pins.join(", ");
         if pins.is_empty() {
             continue;
         }

@@ -79,10 +79,8 @@ enum EnvCommand {
 }
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
-    let (stack, client) = (
-        &arguments.name.clone().map_or_else(project_stack, Ok)?,
-        connect.operator()?,
-    );
+    let stack = &arguments.name.clone().map_or_else(project_stack, Ok)?;
+    let client = connect.operator()?;
     let mut path = projects::variables_path(stack);
     if matches!(arguments.command, EnvCommand::Ls) {
         path.push_str("?undeployed");

@@ -74,7 +74,8 @@ pub struct JobName {
 }
 
 pub(crate) async fn run(command: &JobCommand, connect: &Connect<'_>) -> Result<(), Failure> {
-    let (client, as_json) = (connect.operator()?, connect.json());
+    let client = connect.operator()?;
+    let as_json = connect.json();
     match command {
         JobCommand::Ls { stack } => list(&client, stack.as_deref(), as_json).await,
         JobCommand::Run { job, detach } => {
@@ -94,10 +95,8 @@ pub(crate) async fn run(command: &JobCommand, connect: &Connect<'_>) -> Result<(
             }
         }
         JobCommand::Pause(job) | JobCommand::Resume(job) => {
-            let (name, pause) = (
-                find(&client, job).await?.name,
-                matches!(command, JobCommand::Pause(_)),
-            );
+            let name = find(&client, job).await?.name;
+            let pause = matches!(command, JobCommand::Pause(_));
             Box::pin(control::set_paused(&client, &name, pause, as_json)).await
         }
         JobCommand::History(job) => {
@@ -147,7 +146,8 @@ async fn list(client: &AgentClient, stack: Option<&str>, as_json: bool) -> Resul
 
 /// A short name only selects a job of the project's stack, and `--name` excludes all other stacks.
 async fn find(client: &AgentClient, wanted: &JobName) -> Result<JobOverview, Failure> {
-    let (project, given) = (wanted.project.stack_name(), wanted.job.as_str());
+    let project = wanted.project.stack_name();
+    let given = wanted.job.as_str();
     let in_project = project.as_ref().map(|stack| format!("{stack}_{given}"));
     let is_meant = |name: &str, stack: Option<&String>| {
         if stack == project.as_ref() {

@@ -175,7 +175,8 @@ fn text(found: &Value) -> String {
             .to_owned();
     };
     let list = |key: &str| found[key].as_array().cloned().unwrap_or_default();
-    let (sites, problems) = (list("Sites"), list("Problems"));
+    let sites = list("Sites");
+    let problems = list("Problems");
     let only = found["Setting"]["certificates_only"] == true;
     let mut text = if only {
         format!(

@@ -97,8 +97,8 @@ async fn complete_from_older_server(client: &AgentClient, services: &mut [Servic
     let stacks = connect::read(client, "/v1/swarmer/stacks/").await;
     let stacks: BTreeMap<String, IgnoredAny> = stacks.unwrap_or_default();
     let proxy = connect::read(client, "/v1/swarmer/entry").await;
-    let (stacks, proxy): (Vec<String>, Value) =
-        (stacks.into_keys().collect(), proxy.unwrap_or_default());
+    let stacks: Vec<String> = stacks.into_keys().collect();
+    let proxy: Value = proxy.unwrap_or_default();
     for service in services {
         complete(service, &stacks, &proxy);
     }
@@ -185,7 +185,8 @@ fn render(listed: &[Listed], now: u64) -> String {
     });
     let mut reasons = String::new();
     for Listed { service, .. } in listed {
-        let (name, restarts) = (&service.status.name, service.restarts);
+        let name = &service.status.name;
+        let restarts = service.restarts;
         table.row([
             name.clone(),
             replicas(service),

@@ -138,7 +138,8 @@ fn state(deploy: &DeploySummary) -> &str {
 
 /// Explains why a deploy has failed, or what it waits for.
 fn details(deploy: &DeploySummary) -> String {
-    let (number, report) = (deploy.number, &deploy.report);
+    let number = deploy.number;
+    let report = &deploy.report;
     let mut text = String::new();
     if report.reason.is_some() && report.result != Some(DeployResult::Superseded) {
         text = format!("\nDeploy {number} failed: {}\n", explain(deploy));

@@ -164,7 +164,8 @@ fn in_project(volume: &str) -> Option<String> {
     if !volume.starts_with(['.', '/']) {
         return full_name(volume);
     }
-    let (project, home) = (ProjectOptions::default(), std::env::var("HOME").ok());
+    let project = ProjectOptions::default();
+    let home = std::env::var("HOME").ok();
     let key = mount_key(volume, &project.directory()?, home.as_deref());
     Some(directory_volume(&project.stack_name()?, &key))
 }
@@ -277,7 +278,8 @@ fn report_group(
         _ => None,
     };
     for other in others {
-        let (name, volume) = (&other.name, &done.name);
+        let name = &other.name;
+        let volume = &done.name;
         output::line(&match backup.map(|backup| backup.every) {
             None => format!("{name} is on {}", other.owner),
             // A server of version 0.2.0 only changes the interval of the named volume.
@@ -368,7 +370,8 @@ fn schedule(arguments: &BackupArguments) -> Result<String, Failure> {
 
 async fn forget(client: &AgentClient, volume: &str, yes: bool, json: bool) -> Result<(), Failure> {
     let details: VolumeDetails = connect::read(client, &path("", volume)).await?;
-    let (mut costs, found) = (backups::forget_effects(&details), details.summary);
+    let mut costs = backups::forget_effects(&details);
+    let found = details.summary;
     let waiting = found.services.iter().filter(|_| found.blocked.is_some());
     costs.extend(waiting.map(|service| format!("{service} will start with an empty volume.")));
     consent::confirm(&format!("Forget {volume}"), &costs, yes, json)?;

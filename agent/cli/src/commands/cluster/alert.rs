@@ -79,7 +79,8 @@ pub enum AlertCommand {
 }
 
 pub(crate) async fn run(command: &AlertCommand, connect: &Connect<'_>) -> Result<(), Failure> {
-    let (client, json) = (connect.operator()?, connect.json());
+    let client = connect.operator()?;
+    let json = connect.json();
     let (settings, result) = match command {
         AlertCommand::Ls => {
             let settings = read(&client).await?;
@@ -124,10 +125,8 @@ pub(crate) async fn run(command: &AlertCommand, connect: &Connect<'_>) -> Result
             (settings, "Alerts are not muted.".to_owned())
         }
         AlertCommand::Heartbeat { url: Some(url), .. } => {
-            let (path, body) = (
-                format!("{ALERTS}/heartbeat"),
-                json!({ "url": read_url(url)? }),
-            );
+            let path = format!("{ALERTS}/heartbeat");
+            let body = json!({ "url": read_url(url)? });
             let settings = change(&client, Request::json("PUT", &path, &body)).await?;
             (settings, "The leader calls the monitor every minute. Check it with `swarmer alert test heartbeat`.".to_owned())
         }

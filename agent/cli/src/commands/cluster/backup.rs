@@ -74,7 +74,8 @@ fn interval_text(millis: u64) -> String {
 }
 
 pub(crate) async fn run(command: &BackupCommand, connect: &Connect<'_>) -> Result<(), Failure> {
-    let (client, json) = (connect.operator()?, connect.json());
+    let client = connect.operator()?;
+    let json = connect.json();
     match command {
         BackupCommand::To { url, env, every } => {
             let body = json!({ "to": url, "every": every, "env": environment(env)? });
@@ -162,15 +163,18 @@ async fn request(
 }
 
 async fn back_up(client: &AgentClient) -> Result<(Details, Vec<String>), Failure> {
-    let (doing, failed) = ("Backing up the cluster", "the off-site backup failed");
+    let doing = "Backing up the cluster";
+    let failed = "the off-site backup failed";
     request(client, "-now", String::new(), doing, failed).await
 }
 
 /// The key is printed before the first backup, which may be long, be interrupted or fail.
 async fn configure(client: &AgentClient, body: &Value, json: bool) -> Result<(), Failure> {
-    let (doing, failed) = ("Opening the repository", "the setting was not saved");
+    let doing = "Opening the repository";
+    let failed = "the setting was not saved";
     let (details, _) = request(client, "", body.to_string(), doing, failed).await?;
-    let (summary, key) = (&details.summary, key(client).await?);
+    let summary = &details.summary;
+    let key = key(client).await?;
     if json {
         output::json(&json!({ "to": summary.to, "every": summary.every, "key": key }))?
     } else {
@@ -221,7 +225,9 @@ async fn list(client: &AgentClient, json: bool) -> Result<(), Failure> {
         summary, backups, ..
     } = details(client).await?;
     if json {
-        let (to, every, health) = (summary.to, summary.every, summary.health);
+        let to = summary.to;
+        let every = summary.every;
+        let health = summary.health;
         return output::json(
             &json!({ "to": to, "every": every, "health": health, "backups": backups }),
         );

@@ -95,7 +95,8 @@ mod tests {
 
     #[test]
     fn a_certificate_s_subject_and_fingerprint_are_read() {
-        let (stack, dc) = (Name::new("demo").unwrap(), Name::new("dev").unwrap());
+        let stack = Name::new("demo").unwrap();
+        let dc = Name::new("dev").unwrap();
         let cluster = ClusterId::from_u128(7);
         let ca = pki::Ca::generate(cluster, &stack, &dc, clock::wall()).unwrap();
         let details = details(ca.cert_pem()).unwrap();

@@ -62,7 +62,8 @@ async fn show(connect: &Connect<'_>) -> Result<(), Failure> {
 fn table(status: &ClusterStatus) -> Table {
     let mut table = Table::new(&["RESOURCE", "STORED", "LIMIT", "MIB", "MIB LIMIT"]);
     for resource in Resource::ALL {
-        let (stored, limit) = (status.stored.of(resource), status.limits.of(resource));
+        let stored = status.stored.of(resource);
+        let limit = status.limits.of(resource);
         table.row([
             resource.to_string(),
             stored.number.to_string(),

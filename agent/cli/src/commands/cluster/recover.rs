@@ -35,7 +35,8 @@ pub struct Arguments {
 }
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
-    let (client, json) = (connect.operator()?.with_timeout(TIMEOUT), connect.json());
+    let client = connect.operator()?.with_timeout(TIMEOUT);
+    let json = connect.json();
     let plan = match connect::read::<Plan>(&client, PATH).await {
         Ok(plan) => plan,
         Err(failure) if arguments.dry_run => return Err(failure),
@@ -76,7 +77,8 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
             _ => Err(failure),
         };
     }
-    let (number, server) = (plan.newest.number + 1, &plan.source.name);
+    let number = plan.newest.number + 1;
+    let server = &plan.source.name;
     let recovered = wait_for_writes(&client, number, server, TIMEOUT).await?;
     finish(&client, &recovered, Some(&plan), json).await
 }
@@ -128,7 +130,8 @@ fn describe(plan: &Plan) -> Vec<String> {
         .into_iter()
         .chain(followers)
     {
-        let (index, keys) = (one.log.last.1.to_string(), one.log.keys.to_string());
+        let index = one.log.last.1.to_string();
+        let keys = one.log.keys.to_string();
         table.row([
             one.name.clone(),
             one.address.ip().to_string(),
@@ -138,10 +141,8 @@ fn describe(plan: &Plan) -> Vec<String> {
         ]);
     }
     for one in &plan.lost {
-        let (address, part) = (
-            one.address.ip().to_string(),
-            "unreachable, will be removed".to_owned(),
-        );
+        let address = one.address.ip().to_string();
+        let part = "unreachable, will be removed".to_owned();
         table.row([
             one.name.clone(),
             address,
@@ -172,7 +173,8 @@ async fn finish(
     json: bool,
 ) -> Result<(), Failure> {
     if !json {
-        let (by, time) = (&recovered.by, clock::utc(recovered.time));
+        let by = &recovered.by;
+        let time = clock::utc(recovered.time);
         output::line(&match plan {
             Some(_) => format!("The cluster was recovered on {by}, and accepts writes again."),
             None => format!(

@@ -56,10 +56,8 @@ fn volume(lost: &LostVolume, now: u64) -> String {
              To start its services with an empty volume: swarmer volume forget {name}"
         );
     };
-    let (time, age) = (
-        clock::utc(backup.time),
-        duration::ago(now.saturating_sub(backup.time)),
-    );
+    let time = clock::utc(backup.time);
+    let age = duration::ago(now.saturating_sub(backup.time));
     if !lost.is_checked {
         return format!(
             "Volume {name} was on {node}. Its backups are still being checked.\n  \

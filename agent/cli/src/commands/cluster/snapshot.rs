@@ -178,7 +178,8 @@ fn report(
     saved: &Saved,
     connect: &Connect<'_>,
 ) -> Result<(), Failure> {
-    let (keys, registrations) = (saved.entries.len(), saved.registrations.len());
+    let keys = saved.entries.len();
+    let registrations = saved.registrations.len();
     if connect.json() {
         return output::json(&json!({
             what: file.display().to_string(),

@@ -116,7 +116,8 @@ async fn watch(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failu
 }
 
 async fn wait(arguments: &Arguments, connect: &Connect<'_>) -> Result<ClusterStatus, Failure> {
-    let (mut reported, begun) = (String::new(), clock::now());
+    let mut reported = String::new();
+    let begun = clock::now();
     let poll = async || {
         let waited = begun.elapsed();
         let waiting = match fetch(arguments, connect).await {

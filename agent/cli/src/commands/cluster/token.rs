@@ -210,7 +210,8 @@ async fn list(connect: &Connect<'_>) -> Result<(), Failure> {
             Some(expires) if expires <= clock::unix_millis() => "expired",
             _ => "valid",
         };
-        let (role, state) = (row.role.to_string(), state.to_owned());
+        let role = row.role.to_string();
+        let state = state.to_owned();
         let created = row.created_at.map(clock::utc).unwrap_or_default();
         let description = match row.role {
             _ if !row.is_founding() => row.description,

@@ -32,7 +32,8 @@ pub struct Arguments {
 }
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
-    let (client, given) = (connect.client()?, arguments.subject.as_deref());
+    let client = connect.client()?;
+    let given = arguments.subject.as_deref();
     let is_deployer = connect.restricted()?.is_some();
     let mut subjects = Vec::from_iter(arguments.subject.clone());
     let mut events = read_events(&client, &subjects, arguments.limit, is_deployer).await?;
@@ -116,10 +117,8 @@ async fn read_events(
 async fn services_meant(connect: &Connect<'_>, name: &str) -> Vec<String> {
     let listed = async { connect::read(&connect.operator()?, "/v1/swarmer/swarm/services/").await };
     let services: Vec<ServiceOverview> = listed.await.unwrap_or_default();
-    let (names, full) = (
-        services.iter().map(|service| &service.status.name),
-        full_name(name),
-    );
+    let names = services.iter().map(|service| &service.status.name);
+    let full = full_name(name);
     let exact = names.clone().find(|candidate| *candidate == name);
     match exact.or_else(|| {
         names

@@ -149,7 +149,8 @@ mod tests {
 
     fn text(resolver: Resolver, servers: &[&str]) -> String {
         let servers: Vec<SocketAddr> = servers.iter().map(|at| at.parse().unwrap()).collect();
-        let (stack, dc) = (Name::new("vagrant").unwrap(), Name::new("dev").unwrap());
+        let stack = Name::new("vagrant").unwrap();
+        let dc = Name::new("dev").unwrap();
         let snippet = snippet(resolver, &stack, &dc, &servers);
         snippet.files.last().unwrap().1.clone()
     }
@@ -180,7 +181,8 @@ mod tests {
 
     #[test]
     fn macos_gets_one_file_for_each_domain() {
-        let (stack, dc) = (Name::new("vagrant").unwrap(), Name::new("dev").unwrap());
+        let stack = Name::new("vagrant").unwrap();
+        let dc = Name::new("dev").unwrap();
         let files = snippet(Resolver::Macos, &stack, &dc, &[LISTEN]).files;
         assert_eq!(files.len(), domains("vagrant", "dev").len());
         assert_eq!(files[0].0, "/etc/resolver/dev.vagrant");

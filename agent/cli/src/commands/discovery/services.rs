@@ -138,7 +138,8 @@ fn failing(instances: &[Instance]) -> String {
     } in instances
     {
         for check in checks.iter().filter(|check| check.status != "passing") {
-            let (name, status) = (&check.name, &check.status);
+            let name = &check.name;
+            let status = &check.status;
             let _ = writeln!(
                 text,
                 "\n{name} of {} on {}: {status}",

@@ -195,11 +195,13 @@ mod tests {
             steps.iter().for_each(|step| step.apply("").unwrap());
             acts(&steps)
         };
-        let (gone, agents) = (Act::Remove, Act::LeaveToAgent);
+        let gone = Act::Remove;
+        let agents = Act::LeaveToAgent;
         assert_eq!(undo(), [gone, gone, agents, gone]);
         assert!(!certs.join("registry.service.dev.vagrant:5000").exists());
         assert!(shared.join("other.crt").exists() && node.join(DOCKER_CA).exists());
-        let (absent, agents) = (Act::Absent, Act::LeaveToAgent);
+        let absent = Act::Absent;
+        let agents = Act::LeaveToAgent;
         assert_eq!(undo(), [absent, absent, agents, absent]);
     }
 }

@@ -59,7 +59,8 @@ pub(super) async fn warnings(plan: &Plan) -> Result<Vec<Problem>, Failure> {
 }
 
 async fn closed_ports(part: &Part<'_>) -> Result<Vec<u16>, Failure> {
-    let (host, own) = (part.host, part.node.address);
+    let host = part.host;
+    let own = part.node.address;
     let address = host.outside_address(part.candidate, own).unwrap_or(own);
     if part.node.role != Role::Server {
         return Ok(closed(&OF_WORKERS, &[address, own]).await);

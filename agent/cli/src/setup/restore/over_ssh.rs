@@ -41,7 +41,8 @@ struct Restoration {
 }
 
 pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let (mut operator, source) = (Operator::find()?, arguments.source()?);
+    let mut operator = Operator::find()?;
+    let source = arguments.source()?;
     operator.is_rehearsal = arguments.rehearse;
     let existing = Existing {
         is_restored: true,
@@ -200,10 +201,8 @@ async fn check_login(
     backup: &Backup,
     may_answer: bool,
 ) -> Result<(), Failure> {
-    let (files, name) = (
-        operator.files(&backup.stack, &backup.dc),
-        format!("{}:{}", backup.stack, backup.dc),
-    );
+    let files = operator.files(&backup.stack, &backup.dc);
+    let name = format!("{}:{}", backup.stack, backup.dc);
     if files.cluster().is_err() {
         return Ok(());
     }
@@ -233,7 +232,8 @@ impl Restoration {
         Box::pin(self.plan.install()).await?;
         let summary = Box::pin(self.restore()).await?;
         self.plan.tokens = Box::pin(self.create_tokens()).await?;
-        let (plan, first) = (&self.plan, self.first()?);
+        let plan = &self.plan;
+        let first = self.first()?;
         let server = first.host;
         Box::pin(plan.start(|part| part.node.name != first.node.name)).await?;
         wait::joined(plan, server).await?;
@@ -308,7 +308,8 @@ impl Restoration {
 
     /// Each host that has yet to join gets its own token.
     async fn create_tokens(&self) -> Result<Vec<String>, Failure> {
-        let (first, mut tokens) = (self.first()?, Vec::new());
+        let first = self.first()?;
+        let mut tokens = Vec::new();
         for part in self.plan.parts() {
             let needs_one =
                 part.node.name != first.node.name && part.candidate.membership().is_none();

@@ -63,7 +63,9 @@ pub async fn wait(
     mut read: impl AsyncFnMut() -> Result<Vec<ServiceOverview>, Failure>,
 ) -> Result<Vec<NotRunning>, Failure> {
     let begun = clock::now();
-    let (mut last, mut since, mut was_empty) = (Vec::new(), begun, false);
+    let mut last = Vec::new();
+    let mut since = begun;
+    let mut was_empty = false;
     loop {
         let found = read().await.map(|services| not_running(&services));
         let now = clock::now();
@@ -73,7 +75,8 @@ pub async fn wait(
             Ok(found) => {
                 let names: Vec<String> = found.iter().map(|service| service.name.clone()).collect();
                 if names != last || found.iter().any(|service| service.is_starting) {
-                    (last, since) = (names, now);
+                    last = names;
+                    since = now;
                 }
                 was_empty = found.is_empty();
                 if now - since >= FAILS_FOR || now - begun >= LIMIT {
@@ -158,10 +161,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_start_is_awaited_and_a_lasting_failure_is_reported() {
-        let (healthy, failing) = (
-            service(Health::Healthy, None),
-            service(Health::Failing, Some("n1")),
-        );
+        let healthy = service(Health::Healthy, None);
+        let failing = service(Health::Failing, Some("n1"));
         assert_eq!(
             watch(service(Health::Starting, None), 300, healthy.clone()).await,
             (vec![], 301)

@@ -32,7 +32,8 @@ mod tests {
 
     #[test]
     fn a_status_that_lists_the_demoted_server_as_a_manager_holds_the_upgrade() {
-        let (server, at) = ("s3".into(), clock::now());
+        let server = "s3".into();
+        let at = clock::now();
         let demotion = Demotion { server, at };
         let soon = at + Duration::from_secs(8);
         assert!(demotion.is_unreported(["s1", "s2", "s3"], soon));

@@ -35,7 +35,8 @@ impl Orchestrator<'_> {
             Ok(Leader::IsNewest) => Ok(false),
             Ok(Leader::Later) => Ok(true),
             Ok(Leader::Was(name)) => {
-                let (server, at) = (name.clone(), clock::now());
+                let server = name.clone();
+                let at = clock::now();
                 self.demotion = Some(Demotion { server, at });
                 let text = "handing the Swarm's leadership over to a newer Docker Engine";
                 self.say(&name, text).map(|()| true)

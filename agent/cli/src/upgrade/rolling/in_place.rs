@@ -101,7 +101,8 @@ impl Orchestrator<'_> {
         let host = machine.update.host_state(reported.as_ref());
         let hand = self.node_progress.entry(machine.id).or_default();
         let command = hand.command_state(machine.update.progress)?;
-        let (unchanged, exit) = (hand.unchanged_for(command, host), hand.exit_text());
+        let unchanged = hand.unchanged_for(command, host);
+        let exit = hand.exit_text();
         let took = Duration::from_millis(clock::unix_millis().saturating_sub(machine.since));
         if command == CommandState::Succeeded && machine.update.progress != Progress::Succeeded {
             self.change(machine, |machine| {
@@ -180,7 +181,8 @@ impl Orchestrator<'_> {
         };
         // The boot ID is saved first, so that a resumed upgrade can tell whether the host has rebooted.
         self.change(machine, |machine| {
-            (machine.update.boot_id, machine.update.progress) = (boot_id, Progress::Started);
+            machine.update.boot_id = boot_id;
+            machine.update.progress = Progress::Started;
             machine.since = clock::unix_millis();
         });
         self.keep(status).await?;

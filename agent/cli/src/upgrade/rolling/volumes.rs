@@ -30,7 +30,8 @@ impl Orchestrator<'_> {
         let Some(volume) = all.iter().find(must_move) else {
             return Ok(None);
         };
-        let (name, hand) = (&volume.name, self.node_progress.entry(node).or_default());
+        let name = &volume.name;
+        let hand = self.node_progress.entry(node).or_default();
         match volume.failures.get(&VolumeJobKind::Move) {
             _ if volume.is_moving() => {}
             Some(failure) if hand.moving.as_ref() == Some(name) => {

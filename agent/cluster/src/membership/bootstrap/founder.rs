@@ -68,7 +68,8 @@ impl Bootstrap {
                 return None;
             };
             let theirs = bundle_for(&bundle, other, &self.node, clock::wall())?;
-            let (channel, ours) = (channels.get(address)?, ours.clone());
+            let channel = channels.get(address)?;
+            let ours = ours.clone();
             Some(async move { (*address, channel.announce(ours, Some(theirs)).await) })
         });
         let sent = join_all(sent).await;

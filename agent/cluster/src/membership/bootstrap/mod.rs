@@ -199,7 +199,8 @@ impl Bootstrap {
             let channel = channels.remove(address);
             async move { (*address, self.ask(*address, channel).await) }
         });
-        let (mut answers, mut workers) = (BTreeMap::new(), BTreeSet::new());
+        let mut answers = BTreeMap::new();
+        let mut workers = BTreeSet::new();
         for (address, answer) in join_all(asked).await {
             match answer {
                 Ok((channel, other)) => {
@@ -269,7 +270,8 @@ impl Bootstrap {
                 }
             }
         }
-        let (silence, unresolved) = (inner.alive.elapsed(), inner.unresolved);
+        let silence = inner.alive.elapsed();
+        let unresolved = inner.unresolved;
         let last_join = inner.last_join;
         drop(inner);
         decide(&BootstrapInput {

@@ -95,7 +95,8 @@ mod tests {
     #[test]
     fn a_worker_tries_every_server_in_turn_and_keeps_one_that_works() {
         for mut worker in (0..20).map(worker) {
-            let (first, mut tried) = (used(&worker), BTreeSet::new());
+            let first = used(&worker);
+            let mut tried = BTreeSet::new();
             while tried.insert(used(&worker)) {
                 worker.avoid(used(&worker));
             }

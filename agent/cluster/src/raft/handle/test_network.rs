@@ -125,7 +125,8 @@ impl RaftNetworkV2<TypeConfig> for Wire {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         async move {
-            let (there, back) = (self.clone(), self.clone());
+            let there = self.clone();
+            let back = self.clone();
             let node = self.target()?;
             let input = input.take_while(move |_| std::future::ready(!there.is_cut()));
             let answers = node.stream_append(input).map(move |answer| {

@@ -91,7 +91,8 @@ impl Record {
         let [kind, version, content @ ..] = body else {
             return Err(DecodeError::Empty);
         };
-        let (kind, version) = (*kind, *version);
+        let kind = *kind;
+        let version = *version;
         let read = match (kind, version) {
             (ENTRY, VERSION) => {
                 whole::<format::Entry<'_>>(content).map(|entry| Self::Entry(entry.into()))

@@ -84,7 +84,8 @@ impl Swarm {
     }
 
     fn add(&mut self, kind: Kind, name: &str, stack: Option<&str>, reaches_host: bool) {
-        let (resource, stack) = (Resource::new(kind, name), stack.map(str::to_owned));
+        let resource = Resource::new(kind, name);
+        let stack = stack.map(str::to_owned);
         self.objects.push(Object {
             resource,
             stack,
@@ -127,7 +128,8 @@ impl Swarm {
     }
 
     fn deployer(&mut self, mut stack: Stack) -> Result<(), String> {
-        let (cluster, name) = (self.cluster(), stack.name.clone());
+        let cluster = self.cluster();
+        let name = stack.name.clone();
         let policy = Policy::new(&name, &cluster);
         let admission = policy
             .check(&mut stack, &BTreeSet::new())
@@ -284,7 +286,8 @@ fn an_ordinary_stack_is_accepted_again_and_again() {
       deploy: {labels: {swarmer.host: shop.example.com, swarmer.forward-auth: 'sso:80/a', swarmer.cron.timeout: 1m}}";
     let sections = "volumes: {data: {driver: local}}\nnetworks: {back: {internal: true, driver_opts: {encrypted: ''}}}
 secrets: {key: {file: f}}\nconfigs: {conf: {file: f, template_driver: golang}}";
-    let (mut swarm, stack) = (Swarm::new(), shop(keys, sections));
+    let mut swarm = Swarm::new();
+    let stack = shop(keys, sections);
     assert_eq!(swarm.deployer(stack.clone()), Ok(()));
     swarm.add(Kind::ServiceName, "store", None, false);
     swarm.add(Kind::Volume, "shop_data", None, false);

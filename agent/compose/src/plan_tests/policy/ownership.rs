@@ -63,7 +63,8 @@ fn t13_an_operator_does_not_deploy_onto_what_a_deployer_has_prepared() {
 #[test]
 fn t13_of_two_simultaneous_claims_only_one_is_recorded() {
     let text = "services: {web: {image: a, deploy: {labels: {swarmer.host: a.example.com}}}}";
-    let (mut swarm, mut late) = (Swarm::new(), read("blog", text));
+    let mut swarm = Swarm::new();
+    let mut late = read("blog", text);
     let admission = Policy::new("blog", &swarm.cluster())
         .check(&mut late, &BTreeSet::new())
         .unwrap();
@@ -130,10 +131,8 @@ fn t13_a_stack_that_docker_has_deployed_needs_no_record() {
         shop("volumes: ['d:/d']", "volumes: {d: {name: bank_data}}"),
         "another stack",
     );
-    let (keys, sections) = (
-        "logging: {driver: gelf}, volumes: ['d:/d']",
-        "volumes: {d: {external: true}}",
-    );
+    let keys = "logging: {driver: gelf}, volumes: ['d:/d']";
+    let sections = "volumes: {d: {external: true}}";
     swarm.write(&shop(keys, sections));
     assert_eq!(
         swarm.deployer(shop(&format!("image: new, {keys}"), sections)),
@@ -157,7 +156,8 @@ fn t13_a_deployer_can_roll_back_to_a_service_without_a_record() {
         assert_eq!(swarm.deployer(old.clone()), Ok(()));
     }
     // What a deployer has deployed never counts as given.
-    let (mut swarm, port) = (Swarm::new(), "ports: ['8080:80']");
+    let mut swarm = Swarm::new();
+    let port = "ports: ['8080:80']";
     for keys in [port, port, ""] {
         assert_eq!(swarm.deployer(shop(keys, "")), Ok(()));
     }
@@ -228,8 +228,10 @@ fn t12_only_an_operator_changes_a_service_with_host_access() {
         "shares the volume shop_d",
     );
 
-    let (cluster, mut stack) = (swarm.cluster(), read("shop", text));
-    let (policy, mut plan) = (Policy::new("shop", &cluster), swarm.plan(&stack));
+    let cluster = swarm.cluster();
+    let mut stack = read("shop", text);
+    let policy = Policy::new("shop", &cluster);
+    let mut plan = swarm.plan(&stack);
     assert!(
         policy.refusal_to_run("shop_agent").is_some() && policy.refusal_to_run("bank_db").is_some()
     );

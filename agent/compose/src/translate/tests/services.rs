@@ -94,7 +94,8 @@ fn an_ignored_key_gets_one_line_for_all_services() {
 #[test]
 fn a_change_of_security_opt_updates_the_service() {
     let spec = |keys| Case::web(keys).done().at("web", "");
-    let (old, new) = (spec(""), spec("security_opt: [no-new-privileges]"));
+    let old = spec("");
+    let new = spec("security_opt: [no-new-privileges]");
     assert_eq!(service_changes("web", Some(&old), &new).act, Act::Update);
 }
 
@@ -355,7 +356,8 @@ fn a_rollback_does_not_restore_the_host_network_after_it_was_declined() {
     let mut case = Case::web("network_mode: host");
     let key = case.done().ports[0].key.clone();
     case.choices.ports.insert(key.clone(), true);
-    let (mut earlier, mut alone) = (case.done(), case.done());
+    let mut earlier = case.done();
+    let mut alone = case.done();
     case.choices.ports.insert(key, false);
     let newest = case.done();
     withhold_declined_ports(&case.choices, &mut earlier.stack, Some(&newest.stack));

@@ -244,7 +244,8 @@ fn an_image_volume_stays_mounted_when_the_image_cannot_be_inspected() {
         volume_names(&first),
         ["shop_dir-data", "shop_web.var-lib-db"]
     );
-    (case.images, case.choices) = (BTreeMap::new(), first.choices);
+    case.images = BTreeMap::new();
+    case.choices = first.choices;
     assert_eq!(case.done().stack, first.stack);
 }
 

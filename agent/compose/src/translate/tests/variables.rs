@@ -162,7 +162,8 @@ fn t12_a_protected_service_gets_no_value_that_a_deployer_has_recorded() {
 
 #[test]
 fn a_deploy_of_an_older_version_gets_the_present_values() {
-    let (mut old, present) = (deployed(None), "PASSWORD=new LOCAL=2");
+    let mut old = deployed(None);
+    let present = "PASSWORD=new LOCAL=2";
     old.environments.clear();
     borrow_templates(&mut old, &deployed(Some(present)), &variables(present));
     render(&mut old, &variables(present)).unwrap();

@@ -90,7 +90,8 @@ impl Timing {
                 continue;
             }
             // Report the error at the key that the file sets, or at the second key if the file sets both.
-            let (small, large) = (duration::format(small), duration::format(large));
+            let small = duration::format(small);
+            let large = duration::format(large);
             if let Some(field) = section.get(more) {
                 errors.wrong(&field, format!("more than timing.{less} ({small})"));
             } else if let Some(field) = section.get(less) {

@@ -17,7 +17,8 @@ impl Catalog {
         mut row: CheckRow,
         changes: &mut Changes,
     ) {
-        let (node, id) = (key_of(node), key_of(&row.check_id));
+        let node = key_of(node);
+        let id = key_of(&row.check_id);
         let Some(host) = self.hosts.get(&node) else {
             return;
         };
@@ -60,7 +61,8 @@ impl Catalog {
     }
 
     pub(in crate::state) fn remove_check(&mut self, node: &str, id: &str, changes: &mut Changes) {
-        let (node, check) = (key_of(node), key_of(id));
+        let node = key_of(node);
+        let check = key_of(id);
         if let Some(row) = self.drop_check(&node, &check) {
             self.bump_check(&node, &row, changes);
             changes.lose(Lost::Check { node, check });

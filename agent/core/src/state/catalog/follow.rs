@@ -151,7 +151,8 @@ fn host_delta(key: &Arc<str>, old: Option<&Arc<Host>>, new: &Host, push: &mut Pu
     if old.is_none_or(|old| old.row != new.row) {
         push(CatalogRow::Node(Arc::clone(&new.row)));
     }
-    let (none_services, none_checks) = (OrdMap::new(), OrdMap::new());
+    let none_services = OrdMap::new();
+    let none_checks = OrdMap::new();
     let services = old.map_or(&none_services, |old| &old.services);
     for difference in services.diff(&new.services) {
         push(match difference {

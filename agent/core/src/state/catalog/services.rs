@@ -16,7 +16,8 @@ impl Catalog {
         mut row: ServiceRow,
         changes: &mut Changes,
     ) {
-        let (node, id) = (key_of(node), key_of(&row.id));
+        let node = key_of(node);
+        let id = key_of(&row.id);
         let Some(host) = self.hosts.get(&node) else {
             return;
         };
@@ -52,7 +53,8 @@ impl Catalog {
 
     /// Removes a service and its checks from a node.
     pub(in crate::state) fn remove_service(&mut self, node: &str, id: &str, changes: &mut Changes) {
-        let (node, id) = (key_of(node), key_of(id));
+        let node = key_of(node);
+        let id = key_of(id);
         let Some(host) = self
             .hosts
             .get(&node)

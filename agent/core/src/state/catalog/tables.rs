@@ -60,7 +60,8 @@ impl Catalog {
     }
 
     pub(super) fn put_service(&mut self, row: Arc<ServiceRow>) {
-        let (node, id) = (key_of(&row.node), key_of(&row.id));
+        let node = key_of(&row.node);
+        let id = key_of(&row.id);
         let Some(host) = self.hosts.get_mut(&node) else {
             return;
         };
@@ -101,7 +102,8 @@ impl Catalog {
     }
 
     pub(super) fn put_check(&mut self, row: Arc<CheckRow>) {
-        let (node, id) = (key_of(&row.node), key_of(&row.check_id));
+        let node = key_of(&row.node);
+        let id = key_of(&row.check_id);
         let Some(host) = self.hosts.get_mut(&node) else {
             return;
         };

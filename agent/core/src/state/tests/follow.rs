@@ -17,7 +17,8 @@ fn followed(old: &State, new: &State) -> (State, Vec<Topic>) {
     let rows = State::delta(old, new);
     let wire = postcard::to_stdvec(&rows).unwrap();
     let rows: Vec<Row> = postcard::from_bytes(&wire).unwrap();
-    let (mut copy, mut changed) = (old.public(), Vec::new());
+    let mut copy = old.public();
+    let mut changed = Vec::new();
     copy.follow(rows, &mut changed);
     (copy, changed)
 }

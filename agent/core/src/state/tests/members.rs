@@ -85,7 +85,8 @@ fn t7_a_lapsed_members_name_can_be_taken_which_removes_and_fences_the_member() {
             Reply::Done,
             "{event:?}"
         );
-        let (old, new) = (NodeId::from_u128(1), NodeId::from_u128(4));
+        let old = NodeId::from_u128(1);
+        let new = NodeId::from_u128(4);
         assert!(test.state.is_fenced(old) && test.state.member(old).is_none());
         assert_eq!(test.state.member_named("n1").unwrap().id, new);
         let catalog = test.state.catalog();

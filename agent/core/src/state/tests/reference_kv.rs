@@ -24,7 +24,8 @@ impl Reference {
             Op::SessionCreate(session) => {
                 if !self.sessions.contains_key(&session.id) {
                     let mut session = Session::clone(session);
-                    (session.create_index, session.modify_index) = (index, index);
+                    session.create_index = index;
+                    session.modify_index = index;
                     self.sessions.insert(session.id, session);
                     self.session_index = index;
                 }

@@ -95,7 +95,8 @@ fn r8_replies_to_settled_requests_are_dropped_and_late_copies_have_no_effect() {
         size(&test) < before + 100,
         "memory does not grow with settled requests"
     );
-    let (node, seq) = (NodeId::from_u128(1), 50);
+    let node = NodeId::from_u128(1);
+    let seq = 50;
     assert_eq!(
         test.asks(request(1, 1, 50, 0), put("k", "stray")),
         Reply::Refused(Refusal::Settled { node, seq })

@@ -22,7 +22,8 @@ fn swarm(object: Value, after_write: fn(&mut Value)) -> Swarm {
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("docker.sock");
     let writes = Arc::new(Mutex::new(Vec::new()));
-    let (object, log) = (Arc::new(Mutex::new(object)), Arc::clone(&writes));
+    let object = Arc::new(Mutex::new(object));
+    let log = Arc::clone(&writes);
     test_engine::serve_text(&socket, move |request| {
         let mut object = object.lock();
         if request.method() != "POST" {
@@ -91,7 +92,8 @@ async fn a_change_during_a_failover_applies_to_the_current_release() {
 
 #[tokio::test]
 async fn a_decision_about_a_half_way_service_is_outdated() {
-    let (swarm, listed) = (swarm(half_way(), |_| {}), half_way());
+    let swarm = swarm(half_way(), |_| {});
+    let listed = half_way();
     let written = swarm.engine.update_listed(&listed, &listed["Spec"]).await;
     assert!(written.unwrap_err().is_outdated());
     assert_eq!(*swarm.writes.lock(), [second_update()]);

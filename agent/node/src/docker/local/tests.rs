@@ -58,7 +58,8 @@ async fn a_slow_engine_gets_more_time_but_is_still_reported_when_it_hangs() {
 
 #[tokio::test(start_paused = true)]
 async fn repeated_reads_do_not_pile_up() {
-    let (open, sent) = (Arc::new(()), AtomicUsize::new(0));
+    let open = Arc::new(());
+    let sent = AtomicUsize::new(0);
     let read = || async {
         let _open = Arc::clone(&open);
         assert!(Arc::strong_count(&open) <= 3, "more than two are open");

@@ -96,7 +96,8 @@ impl EngineProxy {
 
     pub async fn run(self, listener: TcpListener, shutdown: Shutdown) {
         let serve = |stream, peer, place| {
-            let (proxy, shutdown) = (self.clone(), shutdown.clone());
+            let proxy = self.clone();
+            let shutdown = shutdown.clone();
             async move {
                 tokio::select! {
                     () = shutdown.begun() => {}
@@ -182,7 +183,8 @@ async fn relay(client: impl AsyncRead + AsyncWrite, engine: &mut UnixStream) -> 
     let (mut from_client, mut to_client) = tokio::io::split(client);
     let (mut from_engine, mut to_engine) = engine.split();
     let upstream = async {
-        let (mut buffer, mut is_read) = (vec![0; 16 * 1024], true);
+        let mut buffer = vec![0; 16 * 1024];
+        let mut is_read = true;
         while let count @ 1.. = from_client.read(&mut buffer).await? {
             is_read = is_read && to_engine.write_all(&buffer[..count]).await.is_ok();
         }

@@ -28,7 +28,8 @@ pub(super) async fn serve<C>(client: &mut C, socket: &Path) -> io::Result<()>
 where
     C: AsyncBufRead + AsyncWrite + Unpin,
 {
-    let (mut head, mut limited) = (String::new(), (&mut *client).take(MAX_HEAD));
+    let mut head = String::new();
+    let mut limited = (&mut *client).take(MAX_HEAD);
     while !head.ends_with("\r\n\r\n") {
         if limited.read_line(&mut head).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());

@@ -107,7 +107,8 @@ impl LocalEngine {
         }
         let services = parse_list("service ls", &listings.0)?.into();
         let tasks = parse_list("service ps", &listings.1)?.into();
-        let (nodes, now) = (parse_list("node ls", &listings.2)?, clock::unix_millis());
+        let nodes = parse_list("node ls", &listings.2)?;
+        let now = clock::unix_millis();
         let crowded = crowded(&services, &tasks, &json!(nodes), now).into_iter();
         let mut problems = ServiceProblems {
             crowded: crowded
@@ -118,12 +119,11 @@ impl LocalEngine {
         let is_recent =
             |task: &Value| now.saturating_sub(unix_millis(&task["Status"]["Timestamp"])) < SETTLING;
         let is_changing = items(&tasks).any(is_recent);
-        let (tasks, nodes) = (
-            TasksByService::new(items(&tasks)),
-            node_states(&nodes, members),
-        );
+        let tasks = TasksByService::new(items(&tasks));
+        let nodes = node_states(&nodes, members);
         for found in items(&services) {
-            let (spec, name) = (&found["Spec"], string(&found["Spec"]["Name"]));
+            let spec = &found["Spec"];
+            let name = string(&found["Spec"]["Name"]);
             if spec["Labels"][RUN_LABEL].is_string() || is_template(spec) {
                 continue;
             }
@@ -204,15 +204,17 @@ fn overviews(
         service.failing_requests = route.map(|finding| finding.problem.clone());
         let mut verdict = service.verdict(now);
         if is_finished(&found["Spec"]) || retired_at(&found["Spec"]).is_some() {
-            (verdict.health, verdict.reason) = (Health::Completed, None);
+            verdict.health = Health::Completed;
+            verdict.reason = None;
         }
         if slow_stop::is_within_grace(found, now) {
-            (verdict.health, verdict.reason) =
-                (Health::Starting, Some(slow_stop::WAITING.to_owned()));
+            verdict.health = Health::Starting;
+            verdict.reason = Some(slow_stop::WAITING.to_owned());
         }
         let schedule = found["Spec"]["Labels"][CRON_LABEL].as_str();
         if schedule.is_some() {
-            (verdict.health, verdict.reason) = (Health::Scheduled, None);
+            verdict.health = Health::Scheduled;
+            verdict.reason = None;
         }
         let available = || service.tasks.iter().filter(|task| task.is_available());
         let nodes: BTreeSet<String> = available().map(|task| task.node.clone()).collect();

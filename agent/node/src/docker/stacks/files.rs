@@ -167,7 +167,8 @@ impl LocalEngine {
 /// With their numbers, the newest last.
 fn versions<'v>(all: &[&'v Value], name: &str) -> Vec<(u64, &'v Value)> {
     let number = |file: &Value| {
-        let (own, of) = (&file["Spec"]["Name"], &file["Spec"]["Labels"][VERSION_OF]);
+        let own = &file["Spec"]["Name"];
+        let of = &file["Spec"]["Labels"][VERSION_OF];
         match of.as_str() {
             Some(of) if of == name => own.as_str()?.rsplit_once('_')?.1.parse().ok(),
             _ => (own == name).then_some(1),

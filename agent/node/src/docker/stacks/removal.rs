@@ -19,7 +19,8 @@ impl LocalEngine {
     /// Removes every object that has the stack's label. Volumes stay on their nodes.
     pub async fn remove_stack(&self, name: &str) -> Result<Vec<String>, EngineError> {
         let filter = with_label(STACK_LABEL, name);
-        let (mut removed, mut failed) = (Vec::new(), None);
+        let mut removed = Vec::new();
+        let mut failed = None;
         for (act, kind) in [
             ("service rm", "services"),
             ("config rm", "configs"),

@@ -213,13 +213,15 @@ impl LocalEngine {
             && planned.is_some_and(|service| source(&service["Spec"]) != source(&spec));
         let login = options.login(&spec).or(drops_login.then_some(NO_LOGIN));
         let mut image = options.context.copies.get(name).map(|copy| json!(copy));
-        let (mut present, mut replaces_tasks) = (Value::Null, false);
+        let mut present = Value::Null;
+        let mut replaces_tasks = false;
         let (act, path) = match planned {
             None => ("service create", "/services/create".to_owned()),
             Some(planned) => {
                 present = self.editable_service(&text(&planned["ID"])).await?;
                 let forced = present["Spec"]["TaskTemplate"]["ForceUpdate"].as_u64();
-                let (forced, retry) = (forced.unwrap_or(0), options.retries.get(name));
+                let forced = forced.unwrap_or(0);
+                let retry = options.retries.get(name);
                 let wanted = forced.max(retry.copied().unwrap_or(0));
                 // Any update runs a job again, and an earlier attempt may have been written after all.
                 let changes = found.changes(stack, name, &present);
@@ -304,7 +306,8 @@ impl LocalEngine {
 
 /// Whether an obsolete service holds a port that one of `services` needs, or a volume that one of them takes over.
 fn is_in_the_way(obsolete: &Value, stack: &Stack, services: &BTreeSet<String>) -> bool {
-    let (held, jobs) = (ports(obsolete), jobs(stack));
+    let held = ports(obsolete);
+    let jobs = jobs(stack);
     let mut written = stack
         .services
         .iter()

@@ -96,7 +96,8 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
 }
 
 pub(crate) async fn add(api: Api, request: Request) -> Outcome {
-    let (key, name) = (api.parts().authority()?.data_key(), request.tail());
+    let key = api.parts().authority()?.data_key();
+    let name = request.tail();
     let new: NewTarget = body(&request)?;
     let target = new_target(&key, &new.url, new.warnings).map_err(Problem::bad)?;
     let has_same_url = |old: &Target| decrypt_url(&key, old).as_ref() == Some(&new.url);
@@ -171,10 +172,12 @@ async fn mute_until(api: &Api, request: &Request, until: u64, event: String) -> 
 
 /// Sends directly from this server, so it also works while alerts are muted or the cluster has no leader.
 pub(crate) async fn test(api: Api, request: Request) -> Outcome {
-    let (key, name) = (api.parts().authority()?.data_key(), request.tail());
+    let key = api.parts().authority()?.data_key();
+    let name = request.tail();
     prepare_read(&api, &request).await?;
     let (targets, _) = TARGETS.read_or_default(&api.store().state())?;
-    let (target, node) = (targets.get(name)?, api.node());
+    let target = targets.get(name)?;
+    let node = api.node();
     let message = Message::test(&format!("{}:{}", node.stack, node.dc), clock::unix_millis());
     let sent = match name {
         HEARTBEAT_NAME => send::heartbeat(&key, target).await,

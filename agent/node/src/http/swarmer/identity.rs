@@ -20,7 +20,9 @@ pub(crate) async fn token_ca(api: Api) -> Outcome {
 }
 
 pub(crate) async fn whoami(api: Api, request: Request) -> Outcome {
-    let (caller, node, state) = (request.caller, api.node(), api.store().state());
+    let caller = request.caller;
+    let node = api.node();
+    let state = api.store().state();
     let role = match (caller.grant, caller.role) {
         (Some(grant), _) => grant.role().as_str(),
         (None, Some(role)) => role.as_str(),
@@ -29,7 +31,8 @@ pub(crate) async fn whoami(api: Api, request: Request) -> Outcome {
     let servers = state.members().filter(|member| member.role == Role::Server);
     let servers = servers.map(|member| SocketAddr::new(member.address, member.ports.https));
     let row = caller.token.and_then(|id| restricted_token(&state, id));
-    let (stack, dc) = (&node.stack, &node.dc);
+    let stack = &node.stack;
+    let dc = &node.dc;
     let identity = Identity {
         role: role.to_owned(),
         stack: caller.deployer_stack().map(str::to_owned),

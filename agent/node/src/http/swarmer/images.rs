@@ -53,7 +53,8 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
 }
 
 pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
-    let (image, force) = (image(&request)?, request.query.has("force"));
+    let image = image(&request)?;
+    let force = request.query.has("force");
     let engine = api.parts().manager().ok();
     let gone = api.parts().images()?.remove(&image, engine, force).await?;
     let seen = if force {

@@ -42,7 +42,8 @@ async fn settled<F: Future<Output = Impact>>(assess: impl Fn() -> F) -> Impact {
 
 async fn of_removal_now(api: &Api, node: &str, how: Removal) -> Impact {
     let mut status = current_status(api).await;
-    let (asked, mut waited) = (clock::now(), Duration::ZERO);
+    let asked = clock::now();
+    let mut waited = Duration::ZERO;
     // A server that died a moment ago still has its lease, and a blank one may answer at its address (L6).
     let is_server = status
         .members
@@ -64,10 +65,8 @@ async fn of_removal_now(api: &Api, node: &str, how: Removal) -> Impact {
         waited = asked.elapsed();
         status = current_status(api).await;
     }
-    let (unconfirmed, answering) = (
-        unconfirmed(&status, waited),
-        reach::answering(&status).await,
-    );
+    let unconfirmed = unconfirmed(&status, waited);
+    let answering = reach::answering(&status).await;
     for (member, answers) in status.members.iter_mut().zip(answering) {
         let is_lost = !answers
             || unconfirmed.contains(&member.id)

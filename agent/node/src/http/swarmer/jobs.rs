@@ -197,7 +197,8 @@ pub(crate) async fn resume(api: Api, request: Request) -> Outcome {
 }
 
 async fn set_paused(api: &Api, request: &Request, is_paused: bool) -> Outcome {
-    let ((name, before), now) = (controlled(api, request).await?, clock::unix_millis());
+    let (name, before) = controlled(api, request).await?;
+    let now = clock::unix_millis();
     let job = change(api, name, |job| job.set_paused(is_paused, now)).await?;
     if before.is_paused != is_paused {
         let act = if is_paused { "paused" } else { "resumed" };
@@ -233,7 +234,8 @@ pub(crate) async fn log(api: Api, request: Request) -> Outcome {
         let stored = jobs::output(&api.store().state(), &found.run);
         let output = stored.and_then(|stored| deploys.open_value::<Output>(&stored.encrypted));
         if let Some(output) = output {
-            (found.text, found.is_cut) = (output.text, output.is_cut);
+            found.text = output.text;
+            found.is_cut = output.is_cut;
         }
     } else {
         Box::pin(read_live_output(&api, &mut found)).await?;
@@ -281,7 +283,8 @@ pub(super) fn add_results(state: &State, services: &mut [ServiceOverview]) {
             .filter(|service| service.schedule.is_some());
         if let Some(service) = scheduled.find(|service| service.status.name == name) {
             let (health, reason) = verdict(&job, now);
-            (service.health, service.reason) = (Some(health), reason);
+            service.health = Some(health);
+            service.reason = reason;
             service.nodes = Vec::from_iter(job.active().and_then(|run| run.node.clone()));
         }
     }

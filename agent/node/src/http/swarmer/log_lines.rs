@@ -51,7 +51,9 @@ pub(crate) fn parse(line: &[u8]) -> Option<Line> {
         Some(Value::String(text)) => text,
         other => other.unwrap_or_default().to_string(),
     };
-    let (time, level, mut text) = (take("timestamp"), take("level"), take("message"));
+    let time = take("timestamp");
+    let level = take("level");
+    let mut text = take("message");
     for (number, (key, value)) in fields.iter().enumerate() {
         let before = if number == 0 { ": " } else { " " };
         // Writing to a string never fails.

@@ -54,7 +54,8 @@ pub(crate) async fn healthz(api: Api) -> Outcome {
 }
 
 fn of_this_agent(api: &Api) -> [Metric; 3] {
-    let (role, name) = (api.node().role.to_string(), api.node().name.to_string());
+    let role = api.node().role.to_string();
+    let name = api.node().name.to_string();
     let info = [
         ("version", swarmer_cluster::VERSION),
         ("role", &role),

@@ -26,7 +26,8 @@ pub(crate) async fn serve(api: Api, request: Request) -> Outcome {
 /// Counters have their total since the agent started. Consul's other figures are those of the last
 /// ten seconds, which nobody keeps here.
 fn to_json(metrics: Vec<Metric>) -> Map<String, Value> {
-    let (mut gauges, mut counters) = (Vec::new(), Vec::new());
+    let mut gauges = Vec::new();
+    let mut counters = Vec::new();
     for metric in metrics {
         let name = metric.name;
         for Sample { labels, value } in metric.samples {

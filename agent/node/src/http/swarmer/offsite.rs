@@ -83,7 +83,8 @@ pub(crate) async fn verify(api: Api, request: Request) -> Outcome {
 }
 
 async fn enqueue(api: &Api, request: &Request, task: Task) -> Outcome {
-    let (key, store) = (api.parts().authority()?.data_key(), api.store());
+    let key = api.parts().authority()?.data_key();
+    let store = api.store();
     if store.is_rehearsal() {
         return Err(Problem::bad(rehearsal::READ_ONLY));
     }

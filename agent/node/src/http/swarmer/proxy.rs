@@ -159,7 +159,8 @@ pub(crate) async fn remove_certificate(api: Api, request: Request) -> Outcome {
 
 /// Responds with the host names for which an order is now due.
 pub(crate) async fn renew_certificates(api: Api, request: Request) -> Outcome {
-    let (commands, name) = (commands(&api)?, host_name(request.tail()));
+    let commands = commands(&api)?;
+    let name = host_name(request.tail());
     let names = if name.is_empty() {
         commands.renew_failing().await?
     } else if commands.renew(&name, request.query.has("force")).await? {

@@ -203,7 +203,8 @@ async fn submit(
     verdict: Verdict,
 ) -> Result<StackPlan, Problem> {
     api.parts().manager()?;
-    let (query, name) = (&request.query, content.stack.name.clone());
+    let query = &request.query;
+    let name = content.stack.name.clone();
     content.options.prune =
         query.has("prune") && matches!(source, Source::File | Source::Rollback(_));
     content.options.by_deployer = request.caller.deployer_stack().is_some();

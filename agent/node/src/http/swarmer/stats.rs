@@ -173,7 +173,8 @@ fn marks(api: &Api, scope: &Scope<'_>, since: u64) -> Vec<Mark> {
 }
 
 pub(crate) async fn graphs(api: Api, request: Request) -> Outcome {
-    let (scope, range) = (Scope::of(&api, &request).await?, range(&request)?);
+    let scope = Scope::of(&api, &request).await?;
+    let range = range(&request)?;
     let mut graphs = Graphs::new(range, clock::unix_millis() / 1000);
     let frames;
     (frames, graphs.missing) = match scope {

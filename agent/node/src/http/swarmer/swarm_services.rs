@@ -73,7 +73,8 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
     if request.tail().is_empty() {
         return swarm_tasks::list_services(&api, &request).await;
     }
-    let (engine, name) = (api.parts().manager()?, name(&request)?);
+    let engine = api.parts().manager()?;
+    let name = name(&request)?;
     api.check_service(&request, name).await?;
     let is_masked = request.caller.grant.is_some();
     let mut file = engine.compose_file(name, is_masked).await?;
@@ -116,7 +117,8 @@ fn replicas(request: &Request) -> Result<Option<i64>, Problem> {
 
 /// This is not a parameter of [`update`], because an older server would ignore the parameter and make the change.
 pub(crate) async fn check(api: Api, request: Request) -> Outcome {
-    let (name, change) = (name(&request)?, change(&request)?);
+    let name = name(&request)?;
+    let change = change(&request)?;
     let members = cluster_nodes(&api.store().state());
     let can_wait = can_await_stops(&api.store().state());
     let check = api
@@ -138,7 +140,8 @@ pub(crate) async fn check(api: Api, request: Request) -> Outcome {
 
 /// Creates the temporary service of a `swarmer run`.
 pub(crate) async fn create_run(api: Api, request: Request) -> Outcome {
-    let (name, deploys) = (name(&request)?, api.parts().deploys()?);
+    let name = name(&request)?;
+    let deploys = api.parts().deploys()?;
     let RunRequest {
         stack,
         login,
@@ -161,7 +164,8 @@ pub(crate) async fn create_run(api: Api, request: Request) -> Outcome {
 }
 
 pub(crate) async fn update(api: Api, request: Request) -> Outcome {
-    let (name, change) = (name(&request)?, change(&request)?);
+    let name = name(&request)?;
+    let change = change(&request)?;
     let what = match &change {
         ServiceChange::Replicas(number) => format!("was scaled to {number} replicas"),
         ServiceChange::Image(image) => format!("was updated to image {image}"),

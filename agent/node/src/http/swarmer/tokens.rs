@@ -75,7 +75,8 @@ async fn make(api: &Api, request: &Request, role: Role, description: &str) -> Ou
 
 pub(crate) async fn create(api: Api, request: Request) -> Outcome {
     let input = Object::parse(&request.body)?;
-    let (description, stack) = (input.text("Description")?, input.text("Stack")?);
+    let description = input.text("Description")?;
+    let stack = input.text("Stack")?;
     let stack = Some(stack.as_str()).filter(|stack| !stack.is_empty());
     let lifetime = lifetime(&input.text("Lifetime")?)?;
     let grant = match input.text("Role")?.parse().map_err(Problem::Bad)? {
@@ -119,7 +120,8 @@ pub(crate) async fn rotate(api: Api, request: Request) -> Outcome {
     let old = old.filter(|row| !state.is_revoked(row.id));
     let old: Vec<TokenId> = old.map(|row| row.id).collect();
     let made = make(&api, &request, role, "").await?;
-    let (authority, by) = (api.parts().authority()?, request.caller.operator());
+    let authority = api.parts().authority()?;
+    let by = request.caller.operator();
     for id in old {
         authority.revoke_token(by, id).await?;
     }
@@ -134,7 +136,8 @@ pub(crate) async fn revoke(api: Api, request: Request) -> Outcome {
             "there is no token {id}; `swarmer token list` shows them"
         ))
     };
-    let (authority, by) = (api.parts().authority()?, request.caller.operator());
+    let authority = api.parts().authority()?;
+    let by = request.caller.operator();
     if let Some(row) = restricted_tokens::revoke(api.store(), by, id).await? {
         return Ok(Reply::json(request.pretty(), &restricted_view(id, row)));
     }

@@ -54,10 +54,8 @@ fn pinned_or_unpinned(state: &State, name: &str) -> Result<Volume, VolumeError> 
 
 pub(super) fn details(state: &State, name: &str) -> Result<VolumeDetails, VolumeError> {
     let volume = pinned_or_unpinned(state, name)?;
-    let (all, states) = (
-        VOLUMES.read_or_default(state)?.0,
-        BACKUP_STATES.read_or_default(state)?.0,
-    );
+    let all = VOLUMES.read_or_default(state)?.0;
+    let states = BACKUP_STATES.read_or_default(state)?.0;
     let mut own = states.of(name, &volume);
     own.sizes
         .retain(|size| volume.backups.iter().any(|backup| backup.time == size.time));

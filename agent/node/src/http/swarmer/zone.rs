@@ -25,7 +25,8 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
 }
 
 fn check_cluster(api: &Api, zone: &str) -> Result<(), Problem> {
-    let (state, node) = (api.store().state(), api.node());
+    let state = api.store().state();
+    let node = api.node();
     let mut servers = state.members().filter(|member| member.role == Role::Server);
     let own = format!(".{}.{}", node.dc, node.stack);
     let why = if let Some(unfit) =
@@ -60,10 +61,8 @@ pub(crate) async fn set(api: Api, request: Request) -> Outcome {
     let new: NewZone = serde_json::from_slice(&request.body)
         .map_err(|error| Problem::Bad(format!("invalid zone: {error}")))?;
     api.store().linearize().await?;
-    let (dns, (earlier, _)) = (
-        api.parts().public_dns.get().ok_or(Problem::Starting)?,
-        ZONE.read(&api.store().state())?,
-    );
+    let dns = api.parts().public_dns.get().ok_or(Problem::Starting)?;
+    let (earlier, _) = ZONE.read(&api.store().state())?;
     let has_served = earlier
         .as_ref()
         .is_some_and(|zone| !zone.addresses().is_empty());

@@ -31,7 +31,9 @@ async fn raft_and_autopilot_tell_of_the_servers_only() {
         );
         assert_eq!(state["Servers"][&id]["Status"], "leader");
     }
-    let (node, boot, event) = (NODE, BOOT, LeaseEvent::Lapsed);
+    let node = NODE;
+    let boot = BOOT;
+    let event = LeaseEvent::Lapsed;
     server.leader.apply(Op::Lease { node, boot, event });
     let health = server.get("/v1/operator/autopilot/health").await;
     assert_eq!(

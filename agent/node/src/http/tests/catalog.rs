@@ -73,7 +73,8 @@ async fn rows_have_consuls_json_format() {
     external(&agent, "ext", "a", "passing").await;
     let flat = agent.get("/v1/catalog/service/web").await.json()[0].clone();
     let id = flat["ID"].as_str().unwrap();
-    let (create, modify) = (&flat["CreateIndex"], &flat["ModifyIndex"]);
+    let create = &flat["CreateIndex"];
+    let modify = &flat["ModifyIndex"];
     assert_eq!(
         flat,
         json!({

@@ -286,7 +286,8 @@ async fn options_reach_the_ca_at_once_and_the_hmac_key_stays_secret() {
     let failed = cluster.failure().await;
     assert!(failed.error.contains("--ca-root"), "{failed:?}");
 
-    let (key, encoded) = ("secret-secret", "c2VjcmV0LXNlY3JldA");
+    let key = "secret-secret";
+    let encoded = "c2VjcmV0LXNlY3JldA";
     let options =
         json!({ "contact": "ops@example.com", "eab_key_id": "k1", "eab_hmac_key": encoded });
     let mut visible = cluster.use_mock(options).await;

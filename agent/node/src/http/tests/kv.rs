@@ -186,7 +186,8 @@ async fn session(agent: &TestAgent, body: &str) -> String {
 #[tokio::test]
 async fn a_lock_has_one_holder() {
     let agent = TestAgent::new();
-    let (one, two) = (session(&agent, "").await, session(&agent, "{}").await);
+    let one = session(&agent, "").await;
+    let two = session(&agent, "{}").await;
     agent
         .put(&format!("/v1/kv/l?acquire={one}"), "1")
         .await

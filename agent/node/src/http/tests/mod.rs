@@ -200,9 +200,11 @@ impl Leader for MemoryLeader {
 
 /// The secrets of all servers here.
 static SECRETS: LazyLock<ServerSecrets> = LazyLock::new(|| {
-    let (stack, dc) = (Name::new("vagrant").unwrap(), Name::new("dev").unwrap());
+    let stack = Name::new("vagrant").unwrap();
+    let dc = Name::new("dev").unwrap();
     let ca = Ca::generate(CLUSTER, &stack, &dc, clock::wall()).unwrap();
-    let (key, token) = (DataKey::generate(), Token::generate_server());
+    let key = DataKey::generate();
+    let token = Token::generate_server();
     let join_key = token.join_key().unwrap();
     ServerSecrets {
         data_key: *key.expose(),
@@ -321,7 +323,8 @@ fn agent_of(id: NodeId, name: &str, role: Role, replica: bool) -> TestAgent {
     let parts = Parts::new(role, MachineStop::new(&node, &store), None, engine);
     if replica {
         let voters = Arc::new(|| [NODE].into());
-        let (own, secrets) = (Arc::clone(&node), SECRETS.clone());
+        let own = Arc::clone(&node);
+        let secrets = SECRETS.clone();
         let authority = Authority::new(own, CLUSTER, secrets, Arc::clone(&store), voters);
         let _ = parts.authority.set(authority);
     }
@@ -372,7 +375,9 @@ impl TestAgent {
     pub(super) fn worker_of(server: &Self) -> Self {
         let join = Op::MemberJoin(Box::new(member(WORKER, "w1", Role::Worker)));
         server.leader.apply(join);
-        let (node, boot, event) = (WORKER, BOOT, LeaseEvent::Held);
+        let node = WORKER;
+        let boot = BOOT;
+        let event = LeaseEvent::Held;
         server.leader.apply(Op::Lease { node, boot, event });
         let agent = agent_of(WORKER, "w1", Role::Worker, false);
         agent

@@ -280,7 +280,8 @@ async fn r11_what_loses_the_cluster_is_refused_unless_the_request_names_it() {
 async fn pages_and_health_answer_head_and_an_address_may_end_in_a_slash() {
     let agent = TestAgent::new();
     for path in ["/", "/ui/", "/healthz", "/metrics"] {
-        let (get, head) = (agent.get(path).await, agent.ask("HEAD", path, "").await);
+        let get = agent.get(path).await;
+        let head = agent.ask("HEAD", path, "").await;
         assert_eq!(get.status, head.status, "{path}");
     }
     assert_eq!(agent.ask("HEAD", "/v1/status/leader", "").await.status, 405);

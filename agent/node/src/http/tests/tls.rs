@@ -133,12 +133,10 @@ async fn the_tls_port_accepts_certificates_and_tokens() {
     let address = listener.local_addr().unwrap();
     let api = Arc::clone(&agent.server);
     let _serving = task::spawn("https", serve_tls(listener, tls, api, Shutdown::new()));
-    let (worker, person, removed, nobody) = (
-        authority.client(Some(worker)),
-        authority.client(Some(person)),
-        authority.client(Some(removed)),
-        authority.client(None),
-    );
+    let worker = authority.client(Some(worker));
+    let person = authority.client(Some(person));
+    let removed = authority.client(Some(removed));
+    let nobody = authority.client(None);
     let wrong = "X-Consul-Token: wrong\r\n";
     let right = "X-Consul-Token: open sesame\r\n";
     let bearer = "Authorization: bearer open\r\n";

@@ -45,7 +45,8 @@ async fn all_operations_take_effect_or_none() {
 #[tokio::test]
 async fn each_verb_fails_with_consuls_text() {
     let agent = TestAgent::new();
-    let (mine, other) = (session(&agent).await, session(&agent).await);
+    let mine = session(&agent).await;
+    let other = session(&agent).await;
     agent.put("/v1/kv/a", "1").await;
     let index = agent.get("/v1/kv/a").await.index();
     agent
@@ -142,7 +143,8 @@ async fn reads_return_values_on_servers_and_workers() {
             .iter()
             .map(|result| (&result["KV"]["Key"], &result["KV"]["Value"]))
             .collect();
-        let (hi, none) = (json!("aGk="), json!(null));
+        let hi = json!("aGk=");
+        let none = json!(null);
         let keys = ["t/a", "t/b", "none", "t/a"].map(|key| json!(key));
         let wanted: Vec<_> = keys.iter().zip([&hi, &hi, &none, &hi]).collect();
         assert_eq!((status, pairs), (200, wanted));

@@ -99,7 +99,8 @@ pub(crate) fn ready(
         sent: String::new(),
     };
     tasks.spawn("systemd status", reporter.run(tasks.shutdown()));
-    let (manager, shutdown) = (Arc::clone(manager), tasks.shutdown().clone());
+    let manager = Arc::clone(manager);
+    let shutdown = tasks.shutdown().clone();
     tasks.spawn("systemd stop", async move {
         shutdown.begun().await;
         manager.stopping();
@@ -129,7 +130,8 @@ impl StatusReporter {
     fn status(&mut self) -> String {
         let waits = self.waits.borrow_and_update().clone();
         let state = self.store.state();
-        let (stack, dc) = (&self.node.stack, &self.node.dc);
+        let stack = &self.node.stack;
+        let dc = &self.node.dc;
         let name = |id| state.member(id).map(|member| member.name.to_string());
         match (state.cluster(), self.store.contact().leader) {
             (_, Some(leader)) if leader == self.node.id => format!("leader of {stack}:{dc}"),

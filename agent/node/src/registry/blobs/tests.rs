@@ -53,10 +53,8 @@ fn i3_what_a_client_deletes_is_hidden_and_found_again_if_a_push_refers_to_it() {
 
 /// Completes a transfer of the content, and returns whether clients find the content afterwards.
 async fn receive(blobs: &Blobs, text: &str, purpose: Purpose) -> bool {
-    let (id, digest) = (
-        Uuid::new_v4(),
-        digest_of(text.as_bytes(), Algorithm::Sha256),
-    );
+    let id = Uuid::new_v4();
+    let digest = digest_of(text.as_bytes(), Algorithm::Sha256);
     fs::write(blobs.upload_path(id), text).unwrap();
     let _ = blobs.finish(id, &digest, purpose).await;
     blobs.has(&digest)

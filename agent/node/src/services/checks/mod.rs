@@ -96,7 +96,8 @@ impl Runner {
     fn take_results(&mut self) {
         let now = self.local.now();
         for run in self.finished.drain(..) {
-            let (check, finding) = (run.check, run.finding);
+            let check = run.check;
+            let finding = run.finding;
             if let Some(status) = self.checks.finished(&check, &run.spec, finding.status, now) {
                 self.local.report(&check, status, finding.output);
             }
@@ -107,10 +108,8 @@ impl Runner {
         let Some(found) = rows.check(&check) else {
             return;
         };
-        let (spec, secrets) = (
-            found.spec.clone(),
-            self.local.secrets_of(&found.row.service_id),
-        );
+        let spec = found.spec.clone();
+        let secrets = self.local.secrets_of(&found.row.service_id);
         let means = Arc::clone(&self.means);
         self.running.spawn(async move {
             let finding = probe::run(&spec, secrets, &means).await;

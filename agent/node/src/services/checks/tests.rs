@@ -63,7 +63,8 @@ fn often(probe: Probe) -> CheckSpec {
 }
 
 fn run_checks(local: &Arc<LocalServices>, shutdown: &Shutdown) -> impl Future<Output = ()> + use<> {
-    let (local, store) = (Arc::clone(local), Store::new(true));
+    let local = Arc::clone(local);
+    let store = Store::new(true);
     run(local, store, None, Ports::default(), shutdown.clone())
 }
 
@@ -109,7 +110,8 @@ async fn server(answers: Vec<&'static str>) -> String {
 async fn a_tcp_check_passes_while_its_port_is_open() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let (local, shutdown) = (local(), Shutdown::new());
+    let local = local();
+    let shutdown = Shutdown::new();
     let spec = often(Probe::Tcp {
         address: address.clone(),
     });
@@ -137,7 +139,8 @@ async fn a_tcp_check_passes_while_its_port_is_open() {
 async fn a_udp_check_fails_when_the_host_says_that_nobody_listens() {
     let socket = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let address = socket.local_addr().unwrap().to_string();
-    let (local, shutdown) = (local(), Shutdown::new());
+    let local = local();
+    let shutdown = Shutdown::new();
     let spec = CheckSpec {
         timeout: Duration::from_millis(200),
         ..often(Probe::Udp {
@@ -165,7 +168,8 @@ async fn an_http_check_maps_the_status_and_follows_redirects() {
     let broken = "HTTP/1.1 500 Internal Server Error\r\ncontent-length: 0\r\n\r\n";
     let address = server(vec![busy, moved, fine, broken]).await;
     let url = format!("http://user:secret@{address}/old");
-    let (local, shutdown) = (local(), Shutdown::new());
+    let local = local();
+    let shutdown = Shutdown::new();
     let spec = often(Probe::Http(HttpProbe {
         url,
         ..HttpProbe::default()
@@ -207,7 +211,8 @@ async fn t6_a_redirect_leads_no_further_than_the_check_may_reach() {
     spec.reach = Reach::Container {
         own: Some(published.parse().unwrap()),
     };
-    let (local, shutdown) = (local(), Shutdown::new());
+    let local = local();
+    let shutdown = Shutdown::new();
     let mut check = check(spec);
     check.row.status = CheckStatus::Passing;
     local.register(service(), vec![check], false).await.unwrap();
@@ -222,7 +227,8 @@ async fn t6_a_redirect_leads_no_further_than_the_check_may_reach() {
 
 #[tokio::test]
 async fn an_expired_ttl_check_turns_critical_and_then_its_service_is_deregistered() {
-    let (local, shutdown) = (local(), Shutdown::new());
+    let local = local();
+    let shutdown = Shutdown::new();
     let spec = CheckSpec {
         probe: Probe::Ttl(Duration::from_millis(300)),
         deregister_after: Some(Duration::from_millis(300)),

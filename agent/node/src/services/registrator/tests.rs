@@ -219,7 +219,8 @@ async fn wait_for_services(local: &LocalServices, wanted: &[&str]) {
 
 #[tokio::test]
 async fn containers_are_registered_when_they_start_and_deregistered_when_they_stop() {
-    let (engine, local) = (Arc::new(FakeEngine::default()), local());
+    let engine = Arc::new(FakeEngine::default());
+    let local = local();
     engine.start(container("early", 1));
     let _running = start(&engine, &local);
     wait_for_services(&local, &["early:1"]).await;
@@ -236,7 +237,8 @@ async fn containers_are_registered_when_they_start_and_deregistered_when_they_st
 
 #[tokio::test]
 async fn a_container_is_deregistered_when_it_is_told_to_stop_and_returns_if_it_does_not() {
-    let (engine, local) = (Arc::new(FakeEngine::default()), local());
+    let engine = Arc::new(FakeEngine::default());
+    let local = local();
     engine.start(container("other", 1));
     engine.start(Container {
         stop_timeout: Some(0),
@@ -252,7 +254,8 @@ async fn a_container_is_deregistered_when_it_is_told_to_stop_and_returns_if_it_d
 
 #[tokio::test]
 async fn a_containers_health_becomes_the_services_check() {
-    let (engine, local) = (Arc::new(FakeEngine::default()), local());
+    let engine = Arc::new(FakeEngine::default());
+    let local = local();
     let with = |status| Container {
         health: Some(Health {
             status,
@@ -275,7 +278,8 @@ async fn a_containers_health_becomes_the_services_check() {
 
 #[tokio::test]
 async fn all_containers_are_inspected_after_an_engine_restarts() {
-    let (engine, local) = (Arc::new(FakeEngine::default()), local());
+    let engine = Arc::new(FakeEngine::default());
+    let local = local();
     engine.start(container("web", 1));
     let _running = start(&engine, &local);
     wait_for_services(&local, &["web:1"]).await;
@@ -306,7 +310,8 @@ async fn services_of_a_stopped_engine_leave_dns_and_are_deregistered_later() {
         ..FakeState::default()
     };
     for state in [stopped(), silent()] {
-        let (engine, local) = (Arc::new(FakeEngine::default()), local());
+        let engine = Arc::new(FakeEngine::default());
+        let local = local();
         engine.start(container("web", 1));
         let mut looper = looper(&engine, &local);
         looper.round().await.unwrap();
@@ -326,7 +331,8 @@ async fn services_of_a_stopped_engine_leave_dns_and_are_deregistered_later() {
 
 #[tokio::test]
 async fn containers_that_are_back_with_their_engine_are_in_dns_again() {
-    let (engine, local) = (Arc::new(FakeEngine::default()), local());
+    let engine = Arc::new(FakeEngine::default());
+    let local = local();
     engine.start(container("gone", 1));
     engine.start(container("web", 2));
     let _running = start(&engine, &local);
@@ -342,7 +348,8 @@ async fn containers_that_are_back_with_their_engine_are_in_dns_again() {
 
 #[tokio::test]
 async fn an_engine_that_will_stop_keeps_its_services_registered() {
-    let (engine, local) = (Arc::new(FakeEngine::default()), local());
+    let engine = Arc::new(FakeEngine::default());
+    let local = local();
     engine.start(container("web", 1));
     let mut looper = looper(&engine, &local);
     looper.round().await.unwrap();
@@ -362,7 +369,8 @@ async fn an_engine_that_will_stop_keeps_its_services_registered() {
 
 #[tokio::test]
 async fn with_live_restore_containers_stay_in_dns_without_their_engine() {
-    let (engine, local) = (Arc::new(FakeEngine::default()), local());
+    let engine = Arc::new(FakeEngine::default());
+    let local = local();
     engine.state.lock().unwrap().keeps_containers = true;
     engine.start(container("web", 1));
     let mut looper = looper(&engine, &local);
@@ -375,7 +383,8 @@ async fn with_live_restore_containers_stay_in_dns_without_their_engine() {
 
 #[tokio::test]
 async fn l2_an_agents_own_restart_leaves_its_containers_in_dns() {
-    let (engine, local) = (Arc::new(FakeEngine::default()), local());
+    let engine = Arc::new(FakeEngine::default());
+    let local = local();
     engine.start(container("web", 1));
     looper(&engine, &local).round().await.unwrap();
     let mut next = looper(&engine, &local);
@@ -388,7 +397,8 @@ async fn l2_an_agents_own_restart_leaves_its_containers_in_dns() {
 
 #[tokio::test]
 async fn a_swarm_tasks_service_is_fetched_from_a_server() {
-    let (engine, local) = (Arc::new(FakeEngine::default()), local());
+    let engine = Arc::new(FakeEngine::default());
+    let local = local();
     let _running = start(&engine, &local);
     engine.start(container("plain", 1));
     wait_for_services(&local, &["plain:1"]).await;

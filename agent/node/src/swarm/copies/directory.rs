@@ -118,7 +118,8 @@ mod tests {
 
     #[test]
     fn a_copy_has_the_same_files_without_unfinished_ones_and_without_the_node_s_own_state() {
-        let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let from = tempfile::tempdir().unwrap();
+        let to = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| {
             let path = from.path().join(name);
             fs::create_dir_all(path.parent().unwrap()).unwrap();

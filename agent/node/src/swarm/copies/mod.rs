@@ -68,7 +68,8 @@ pub(crate) async fn restore(
     digest: String,
     root: &str,
 ) -> Result<(), CopyError> {
-    let (stored, swarm) = (stored.clone(), Path::new(root).join("swarm"));
+    let stored = stored.clone();
+    let swarm = Path::new(root).join("swarm");
     let restored = tokio::task::spawn_blocking(move || {
         let packed = stored.read(&digest)?;
         let packed = packed.ok_or(CopyError::Missing(digest))?;
@@ -86,7 +87,8 @@ pub(super) async fn snapshot(
     root: &str,
     (cluster, node, manager): (String, NodeId, String),
 ) -> Result<Option<SwarmCopy>, CopyError> {
-    let (stored, swarm) = (stored.clone(), Path::new(root).join("swarm"));
+    let stored = stored.clone();
+    let swarm = Path::new(root).join("swarm");
     // The snapshot may lack the changes that are made while it is packed.
     let time = clock::unix_millis();
     let made = tokio::task::spawn_blocking(move || -> Result<_, CopyError> {

@@ -44,8 +44,11 @@ pub(super) fn commit_last_entries(directory: &Path) -> io::Result<()> {
 
 /// Returns where the records of `log` end, and the frame that commits its last entry.
 fn commit_frame(log: &[u8]) -> Option<(usize, Vec<u8>)> {
-    let (mut rest, mut checksum) = (log, 0);
-    let (mut state, mut last_entry, mut last_member_change) = (None, None, 0);
+    let mut rest = log;
+    let mut checksum = 0;
+    let mut state = None;
+    let mut last_entry = None;
+    let mut last_member_change = 0;
     while let Some((header, body)) = rest.split_first_chunk()
         && *header != [0; 8]
     {
@@ -72,7 +75,8 @@ fn commit_frame(log: &[u8]) -> Option<(usize, Vec<u8>)> {
             }
         }
     }
-    let ([term, vote, commit], (last_term, last_index)) = (state?, last_entry?);
+    let [term, vote, commit] = state?;
+    let (last_term, last_index) = last_entry?;
     // An uncommitted change of the members might remove the manager whose log this is.
     if last_index <= commit || last_term != term || last_member_change > commit {
         return None;

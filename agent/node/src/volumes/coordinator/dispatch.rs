@@ -87,7 +87,8 @@ impl Coordinator {
                 self.label_during_backup(&view, group);
                 continue;
             }
-            let (decision, mut companions) = (self.within_limits(&view, group), Vec::new());
+            let decision = self.within_limits(&view, group);
+            let mut companions = Vec::new();
             if matches!(decision, Next::Start(Job::Backup { .. })) {
                 for other in all
                     .iter()
@@ -138,7 +139,8 @@ impl Coordinator {
             let forced = group.intersection(&view.pins.forced_moves).cloned();
             pinning::end_forced_moves(&self.context.store, forced.collect()).await?;
         }
-        let (mut before, job_id) = (view.volumes.select(group), random::u64());
+        let mut before = view.volumes.select(group);
+        let job_id = random::u64();
         for (other, _) in companions {
             before.extend(view.volumes.select(other));
         }
@@ -234,7 +236,8 @@ fn apply(decision: &Next, volume: &mut Volume, job_id: u64, time: u64) {
             volume.failures.remove(&VolumeJobKind::Pin);
         }
         Next::Start(job) => {
-            (volume.blocked, volume.job) = (None, Some((job.kind(), job_id)));
+            volume.blocked = None;
+            volume.job = Some((job.kind(), job_id));
             volume.destination = job.destination();
         }
         Next::Refuse(kind, why) => {

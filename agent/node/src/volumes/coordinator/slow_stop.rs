@@ -21,9 +21,11 @@ impl Coordinator {
     }
 
     async fn end_wait(&self, members: &Nodes, name: &str) -> Result {
-        let (engine, store) = (&self.context.engine, &self.context.store);
+        let engine = &self.context.engine;
+        let store = &self.context.store;
         let found = engine.editable_service(name).await?;
-        let (writers, state) = (engine.writers(&found["Spec"]).await?, store.state());
+        let writers = engine.writers(&found["Spec"]).await?;
+        let state = store.state();
         let awaited = awaited(&found["Spec"]["TaskTemplate"]);
         let Some((node, container)) =
             awaited.filter(|_| writers.of(&found, &found["Spec"]).is_none())

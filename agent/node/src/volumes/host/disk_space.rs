@@ -24,7 +24,9 @@ pub(super) fn used(directory: &Path) -> u64 {
 
 /// Like [`used`], but stops counting when `may_continue` returns `false`.
 pub(crate) fn used_while(directory: &Path, may_continue: impl Fn() -> bool) -> u64 {
-    let (mut pending, mut linked, mut bytes) = (vec![directory.to_owned()], HashSet::new(), 0_u64);
+    let mut pending = vec![directory.to_owned()];
+    let mut linked = HashSet::new();
+    let mut bytes = 0_u64;
     // A mounted replica is counted through its disk image, and may be frozen.
     let device = fs::metadata(directory).map_or(0, |about| about.dev());
     while let Some(directory) = pending.pop().filter(|_| may_continue()) {

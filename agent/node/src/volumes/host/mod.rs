@@ -183,7 +183,8 @@ impl Host {
             return (*holder == job_id).then_some(held);
         }
         let new = Arc::new(directory.clone());
-        (*holder, *held) = (job_id, Arc::downgrade(&new));
+        *holder = job_id;
+        *held = Arc::downgrade(&new);
         Some(new)
     }
 
@@ -192,7 +193,8 @@ impl Host {
         if !is_name(volume) {
             return Err(refused(format!("{volume:?} is not a valid volume name")));
         }
-        let (root, begun) = (self.root().await?, clock::now());
+        let root = self.root().await?;
+        let begun = clock::now();
         let directory = if scratch {
             VolumeDir::scratch(&root, volume, job_id)
         } else {
@@ -257,7 +259,8 @@ impl Round for Upkeep {
         let Ok(root) = self.host.root().await else {
             return Ok(Next::After(UPKEEP_RETRY));
         };
-        let (directories, mut next) = (VolumeDir::all(&root), Next::OnTick);
+        let directories = VolumeDir::all(&root);
+        let mut next = Next::OnTick;
         for directory in &directories {
             if !self.host.tidy(directory).await {
                 next = Next::After(UPKEEP_RETRY);

@@ -25,7 +25,8 @@ impl Host {
         let Some(found) = self.engine.inspect_volume(&new.name).await? else {
             return Ok(None);
         };
-        let (name, labels) = (&new.name, &found["Labels"]);
+        let name = &new.name;
+        let labels = &found["Labels"];
         let has_data = has_content(&directory(&found));
         match labels[ORIGIN].as_str() {
             Some(_) if has_data && labels[REQUEST] == new.request => Ok(Some(directory(&found))),

@@ -61,7 +61,8 @@ impl Pauses {
     }
 
     pub(super) async fn begin(self: &Arc<Self>, directory: Arc<VolumeDir>) -> Result<Pause> {
-        let ((end, ended), (begin, begun)) = (oneshot::channel(), oneshot::channel());
+        let (end, ended) = oneshot::channel();
+        let (begin, begun) = oneshot::channel();
         let this = Arc::clone(self);
         let task = task::spawn("pause for a backup", async move {
             let _active = this.active.read().await;

@@ -36,7 +36,8 @@ impl<'a> Protection<'a> {
 
     /// Returns whether any directory is protected or quarantined.
     async fn reconcile(&mut self) -> Result<bool> {
-        let (engine, root) = (&self.host.engine, self.host.root().await?);
+        let engine = &self.host.engine;
+        let root = self.host.root().await?;
         let all = VolumeDir::all(&root);
         if all.is_empty() || !verdicts::are_available(self.store) {
             return Ok(false);

@@ -66,7 +66,9 @@ impl<'h> Restic<'h> {
         directory: Arc<VolumeDir>,
         mut environment: Environment,
     ) -> Result<Self> {
-        let (mut flags, mut own, mut cluster) = (Vec::new(), None, None);
+        let mut flags = Vec::new();
+        let mut own = None;
+        let mut cluster = None;
         if environment.contains_key(ADDRESS) {
             flags.push(format!("--cache-dir={}", directory.path("cache").display()));
             let me = Owner::of(&host.store.state());

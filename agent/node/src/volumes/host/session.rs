@@ -156,7 +156,8 @@ impl Session<'_> {
         use DirectoryCommand::{
             Adopt, Check, Discard, DropMirror, Hold, Install, Reinstate, Release, SetAside,
         };
-        let (engine, volume) = (&self.host.engine, self.directory()?.volume.clone());
+        let engine = &self.host.engine;
+        let volume = self.directory()?.volume.clone();
         if matches!(order, Adopt(_) | Install(_) | Reinstate(_))
             && self.host.leaving.load(Ordering::SeqCst)
         {
@@ -217,7 +218,8 @@ impl Session<'_> {
     }
 
     async fn containers(&mut self, order: ContainerCommand) -> Result<Value> {
-        let (engine, directory) = (&self.host.engine, self.directory()?);
+        let engine = &self.host.engine;
+        let directory = self.directory()?;
         match order {
             ContainerCommand::List => {
                 engine.wait_for_starts(&directory.volume).await?;
@@ -231,7 +233,8 @@ impl Session<'_> {
                     let words = ["sh".to_owned(), "-c".to_owned(), command];
                     let ended = engine.run(&user.id, &words, 300, COMMAND_TAKES).await?;
                     if ended.code != 0 {
-                        let (code, said) = (ended.code, ended.output.trim());
+                        let code = ended.code;
+                        let said = ended.output.trim();
                         return Err(refused(format!(
                             "the pre-backup command exited with code {code}: {said}"
                         )));
@@ -323,7 +326,8 @@ impl Session<'_> {
 
     async fn pass(&mut self, live: bool, sink: &mut FrameSink) -> Result<Pass> {
         let mut sender = self.sender.take().ok_or_else(out_of_turn)?;
-        let ((queue, mut items), restored) = (mpsc::channel(4), self.sends_restored);
+        let (queue, mut items) = mpsc::channel(4);
+        let restored = self.sends_restored;
         let reading = self.on_disk(move |directory| {
             let pass = sender.pass(&source(directory, restored), live, &mut |changes| {
                 let item = postcard::to_io(&changes, vec![CHANGES]).map_err(io::Error::other)?;

@@ -102,7 +102,8 @@ impl Mount {
             Ok(true) => None,
             Ok(false) => Some(self),
             Err(error) => {
-                let (service, error) = (&self.service, Chain(&error).to_string());
+                let service = &self.service;
+                let error = Chain(&error).to_string();
                 tracing::debug!(service, error, "cannot check the directory of a task");
                 let container = host.engine.inspect_container(&self.container).await;
                 let is_gone = container.is_ok_and(|found| found.is_null());
@@ -125,7 +126,8 @@ impl Mount {
 
     /// Returns false if a job is using the directory or has changed it, so that a new verdict is needed.
     async fn enforce(&mut self, host: &Host, store: &Store) -> Result<bool> {
-        let (engine, volume) = (&host.engine, &self.volume);
+        let engine = &host.engine;
+        let volume = &self.volume;
         let directory = VolumeDir::new(&host.root().await?, volume);
         let inspect = || {
             let directory = directory.clone();
@@ -216,7 +218,9 @@ impl Round for TaskGuard<'_> {
         }
         // The newest mounts come first, so that those which cannot be checked do not delay them.
         let oldest = self.unchecked.len().saturating_sub(CHECKS_AT_ONCE);
-        let (host, store, mut checks) = (self.host, self.store, Vec::new());
+        let host = self.host;
+        let store = self.store;
+        let mut checks = Vec::new();
         for mount in self.unchecked.split_off(oldest) {
             checks.push(mount.check(host, store));
         }

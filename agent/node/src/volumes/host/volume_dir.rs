@@ -133,13 +133,12 @@ impl VolumeDir {
     pub(super) fn make(&self) -> Result {
         disk::make_directory(&self.directory)?;
         let is_linked = self.replica().is_linked();
-        let (own, dockers) = (
-            fs::metadata(&self.directory)?,
-            self.live
-                .ancestors()
-                .skip(is_linked.into())
-                .find_map(|ancestor| ancestor.metadata().ok()),
-        );
+        let own = fs::metadata(&self.directory)?;
+        let dockers = self
+            .live
+            .ancestors()
+            .skip(is_linked.into())
+            .find_map(|ancestor| ancestor.metadata().ok());
         if dockers.is_some_and(|dockers| dockers.dev() != own.dev()) {
             Err(refused(format!(
                 "{} and {} must be on the same file system",
@@ -281,7 +280,8 @@ impl VolumeDir {
 
     /// This never looks into a replica, which may be frozen.
     pub(super) fn holding(&self) -> Holding {
-        let (replica, is_linked) = (self.replica_mark(), self.replica().is_linked());
+        let replica = self.replica_mark();
+        let is_linked = self.replica().is_linked();
         let mark = replica.or_else(|| self.mark());
         Holding {
             has_data: replica.is_some() || !is_linked && has_content(&self.data()),
@@ -351,7 +351,9 @@ impl VolumeDir {
     /// after a week. Any other may have writes that exist nowhere else, so it stays and can be reinstated.
     pub(super) fn set_aside(&self, moved: bool) -> Result<Option<PathBuf>> {
         self.replica().unlink()?;
-        let (mut place, marked, mark) = (None, self.data(), self.mark());
+        let mut place = None;
+        let marked = self.data();
+        let mark = self.mark();
         if let Some(quarantined) = self.quarantined() {
             // The directory already has its final name, which the user has been shown.
             if let Some(mark) = mark.filter(|_| quarantined == marked) {
@@ -365,10 +367,8 @@ impl VolumeDir {
         }
         disk::remove(&self.path(QUARANTINE))?;
         for (directory, moved) in [(self.live.clone(), false), (self.path(HELD), moved)] {
-            let (mark, has_data) = (
-                mark.filter(|_| directory == marked && !moved),
-                has_content(&directory),
-            );
+            let mark = mark.filter(|_| directory == marked && !moved);
+            let has_data = has_content(&directory);
             let kind = match (has_data, moved) {
                 (true, true) => MOVED,
                 (true, false) => ASIDE,

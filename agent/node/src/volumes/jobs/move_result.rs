@@ -62,7 +62,8 @@ impl Work {
         let Some(volume) = moving.first() else {
             return Ok(());
         };
-        let (mut sources, mut targets) = (Vec::new(), Vec::new());
+        let mut sources = Vec::new();
+        let mut targets = Vec::new();
         for name in &moving {
             sources.push(self.link_owner(name).await?);
             targets.push(self.link(to, name).await?);
@@ -89,13 +90,15 @@ impl Work {
     }
 
     async fn check_service(&self, service: &ServiceVolumes, mut link: Link) -> Result {
-        let (name, node) = (&service.name, link.name.clone());
+        let name = &service.name;
+        let node = link.name.clone();
         let image = &self.next_image(service, link.node).await;
         let error: Option<String> = link
             .containers(ContainerCommand::TryPull(image.clone()))
             .await?;
         if let Some(error) = error.filter(|error| prevents_start(image, error)) {
-            let (image, error) = (original(image), &error[..error.floor_char_boundary(400)]);
+            let image = original(image);
+            let error = &error[..error.floor_char_boundary(400)];
             return Err(refused(format!(
                 "node {node} does not have the image {image} and cannot pull it ({error}): push the image to a registry, or pull it on {node}"
             )));
@@ -140,7 +143,8 @@ impl Work {
         services: &RunningServices,
         node: &Node,
     ) -> Option<String> {
-        let (begun, mut running_since) = (clock::now(), None);
+        let begun = clock::now();
+        let mut running_since = None;
         while !services.is_empty() {
             let mut all_run = true;
             for (name, earlier) in services {

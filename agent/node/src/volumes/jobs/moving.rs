@@ -57,7 +57,8 @@ impl Work {
         let Some(first) = transfers.first_mut() else {
             return Ok(());
         };
-        let (old, new) = (&first.from.name, &first.to.name);
+        let old = &first.from.name;
+        let new = &first.to.name;
         let what = format!("volume {} moved from {old} to {new}", self.names());
         self.pull_images(&mut first.to).await?;
         catch_up_for_move(&mut transfers, urgent).await?;
@@ -175,7 +176,8 @@ impl Work {
             let data = left_behind(self.services.iter(), moves, node);
             let data: Vec<String> = data.iter().map(ToString::to_string).collect();
             if was_owner(&node) && !is_owner(&node) && !data.is_empty() {
-                let (names, node) = (self.names(), &node.name);
+                let names = self.names();
+                let node = &node.name;
                 let what = format!("the move of volume {names} left other data on {node}");
                 self.record_event(what, data.join("; ")).await;
             }
@@ -207,7 +209,8 @@ impl Work {
                 .request
                 .take_if(|request| request.kind() != VolumeJobKind::Backup);
             if let Some(transfer) = transfers.iter().find(|transfer| transfer.volume == name) {
-                let (node, name) = (transfer.to.node, transfer.to.name.clone());
+                let node = transfer.to.node;
+                let name = transfer.to.name.clone();
                 volume.owner = Some(Owner { node, name, mark });
                 volume.bytes = Some(transfer.bytes);
                 volume.unfit_nodes.clear();

@@ -89,7 +89,8 @@ impl Work {
 
     /// The size of each volume's replicas, in the order of the volumes.
     pub(super) async fn replica_sizes(&self) -> Result<Vec<u64>> {
-        let (mut sizes, mut needed) = (Vec::new(), 0);
+        let mut sizes = Vec::new();
+        let mut needed = 0;
         for (name, volume) in &self.volumes {
             if let Some(pair) = volume.active_pair() {
                 sizes.push(pair.size);
@@ -173,7 +174,8 @@ impl Work {
         action: &str,
         is_done: impl Fn(&Pair) -> bool,
     ) -> Result {
-        let (mut begun, mut progress) = (clock::now(), None);
+        let mut begun = clock::now();
+        let mut progress = None;
         loop {
             self.refresh().await?;
             let mut pairs = self.volumes.values().flat_map(|volume| &volume.pair);
@@ -260,7 +262,8 @@ impl Work {
             .iter()
             .filter(|(_, volume)| volume.active_pair().is_none())
         {
-            let (from, to) = (self.link_owner(name).await?, self.link_owner(name).await?);
+            let from = self.link_owner(name).await?;
+            let to = self.link_owner(name).await?;
             transfers.push(Transfer::into_replica(name, from, to).await?);
         }
         self.copy_and_stop(&mut transfers).await?;
@@ -273,7 +276,8 @@ impl Work {
         self.commit(|_, volume| {
             volume.replicate = true;
             if let (Some(pair), Some(owner)) = (&mut volume.pair, &mut volume.owner) {
-                (pair.is_active, owner.mark) = (true, pair.mark);
+                pair.is_active = true;
+                owner.mark = pair.mark;
             }
         })
         .await?;
@@ -297,7 +301,9 @@ impl Work {
 
     /// Turns the replicas back into directories. With `is_temporary`, the volumes are replicated again later.
     pub(super) async fn unreplicate(&mut self, is_temporary: bool) -> Result {
-        let (mut sources, mut targets, mut names) = (Vec::new(), Vec::new(), Vec::new());
+        let mut sources = Vec::new();
+        let mut targets = Vec::new();
+        let mut names = Vec::new();
         for (name, _) in self
             .volumes
             .iter()
@@ -310,7 +316,8 @@ impl Work {
             names.push(name.clone());
         }
         check_space(&self.names(), &mut sources, &mut targets).await?;
-        let (mut transfers, mark) = (Vec::new(), random::u64());
+        let mut transfers = Vec::new();
+        let mark = random::u64();
         for ((name, from), to) in names.iter().zip(sources).zip(targets) {
             transfers.push(Transfer::begin(name, from, to).await?);
         }

@@ -81,7 +81,8 @@ impl Work {
     /// backup may be in the off-site repository instead of the volume's.
     fn sources(&self, time: u64) -> Result<BTreeMap<String, (Environment, String)>> {
         let (pins, _) = PINS.read_or_default(&self.context.store.state())?;
-        let (key, mut sources) = (&self.context.key, BTreeMap::new());
+        let key = &self.context.key;
+        let mut sources = BTreeMap::new();
         let mut waiting = self.volumes.iter();
         let is_awaited = waiting.any(|(name, volume)| {
             pins.awaited(name, volume)
@@ -241,7 +242,8 @@ impl Work {
                 .request
                 .take_if(|request| request.kind() == VolumeJobKind::Restore);
             if let Some(owner) = previous.get(name) {
-                (volume.owner, volume.pair) = (Some(owner.clone()), None);
+                volume.owner = Some(owner.clone());
+                volume.pair = None;
                 volume.accept_data();
             }
         })

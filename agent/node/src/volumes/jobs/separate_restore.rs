@@ -55,7 +55,8 @@ impl SeparateRestores {
             if is_ours || !before.is_active(view.now) {
                 continue;
             }
-            let (id, plan) = (random::u64(), prepare(context, view, &name, &before));
+            let id = random::u64();
+            let plan = prepare(context, view, &name, &before);
             let request = SeparateRestore {
                 // A job that takes over must use the same node, where the volume may exist already.
                 to: plan.as_ref().map_or(before.to, |(plan, _)| Some(plan.to)),
@@ -122,7 +123,8 @@ impl RestoreJob {
         let progress = result.unwrap_or_else(|error| RestoreProgress::Failed {
             reason: Chain(&error).to_string(),
         });
-        let (volume, name) = (&self.request.volume, &self.name);
+        let volume = &self.request.volume;
+        let name = &self.name;
         tracing::info!(
             volume,
             name,

@@ -51,7 +51,8 @@ impl Work {
             .first()
             .map(|owner| owner.name.clone())
             .unwrap_or_default();
-        let (running, previous) = (self.running_services().await?, self.volumes.clone());
+        let running = self.running_services().await?;
+        let previous = self.volumes.clone();
         let stopped = clock::now();
         self.stop_services(owners.iter_mut().collect()).await?;
         for owner in &mut owners {
@@ -96,7 +97,8 @@ impl Work {
         let pairs = || self.volumes.values().filter_map(Volume::active_pair);
         let former = |node: &&Node| pairs().any(|pair| pair.standby.node == node.id);
         for node in self.nodes.iter().filter(former) {
-            let (engine, id) = (&self.context.engine, node.swarm_id());
+            let engine = &self.context.engine;
+            let id = node.swarm_id();
             let has_task = self
                 .services
                 .iter()

@@ -59,7 +59,8 @@ impl Transfer {
         }
         let pass = self.from.pass_to(&mut self.to, live).await?;
         tracing::debug!(volume = self.volume, live, ?pass, "finished a copy pass");
-        (self.bytes, self.latest) = (pass.bytes, pass);
+        self.bytes = pass.bytes;
+        self.latest = pass;
         if live {
             self.to.copier::<()>(CopierCommand::Sync).await?;
         }
@@ -89,11 +90,13 @@ impl Transfer {
 
 /// Fails unless the data of all `sources` fits on one node, to which `targets` has a link for each volume.
 pub(super) async fn check_space(names: &str, sources: &mut [Link], targets: &mut [Link]) -> Result {
-    let (mut needed, mut usable) = (0_u64, 0);
+    let mut needed = 0_u64;
+    let mut usable = 0;
     for (source, target) in sources.iter_mut().zip(&mut *targets) {
         let (free, mirror): (u64, u64) = target.copier(CopierCommand::Space).await?;
         let bytes: u64 = source.copier(CopierCommand::Size).await?;
-        (needed, usable) = (needed.saturating_add(bytes.saturating_sub(mirror)), free);
+        needed = needed.saturating_add(bytes.saturating_sub(mirror));
+        usable = free;
     }
     match targets.first().filter(|_| needed > usable) {
         None => Ok(()),
@@ -109,7 +112,8 @@ pub(super) async fn check_space(names: &str, sources: &mut [Link], targets: &mut
 /// consistent. The pause and the final pass are then skipped, if `may_skip_pause`.
 pub(super) async fn catch_up(transfers: &mut [Transfer], may_skip_pause: bool) -> Result {
     for transfer in &mut *transfers {
-        (transfer.from.skips_pause, transfer.pause_ends) = (false, None);
+        transfer.from.skips_pause = false;
+        transfer.pause_ends = None;
     }
     let mut took = live_passes(transfers).await?;
     if activity(transfers) == WriteActivity::Settled {

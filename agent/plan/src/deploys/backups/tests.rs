@@ -199,7 +199,8 @@ fn a_slow_backup_continues_unless_it_would_delay_a_new_volume() {
 
 #[test]
 fn a_deploy_cancels_no_move() {
-    let (mut all, request) = (volumes(), Some(VolumeRequest::Move(NodeId::from(2))));
+    let mut all = volumes();
+    let request = Some(VolumeRequest::Move(NodeId::from(2)));
     all.volumes
         .get_mut("files")
         .unwrap()

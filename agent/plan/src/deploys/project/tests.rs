@@ -81,7 +81,8 @@ fn a_malformed_stack_is_refused() {
 
 #[test]
 fn a_client_cannot_keep_a_secret_whose_content_it_does_not_know() {
-    let (mut stack, spec) = (shop(), json!({ "Name": "shop_pw" }));
+    let mut stack = shop();
+    let spec = json!({ "Name": "shop_pw" });
     let secret = StackFile {
         spec,
         content: Vec::new(),
@@ -154,7 +155,8 @@ fn a_stored_record_is_read() {
 
 #[test]
 fn a_command_that_a_later_one_has_overtaken_is_refused() {
-    let (mut record, plan) = (ProjectRecord::default(), StackPlan::default());
+    let mut record = ProjectRecord::default();
+    let plan = StackPlan::default();
     assert!(
         record.accept(&plan, 10, 50),
         "the older command has ended first"

@@ -241,7 +241,8 @@ fn exit_code_0_is_fine_only_for_a_service_that_runs_once() {
     swarm.add("web", 1, "complete", 0);
     swarm.add("web", 1, "ready", 1);
     swarm.fails(1, DEADLINE, &["exited with code 0"]);
-    let (mut with_port, mut on_failure) = (one_shot("web"), one_shot("web"));
+    let mut with_port = one_shot("web");
+    let mut on_failure = one_shot("web");
     with_port["Spec"]["EndpointSpec"] = json!({ "Ports": [{ "TargetPort": 80 }] });
     on_failure["Spec"]["TaskTemplate"]["RestartPolicy"]["Condition"] = json!("on-failure");
     for server in [with_port, on_failure] {
@@ -260,7 +261,8 @@ fn healthy_replicas_of_the_old_version_do_not_count() {
     let mut swarm = Swarm::of(&[replicated("web", 1)]);
     swarm.add("web", 1, "running", -30)["Spec"] = version("old");
     let pending = swarm.add("web", 1, "pending", 0);
-    (pending["NodeID"], pending["Status"]["Err"]) = (Value::Null, json!("no suitable node"));
+    pending["NodeID"] = Value::Null;
+    pending["Status"]["Err"] = json!("no suitable node");
     swarm.fails(1, DEADLINE, &["0 of 1 replicas", "no suitable node"]);
 }
 

@@ -72,7 +72,8 @@ impl Leader {
     }
 
     fn elect(&mut self, deposed: Option<(NodeId, Duration)>) {
-        let (now, member) = (self.now, [&self.member]);
+        let now = self.now;
+        let member = [&self.member];
         self.table.restart(now, member.into_iter(), deposed);
     }
 

@@ -98,8 +98,10 @@ fn without_images(status: &ClusterStatus, server: &MemberSummary) -> Option<Cost
 /// What becomes of the volumes that are pinned to the node, or have their standby there.
 fn without_owner(status: &ClusterStatus, node: &MemberSummary, how: Removal) -> Vec<Cost> {
     let texts = pinned(status).into_iter().filter_map(|volume| {
-        let (name, loss) = (&volume.name, volume.loss(status.time));
-        let (is_owner, node) = (volume.node == Some(node.id), &node.name);
+        let name = &volume.name;
+let loss = volume.loss(status.time);
+        let is_owner = volume.node == Some(node.id);
+let node = &node.name;
         let replication = volume.replication.clone().unwrap_or_default();
         let standby = &replication.standby;
         Some(match how {

@@ -105,12 +105,11 @@ pub fn run_stack(mut spec: Value, project: &Stack) -> Stack {
                 let Some(file) = defined.get(string(&reference[key])) else {
                     continue;
                 };
-                let (mut copy, own) = (
-                    file.clone(),
-                    format!("{}{}", file_prefix(&name), copies.len()),
-                );
-                (copy.spec["Name"], reference[key], reference[id]) =
-                    (json!(own), json!(own), Value::Null);
+                let mut copy = file.clone();
+                let own = format!("{}{}", file_prefix(&name), copies.len());
+                copy.spec["Name"] = json!(own);
+                reference[key] = json!(own);
+                reference[id] = Value::Null;
                 copies.insert(own, copy);
             }
             copies

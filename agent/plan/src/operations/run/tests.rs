@@ -55,7 +55,8 @@ fn a_run_has_the_service_s_resources_but_neither_its_names_nor_its_traffic() {
     let spec = run(&service, &overrides)
         .spec(NAME, "session", MainProcess::Shell)
         .unwrap();
-    let (copy, original) = (&spec["TaskTemplate"], &service["Spec"]["TaskTemplate"]);
+    let copy = &spec["TaskTemplate"];
+    let original = &service["Spec"]["TaskTemplate"];
     for key in ["Image", "Secrets", "Configs"] {
         assert_eq!(copy["ContainerSpec"][key], original["ContainerSpec"][key]);
     }
@@ -107,10 +108,8 @@ fn the_command_follows_docker_s_rules() {
 
 #[test]
 fn a_run_goes_to_the_node_that_has_the_data() {
-    let (with_volume, stateless) = (
-        service(&json!({ "Mounts": [{ "Type": "volume", "Source": "db" }] })),
-        service(&json!({})),
-    );
+    let with_volume = service(&json!({ "Mounts": [{ "Type": "volume", "Source": "db" }] }));
+    let stateless = service(&json!({}));
     let pinned = |doing| {
         vec![Summary {
             name: "db".into(),
@@ -173,8 +172,10 @@ fn a_run_goes_to_the_node_that_has_the_data() {
 
 #[test]
 fn a_start_ends_with_a_container_or_a_reason() {
-    let (shell, command) = (MainProcess::Shell, MainProcess::Command);
-    let (exit, no_shell) = ("task: non-zero exit (3)", "exec: \"/bin/sh\": no such file");
+    let shell = MainProcess::Shell;
+    let command = MainProcess::Command;
+    let exit = "task: non-zero exit (3)";
+    let no_shell = "exec: \"/bin/sh\": no such file";
     for (state, error, main, seconds, expected) in [
         ("running", "", shell, 1, Start::Started),
         (
@@ -265,10 +266,8 @@ fn a_second_instance_of_a_service_with_data_needs_confirmation() {
 #[test]
 fn an_added_volume_replaces_the_mount_at_its_path_and_decides_the_node() {
     let own = json!({ "Type": "tmpfs", "Target": "/data" });
-    let (service, tasks) = (
-        service(&json!({ "Mounts": [own] })),
-        [task("n1", "running", "")],
-    );
+    let service = service(&json!({ "Mounts": [own] }));
+    let tasks = [task("n1", "running", "")];
     let mount =
         |name: &str| json!({ "Type": "volume", "Source": name, "Target": format!("/{name}") });
     let pinned = [("data", "w2"), ("far", "w3")].map(|(name, owner)| Summary {

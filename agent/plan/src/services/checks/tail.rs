@@ -35,7 +35,8 @@ impl Tail {
     /// Says how much is missing, if anything is.
     #[must_use]
     pub fn text(mut self, secrets: &Secrets) -> String {
-        let (kept, printed) = (self.most, self.printed);
+        let kept = self.most;
+        let printed = self.printed;
         let masked = secrets.mask(&String::from_utf8_lossy(self.kept.make_contiguous()));
         if printed > kept {
             let text = &masked[masked.ceil_char_boundary(masked.len().saturating_sub(kept))..];

@@ -32,7 +32,8 @@ pub fn engine_check_id(service: &str) -> String {
 /// That check.
 pub(super) fn engine_stopped(service: &ServiceRow) -> LocalCheck {
     let name = "Docker Engine".to_owned();
-    let (definition, status) = (CheckDefinition::default(), CheckStatus::Critical);
+    let definition = CheckDefinition::default();
+    let status = CheckStatus::Critical;
     let mut row = row(service, name, "docker", definition, status);
     row.check_id = engine_check_id(&service.id);
     row.output = "the Docker Engine is stopped, so its containers are not running".to_owned();

@@ -181,7 +181,8 @@ impl<'a> Builder<'a> {
     }
 
     fn service(&mut self, source: &Source<'_>) {
-        let (container, exposed) = (source.container, source.port.exposed);
+        let container = source.container;
+        let exposed = source.port.exposed;
         let env = container.env.iter().map(|(key, value)| (key, value));
         let labels = source.swarm.map(|service| &service.labels);
         let allowed = container.labels.get(ALLOWED_NAMES);

@@ -55,7 +55,8 @@ pub fn plan(desired: &mut Desired, rows: &LocalRows) -> Vec<Step> {
         let before = rows.managed.get(id);
         let row = rows.services.get(id);
         if before.is_none() && row.is_some() {
-            let (id, name) = (&wanted.service.id, &wanted.service.name);
+            let id = &wanted.service.id;
+            let name = &wanted.service.name;
             desired.warnings.push(format!(
                 "service {name}: not registered: the id {id:?} is already used by a service registered through the HTTP API"
             ));
@@ -101,7 +102,8 @@ fn new_result(
     wanted: &DesiredService,
     found: Option<&LocalCheck>,
 ) -> Option<Step> {
-    let (found, row) = (found?, &check.row);
+    let found = found?;
+    let row = &check.row;
     let before = (found.row.status, &found.row.output);
     // A check from disk would otherwise take its result from the catalog, which is older.
     let is_new = found.restored || before != (row.status, &row.output);

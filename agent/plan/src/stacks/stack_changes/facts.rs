@@ -197,7 +197,8 @@ pub fn text(at: &str, value: &Value) -> String {
         "Delay" | "Monitor" | "Window" | "Interval" | "Timeout" | "StartPeriod"
         | "StartInterval" | "StopGracePeriod" => duration::format(Duration::from_nanos(number)),
         "NanoCPUs" => {
-            let (whole, part) = (number / 1_000_000_000, number % 1_000_000_000);
+            let whole = number / 1_000_000_000;
+            let part = number % 1_000_000_000;
             let text = format!("{whole}.{part:09}");
             text.trim_end_matches('0').trim_end_matches('.').to_owned()
         }

@@ -140,7 +140,8 @@ fn a_start_interval_that_an_old_engine_has_dropped_is_no_change() {
         (1800, Some(SECOND), Act::Update),
         (60, None, Act::Update),
     ] {
-        let (present, wanted) = (with(period, present), with(period, Some(2 * SECOND)));
+        let present = with(period, present);
+        let wanted = with(period, Some(2 * SECOND));
         let act = service_changes("shop_web", Some(&present), &wanted).act;
         assert_eq!(act, expected, "{present}");
     }
@@ -148,7 +149,8 @@ fn a_start_interval_that_an_old_engine_has_dropped_is_no_change() {
 
 /// `web` with this value at a path such as `Mode.Replicated`. `~` stands for the container's settings.
 fn web_with(path: &str, value: &Value) -> Value {
-    let (mut spec, path) = (web(), path.replace('~', "TaskTemplate.ContainerSpec"));
+    let mut spec = web();
+    let path = path.replace('~', "TaskTemplate.ContainerSpec");
     *path.split('.').fold(&mut spec, |at, name| &mut at[name]) = value.clone();
     spec
 }
@@ -184,7 +186,8 @@ fn values_that_look_alike_are_a_change() {
 #[test]
 #[rustfmt::skip]
 fn another_spelling_of_the_same_value_is_no_change() {
-    let (logs, tmp) = (json!({ "Source": "/log", "Target": "/log" }), json!({ "Target": "/tmp" }));
+    let logs = json!({ "Source": "/log", "Target": "/log" });
+let tmp = json!({ "Target": "/tmp" });
     for (path, present, wanted) in [
         // moby/moby#29676 and #30844
         ("~.Env", json!(["B=2", "A=1"]), json!(["A=1", "B=2"])),

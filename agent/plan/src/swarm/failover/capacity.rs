@@ -174,7 +174,8 @@ impl Load<'_> {
     }
 
     fn fits(&self, service: &ReplicatedService) -> bool {
-        let (placement, demand) = (&service.placement, &service.demand);
+        let placement = &service.placement;
+        let demand = &service.demand;
         let free = |resource: &str, used: u64| {
             let total = self.node["Description"]["Resources"][resource].as_u64();
             total.unwrap_or(0).saturating_sub(used)

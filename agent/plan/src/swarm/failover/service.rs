@@ -52,7 +52,8 @@ impl ReplicatedService {
     #[must_use]
     pub fn read(service: &Value, quiet: bool) -> Option<Self> {
         let replicas = Replicas::of_service(service)?;
-        let (id, spec) = (service["ID"].as_str()?, &service["Spec"]);
+        let id = service["ID"].as_str()?;
+        let spec = &service["Spec"];
         let previous = &service["PreviousSpec"]["Labels"];
         let follows_failover =
             previous[TEMPORARY_REPLICAS].is_string() || previous[PASSING].is_string();

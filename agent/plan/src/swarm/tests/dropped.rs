@@ -9,7 +9,8 @@ fn returned_server() -> Scenario {
         listed: true,
         ..local_record(Origin::Joined, "S", "sb")
     });
-    (scenario.engine.manager, scenario.unlisted) = (true, LONG);
+    scenario.engine.manager = true;
+    scenario.unlisted = LONG;
     let engine = ReportedEngine {
         role: EngineRole::Manager,
         node: Some("sa".into()),
@@ -112,7 +113,8 @@ fn a_removed_worker_that_waits_for_its_managers_joins_again() {
         listed: true,
         ..local_record(Origin::Joined, "S", "sw")
     });
-    (worker.engine.local, worker.unlisted) = (EngineState::Pending, LONG);
+    worker.engine.local = EngineState::Pending;
+    worker.unlisted = LONG;
     assert_eq!(worker.steps()[0], SwarmStep::Leave { force: false });
     worker.offer.as_mut().unwrap().node = Some("sw".into());
     assert_eq!(worker.steps(), []);

@@ -147,7 +147,8 @@ impl World {
     /// records carry over from round to round, so each round could be that of a new leader.
     fn round(&mut self) -> (Vec<(u64, u64, FailoverReason)>, Vec<NoFailover>) {
         self.observe();
-        let (mut changes, mut declined) = (Vec::new(), Vec::new());
+        let mut changes = Vec::new();
+        let mut declined = Vec::new();
         for step in self.scenario.steps() {
             let records = &mut self.scenario.records;
             match step {
@@ -395,7 +396,8 @@ fn a_malformed_label_means_no_temporary_replicas() {
 #[test]
 fn a_temporary_replica_stays_until_enough_replicas_run() {
     let mut world = World::raised();
-    (world.tasks[1], world.starting) = (("api", 2, "sb"), vec![2, 3]);
+    world.tasks[1] = ("api", 2, "sb");
+    world.starting = vec![2, 3];
     assert_eq!(world.round().0, []);
     world.starting = vec![2];
     assert_eq!(world.round().0, [(2, 0, NoLongerNeeded)]);

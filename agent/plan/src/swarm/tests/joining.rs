@@ -37,8 +37,9 @@ fn a_failed_join_is_aborted_but_a_failing_manager_stays() {
     let mut broken = blank(B)
         .recorded("S")
         .with_record(Origin::Joined, "S", "sb");
-    (broken.engine.local, broken.engine.node, broken.unchanged) =
-        (EngineState::Error, "sb".into(), LONG);
+    broken.engine.local = EngineState::Error;
+    broken.engine.node = "sb".into();
+    broken.unchanged = LONG;
     broken.offer.as_mut().unwrap().node = Some("sb".into());
     assert_eq!(broken.steps(), [], "the managers still count on its data");
     broken.offer.as_mut().unwrap().node = None;

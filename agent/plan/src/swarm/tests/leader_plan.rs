@@ -49,7 +49,9 @@ impl Scenario {
 #[test]
 fn s4_no_engine_may_join_before_the_swarm_could_be_recovered() {
     let mut new = leader_plan(Vec::new());
-    (new.records.tokens, new.records.managers, new.records.nodes) = (None, None, None);
+    new.records.tokens = None;
+    new.records.managers = None;
+    new.records.nodes = None;
     let steps = new.steps();
     let is_token_last = matches!(
         steps[..],
@@ -113,7 +115,8 @@ fn s3_a_replacement_is_promoted_only_after_the_old_node_is_removed() {
     };
     assert_eq!(scenario.steps(), [SwarmStep::Demote("sc".into())]);
     let mut demoted = scenario;
-    (demoted.node("sc").manager, demoted.node("sc").manages_at) = (false, None);
+    demoted.node("sc").manager = false;
+    demoted.node("sc").manages_at = None;
     let mut demoted = demoted.settled();
     assert_eq!(demoted.steps(), [SwarmStep::Remove("sc".into())]);
     demoted
@@ -178,7 +181,9 @@ fn a_manager_at_a_new_address_joins_again() {
     let lost = lost.settled();
     assert_eq!(lost.steps(), [SwarmStep::Demote("sb".into())]);
     let mut broken = lost.with_record(Origin::Joined, "S", "sb");
-    (broken.me, broken.swarm, broken.engine.manager) = (B, None, false);
+    broken.me = B;
+    broken.swarm = None;
+    broken.engine.manager = false;
     broken.engine.local = EngineState::Error;
     assert_eq!(broken.steps(), [], "its state may still be needed");
 
@@ -295,7 +300,8 @@ fn a_leaving_leader_is_demoted_when_its_tasks_were_told_to_stop() {
     scenario.members.get_mut(&A).unwrap().status = MemberStatus::Leaving;
     scenario.node("sa").availability = Availability::Drain;
     for (running, seconds, is_demoted) in [(1, 0, false), (0, 0, true), (1, 3, true)] {
-        (scenario.engine.running, scenario.leaving) = (running, Some(Duration::from_secs(seconds)));
+        scenario.engine.running = running;
+        scenario.leaving = Some(Duration::from_secs(seconds));
         let demotes = scenario.steps().contains(&SwarmStep::Demote("sa".into()));
         assert_eq!(demotes, is_demoted, "{running} run after {seconds} s");
     }
@@ -313,7 +319,8 @@ fn a_leaving_node_is_drained_demoted_and_removed() {
             .recorded("S")
             .active(None, "sb")
             .with_record(Origin::Joined, "S", "sb");
-    (leaver.leaving, leaver.engine.running) = (Some(Duration::ZERO), 2);
+    leaver.leaving = Some(Duration::ZERO);
+    leaver.engine.running = 2;
     assert_eq!(leaver.plan().status, Status::Waiting(Waiting::Drain));
     leaver.engine.running = 0;
     assert_eq!(
@@ -400,7 +407,8 @@ fn s5_a_silent_node_is_paused_until_its_old_containers_have_stopped() {
     assert_eq!(pause(&mut scenario), []);
     scenario.members.get_mut(&W).unwrap().status = MemberStatus::Alive;
     assert_eq!(pause(&mut scenario), [], "its engine does not answer yet");
-    (scenario.node("sw").down, scenario.node("sw").ready) = (false, true);
+    scenario.node("sw").down = false;
+    scenario.node("sw").ready = true;
     scenario.node("sw").outdated_tasks = 1;
     assert_eq!(pause(&mut scenario), [], "two would write to one volume");
     scenario.node("sw").outdated_tasks = 0;

@@ -2,7 +2,8 @@ use super::*;
 
 #[test]
 fn s3_an_older_leader_is_demoted_only_while_all_managers_work() {
-    let (old, new) = ("20.10.24+dfsg1", "26.1.5+dfsg1");
+    let old = "20.10.24+dfsg1";
+    let new = "26.1.5+dfsg1";
     let with = |engines: &[&str]| {
         let nodes = engines.iter().enumerate().map(|(at, engine)| SwarmNode {
             leader: at == 0,
@@ -14,7 +15,8 @@ fn s3_an_older_leader_is_demoted_only_while_all_managers_work() {
             ..SwarmView::default()
         }
     };
-    let (mut unreachable, mut down) = (with(&[old, new, old]), with(&[old, new, old]));
+    let mut unreachable = with(&[old, new, old]);
+    let mut down = with(&[old, new, old]);
     unreachable.nodes[2].reachable = false;
     down.nodes[1].ready = false;
     for (case, swarm, expected) in [

@@ -133,7 +133,9 @@ impl Scenario {
 
     fn kill(&mut self, id: &str) {
         let node = self.node(id);
-        (node.ready, node.reachable, node.down) = (false, false, true);
+        node.ready = false;
+        node.reachable = false;
+        node.down = true;
     }
 
     fn add(&mut self, node: SwarmNode) {

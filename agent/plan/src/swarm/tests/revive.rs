@@ -16,7 +16,8 @@ pub(super) fn lost() -> Scenario {
         servers: [A, B, C].into(),
         engines: BTreeMap::new(),
     });
-    (scenario.silence, scenario.unchanged) = (LONG, LONG);
+    scenario.silence = LONG;
+    scenario.unchanged = LONG;
     scenario
 }
 
@@ -235,7 +236,8 @@ fn s4_a_swarm_that_has_a_quorum_again_is_not_revived() {
         scenario.steps(),
         [save, SwarmStep::RecordRevival(dropped.clone())]
     );
-    (scenario.records.revival, scenario.fenced) = (Some(dropped), true);
+    scenario.records.revival = Some(dropped);
+    scenario.fenced = true;
     assert_eq!(scenario.steps(), [SwarmStep::Open]);
     let next = scenario
         .records
@@ -267,10 +269,8 @@ fn s4_a_paused_reviver_leaves_behind_its_fence_when_another_has_revived_the_swar
     let mut scenario = lost()
         .revival(A, Progress::Begun)
         .revival(C, Progress::Begun);
-    (
-        scenario.fenced,
-        scenario.record.as_mut().unwrap().generation,
-    ) = (true, 1);
+    scenario.fenced = true;
+    scenario.record.as_mut().unwrap().generation = 1;
     assert_eq!(
         scenario.steps(),
         [],
@@ -306,7 +306,8 @@ fn copied() -> Scenario {
     let mut scenario = lost()
         .replaced(B)
         .reported(C, EngineRole::Starting, Some(""));
-    (scenario.engine.local, scenario.engine.manager) = (EngineState::Inactive, false);
+    scenario.engine.local = EngineState::Inactive;
+    scenario.engine.manager = false;
     scenario.engine.node = String::new();
     scenario.members.remove(&B);
     scenario.copy = Some(SwarmCopy {
@@ -330,7 +331,8 @@ fn s4_a_manager_that_was_just_promoted_has_newer_state_than_the_snapshot() {
     assert_eq!(still_worker.see(may_revive), Ok(Source::Copy));
 
     let mut survivor = lost().replaced(A).replaced(B);
-    (survivor.me, survivor.engine.node) = (C, "sc".into());
+    survivor.me = C;
+    survivor.engine.node = "sc".into();
     survivor.records.managers = promoted.managers;
     assert_eq!(survivor.see(may_revive), Ok(Source::Engine));
 }
@@ -397,12 +399,14 @@ fn s4_a_swarm_without_any_manager_is_revived_from_a_copy() {
 fn s4_an_engine_that_gave_up_in_the_middle_of_its_revival_gets_the_copy() {
     let mut stuck = copied().revival(A, Progress::Begun);
     stuck.engine = lost().engine;
-    (stuck.fenced, stuck.engine.manager) = (true, false);
+    stuck.fenced = true;
+    stuck.engine.manager = false;
     stuck.record.as_mut().unwrap().generation = 1;
     let again = SwarmStep::Revive(Source::Engine, 1);
     let copy = stuck.copy.take();
     assert_eq!(stuck.steps().last(), Some(&again), "only it has the state");
-    (stuck.copy, stuck.unchanged) = (copy, Duration::from_secs(5));
+    stuck.copy = copy;
+    stuck.unchanged = Duration::from_secs(5);
     assert_eq!(stuck.steps().last(), Some(&again), "it may still succeed");
     stuck.unchanged = LONG;
     assert_eq!(stuck.steps(), [SwarmStep::Leave { force: true }]);

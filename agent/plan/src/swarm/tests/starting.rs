@@ -39,7 +39,8 @@ fn s4_an_engine_of_an_older_generation_starts_without_its_state() {
             Start::AsItIs,
         ),
     ] {
-        let (record, outlook) = (scenario.record.as_ref(), scenario.outlook.as_ref().unwrap());
+        let record = scenario.record.as_ref();
+        let outlook = scenario.outlook.as_ref().unwrap();
         let found = may_start(cluster, A, record, &scenario.records, outlook);
         assert_eq!(found, start, "{case}");
     }

@@ -21,9 +21,11 @@ impl Scenario {
 fn s3_a_leader_is_demoted_before_its_engine_stops_while_all_managers_work() {
     let of = |others: Vec<SwarmNode>| leader_plan(others).swarm.unwrap();
     let three = of(vec![manager("sb", 2), manager("sc", 3), worker("sw", 9)]);
-    let (mut unreachable, mut led_by_b) = (three.clone(), three.clone());
+    let mut unreachable = three.clone();
+    let mut led_by_b = three.clone();
     unreachable.nodes[2].reachable = false;
-    (led_by_b.nodes[0].leader, led_by_b.nodes[1].leader) = (false, true);
+    led_by_b.nodes[0].leader = false;
+    led_by_b.nodes[1].leader = true;
     for (case, swarm, must) in [
         ("all work", &three, true),
         ("one can't be reached", &unreachable, false),
@@ -38,8 +40,11 @@ fn s3_a_leader_is_demoted_before_its_engine_stops_while_all_managers_work() {
 #[test]
 fn s3_one_engine_at_a_time_is_demoted_for_its_stop() {
     let held = |node| leader_plan(vec![]).stops(node, LONG);
-    let (free, mine, others) = (leader_plan(vec![]), held(A), held(B));
-    let (mut failed, mut removed) = (held(B), held(B));
+    let free = leader_plan(vec![]);
+    let mine = held(A);
+    let others = held(B);
+    let mut failed = held(B);
+    let mut removed = held(B);
     failed.members.get_mut(&B).unwrap().status = MemberStatus::Failed;
     removed.members.remove(&B);
     for (case, scenario, expected) in [

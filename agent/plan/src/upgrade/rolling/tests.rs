@@ -362,7 +362,8 @@ fn data_that_has_moved_keeps_its_machine_when_its_turn_comes() {
         let report = &mut status.members[machine].report;
         report.insert(facts::VOLUMES.to_owned(), volumes);
     }
-    let (w1, w2) = (status.members[3].id, status.members[4].id);
+    let w1 = status.members[3].id;
+    let w2 = status.members[4].id;
     assert_eq!(roll.must_stay(&status, w1, &[]), None, "w2 has it, too");
     let why = roll.must_stay(&status, w2, &[w1]);
     assert!(why.is_some_and(|why| why.contains("db-data")));

@@ -118,7 +118,8 @@ impl RollingUpgrade {
                 .filter(|machine| (machine.role == "server") == is_server)
                 .count()
         };
-        let (workers, servers) = (waiting(false), waiting(true));
+        let workers = waiting(false);
+        let servers = waiting(true);
         let together = workers.saturating_sub(1).div_ceil(most.max(1));
         let first = usize::from(workers + servers > 0);
         let turns = workers.min(1) + together + servers + first;

@@ -40,7 +40,8 @@ impl Arbiter<'_> {
     }
 
     pub fn exchange(&self, all: &mut Volumes, exchange: &Exchange) -> ExchangeReply {
-        let (name, mut reply) = (&exchange.volume, ExchangeReply::default());
+        let name = &exchange.volume;
+        let mut reply = ExchangeReply::default();
         let Some(volume) = all.volumes.get_mut(name) else {
             return reply;
         };
@@ -114,11 +115,9 @@ impl Arbiter<'_> {
             text.truncate(text.floor_char_boundary(LONGEST_PROBLEM));
         }
         if own.id != saved.id {
-            (
-                own.report.is_mounted,
-                own.report.is_consistent,
-                own.report.allocated,
-            ) = (false, false, 0);
+            own.report.is_mounted = false;
+            own.report.is_consistent = false;
+            own.report.allocated = 0;
             own.report.is_deleted = false;
         }
         let ReplicaReport { size, used, .. } = pair.owner.report;
@@ -129,7 +128,8 @@ impl Arbiter<'_> {
     /// standby's report, unless that node is gone.
     fn settle(&self, pair: &mut Pair, saved: SavedReplica) {
         let is_own = |replica: &Replica| replica.node == self.node && replica.id == saved.id;
-        let (is_owner, is_standby) = (is_own(&pair.owner), pair.standby.node == self.node);
+        let is_owner = is_own(&pair.owner);
+        let is_standby = pair.standby.node == self.node;
         let is_swapped = (is_owner || is_own(&pair.standby))
             && saved.epoch > pair.epoch
             && saved.is_owner != is_owner;
@@ -144,7 +144,8 @@ impl Arbiter<'_> {
         } else {
             pair.set_state(PairState::Linked, self.now)
         }
-        (pair.epoch, pair.is_deposed) = (self.first_epoch, false);
+        pair.epoch = self.first_epoch;
+        pair.is_deposed = false;
         pair.standby.complete_until = pair.standby.complete_until.map(|_| 0);
     }
 
@@ -212,7 +213,8 @@ impl Arbiter<'_> {
             VolumeRequest::Move(to) => *to == owner.node,
             other => matches!(other, VolumeRequest::Evacuate(_)),
         });
-        (volume.owner, volume.stopped) = (Some(owner), true);
+        volume.owner = Some(owner);
+        volume.stopped = true;
         all.drop_jobs(|id| cancelled.is_some_and(|(_, job)| job == id), self.now);
     }
 
@@ -248,7 +250,8 @@ impl Arbiter<'_> {
     }
 
     fn check_promotion(&self, pair: &Pair) -> Result<(), String> {
-        let (owner, standby) = (&pair.owner, &pair.standby);
+        let owner = &pair.owner;
+        let standby = &pair.standby;
         if owner.report.is_mounted && self.is_alive(owner.node) {
             return Err(format!(
                 "it is in use on {}. To change its node, use `swarmer volume move`",
@@ -308,8 +311,10 @@ impl Volume {
         before: &Self,
         now: u64,
     ) -> Option<(String, String)> {
-        let (old, new) = (before.active_pair()?, self.active_pair()?);
-        let (owner, standby) = (&new.owner.name, &new.standby.name);
+        let old = before.active_pair()?;
+        let new = self.active_pair()?;
+        let owner = &new.owner.name;
+        let standby = &new.standby.name;
         Some(match (old.is_in_sync(), new.is_in_sync()) {
             _ if old.owner.id != new.owner.id
                 && before.destination == Some(new.owner.node)

@@ -70,7 +70,8 @@ pub fn plan_notes(
             .iter()
             .any(|service| service.replicated.contains(name))
     };
-    let (mut made, mut warnings) = (Vec::new(), Vec::new());
+    let mut made = Vec::new();
+    let mut warnings = Vec::new();
     for name in replicated(&wanted, all) {
         if all
             .volumes

@@ -169,17 +169,22 @@ impl Pair {
 
     pub(super) fn set_state(&mut self, state: PairState, now: u64) {
         if self.state == PairState::InSync {
-            (self.standby.complete_until, self.progressed) = (Some(now), now);
+            self.standby.complete_until = Some(now);
+            self.progressed = now;
         }
-        (self.state, self.handover) = (state, None);
+        self.state = state;
+        self.handover = None;
     }
 
     /// Makes the standby the owner.
     pub(super) fn swap(&mut self, now: u64) {
         self.set_state(PairState::Alone, now);
         std::mem::swap(&mut self.owner, &mut self.standby);
-        (self.attachment, self.replacement, self.obstacle) = (0, None, None);
-        (self.standby.complete_until, self.progressed) = (Some(now), now);
+        self.attachment = 0;
+        self.replacement = None;
+        self.obstacle = None;
+        self.standby.complete_until = Some(now);
+        self.progressed = now;
         self.standby.report.is_mounted = false;
         self.images.clear();
     }
@@ -187,8 +192,11 @@ impl Pair {
     /// Returns the ID of the previous standby, which its node then sets aside.
     pub(super) fn replace_standby(&mut self, blank: Replica, now: u64) -> u64 {
         self.set_state(PairState::Alone, now);
-        (self.attachment, self.is_deposed, self.progressed) = (0, false, now);
-        (self.replacement, self.obstacle) = (None, None);
+        self.attachment = 0;
+        self.is_deposed = false;
+        self.progressed = now;
+        self.replacement = None;
+        self.obstacle = None;
         std::mem::replace(&mut self.standby, blank).id
     }
 

@@ -188,8 +188,10 @@ impl Volumes {
             found.usable = usable.map(|replica| replica.name.clone()).collect();
             found.risk = pair.deletion(name).or(found.risk);
             found.standby.clone_from(&pair.standby.name);
-            (found.size, found.used_percent) = (pair.owner.report.size, pair.owner.report.used);
-            (found.resync_percent, found.problems) = (pair.progress(), pair.problems());
+            found.size = pair.owner.report.size;
+            found.used_percent = pair.owner.report.used;
+            found.resync_percent = pair.progress();
+            found.problems = pair.problems();
             found.complete_until = pair
                 .standby
                 .complete_until
@@ -225,7 +227,8 @@ pub fn unprotected(volumes: Vec<Summary>) -> Vec<String> {
 /// A sentence that says what is lost if the replica on `node` becomes the owner.
 #[must_use]
 pub fn promotion_cost(volume: &Summary, replication: &Replication, node: &str, now: u64) -> String {
-    let (owner, standby) = (&volume.owner, &replication.standby);
+    let owner = &volume.owner;
+    let standby = &replication.standby;
     let doubt = if replication.is_unverified {
         " If the standby's disk was rolled back to a snapshot, its replica may be corrupt: restore a backup instead."
     } else {

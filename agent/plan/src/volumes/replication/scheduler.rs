@@ -40,7 +40,8 @@ pub(in crate::volumes) fn unavailable(
     volumes(view, group).into_iter().find_map(|(name, volume)| {
         let pair = volume.active_pair()?;
         let reachable = |node| view.node(node).filter(|node| node.holdings.is_some());
-        let (owner, standby) = (&pair.owner.name, &pair.standby.name);
+        let owner = &pair.owner.name;
+        let standby = &pair.standby.name;
         let fails_over =
             view.volumes.risk(name).is_none() && reachable(pair.standby.node).is_some();
         let why = match (reachable(pair.owner.node), &pair.owner.report.problem) {
@@ -115,7 +116,8 @@ pub(in crate::volumes) fn maintenance(
     group: &Group,
     owner: &Node,
 ) -> Option<Next> {
-    let (all, pairs) = (volumes(view, group), pairs(view, group));
+    let all = volumes(view, group);
+    let pairs = pairs(view, group);
     if !all.iter().any(|(_, volume)| volume.replicate)
         || pairs.iter().any(|pair| pair.replacement.is_some())
     {

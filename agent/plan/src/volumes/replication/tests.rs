@@ -55,7 +55,8 @@ impl Cluster {
             attachment: 7,
             ..in_sync()
         };
-        (pair.owner.name, pair.standby.name) = ("s1".to_owned(), "s2".to_owned());
+        pair.owner.name = "s1".to_owned();
+        pair.standby.name = "s2".to_owned();
         let mut cluster = Self {
             all: volumes_with(pair),
             dead: None,
@@ -403,7 +404,8 @@ fn a_group_that_a_handover_has_split_is_gathered() {
         swarm: swarm.clone(),
         ..Node::default()
     });
-    let (before, now) = (cluster.all.clone(), 100_000);
+    let before = cluster.all.clone();
+    let now = 100_000;
     let view = VolumesInput {
         volumes: &before,
         pins: &Pins::default(),

@@ -81,7 +81,8 @@ mod tests {
 
     #[test]
     fn the_reason_names_a_restart_a_reported_problem_or_the_firewall() {
-        let (mut pair, alive) = (new_pair(), [Some(Alive); 2]);
+        let mut pair = new_pair();
+        let alive = [Some(Alive); 2];
         assert!(reason(&pair, alive, true).unwrap().contains("8304/udp"));
         pair.standby.report.problem = Some("the disk is full".to_owned());
         assert_eq!(reason(&pair, alive, true).unwrap(), "s2: the disk is full");

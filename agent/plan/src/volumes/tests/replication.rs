@@ -51,7 +51,8 @@ fn a_standby_that_stays_away_or_leaves_is_replaced() {
     assert_eq!(world.next(), Next::Nothing);
     world.nodes[2].holdings.as_mut().unwrap().leaving = true;
     world.replicates_to(&[S1], true);
-    (world.nodes[2].holdings, world.pair().state) = (None, PairState::Alone);
+    world.nodes[2].holdings = None;
+    world.pair().state = PairState::Alone;
     world.now = 9 * MINUTE;
     assert_eq!(world.next(), Next::Nothing);
     world.now = 10 * MINUTE;
@@ -79,12 +80,15 @@ fn the_standby_pulls_a_new_image_and_takes_an_evacuated_volume() {
 #[test]
 fn v1_a_replica_that_is_not_mounted_is_never_replaced_by_a_directory() {
     let mut world = World::replicated();
-    (world.data(1, "db").mark, world.data(2, "db").mark) = (None, Some(7));
-    (world.now, world.pair().state) = (10 * MINUTE, PairState::Linked);
+    world.data(1, "db").mark = None;
+    world.data(2, "db").mark = Some(7);
+    world.now = 10 * MINUTE;
+    world.pair().state = PairState::Linked;
     world.says("the replica on w1 waits for the one on w2");
     world.volume.request = Some(VolumeRequest::Move(W1));
     assert!(matches!(world.next(), Next::Refuse(..)));
-    (world.volume.request, world.nodes[1].holdings) = (None, None);
+    world.volume.request = None;
+    world.nodes[1].holdings = None;
     world.says("the volume's node w1 is unreachable");
 }
 
@@ -126,7 +130,8 @@ fn a_failover_is_urgent_until_the_services_start_or_a_minute_has_passed() {
 #[test]
 fn a_new_volume_is_replicated_before_its_service_starts_unless_that_fails() {
     let mut world = World::replicated();
-    (world.volume.pair, world.nodes[1].swarm["Spec"]["Labels"]) = (None, json!({}));
+    world.volume.pair = None;
+    world.nodes[1].swarm["Spec"]["Labels"] = json!({});
     world.starts(Job::Label);
     world.data(1, "db").has_data = false;
     world.replicates_to(&[W2, S1], false);

@@ -25,7 +25,8 @@ fn v6_only_a_lower_counter_under_the_same_mark_is_a_rollback() {
 #[test]
 fn v6_a_rolled_back_volume_waits_for_the_operator_s_choice() {
     let mut world = World::settled();
-    (world.volume.is_rolled_back, world.volume.stopped) = (true, true);
+    world.volume.is_rolled_back = true;
+    world.volume.stopped = true;
     for request in [
         None,
         Some(VolumeRequest::Backup),

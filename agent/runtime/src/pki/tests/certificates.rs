@@ -38,10 +38,8 @@ fn a_request_must_be_signed_by_its_own_key() {
     );
     // A request that contains another node's public key, but is signed with the sender's key.
     let other = NodeKey::generate().unwrap();
-    let (own, others) = (
-        sent.spki().to_vec(),
-        Csr::new(&other, "web").unwrap().spki().to_vec(),
-    );
+    let own = sent.spki().to_vec();
+    let others = Csr::new(&other, "web").unwrap().spki().to_vec();
     let mut stolen = sent.der().to_vec();
     let place = stolen.windows(own.len()).position(|w| w == own).unwrap();
     stolen[place..place + own.len()].copy_from_slice(&others);
@@ -107,7 +105,8 @@ fn a_ca_survives_storage_and_signs_only_for_its_cluster() {
     let other = ca(OTHER_CLUSTER, at(START));
     let theirs = subject(&other, 1, Role::Server);
     let refused = kept.sign(&csr, &theirs, at(START), Lifetime::default());
-    let (ours, theirs) = (CLUSTER, OTHER_CLUSTER);
+    let ours = CLUSTER;
+    let theirs = OTHER_CLUSTER;
     assert_eq!(refused, Err(CaError::OtherCluster { ours, theirs }.into()));
     let mixed = Ca::from_parts(made.cert_pem(), other.key_der()).unwrap_err();
     assert!(matches!(mixed, PkiError::Ca(CaError::KeyMismatch { .. })));
@@ -160,7 +159,8 @@ fn the_half_life_counts_from_the_making() {
         assert_eq!(validity.not_before, at(START - 24 * HOUR));
         assert_eq!(validity.not_after, at(START + seconds));
         assert_eq!(validity.half_life(), at(START + seconds / 2));
-        let (last, end) = (at(START + seconds - 1), at(START + seconds));
+        let last = at(START + seconds - 1);
+        let end = at(START + seconds);
         assert!(validity.holds(last) && !validity.is_over(last));
         assert!(!validity.holds(end) && validity.is_over(end));
         assert!(!validity.holds(at(START - 25 * HOUR)));
@@ -182,10 +182,12 @@ fn a_wrong_clock_causes_no_panic() {
 
 #[test]
 fn a_certificate_that_fits_neither_key_nor_ca_is_not_used() {
-    let (ours, other) = (ca(CLUSTER, at(START)), ca(OTHER_CLUSTER, at(START)));
+    let ours = ca(CLUSTER, at(START));
+    let other = ca(OTHER_CLUSTER, at(START));
     let time = Time::new();
     let node = Node::new(&ours, 1, Role::Server, &time);
-    let (store, key) = (&node.store, &node.key);
+    let store = &node.store;
+    let key = &node.key;
     let own = store.check().unwrap();
     assert_eq!(own.key, key.fingerprint());
 
@@ -199,13 +201,15 @@ fn a_certificate_that_fits_neither_key_nor_ca_is_not_used() {
     ));
     assert_eq!(store.replace("", key), Err(CertStoreError::NotPem.into()));
     let elsewhere = sign(&other, &csr, 1, Role::Server, time.now());
-    let (certificate, ca_of) = (OTHER_CLUSTER, CLUSTER);
+    let certificate = OTHER_CLUSTER;
+    let ca_of = CLUSTER;
     let mixed = CertStoreError::OtherCluster {
         certificate,
         ca: ca_of,
     };
     assert_eq!(store.replace(&elsewhere, key), Err(mixed.into()));
-    let (certificate, ca_of) = (CLUSTER, OTHER_CLUSTER);
+    let certificate = CLUSTER;
+    let ca_of = OTHER_CLUSTER;
     let mixed = CertStoreError::OtherCluster {
         certificate,
         ca: ca_of,
@@ -226,12 +230,12 @@ fn a_certificate_that_fits_neither_key_nor_ca_is_not_used() {
 #[test]
 fn a_ca_is_replaced_without_a_restart() {
     let time = Time::new();
-    let (old, new) = (ca(CLUSTER, time.now()), ca(CLUSTER, time.now()));
-    let (first, second) = (
-        Node::new(&old, 1, Role::Server, &time),
-        Node::new(&old, 2, Role::Server, &time),
-    );
-    let (server_config, client_config) = (first.rpc_server(), second.rpc_client());
+    let old = ca(CLUSTER, time.now());
+    let new = ca(CLUSTER, time.now());
+    let first = Node::new(&old, 1, Role::Server, &time);
+    let second = Node::new(&old, 2, Role::Server, &time);
+    let server_config = first.rpc_server();
+    let client_config = second.rpc_client();
     let both = format!("{}{}", new.cert_pem(), old.cert_pem());
     for node in [&first, &second] {
         node.store.trust(&both).unwrap();

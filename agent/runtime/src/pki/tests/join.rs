@@ -51,10 +51,8 @@ fn both_sides_prove_that_they_know_the_token() {
     let cluster = Token::generate_server();
     let worker = Token::parse(&cluster.derive(Role::Worker).unwrap().expose()).unwrap();
     let join = Join::by(&worker);
-    let (ours, theirs) = (
-        join.on(channel_binding(&joiner)),
-        join.on(channel_binding(&server)),
-    );
+    let ours = join.on(channel_binding(&joiner));
+    let theirs = join.on(channel_binding(&server));
     assert_eq!(ours, theirs, "both ends export the same");
 
     let key = worker.proof_key();
@@ -72,7 +70,8 @@ fn t2_relayed_proofs_are_invalid() {
     let join = Join::by(&token);
     let key = token.proof_key();
     // The joiner's channel ends at the man in the middle, who has one of his own to the server.
-    let ((joiner, _mallory_as_server), (_mallory_as_joiner, server)) = (channel(), channel());
+    let (joiner, _mallory_as_server) = channel();
+    let (_mallory_as_joiner, server) = channel();
     let at_joiner = join.on(channel_binding(&joiner));
     let at_server = join.on(channel_binding(&server));
 
@@ -103,10 +102,8 @@ fn t2_relayed_proofs_are_invalid() {
 fn t2_echoed_proofs_are_invalid() {
     let (joiner, _) = channel();
     let token = Token::generate_server();
-    let (key, binding) = (
-        token.proof_key(),
-        Join::by(&token).on(channel_binding(&joiner)),
-    );
+    let key = token.proof_key();
+    let binding = Join::by(&token).on(channel_binding(&joiner));
     let echoed = joiner_mac(&key, &binding);
     assert_eq!(
         verify_server_mac(&key, &binding, &echoed),
@@ -123,10 +120,8 @@ fn t2_echoed_proofs_are_invalid() {
 fn t2_a_proof_covers_every_part_of_its_binding() {
     let (joiner, _) = channel();
     let token = Token::generate_server();
-    let (key, binding) = (
-        token.proof_key(),
-        Join::by(&token).on(channel_binding(&joiner)),
-    );
+    let key = token.proof_key();
+    let binding = Join::by(&token).on(channel_binding(&joiner));
     let sent = joiner_mac(&key, &binding);
     verify_joiner_mac(&key, &binding, &sent).unwrap();
     let b = || binding.clone();
@@ -191,10 +186,8 @@ fn t3_a_stolen_worker_token_cannot_pose_as_a_server() {
     // A worker with the same token joins, and the thief answers.
     let (joiner, thief) = channel();
     let join = Join::by(&stolen);
-    let (at_joiner, at_thief) = (
-        join.on(channel_binding(&joiner)),
-        join.on(channel_binding(&thief)),
-    );
+    let at_joiner = join.on(channel_binding(&joiner));
+    let at_thief = join.on(channel_binding(&thief));
     let mac = server_mac(&stolen.proof_key(), &at_thief);
     verify_server_mac(&stolen.proof_key(), &at_joiner, &mac)
         .expect("the token is enough for the MAC");

@@ -63,7 +63,8 @@ fn t1_no_side_resumes_a_session() {
     let mut generous = (*server.rpc_server()).clone();
     generous.session_storage = ServerSessionMemoryCache::new(16);
     generous.send_tls13_tickets = 2;
-    let (generous, ours) = (Arc::new(generous), worker.rpc_client());
+    let generous = Arc::new(generous);
+    let ours = worker.rpc_client();
     for round in 1..=2 {
         let (client, _) = connect(ours.clone(), generous.clone()).unwrap();
         assert_eq!(client.tls13_tickets_received(), 2, "the server is generous");
@@ -151,7 +152,8 @@ fn open_ports_and_clients_use_a_renewed_certificate() {
     let ca = ca(CLUSTER, time.now());
     let server = Node::new(&ca, 1, Role::Server, &time);
     let worker = Node::new(&ca, 2, Role::Worker, &time);
-    let (server_config, client_config) = (server.rpc_server(), worker.rpc_client());
+    let server_config = server.rpc_server();
+    let client_config = worker.rpc_client();
     time.pass(71 * HOUR);
     server.renew(&ca, 1, Role::Server);
     worker.renew(&ca, 2, Role::Worker);
@@ -222,7 +224,8 @@ fn a_clock_may_be_a_day_behind_and_no_more() {
 #[test]
 fn certificates_of_another_cluster_or_ca_are_refused() {
     let time = Time::new();
-    let (ours, other) = (ca(CLUSTER, time.now()), ca(OTHER_CLUSTER, time.now()));
+    let ours = ca(CLUSTER, time.now());
+    let other = ca(OTHER_CLUSTER, time.now());
     let forged = ca(CLUSTER, time.now());
     let server = Node::new(&ours, 1, Role::Server, &time);
     let member = Node::new(&ours, 2, Role::Server, &time);

@@ -146,7 +146,8 @@ fn a_token_of_a_later_format_is_refused_with_its_version() {
 #[test]
 fn no_secret_is_printed() {
     for token in tokens() {
-        let (text, key) = (token.expose(), token.proof_key());
+        let text = token.expose();
+        let key = token.proof_key();
         let body = text.rsplit('-').next().unwrap();
         for printed in [format!("{token:?}"), format!("{token}"), format!("{key:?}")] {
             assert!(!printed.contains(body.split_at(8).0), "{printed}");
@@ -168,7 +169,8 @@ fn no_secret_is_printed() {
 
 #[test]
 fn t4_secrets_decrypt_only_with_their_key_and_context() {
-    let (key, other) = (DataKey::generate(), DataKey::generate());
+    let key = DataKey::generate();
+    let other = DataKey::generate();
     let sealed = seal(&key, "swarm/tokens", b"SWMTKN-1").unwrap();
     assert_eq!(open(&key, "swarm/tokens", &sealed).unwrap(), b"SWMTKN-1");
     assert!(!sealed.windows(4).any(|w| w == b"SWMT"));

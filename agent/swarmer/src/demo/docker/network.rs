@@ -66,7 +66,8 @@ fn first_free(destinations: &[&str]) -> Option<Subnet> {
         .into_iter()
         .flat_map(|[a, b]| (77..=99).map(move |c| Subnet([a, b, c])));
     candidates.find(|subnet| {
-        let (first, last) = (subnet.address(0), subnet.address(255));
+        let first = subnet.address(0);
+        let last = subnet.address(255);
         used.iter()
             .all(|route| route.broadcast() < first || last < route.network())
     })
@@ -81,7 +82,8 @@ fn interface(demo: &Demo) -> String {
 pub(super) async fn start(demo: &Demo) -> Result<(), DemoError> {
     tree::write(demo, SWITCH, &(switch::setup(demo.subnet()) + ROUTER), IDLE)?;
     let switch = tree::start(demo, SWITCH, &MACHINE).await?;
-    let (pid, interface) = (switch.pid, interface(demo));
+    let pid = switch.pid;
+    let interface = interface(demo);
     switch.release().await?;
     let purpose = "connect this machine to the demo's network";
     let plug = switch::plug("host", &interface, std::process::id());

@@ -17,7 +17,8 @@ pub(crate) struct Demo {
 impl Demo {
     pub(crate) fn start(servers: u8, workers: u8) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let (servers, workers) = (servers.to_string(), workers.to_string());
+        let servers = servers.to_string();
+        let workers = workers.to_string();
         let path = dir.path().to_str().unwrap();
         let arguments = [
             "demo",

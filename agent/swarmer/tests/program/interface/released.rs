@@ -115,7 +115,8 @@ fn record(version: &str, name: &str, now: &Offers) {
 
 /// Fails if something of these parts of the interface no longer works as it did.
 pub(crate) fn check(parts: &[(&str, &Offers)]) {
-    let (mut gone, mut asked) = (Vec::new(), Vec::new());
+    let mut gone = Vec::new();
+    let mut asked = Vec::new();
     for (name, now) in parts {
         if let Ok(version) = std::env::var("SWARMER_RELEASE") {
             record(&version, name, now);

@@ -9,7 +9,9 @@ pub(crate) struct Token {
 
 pub(crate) fn tokens(text: &str) -> Vec<Token> {
     let chars: Vec<char> = text.chars().collect();
-    let (mut tokens, mut at, mut line) = (Vec::new(), 0, 1);
+    let mut tokens = Vec::new();
+    let mut at = 0;
+    let mut line = 1;
     while at < chars.len() {
         let end = skipped(&chars, at).unwrap_or_else(|| {
             let end = match chars[at] {
@@ -69,7 +71,8 @@ fn follows_word(chars: &[char], at: usize) -> bool {
 
 /// Comments nest.
 fn end_of_comment(chars: &[char], start: usize) -> usize {
-    let (mut depth, mut at) = (0usize, start);
+    let mut depth = 0usize;
+    let mut at = start;
     while at < chars.len() {
         match chars[at..] {
             ['/', '*', ..] => (depth, at) = (depth + 1, at + 2),

@@ -57,7 +57,8 @@ const OPEN_SECRETS: &str = "
 
 /// Runs a script in the lab's directory, with `swarmer` as root.
 fn script(site: &Site, node: &Node, text: &str) -> Result<String> {
-    let (directory, program) = (site.cluster.folder().display(), binary::swarmer()?);
+    let directory = site.cluster.folder().display();
+    let program = binary::swarmer()?;
     sh(
         node,
         &format!(
@@ -195,7 +196,8 @@ fn e5_no_old_credential_opens_a_cluster_that_is_restored_with_new_keys() -> Resu
     script(&site, site.cluster.node("s1"), STEAL)?;
     let old_keys = script(&site, site.cluster.node("s1"), KEYS)?;
     site.back_up_and_lose_all_machines()?;
-    let (old_state, old_key) = (stored_state(&site, "prod")?, fs::read(site.file("key"))?);
+    let old_state = stored_state(&site, "prod")?;
+    let old_key = fs::read(site.file("key"))?;
     for kind in
         "registry-logins/ entry/account/ entry/ca-options/ entry/retained/removed".split(' ')
     {
@@ -228,7 +230,8 @@ fn e5_no_old_credential_opens_a_cluster_that_is_restored_with_new_keys() -> Resu
     site.url.push('2');
     site.back_up_from(site.first())?;
     let state = stored_state(&site, "prod2")?;
-    let (old, new) = (ciphertexts(&old_state), ciphertexts(&state));
+    let old = ciphertexts(&old_state);
+    let new = ciphertexts(&state);
     ensure!(new.len() >= 12 && old.is_disjoint(&new), "{old:#?}{new:#?}");
     ensure!(!state.contains("entry/account/") && fs::read(site.file("key"))? != old_key);
     let keys = script(&site, site.first(), KEYS)?;

@@ -20,8 +20,10 @@ fn e4_a_rehearsal_leaves_the_original_cluster_alone() -> Result<()> {
         return Ok(());
     }
     let site = Site::start(1, 2)?;
-    let (cluster, copy) = (&site.cluster, site.first());
-    let (original, second) = (cluster.node("s1"), cluster.node(&site.fresh[1]));
+    let cluster = &site.cluster;
+    let copy = site.first();
+    let original = cluster.node("s1");
+    let second = cluster.node(&site.fresh[1]);
     site.deploy_shop()?;
     swarmer(original, "alert add ops http://127.0.0.1:9/hook")?;
     site.back_up()?;

@@ -136,7 +136,8 @@ impl Site {
 
     /// Returns the shop's certificate.
     pub(crate) fn deploy_shop(&self) -> Result<String> {
-        let (cluster, s1) = (&self.cluster, self.cluster.node("s1"));
+        let cluster = &self.cluster;
+        let s1 = self.cluster.node("s1");
         let proxies = self.originals.iter().map(|name| entry(cluster.node(name)));
         let _proxies = proxies.collect::<Result<Vec<_>>>()?;
         swarmer(cluster, "proxy on --ca cluster")?;
@@ -189,10 +190,8 @@ impl Site {
             run(&mut curl)
         };
         until(&self.cluster, "the shop answers over HTTPS", || {
-            let (web, db) = (
-                get("https://web.shop.example/password")?,
-                get("https://db.shop.example/rows")?,
-            );
+            let web = get("https://web.shop.example/password")?;
+            let db = get("https://db.shop.example/rows")?;
             ensure!(
                 web.starts_with("sesame") && db.starts_with("1000"),
                 "{web}{db}"
@@ -319,7 +318,8 @@ impl Site {
 
     /// Docker finishes the Swarm's recovery without the command, so the node is active and gets tasks.
     pub(super) fn kill_restore_before_the_drain(&self) -> Result<()> {
-        let (first, mut restore) = (self.first(), self.spawn_restore()?);
+        let first = self.first();
+        let mut restore = self.spawn_restore()?;
         self.wait_for_step(&mut restore, "Taking over")?;
         // The engine writes this file when it starts the Swarm.
         let has_begun =
@@ -388,9 +388,8 @@ impl Site {
 
     /// Checks that the services without data have never started, and then starts them as the report says.
     pub(crate) fn start_stopped_services(&self, report: &str) -> Result<()> {
-        let (first, started) = (self.first(), || {
-            fs::read_to_string(self.file("out/started"))
-        });
+        let first = self.first();
+        let started = || fs::read_to_string(self.file("out/started"));
         ensure!(!started()?.contains(first.name()), "shop_audit has started");
         let places = sh(
             first,

@@ -88,7 +88,9 @@ impl Receivers {
 
     /// Adds the targets, and registers the service that is down.
     pub(super) fn configure(&self, server: &Server) -> Result<()> {
-        let (ops, chat, heartbeat) = (self.ops.url(), self.chat.url(), self.heartbeat.url());
+        let ops = self.ops.url();
+        let chat = self.chat.url();
+        let heartbeat = self.heartbeat.url();
         server.sh(&format!(
             "swarmer alert add ops {ops}; swarmer alert add chat {chat} --warnings; swarmer alert heartbeat {heartbeat}"
         ))?;
@@ -128,10 +130,8 @@ impl Receivers {
     pub(super) fn incidents_are_resolved_once(&self, server: &Server) -> Result<Vec<Value>> {
         wait_for(server, &self.ops, "resolved")?;
         wait_until_delivered(server)?;
-        let (firing, resolved) = (
-            messages(&self.ops, "firing"),
-            messages(&self.ops, "resolved"),
-        );
+        let firing = messages(&self.ops, "firing");
+        let resolved = messages(&self.ops, "resolved");
         ensure!(firing.is_empty(), "reported a second time: {firing:#?}");
         ensure!(incidents(&resolved) == stored_incidents()?, "{resolved:#?}");
         Ok(resolved)

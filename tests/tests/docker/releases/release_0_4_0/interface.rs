@@ -41,7 +41,8 @@ pub(super) fn check(server: &Server) -> Result<()> {
         ensure!(has_services && page.contains("shop.example.com"), "{page}");
         Ok(page)
     })?;
-    let (mut answers, mut metrics) = (Offers::default(), Offers::default());
+    let mut answers = Offers::default();
+    let mut metrics = Offers::default();
     readers::metrics("server", &page, &mut metrics);
     let mut record = |name: &str, json: Value| add_fields(&format!("{name} "), &json, &mut answers);
     for request in REQUESTS {

@@ -30,7 +30,8 @@ fn start_and_check_graphs(stored_millis: u64) -> Result<Server> {
         .into_iter()
         .chain([("FAKETIME", offset.as_str())]);
     let clock = clock.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    let (node, environment) = (server.node(), server.node().settings().environment);
+    let node = server.node();
+    let environment = server.node().settings().environment;
     node.reconfigure(|settings| settings.environment.extend(clock));
     node.start()?;
     graphs_show_visits(&server)?;
@@ -82,7 +83,8 @@ fn the_data_scripts_and_interface_of_0_4_0_still_work() -> Result<()> {
     })?;
     let refusal = server.sh("cd wiki; ! swarmer up 2>&1")?;
     ensure!(refusal.contains("production.env"), "{refusal}");
-    let (output, after) = (server.sh(UP)?, containers()?);
+    let output = server.sh(UP)?;
+    let after = containers()?;
     ensure!(after == before, "{output}\nreplaced\n{before}with\n{after}");
 
     phases.phase("the job has missed its due times, because it is still paused");

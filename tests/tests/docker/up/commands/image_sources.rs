@@ -81,7 +81,8 @@ pub(crate) fn check(test: &str) -> Result<()> {
 }
 
 fn check_architectures(outside: &Project, registry: &Registry) -> Result<()> {
-    let (host, s1) = (&registry.host, outside.cluster.node("s1"));
+    let host = &registry.host;
+    let s1 = outside.cluster.node("s1");
     registry.push("multi:amd64")?;
     let foreign = format!(
         "tar -c crt | docker import --platform linux/i686 - {host}/multi:i686\n\

@@ -50,8 +50,10 @@ pub(crate) struct Registry<'c> {
 
 impl<'c> Registry<'c> {
     pub(crate) fn start(project: &'c Project<'c>) -> Result<Self> {
-        let (cluster, directory) = (project.cluster, project.directory.display());
-        let (server, address) = (cluster.node("s1"), cluster.node("s1").address());
+        let cluster = project.cluster;
+        let directory = project.directory.display();
+        let server = cluster.node("s1");
+        let address = cluster.node("s1").address();
         let host = format!("{address}:5443");
         let names = format!("-subj /CN=outside -addext subjectAltName=IP:{address}");
         project.script(&format!("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes {names} -keyout key -out crt; touch users"), "")?;
@@ -97,10 +99,8 @@ impl<'c> Registry<'c> {
 
     /// Pushes an image whose file `/name` has its name, and leaves no copy on the node.
     pub(crate) fn push(&self, name: &str) -> Result<()> {
-        let (image, config) = (
-            format!("{}/{name}", self.host),
-            self.project.directory.join(".docker"),
-        );
+        let image = format!("{}/{name}", self.host);
+        let config = self.project.directory.join(".docker");
         let script = format!(
             "{BUSYBOX}\necho I am {name} >$root/name\ntar -C $root -c . | docker import - {image}\nrm -r $root\n\
              docker --config {} push -q {image}\ndocker rmi {image}",
@@ -125,7 +125,8 @@ pub(super) fn check(cluster: &Cluster) -> Result<()> {
     let token = token
         .split_whitespace()
         .find(|word| word.starts_with("swarmer-deployer-"));
-    let (token, server) = (token.context("no token")?, cluster.node("s1").address());
+    let token = token.context("no token")?;
+    let server = cluster.node("s1").address();
     let pipeline = format!(
         "unset SWARMER_CLUSTER; export SWARMER_HTTP=https://{server} SWARMER_TOKEN={token}"
     );
@@ -139,10 +140,8 @@ pub(super) fn check(cluster: &Cluster) -> Result<()> {
     // The pipeline's login has expired before the job's first run.
     registry.accept(SECOND)?;
     project.script("swarmer job run report", "I am report")?;
-    let (tasks, config) = (
-        project.tasks("private_web private_db classic_web")?,
-        project.directory.join(".docker/config.json"),
-    );
+    let tasks = project.tasks("private_web private_db classic_web")?;
+    let config = project.directory.join(".docker/config.json");
     let stale = fs::read(&config)?;
     registry.log_in(SECOND)?;
     let said = project.script("swarmer up", "new login")?;

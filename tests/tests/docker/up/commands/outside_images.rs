@@ -48,7 +48,8 @@ pub(crate) fn check(test: &str) -> Result<()> {
     }
     let phases = Phases::of("three stacks run images of a private registry on the worker");
     let site = Site::start(1, 1)?;
-    let (cluster, s1) = (&site.cluster, site.cluster.node("s1"));
+    let cluster = &site.cluster;
+    let s1 = site.cluster.node("s1");
     let mut login = cluster
         .node("w1")
         .swarmer(&["login", &s1.address().to_string()])?;
@@ -80,7 +81,9 @@ pub(crate) fn check(test: &str) -> Result<()> {
     registry.process.kill()?;
     sh(s1, "docker image prune -af")?;
     let [vendor, old, large] = ["vendor", "old", "large"].map(|name| Project::new(cluster, name));
-    let (vendor, old, large) = (&vendor?, &old?, &large?);
+    let vendor = &vendor?;
+    let old = &old?;
+    let large = &large?;
     deploy_without_the_registry(vendor, old, large)?;
 
     phases.phase("the worker is drained");
@@ -134,7 +137,8 @@ fn deploy_without_the_registry(
 }
 
 fn drain_the_worker(vendor: &Project<'_>, old: &Project<'_>) -> Result<()> {
-    let (cluster, s1) = (old.cluster, old.cluster.node("s1"));
+    let cluster = old.cluster;
+    let s1 = old.cluster.node("s1");
     old.in_volume("old_data", "echo first >orders")?;
     let web = old.tasks("old_web")?;
     old.docker("node update --availability drain w1")?;
@@ -230,7 +234,8 @@ fn deploy_old(project: &Project) -> Result<()> {
 /// The label opts out, and neither a deployer nor a worker can use or change a copy.
 fn deploy_large(project: &Project) -> Result<()> {
     project.up(LARGE, "", "large is up")?;
-    let (s1, w1) = (project.cluster.node("s1"), project.cluster.node("w1"));
+    let s1 = project.cluster.node("s1");
+    let w1 = project.cluster.node("w1");
     let unneeded = format!("{COPIES}/gone/{}/tool:linux-amd64", "0f".repeat(32));
     let push = format!("docker tag 10.77.0.1:5000/tool:1 {unneeded}; docker push {unneeded} 2>&1");
     sh(s1, &push)?;

@@ -40,7 +40,8 @@ services:
 
 /// Swarm replaces the database's task while `swarmer stop` still waits for the web server.
 pub(super) fn check_crash(cluster: &Cluster) -> Result<()> {
-    let (project, node) = (Project::new(cluster, "crash")?, cluster.node("w1"));
+    let project = Project::new(cluster, "crash")?;
+    let node = cluster.node("w1");
     let containers = |name: &str| sh(node, &format!("docker ps -q --filter name=crash_{name}"));
     let kill = |name| sh(node, &format!("docker kill {}", containers(name)?));
     project.write_compose(STOPS_SLOWLY)?;

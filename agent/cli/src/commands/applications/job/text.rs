@@ -45,7 +45,8 @@ fn next_run(job: &JobOverview, now: u64) -> Option<String> {
 
 pub(super) fn list(jobs: &[JobOverview], now: u64) -> String {
     let headings = ["JOB", "SCHEDULE", "NEXT RUN", "LAST RUN", "RESULT", "EXIT"];
-    let (mut table, mut notes) = (Table::new(&headings).with_style(style), String::new());
+    let mut table = Table::new(&headings).with_style(style);
+    let mut notes = String::new();
     for job in jobs {
         let last = job.last_result.as_ref();
         let since = |run: &Run| ago(now.saturating_sub(run.ended.unwrap_or(run.due)).max(1000));

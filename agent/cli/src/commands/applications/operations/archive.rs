@@ -38,7 +38,8 @@ fn join(root: &Path, below: &Path) -> PathBuf {
 
 impl Source {
     pub(super) fn pack(&self, to: impl Write) -> io::Result<Stamps> {
-        let (mut archive, mut stamps) = (Builder::new(to), Stamps::new());
+        let mut archive = Builder::new(to);
+        let mut stamps = Stamps::new();
         let mut open = vec![PathBuf::new()];
         while let Some(below) = open.pop() {
             let path = join(&self.path, &below);
@@ -161,7 +162,8 @@ impl Tree {
     }
 
     fn create(&mut self, path: &Path, entry: &mut Entry<'_, impl Read>) -> io::Result<()> {
-        let (kind, mode) = (entry.header().entry_type(), entry.header().mode()? & 0o777);
+        let kind = entry.header().entry_type();
+        let mode = entry.header().mode()? & 0o777;
         let present = match fs::symlink_metadata(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             found => Some(found?),
@@ -322,11 +324,9 @@ mod tests {
     #[test]
     fn a_directory_survives_a_round_trip_and_unchanged_files_are_not_written_back() {
         let top = tempfile::tempdir().unwrap();
-        let (path, copy, long) = (
-            top.path().join("in"),
-            top.path().join("out"),
-            "é".repeat(100),
-        );
+        let path = top.path().join("in");
+        let copy = top.path().join("out");
+        let long = "é".repeat(100);
         fs::create_dir_all(path.join("empty")).unwrap();
         fs::write(path.join(&long), "first").unwrap();
         symlink(&long, path.join("link")).unwrap();

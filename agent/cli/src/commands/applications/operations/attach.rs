@@ -110,17 +110,17 @@ pub(super) async fn execute(
     mut config: serde_json::Value,
     options: &ProcessOptions,
 ) -> Result<u8, Failure> {
-    let (engine, has_tty) = (&container.engine, options.has_tty());
+    let engine = &container.engine;
+    let has_tty = options.has_tty();
     config["Tty"] = json!(has_tty);
     config["AttachStdin"] = json!(options.interactive);
-    (config["AttachStdout"], config["AttachStderr"]) = (json!(true), json!(true));
+    config["AttachStdout"] = json!(true);
+    config["AttachStderr"] = json!(true);
     let size = raw_mode::size().filter(|_| has_tty);
     config["ConsoleSize"] = json!(size);
     let process = create(container, &config).await?;
-    let (path, start) = (
-        format!("{process}/start"),
-        json!({ "Tty": has_tty, "ConsoleSize": size }),
-    );
+    let path = format!("{process}/start");
+    let start = json!({ "Tty": has_tty, "ConsoleSize": size });
     let connection = engine.upgrade(Request::json("POST", &path, &start)).await?;
     let (reader, writer) = tokio::io::split(connection);
     let raw = has_tty.then(RawMode::enter).transpose();
@@ -142,14 +142,10 @@ pub(super) async fn execute(
 
 /// Copies the output of the container's main process until it ends, and returns its exit code.
 pub(super) async fn follow_main_process(container: &Container) -> Result<u8, Failure> {
-    let (engine, path) = (
-        &container.engine,
-        container.path("/logs?follow=1&stdout=1&stderr=1"),
-    );
-    let (mut body, mut output) = (
-        engine.stream(Request::get(&path)).await?,
-        Output::new(false)?,
-    );
+    let engine = &container.engine;
+    let path = container.path("/logs?follow=1&stdout=1&stderr=1");
+    let mut body = engine.stream(Request::get(&path)).await?;
+    let mut output = Output::new(false)?;
     let copy = async {
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(|_| disconnected(engine))?;
@@ -245,7 +241,8 @@ async fn receive_output(
     has_tty: bool,
     engine: &Engine,
 ) -> Result<(), Failure> {
-    let (mut output, mut buffer) = (Output::new(has_tty)?, vec![0; BUFFER]);
+    let mut output = Output::new(has_tty)?;
+    let mut buffer = vec![0; BUFFER];
     loop {
         match reader
             .read(&mut buffer)

@@ -76,7 +76,8 @@ fn name_inside<'s>(
 }
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
-    let (from, to) = (&arguments.source, &arguments.destination);
+    let from = &arguments.source;
+    let to = &arguments.destination;
     let ((wanted, path), is_upload) = match (in_service(from), in_service(to)) {
         (Some(remote), None) if !remote.1.is_empty() && !to.is_empty() => (remote, false),
         (None, Some(remote)) if !remote.1.is_empty() && !from.is_empty() => (remote, true),
@@ -89,7 +90,8 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     };
     let services = Services::load(&arguments.project, connect).await?;
     let service = services.one(wanted)?;
-    let (name, spec) = (name(service), &service["Spec"]);
+    let name = name(service);
+    let spec = &service["Spec"];
     let copy = async |containers: &[Container]| match (is_upload, containers) {
         (false, [container, ..]) => Box::pin(download(arguments, container, path)).await,
         _ if from == STREAM => Box::pin(upload_stream(containers, path)).await,
@@ -158,7 +160,8 @@ async fn download(
     } else {
         source.to_owned()
     };
-    let (source, destination) = (source.to_owned(), arguments.destination.clone());
+    let source = source.to_owned();
+    let destination = arguments.destination.clone();
     if destination == STREAM {
         progress::hide();
         let print = |mut archive| io::copy(&mut archive, &mut io::stdout().lock());

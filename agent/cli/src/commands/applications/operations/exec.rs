@@ -38,7 +38,8 @@ pub(super) fn split(words: &[String]) -> Result<(&str, &[String]), Failure> {
 }
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
-    let ((service, command), options) = (split(&arguments.words)?, &arguments.process);
+    let (service, command) = split(&arguments.words)?;
+    let options = &arguments.process;
     if command
         .first()
         .is_none_or(|program| program.starts_with('-'))

@@ -55,8 +55,10 @@ pub struct Arguments {
 impl Arguments {
     /// Describes the last period of the requested log for which the service has no container any more.
     fn gap(&self, service: &Value, sources: &[Source]) -> Option<String> {
-        let (name, created) = (name(service), unix_millis(&service["CreatedAt"]));
-        let (mut covered, mut gap) = (created, None);
+        let name = name(service);
+        let created = unix_millis(&service["CreatedAt"]);
+        let mut covered = created;
+        let mut gap = None;
         for Source { task, .. } in sources.iter().filter(|source| source.service == name) {
             // Swarm needs a moment to create a task.
             if task.created.saturating_sub(covered) > 3000 {
@@ -165,10 +167,8 @@ async fn sources(
         let service = selected
             .iter()
             .find(|service| service["ID"] == task.service_id)?;
-        let (short, node) = (
-            display_name(service, services.project()),
-            services.engines.node_name(&task.node),
-        );
+        let short = display_name(service, services.project());
+        let node = services.engines.node_name(&task.node);
         let replica = match task.slot {
             _ if service["Spec"]["Mode"]["ReplicatedJob"].is_object() => {
                 format!("{short}-{}", task.slot + 1)
@@ -215,7 +215,8 @@ async fn print_history(
             .map(|lines| lines.max(1)),
         follow: false,
     };
-    let (mut streams, mut oldest) = (BTreeMap::new(), BinaryHeap::new());
+    let mut streams = BTreeMap::new();
+    let mut oldest = BinaryHeap::new();
     let opening = sources.iter().map(|source| open(services, source, range));
     for (number, opened) in join_all(opening).await.into_iter().enumerate() {
         match opened {
@@ -227,7 +228,8 @@ async fn print_history(
             Err(failure) => printer.missing(&sources[number], &failure),
         }
     }
-    let (mut cursors, mut held) = (Cursors::new(), Vec::new());
+    let mut cursors = Cursors::new();
+    let mut held = Vec::new();
     while let Some(Reverse((time, number))) = oldest.pop() {
         let (source, Some((mut stream, line))) = (&sources[number], streams.remove(&number)) else {
             continue;

@@ -113,12 +113,14 @@ pub(crate) async fn restart(
     connect: &Connect<'_>,
 ) -> Result<(), Failure> {
     let services = Services::load(&arguments.options.project, connect).await?;
-    let (mut changes, mut risks) = (Vec::new(), Vec::new());
+    let mut changes = Vec::new();
+    let mut risks = Vec::new();
     if arguments.grace.is_some() {
         output::note("--timeout is ignored: each service's stop_grace_period applies.");
     }
     for service in services.several(&arguments.services)? {
-        let (name, short) = (name(service), display_name(service, services.project()));
+        let name = name(service);
+        let short = display_name(service, services.project());
         let is_named = arguments
             .services
             .iter()
@@ -176,7 +178,8 @@ pub(crate) async fn scale(
     connect: &Connect<'_>,
 ) -> Result<(), Failure> {
     let services = Services::load(&arguments.options.project, connect).await?;
-    let (mut changes, mut risks) = (Vec::<Change<'_>>::new(), Vec::new());
+    let mut changes = Vec::<Change<'_>>::new();
+    let mut risks = Vec::new();
     for (wanted, count) in &arguments.counts {
         let service = services.one(wanted)?;
         let name = name(service);
@@ -237,7 +240,8 @@ pub(super) async fn check(
         Err(Failure::Refused { status: 404, .. }) => {
             let runs = services.all.iter().map(selection::name);
             let runs: Vec<&str> = runs.filter(|run| is_run_of(run, name)).collect();
-            let (tasks, run_tasks) = (services.tasks(&[name]).await?, services.tasks(&runs).await?);
+            let tasks = services.tasks(&[name]).await?;
+            let run_tasks = services.tasks(&runs).await?;
             let nodes = services.list("/nodes").await?;
             let state = ServiceState {
                 service,
@@ -282,7 +286,8 @@ pub(super) async fn carry_out(
     options: &Options,
     as_json: bool,
 ) -> Result<(), Failure> {
-    let (timeout, mut signals) = (poll::timeout(&options.wait_timeout)?, Signals::catch()?);
+    let timeout = poll::timeout(&options.wait_timeout)?;
+    let mut signals = Signals::catch()?;
     let mut reordered = Vec::new();
     let work = async {
         for change in changes {
@@ -360,7 +365,8 @@ async fn set_order(services: &Services, name: &str, order: &str) -> Result<(), F
         }
         let mut spec = found["Spec"].clone();
         spec["UpdateConfig"]["Order"] = json!(order);
-        let (id, version) = (string(&found["ID"]), &found["Version"]["Index"]);
+        let id = string(&found["ID"]);
+        let version = &found["Version"]["Index"];
         let path = format!("/services/{id}/update?version={version}");
         engines.manager(Request::json("POST", &path, &spec)).await?;
         Ok(Poll::Done(()))

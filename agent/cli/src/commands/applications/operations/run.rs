@@ -78,7 +78,8 @@ impl Arguments {
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
     let (wanted, command) = split(&arguments.words)?;
-    let (options, mut overrides) = (&arguments.project, arguments.overrides(command)?);
+    let options = &arguments.project;
+    let mut overrides = arguments.overrides(command)?;
     let services = &Services::load(options, connect).await?;
     let sources = Sources {
         options,
@@ -139,7 +140,8 @@ impl Command<'_> {
 
     async fn detach(&self, as_json: bool) -> Result<(), Failure> {
         self.refuse_local_paths("the command runs in the background")?;
-        let (runner, mut signals) = (&self.runner, Signals::catch()?);
+        let runner = &self.runner;
+        let mut signals = Signals::catch()?;
         let started = tokio::select! {
             started = Box::pin(runner.start(DETACHED, MainProcess::Command)) => started,
             signal = signals.next() => Err(ended_by(signal)),

@@ -178,10 +178,8 @@ impl<'a> Runner<'a> {
             .cloned()
             .unwrap_or_default();
         *self.created.lock() = Some(spec.clone());
-        let (engines, path) = (
-            &self.services.engines,
-            format!("/v1/swarmer/swarm/runs/{name}"),
-        );
+        let engines = &self.services.engines;
+        let path = format!("/v1/swarmer/swarm/runs/{name}");
         match connect::ask(
             &engines.agent,
             Request::json("POST", &path, &json!(request)),
@@ -237,7 +235,8 @@ impl<'a> Runner<'a> {
     }
 
     pub(super) async fn remove(&self) {
-        let (created, started) = (self.created.lock().take(), self.started.lock().take());
+        let created = self.created.lock().take();
+        let started = self.started.lock().take();
         let Some(spec) = created else { return };
         let service = format!("/services/{}", string(&spec["Name"]));
         for path in [service].into_iter().chain(own_files(&spec)) {
@@ -263,10 +262,8 @@ pub(super) async fn in_temporary_container(
     service: &Value,
     work: impl AsyncFnOnce(Container) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let (placement, overrides) = (
-        Placement::load(services, service).await?,
-        Overrides::default(),
-    );
+    let placement = Placement::load(services, service).await?;
+    let overrides = Overrides::default();
     let runner = Runner::new(services, placement.plan(service, &overrides), None);
     let attended = async |session: &str, signals: &mut Signals| {
         let work = async {

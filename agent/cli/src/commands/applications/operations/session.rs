@@ -36,7 +36,8 @@ impl Session {
 
     /// Renews the session, and returns only when it has expired.
     pub(super) async fn keep_alive(&self) -> Failure {
-        let (mut agent, path) = (self.agent.clone(), format!("/v1/session/renew/{}", self.id));
+        let mut agent = self.agent.clone();
+        let path = format!("/v1/session/renew/{}", self.id);
         loop {
             tokio::time::sleep(RENEW_INTERVAL).await;
             match connect::ask(&agent, Request::put(&path, "")).await {

@@ -49,21 +49,21 @@ type Steps<'s> = BTreeMap<usize, Vec<Change<'s>>>;
 pub(crate) async fn stop(arguments: &StopArguments, connect: &Connect<'_>) -> Result<(), Failure> {
     let options = &arguments.options;
     let services = Services::load(&options.project, connect).await?;
-    let (dependencies, mut steps, mut risks) = (
-        dependencies(&options.project, connect).await,
-        Steps::new(),
-        Vec::new(),
-    );
+    let dependencies = dependencies(&options.project, connect).await;
+    let mut steps = Steps::new();
+    let mut risks = Vec::new();
     if arguments.grace.is_some() {
         output::note("--timeout is ignored: each service's stop_grace_period applies.");
     }
     for service in services.several(&arguments.services)? {
-        let (name, short) = (name(service), display_name(service, services.project()));
+        let name = name(service);
+        let short = display_name(service, services.project());
         let is_named = arguments
             .services
             .iter()
             .any(|candidate| candidate == name || candidate == short);
-        let (spec, previous) = (&service["Spec"], services.tasks(&[name]).await?);
+        let spec = &service["Spec"];
+        let previous = services.tasks(&[name]).await?;
         if !is_active(spec, &previous) {
             output::note(&format!("{name} is not running."));
             continue;
@@ -164,11 +164,9 @@ pub(crate) async fn start(
 ) -> Result<(), Failure> {
     let options = &arguments.options;
     let services = Services::load(&options.project, connect).await?;
-    let (dependencies, mut steps, mut risks) = (
-        dependencies(&options.project, connect).await,
-        Steps::new(),
-        Vec::new(),
-    );
+    let dependencies = dependencies(&options.project, connect).await;
+    let mut steps = Steps::new();
+    let mut risks = Vec::new();
     let selected = services.several(&arguments.services)?.into_iter();
     let selected: BTreeSet<String> = selected.map(|service| name(service).to_owned()).collect();
     let needed = with_dependencies(selected.clone(), &dependencies);
@@ -177,7 +175,8 @@ pub(crate) async fn start(
         .iter()
         .filter(|service| needed.contains(name(service)))
     {
-        let (name, spec) = (name(service), &service["Spec"]);
+        let name = name(service);
+        let spec = &service["Spec"];
         if !is_stopped(spec) {
             if selected.contains(name) {
                 output::note(&not_stopped(service, services.project()));
@@ -226,7 +225,8 @@ pub(crate) async fn start(
 }
 
 fn not_stopped(service: &Value, project: Option<&str>) -> String {
-    let (name, spec) = (name(service), &service["Spec"]);
+    let name = name(service);
+    let spec = &service["Spec"];
     if replica_count(spec) == Some(0) && !is_template(spec) && !is_finished(spec) {
         format!(
             "{name} was scaled to 0 replicas. Start it with `swarmer scale {}=1`.",
@@ -248,9 +248,8 @@ async fn dependencies(options: &ProjectOptions, connect: &Connect<'_>) -> Depend
     else {
         return Dependencies::new();
     };
-    let (tree, full) = (project.to_json(), |name: &String| {
-        format!("{}_{name}", project.name)
-    });
+    let tree = project.to_json();
+    let full = |name: &String| format!("{}_{name}", project.name);
     let services = tree["services"].as_object().into_iter().flatten();
     let services = services.map(|(name, service)| {
         let needed = service["depends_on"].as_object().into_iter().flatten();

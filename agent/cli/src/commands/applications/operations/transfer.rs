@@ -151,7 +151,8 @@ impl Container {
         let engine = &self.engine;
         let mut body = engine.stream(Request::get(&self.archive(path))).await?;
         let (reader, writer) = io::pipe().map_err(failed)?;
-        let (result, mut writer) = (spawn_blocking(move || read(reader)), asynchronous(writer));
+        let result = spawn_blocking(move || read(reader));
+        let mut writer = asynchronous(writer);
         let receive = async move {
             while let Some(frame) = body.frame().await {
                 let data = frame.map_err(|error| engine.broken(error))?.into_data();

@@ -187,7 +187,8 @@ impl Builds<'_> {
         context: &Context,
         dry_run: bool,
     ) -> Result<BuiltImage, Failure> {
-        let (name, options) = (&build.name, self.options);
+        let name = &build.name;
+        let options = self.options;
         let built = |(reference, facts): (String, ImageFacts), is_new| BuiltImage {
             reference,
             is_new,
@@ -250,7 +251,8 @@ impl Builds<'_> {
     }
 
     fn print_notes(&self, build: &Build, context: &Context) {
-        let (name, platform) = (&build.name, self.platform(build));
+        let name = &build.name;
+        let platform = self.platform(build);
         for note in &context.notes {
             output::note(&format!("{name}: {note}"));
         }

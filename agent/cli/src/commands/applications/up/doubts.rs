@@ -20,16 +20,16 @@ pub(super) async fn find(
     request: &UpRequest,
     plan: &mut StackPlan,
 ) -> Vec<String> {
-    let (project, state, name) = (&session.project, &session.state, &session.project.name);
+    let project = &session.project;
+    let state = &session.state;
+    let name = &session.project.name;
     let mut doubts = of_server(arguments, name, plan);
     if !plan.changes() {
         return doubts;
     }
-    let (before, uses, is_first) = (
-        session.last_inputs().unwrap_or_default(),
-        &project.uses,
-        state.command.is_none(),
-    );
+    let before = session.last_inputs().unwrap_or_default();
+    let uses = &project.uses;
+    let is_first = state.command.is_none();
     // The branch of a preview is rebased all the time.
     if let Some(old) = before
         .git

@@ -87,7 +87,8 @@ impl LocalData {
             let Some(source) = Source::of(volume).await else {
                 continue;
             };
-            let (name, volume) = (&source.name, &source.volume);
+            let name = &source.name;
+            let volume = &source.volume;
             let question = format!(
                 "Copy {name} into the new volume {volume}? Otherwise the volume starts empty. [y/N] "
             );
@@ -171,7 +172,8 @@ impl Source {
             ..Stack::default()
         };
         let mut position = send(String::new(), json!(services).to_string().into_bytes()).await?;
-        let ((queue, mut parts), directory) = (mpsc::channel(1), self.path.clone());
+        let (queue, mut parts) = mpsc::channel(1);
+        let directory = self.path.clone();
         let reading = tokio::task::spawn_blocking(move || {
             read_parts(&directory, &mut |part| {
                 queue.blocking_send(part).map_err(io::Error::other)
@@ -254,7 +256,8 @@ mod tests {
 
     #[test]
     fn macos_also_looks_for_docker_desktop() {
-        let (usual, desktop) = ("/var/run/docker.sock", "/Users/ann/.docker/run/docker.sock");
+        let usual = "/var/run/docker.sock";
+        let desktop = "/Users/ann/.docker/run/docker.sock";
         for (docker_host, os, expected) in [
             ("", Os::Linux, vec![usual]),
             ("", Os::Mac, vec![usual, desktop]),

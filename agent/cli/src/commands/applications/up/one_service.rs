@@ -45,10 +45,8 @@ impl OneService {
 
     /// Like [`Self::preview`], but builds the image, and prints the warnings about the service.
     pub(crate) async fn prepare(self, connect: &Connect<'_>) -> Result<(Value, Stack), Failure> {
-        let (service, first) = (
-            self.service.clone(),
-            self.session.translate_without_images()?,
-        );
+        let service = self.service.clone();
+        let first = self.session.translate_without_images()?;
         if let Some(mount) = first
             .mounts
             .iter()

@@ -139,7 +139,8 @@ impl ChoiceOptions {
         &self,
         directory: &str,
     ) -> Result<BTreeMap<String, (&'static str, MountKind)>, Failure> {
-        let (home, mut mounts) = (std::env::var("HOME").ok(), BTreeMap::new());
+        let home = std::env::var("HOME").ok();
+        let mut mounts = BTreeMap::new();
         for (paths, flag, kind) in [
             (&self.data, "--data", MountKind::Data),
             (&self.config, "--config", MountKind::Config),

@@ -133,7 +133,8 @@ mod tests {
     #[test]
     fn each_service_has_one_line_and_a_lasting_warning_is_shown_once() {
         let spec = |env: &[&str]| json!({ "TaskTemplate": { "ContainerSpec": { "Image": "app", "Env": env } } });
-        let (old, new) = (spec(&[]), spec(&["A=1", "B=1", "C=1", "D=1", "E=1"]));
+        let old = spec(&[]);
+        let new = spec(&["A=1", "B=1", "C=1", "D=1", "E=1"]);
         let plan = StackPlan {
             services: vec![
                 service_changes("shop_db", Some(&old), &old),

@@ -136,7 +136,8 @@ impl Session {
         if names.is_empty() {
             return Ok(());
         }
-        let (whole, stack) = (self.translate_without_images()?, &self.project.name);
+        let whole = self.translate_without_images()?;
+        let stack = &self.project.name;
         let short = |name: &String| name_in_file(name, stack).map(str::to_owned);
         let mut selected = BTreeSet::new();
         for name in names {
@@ -272,9 +273,11 @@ impl Session {
         if !(plan.checks_urls || stack.restarts_after.is_empty() && stack.optional.is_empty()) {
             texts.push("the server runs a version before 0.4.0, which ignores `restart` and `required` in depends_on".to_owned());
         }
-        let (before, now) = (&self.previous.files, self.file_names());
+        let before = &self.previous.files;
+        let now = self.file_names();
         if !before.is_empty() && *before != now && mistakes.is_empty() {
-            let (before, now) = (before.join(", "), now.join(", "));
+            let before = before.join(", ");
+            let now = now.join(", ");
             texts.push(format!("the previous `swarmer up` of this stack has read {before}, but this one reads {now}"));
         }
         for service in translation.choices.hosts.keys() {

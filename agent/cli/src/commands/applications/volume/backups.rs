@@ -60,7 +60,8 @@ pub(super) async fn restore_effects(
 
 /// Describes what becomes of the key and the backups of a volume that is forgotten.
 pub(super) fn forget_effects(details: &VolumeDetails) -> Vec<String> {
-    let (name, repository) = (&details.summary.name, &details.repository);
+    let name = &details.summary.name;
+    let repository = &details.repository;
     let mut lines = vec![format!(
         "The key of {name} and its backups in the cluster are deleted. The data on its node is kept."
     )];

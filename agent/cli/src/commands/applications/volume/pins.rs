@@ -24,7 +24,8 @@ pub(super) async fn pin(client: &AgentClient, volume: &str, json: bool) -> Resul
     if let (Err(Failure::Refused { status: 400, .. }), Some(full)) = (&asked, &full)
         && let Ok(answer) = ask(full).await
     {
-        (asked, volume) = (Ok(answer), full.as_str());
+        asked = Ok(answer);
+        volume = full.as_str();
     }
     if let Err(Failure::Refused { status: 404, .. }) = asked {
         return Err(Failure::not(

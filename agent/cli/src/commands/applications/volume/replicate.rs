@@ -145,10 +145,8 @@ pub(super) async fn run(
         .flat_map(|volume| backup_group(&volume.name, &volumes));
     let selected: Vec<String> = selected.collect();
     volumes.retain(|volume| selected.contains(&volume.name));
-    let (costs, stack) = (
-        costs(arguments, &volumes),
-        if arguments.stack { "&stack" } else { "" },
-    );
+    let costs = costs(arguments, &volumes);
+    let stack = if arguments.stack { "&stack" } else { "" };
     let standby = escape(arguments.standby.as_deref().unwrap_or_default());
     let grown = arguments
         .size

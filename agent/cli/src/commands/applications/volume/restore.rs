@@ -100,7 +100,8 @@ pub(super) fn when(time: u64) -> String {
 
 /// The time of the backup with this ID, or of the newest complete one.
 fn backup_time(details: &VolumeDetails, id: Option<&str>) -> Result<u64, Failure> {
-    let (volume, mut backups) = (&details.summary.name, details.backups.iter());
+    let volume = &details.summary.name;
+    let mut backups = details.backups.iter();
     let found = match id {
         None => details.default_backup(),
         Some(id) => backups

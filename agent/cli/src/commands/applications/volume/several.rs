@@ -241,7 +241,8 @@ impl Several<'_> {
     }
 
     async fn undo(&self, arguments: &RestoreArguments) -> Result<(), Failure> {
-        let (stack, route) = (&arguments.volume, path("-undo-stack", &arguments.volume));
+        let route = path("-undo-stack", &arguments.volume);
+        let stack = &arguments.volume;
         let points: BTreeMap<String, UndoPoint> = self.ask(Request::get(&route)).await?;
         if points.is_empty() {
             let next = "Run `swarmer volume ls VOLUME` to list the backups of a volume.";
@@ -253,7 +254,8 @@ impl Several<'_> {
         let times = points
             .iter()
             .map(|(name, point)| (name.clone(), point.time));
-        let (times, mut costs) = (times.collect(), Vec::new());
+        let times = times.collect();
+        let mut costs = Vec::new();
         for volumes in by_time(&times).values() {
             if let Some(point) = volumes.first().and_then(|name| points.get(*name)) {
                 costs.extend(undo_effects(

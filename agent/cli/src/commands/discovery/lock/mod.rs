@@ -85,7 +85,8 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     };
     let result = lock.hold(arguments).await;
     if let Err(failure) = lock.release().await {
-        let (key, seconds) = (lock.key(), 2 * TTL.as_secs());
+        let key = lock.key();
+        let seconds = 2 * TTL.as_secs();
         eprintln!(
             "swarmer: cannot release the lock {key}, which will expire in about {seconds} s: {failure}"
         );

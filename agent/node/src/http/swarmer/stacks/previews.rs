@@ -24,7 +24,8 @@ impl From<PurgeError> for Problem {
 }
 
 pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
-    let (stack, deploys) = (name(&api, &request).await?, api.parts().deploys()?);
+    let stack = name(&api, &request).await?;
+    let deploys = api.parts().deploys()?;
     if request.caller.grant.is_some() {
         request.caller.pattern().ok_or_else(|| Problem::Denied("Permission denied: removing a stack requires operator access, or the deployer token of a preview".to_owned()))?;
         Box::pin(deploys.check_removal(stack)).await?;

@@ -57,7 +57,8 @@ fn require_new_servers(api: &Api) -> Result<(), Problem> {
 }
 
 pub(crate) async fn show(api: Api, request: Request) -> Outcome {
-    let (name, deploys) = (name(&api, &request).await?, api.parts().deploys()?);
+    let name = name(&api, &request).await?;
+    let deploys = api.parts().deploys()?;
     require_new_servers(&api)?;
     let present = deploys.present(name).await?;
     let inputs = Box::pin(deploys.inputs(name)).await?;
@@ -263,8 +264,10 @@ async fn on_nodes(api: &Api, image: &str) -> Result<Option<ImageFacts>, Problem>
 
 /// Sets the data of a removed stack's volumes aside. A volume that fails stays in the record for the next request.
 pub(crate) async fn discard_volumes(api: Api, request: Request) -> Outcome {
-    let (stack, deploys) = (name(&api, &request).await?, api.parts().deploys()?);
-    let (store, engine) = (&api.shared_store(), api.parts().manager()?);
+    let stack = name(&api, &request).await?;
+    let deploys = api.parts().deploys()?;
+    let store = &api.shared_store();
+    let engine = api.parts().manager()?;
     if deploys.present(stack).await?.command.is_some() {
         let why = format!("stack {stack} is running: remove it before its volumes");
         return Err(Problem::Bad(why));
@@ -308,7 +311,8 @@ pub(crate) async fn discard_volumes(api: Api, request: Request) -> Outcome {
 
 /// One step of copying local data into a new volume. Any server can take any step.
 pub(crate) async fn import(api: Api, request: Request) -> Outcome {
-    let (volume, query) = (request.argument("Missing volume name")?, &request.query);
+    let volume = request.argument("Missing volume name")?;
+    let query = &request.query;
     if !is_name(volume) {
         return Err(Problem::Bad(format!(
             "{volume:?} is not a valid volume name"

@@ -11,10 +11,8 @@ use crate::deploys::ChangeRequest;
 use crate::http::Api;
 
 async fn read<'r>(api: &Api, request: &'r Request) -> Result<(&'r str, StoredVariables), Problem> {
-    let (name, deploys) = (
-        request.argument("Missing stack name")?,
-        api.parts().deploys()?,
-    );
+    let name = request.argument("Missing stack name")?;
+    let deploys = api.parts().deploys()?;
     api.check_stack(request, name).await?;
     api.store().linearize().await?;
     Ok((name, deploys.variables(name, request.caller.pattern())?))

@@ -17,7 +17,8 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
 
 pub(crate) async fn pin(api: Api, request: Request) -> Outcome {
     let name = request.argument("Missing volume name")?;
-    let (engine, key) = (api.parts().manager()?, api.parts().authority()?.data_key());
+    let engine = api.parts().manager()?;
+    let key = api.parts().authority()?.data_key();
     let only_new = request.query.has("if_in_use");
     let new = pinning::pin(api.store(), engine, &key, name, only_new).await?;
     Ok(Reply::json(request.pretty(), &json!({ "new": new })))

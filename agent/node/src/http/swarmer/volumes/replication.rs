@@ -60,7 +60,8 @@ async fn ask(
 }
 
 pub(crate) async fn enable(api: Api, request: Request) -> Outcome {
-    let ((_, names), standby) = (selected(&api, &request).await?, target(&api, &request)?);
+    let (_, names) = selected(&api, &request).await?;
+    let standby = target(&api, &request)?;
     replication::exclude_old_nodes(api.store(), Requester::Operator(request.caller.operator()))
         .await?;
     ask(&api, &request, &names, &VolumeRequest::Replicate(standby)).await

@@ -110,10 +110,8 @@ fn new_name(request: &Request) -> Result<&str, Problem> {
 
 pub(crate) async fn show_separate(api: Api, request: Request) -> Outcome {
     api.parts().authority()?;
-    let (name, new) = (
-        request.argument("Missing volume name")?,
-        new_name(&request)?,
-    );
+    let name = request.argument("Missing volume name")?;
+    let new = new_name(&request)?;
     let found = record::restores(api.store()).await?.separate.remove(new);
     let mut found = found.filter(|found| found.volume == name).ok_or_else(|| {
         Problem::Missing(format!("no restore of volume {name} as {new} is recorded"))
@@ -123,7 +121,8 @@ pub(crate) async fn show_separate(api: Api, request: Request) -> Outcome {
 }
 
 pub(crate) async fn separate(api: Api, request: Request) -> Outcome {
-    let ((name, volume), new) = (named(&api, &request).await?, new_name(&request)?);
+    let (name, volume) = named(&api, &request).await?;
+    let new = new_name(&request)?;
     check_separate_name(new, &record::read(api.store()).await?).map_err(Problem::Bad)?;
     let wanted = SeparateRestore {
         volume: name.to_owned(),

@@ -91,7 +91,8 @@ async fn ask_all(
 
 /// The backups that a restore uses unless one is named, by the same rules as for a single volume.
 fn complete_backups(api: &Api, names: &BTreeSet<String>) -> Result<CompleteBackups, Problem> {
-    let (state, mut complete) = (api.store().state(), CompleteBackups::new());
+    let state = api.store().state();
+    let mut complete = CompleteBackups::new();
     for name in names {
         let details = details(&state, name)?;
         if details.is_unchecked && !details.backups.is_empty() {

@@ -27,16 +27,15 @@ fn key_file(password: &str, master_key: &Value) -> Result<String> {
         &hmac::Key::new(hmac::HMAC_SHA512, password.as_bytes()),
         plain.as_bytes(),
     );
-    let (mut key, nonce) = ([0; 64], [1; 16]);
+    let mut key = [0; 64];
+    let nonce = [1; 16];
     let cost = scrypt::Params::new(LOG_N, 1, 1, key.len()).map_err(refused)?;
     scrypt::scrypt(password.as_bytes(), salt.as_ref(), &cost, &mut key).map_err(refused)?;
     let sealed = Aes256CtrPoly1305Aes::new(&key.into())
         .encrypt(&nonce.into(), plain.as_bytes())
         .map_err(refused)?;
-    let (salt, data) = (
-        BASE64_STANDARD.encode(salt),
-        BASE64_STANDARD.encode([&nonce[..], &sealed].concat()),
-    );
+    let salt = BASE64_STANDARD.encode(salt);
+    let data = BASE64_STANDARD.encode([&nonce[..], &sealed].concat());
     let file = json!({
         "username": "swarmer", "kdf": "scrypt", "N": 1 << LOG_N, "r": 1, "p": 1, "salt": salt, "data": data,
     });
@@ -46,10 +45,8 @@ fn key_file(password: &str, master_key: &Value) -> Result<String> {
 impl Restic<'_> {
     /// The ID of the fast key, if the repository has it.
     pub(super) fn key_hint(&self) -> Option<String> {
-        let (images, id) = (
-            self.own?,
-            std::fs::read_to_string(self.directory.path(HINT)).ok()?,
-        );
+        let images = self.own?;
+        let id = std::fs::read_to_string(self.directory.path(HINT)).ok()?;
         images
             .has_restic_key(&self.directory.volume, &id)
             .then_some(id)

@@ -71,7 +71,9 @@ pub(super) fn reason(stderr: &str, address: &str) -> Option<String> {
             || line.contains("context canceled")
             || NOISE.iter().any(|noise| line.starts_with(noise))
     };
-    let (mut verdict, mut first, mut last) = (None, None, None);
+    let mut verdict = None;
+    let mut first = None;
+    let mut last = None;
     for line in stderr.lines().map(plain).filter(|line| !is_noise(line)) {
         if line.starts_with("Fatal: ") {
             verdict = Some(line);

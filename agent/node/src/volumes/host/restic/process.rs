@@ -138,7 +138,8 @@ async fn read_all(pipe: Option<impl AsyncRead + Unpin>, into: &mut Vec<u8>) {
 /// Keeps reading after an interrupt: with a closed pipe, restic would die before it has removed its lock.
 async fn supervise(mut child: Child, interrupted: oneshot::Receiver<()>) -> io::Result<Finished> {
     let process = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
-    let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
+    let mut stdout = Vec::new();
+    let mut stderr = Vec::new();
     let ending = async {
         tokio::join!(
             read_all(child.stdout.take(), &mut stdout),

@@ -51,7 +51,8 @@ fn remove_unused_keys(repository: &Path) -> Result {
 
 /// Moves a pack to `damaged` in the repository, where restic ignores it and an expert can still salvage it.
 fn set_pack_aside(repository: &Path, id: &str) -> Result {
-    let (aside, group) = (repository.join("damaged"), id.get(..2).unwrap_or_default());
+    let aside = repository.join("damaged");
+    let group = id.get(..2).unwrap_or_default();
     disk::make_directory(&aside)?;
     Ok(fs::rename(
         repository.join("data").join(group).join(id),

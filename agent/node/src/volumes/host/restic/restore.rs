@@ -19,14 +19,13 @@ impl Restic<'_> {
     /// Replaces the directory `target`, which must be an absolute path.
     pub(crate) async fn restore(&self, snapshot: &str, target: PathBuf) -> Result {
         self.open_only().await?;
-        let (place, old) = (target.parent().unwrap_or(&target), target.clone());
+        let place = target.parent().unwrap_or(&target);
+        let old = target.clone();
         disk::make_directory(place)?;
         blocking(move || Ok(remove_all(&old)?)).await?;
         let sparse = self.is_at_least((0, 15)).await?;
-        let (needed, usable) = (
-            self.least_size(snapshot, sparse).await,
-            disk_space::usable(place)?,
-        );
+        let needed = self.least_size(snapshot, sparse).await;
+        let usable = disk_space::usable(place)?;
         if needed > usable {
             return Err(refused(format!(
                 "the restore needs at least {} in {}, but only {} can be used there: free some space",

@@ -76,8 +76,10 @@ impl Work {
     }
 
     async fn check_and_repair(&mut self, attempt: Attempt<'_>) -> Result {
-        let (name, now) = (attempt.volume, clock::unix_millis());
-        let (volume, state) = (self.volume(name)?, self.state(name)?);
+        let name = attempt.volume;
+        let now = clock::unix_millis();
+        let volume = self.volume(name)?;
+        let state = self.state(name)?;
         let new = volume
             .backups
             .iter()
@@ -134,7 +136,8 @@ impl Work {
 
     /// Removes damaged packs and stores the mirror again, which also heals older backups that have the same data.
     async fn repair(&mut self, attempt: Attempt<'_>, found: Option<Damage>) -> Result {
-        let (name, time) = (attempt.volume, attempt.time);
+        let name = attempt.volume;
+        let time = attempt.time;
         // Otherwise the next check would retry each missing pack for a long time.
         if let Some(damage) = found.filter(Damage::affects_packs) {
             self.ask_restic::<()>(attempt, ResticCommand::Repair(damage))
@@ -208,7 +211,8 @@ impl Work {
 
     /// Returns the time of the oldest backup that remains.
     async fn forget_and_prune(&self, attempt: Attempt<'_>, prune: bool) -> Result<u64> {
-        let (volume, state) = (self.volume(attempt.volume)?, self.state(attempt.volume)?);
+        let volume = self.volume(attempt.volume)?;
+        let state = self.state(attempt.volume)?;
         let health = &state.health;
         // restic refuses to prune a repository that lacks data.
         let is_intact = health.damage.is_none() && health.incomplete.is_empty();

@@ -180,7 +180,8 @@ impl Part {
             let mut owner = self.work.link_owner(name).await?;
             let mirror = self.work.link(self.server, name).await?;
             let (short, host) = self.work.open_repository(self.attempt(name, 0)).await?;
-            (self.short, self.host) = (self.short || short, host);
+            self.short = self.short || short;
+            self.host = host;
             if !volume.schedule.before.is_empty() {
                 let services = pre_backup_services(name, volume, &self.work.services);
                 let users: Vec<(String, String)> = owner.containers(ContainerCommand::List).await?;
@@ -255,7 +256,8 @@ impl Part {
                     return Err(error);
                 }
             };
-            let (bytes, files) = (transfer.bytes, stored.files);
+            let bytes = transfer.bytes;
+            let files = stored.files;
             let backup = Backup {
                 time,
                 snapshot: stored.snapshot,

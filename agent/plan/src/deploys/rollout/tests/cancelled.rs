@@ -2,7 +2,8 @@ use super::*;
 
 fn cancel(swarm: &mut Swarm, at: i64) {
     let status = &mut swarm.add("web", 1, "failed", at)["Status"];
-    (status["State"], status["Err"]) = (json!("rejected"), json!("Canceled: context canceled"));
+    status["State"] = json!("rejected");
+    status["Err"] = json!("Canceled: context canceled");
 }
 
 fn paused() -> Swarm {

@@ -405,7 +405,8 @@ fn b_simulated_faults_lead_to_exactly_one_cluster() {
 /// for a founder that does not exist any more: a lost disk looks like a long absence.
 #[test]
 fn b_simulated_loss_of_disks_never_makes_two_clusters() {
-    let (mut stuck, mut all) = (0, 0);
+    let mut stuck = 0;
+    let mut all = 0;
     for seed in seeds(700) {
         let mut simulation = Simulation::new(seed, true);
         simulation.run_with_faults();

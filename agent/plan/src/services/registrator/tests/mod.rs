@@ -76,7 +76,9 @@ fn desired_for(containers: &[Container]) -> Desired {
 pub(super) fn lines(desired: &Desired) -> Vec<String> {
     let line = |wanted: &DesiredService| {
         let row = &wanted.service;
-        let (id, name, tags) = (&row.id, &row.name, row.tags.join("+"));
+        let id = &row.id;
+        let name = &row.name;
+        let tags = row.tags.join("+");
         format!("{id} {name} {}:{} {tags}", row.address, row.port)
             .trim_end()
             .to_owned()
@@ -245,7 +247,8 @@ fn addresses_depend_on_the_network_mode() {
         "others reach it on the host"
     );
     let mut none = container("none", &[], &[]);
-    (none.network_mode, none.networks) = ("none".into(), BTreeMap::new());
+    none.network_mode = "none".into();
+    none.networks = BTreeMap::new();
     none.exposed = vec![Port::parse("80").unwrap()];
     assert_eq!(lines(&desired_for(&[none])), [""; 0]);
 }
@@ -343,7 +346,8 @@ fn service_check_keys_make_checks() {
 
 fn shown(check: LocalCheck) -> String {
     assert_eq!(check.row.check_id, "service:n1:web:80");
-    let (kind, status) = (&check.row.kind, check.row.status.as_str());
+    let kind = &check.row.kind;
+    let status = check.row.status.as_str();
     let CheckSpec {
         probe,
         interval,

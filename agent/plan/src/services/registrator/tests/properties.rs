@@ -46,7 +46,8 @@ fn act(rows: &mut LocalRows, steps: Vec<Step>) {
                 output,
             } => {
                 let check = rows.checks.get_mut(&check.to_lowercase()).unwrap();
-                (check.row.status, check.row.output) = (status, output);
+                check.row.status = status;
+                check.row.output = output;
                 check.restored = false;
             }
             Step::Suspend(check) => {

@@ -124,7 +124,8 @@ fn s6_no_failover_for_a_service_with_a_volume() {
         world.template()["ContainerSpec"]["Image"] = json!(in_spec);
         world.report(&[("api", in_container, false)]);
     }
-    let (volume, unknown) = (Some(NoFailover::Volume), Some(NoFailover::VolumesUnknown));
+    let volume = Some(NoFailover::Volume);
+    let unknown = Some(NoFailover::VolumesUnknown);
     check(&[
         (volume, |world| mount(world, "volume", false)),
         (volume, |world| mount(world, "volume", true)),
@@ -163,7 +164,8 @@ fn s6_no_failover_if_turned_off_or_during_an_update() {
     fn label(world: &mut World, value: &str) {
         world.spec()["Labels"][FAILOVER_LABEL] = json!(value);
     }
-    let (off, updating) = (Some(NoFailover::TurnedOff), Some(NoFailover::Updating));
+    let off = Some(NoFailover::TurnedOff);
+    let updating = Some(NoFailover::Updating);
     check(&[
         (off, |world| label(world, "off")),
         (off, |world| label(world, "false")),

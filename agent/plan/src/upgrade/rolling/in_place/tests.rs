@@ -263,7 +263,8 @@ fn status_names_the_node_that_a_failed_upgrade_has_drained() {
     upgrade.machines[0].update.availability = Some("active".into());
     assert!(upgrade.left_drained().is_empty());
     upgrade.state = UpgradeState::Stopped { why: String::new() };
-    (status.cluster, status.left_drained) = (Some("id".into()), upgrade.left_drained());
+    status.cluster = Some("id".into());
+    status.left_drained = upgrade.left_drained();
     let found = crate::health::findings(&status);
     assert!(
         found

@@ -63,7 +63,8 @@ impl Kernel {
             device.is_frozen = device.is_primary
                 && device.disk != Disk::Missing
                 && device.peer_disk != Disk::Inconsistent;
-            (device.connection, device.peer_disk) = (Connection::Waiting, Disk::Unknown);
+            device.connection = Connection::Waiting;
+            device.peer_disk = Disk::Unknown;
         }
     }
 
@@ -82,7 +83,8 @@ impl Kernel {
             && other.device.disk == Disk::UpToDate
             && !own.is_ahead
         {
-            (own.is_complete, other.is_ahead) = (false, true);
+            own.is_complete = false;
+            other.is_ahead = true;
         }
         own.has_crashed |= own.device.is_primary && own.device.disk != Disk::Missing;
         own.device = Device {
@@ -99,8 +101,8 @@ impl Kernel {
         if is_connected {
             other.is_ahead |= other.device.disk == Disk::UpToDate
                 && (own.device.is_primary || other.device.is_primary);
-            (other.device.peer_disk, other.device.connection) =
-                (Disk::Missing, Connection::Connected);
+            other.device.peer_disk = Disk::Missing;
+            other.device.connection = Connection::Connected;
             own.device.connection = Connection::Connected;
         }
     }
@@ -122,7 +124,9 @@ impl Kernel {
             self.0[node].is_ahead = true;
         }
         let device = &mut self.0[node].device;
-        (device.is_primary, device.is_mounted, device.is_frozen) = (false, false, false);
+        device.is_primary = false;
+        device.is_mounted = false;
+        device.is_frozen = false;
     }
 
     pub(super) fn serve(&mut self, node: usize) {
@@ -133,7 +137,9 @@ impl Kernel {
         }
         own.is_ahead |= !is_connected || other.device.disk == Disk::Missing;
         let device = &mut own.device;
-        (device.is_primary, device.is_mounted, device.is_frozen) = (true, true, false);
+        device.is_primary = true;
+        device.is_mounted = true;
+        device.is_frozen = false;
         device.disk = Disk::UpToDate;
     }
 
@@ -185,16 +191,23 @@ impl Kernel {
                 Connection::Connected
             };
             if !is_refused {
-                (one.device.disk, one.device.peer_disk) = (Disk::UpToDate, Disk::UpToDate);
-                (one.device.is_frozen, one.discards, one.has_crashed) = (false, false, false);
+                one.device.disk = Disk::UpToDate;
+                one.device.peer_disk = Disk::UpToDate;
+                one.device.is_frozen = false;
+                one.discards = false;
+                one.has_crashed = false;
             }
         }
         let target = target.filter(|_| !is_refused)?;
         let (own, source) = self.both(target);
-        (own.is_torn, own.is_complete, own.is_ahead, source.is_ahead) = (true, false, false, true);
-        (own.device.disk, source.device.peer_disk) = (Disk::Inconsistent, Disk::Inconsistent);
-        (own.device.connection, source.device.connection) =
-            (Connection::Resyncing, Connection::Resyncing);
+        own.is_torn = true;
+        own.is_complete = false;
+        own.is_ahead = false;
+        source.is_ahead = true;
+        own.device.disk = Disk::Inconsistent;
+        source.device.peer_disk = Disk::Inconsistent;
+        own.device.connection = Connection::Resyncing;
+        source.device.connection = Connection::Resyncing;
         Some(target)
     }
 
@@ -205,8 +218,9 @@ impl Kernel {
             return;
         }
         if own.is_torn {
-            (own.is_torn, own.is_complete, own.device.disk) =
-                (false, other.is_complete, Disk::UpToDate);
+            own.is_torn = false;
+            own.is_complete = other.is_complete;
+            own.device.disk = Disk::UpToDate;
             other.is_ahead = false;
         } else {
             own.device.peer_disk = Disk::UpToDate;

@@ -50,8 +50,10 @@ impl Record {
         if self.owner == 1 {
             std::mem::swap(&mut pair.owner, &mut pair.standby);
         }
-        (pair.state, pair.attachment) = (self.state, self.attachment);
-        (pair.is_deposed, pair.handover) = (self.is_deposed, self.handover);
+        pair.state = self.state;
+        pair.attachment = self.attachment;
+        pair.is_deposed = self.is_deposed;
+        pair.handover = self.handover;
         pair
     }
 
@@ -67,7 +69,8 @@ impl Record {
 }
 
 fn answer((record, node, request, is_peer_alive): Question) -> (Record, Rc<ExchangeReply>) {
-    let (id, mut all) = (node as u64 + 1, volumes_with(record.to_pair()));
+    let id = node as u64 + 1;
+    let mut all = volumes_with(record.to_pair());
     let arbiter = Arbiter {
         node: NodeId::from_u128(id.into()),
         member: &|_| Some((Ipv4Addr::LOCALHOST.into(), is_peer_alive)),
@@ -180,14 +183,13 @@ impl World {
     }
 
     fn decide(&self, node: usize, is_peer_alive: bool, flaw: Flaw) -> (ReplicaStep, bool) {
-        let (reply, mut device) = (
-            ask((self.record, node, None, is_peer_alive)).1,
-            self.kernel.0[node].device,
-        );
+        let reply = ask((self.record, node, None, is_peer_alive)).1;
+        let mut device = self.kernel.0[node].device;
         let mut assignment = std::borrow::Cow::Borrowed(reply.assignment.as_ref().unwrap());
         match (flaw, assignment.is_owner) {
             (Flaw::TrustsAnyStandby, false) if device.disk == Disk::Consistent => {
-                (device.disk, device.attachment) = (Disk::UpToDate, assignment.pair.attachment);
+                device.disk = Disk::UpToDate;
+                device.attachment = assignment.pair.attachment;
             }
             (Flaw::StartsAlone, true) if !device.is_primary => {
                 assignment.to_mut().pair.state = PairState::Alone;
@@ -245,7 +247,8 @@ impl World {
             ReplicaStep::Disconnect => self.kernel.disconnect(node),
             ReplicaStep::Connect(_) => {
                 let own = &mut self.kernel.0[node];
-                (own.device.connection, own.discards) = (Connection::Waiting, discards);
+                own.device.connection = Connection::Waiting;
+                own.discards = discards;
             }
             ReplicaStep::Serve => self.kernel.serve(node),
             ReplicaStep::Format => self.has_lost_data = true,
@@ -334,7 +337,8 @@ impl World {
 /// Returns the number of states, or the shortest history that ends in a state which `is_wrong`.
 fn explore(flaw: Flaw, mut is_wrong: impl FnMut(World) -> bool) -> Result<usize, String> {
     let mut seen = HashSet::new();
-    let (mut events, mut pending) = (vec![(0, ("start", 0))], VecDeque::from([(0, World::new())]));
+    let mut events = vec![(0, ("start", 0))];
+    let mut pending = VecDeque::from([(0, World::new())]);
     while let Some((number, world)) = pending.pop_front() {
         if is_wrong(world) {
             let numbers = std::iter::successors(Some(number), |&number| {

@@ -58,7 +58,8 @@ pub(super) async fn run(
         open: BTreeMap::new(),
         finished: BTreeSet::new(),
     };
-    let (mut held, mut ticks) = (Vec::new(), tokio::time::interval(SORT_WINDOW));
+    let mut held = Vec::new();
+    let mut ticks = tokio::time::interval(SORT_WINDOW);
     loop {
         tokio::select! {
             Some(event) = follower.events.next() => {

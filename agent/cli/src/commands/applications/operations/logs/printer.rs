@@ -126,7 +126,8 @@ impl Printer {
 
     pub(super) fn missing(&mut self, source: &Source, failure: &Failure) {
         self.incomplete.insert(source.task.id.clone());
-        let (replica, node) = (&source.replica, &source.node);
+        let replica = &source.replica;
+        let node = &source.node;
         self.note(format!(
             "warning: lines of {replica} on {node} are missing: {failure}"
         ));

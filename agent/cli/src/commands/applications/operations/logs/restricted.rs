@@ -90,7 +90,8 @@ impl Reader<'_> {
 
     /// Returns the lines that no earlier call has returned, oldest first.
     async fn new_lines(&mut self, printer: &mut Printer) -> Result<Vec<(Source, Line)>, Failure> {
-        let (all, arguments) = (self.services().await?, self.arguments);
+        let all = self.services().await?;
+        let arguments = self.arguments;
         let mut lines = Vec::new();
         for service in selection::several(&all, self.project.as_deref(), &arguments.services)? {
             if is_template(&service["Spec"]) {

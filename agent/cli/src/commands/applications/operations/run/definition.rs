@@ -42,14 +42,16 @@ impl Sources<'_> {
         wanted: &str,
         from_project: bool,
     ) -> Result<Definition, Failure> {
-        let (deployed, project) = (self.services.one(wanted), self.services.project());
+        let deployed = self.services.one(wanted);
+        let project = self.services.project();
         let has_project = self.options.directory().is_some();
         let short = match deployed {
             Ok(service) if !from_project => {
                 if has_project && stack(service) == project {
                     Box::pin(self.warn_of_differences(service)).await;
                 }
-                let (service, project) = (service.clone(), None);
+                let service = service.clone();
+                let project = None;
                 return Ok(Definition { service, project });
             }
             Ok(service) => display_name(service, project),

@@ -114,11 +114,9 @@ impl Volumes<'_> {
 
     /// The node that has an unpinned volume. `chosen` is the node of an earlier one.
     async fn node_of(&self, volume: &str, chosen: Option<&str>) -> Result<Option<String>, Failure> {
-        let (engines, path, mut having) = (
-            &self.services.engines,
-            format!("/volumes/{volume}"),
-            Vec::new(),
-        );
+        let engines = &self.services.engines;
+        let path = format!("/volumes/{volume}");
+        let mut having = Vec::new();
         for node in &self.placement.usable_nodes {
             match engines.node(node)?.call(Request::get(&path)).await {
                 Err(Failure::Refused { status: 404, .. }) => {}
@@ -147,7 +145,8 @@ impl Volumes<'_> {
         mount: &Mount,
         overrides: &mut Overrides,
     ) -> Result<Option<LocalPath>, Failure> {
-        let (source, home) = (&mount.source, std::env::var("HOME").ok());
+        let source = &mount.source;
+        let home = std::env::var("HOME").ok();
         let unreadable = |error| Failure::file("read", source, error);
         let here = std::env::current_dir().map_err(unreadable)?;
         let path = match (Path::new(source).strip_prefix("~"), &home) {
@@ -207,7 +206,8 @@ impl LocalPath {
             keeps_owners: true,
         };
         let target = &self.mount.target;
-        let (whole, content) = (files(target.trim_start_matches('/')), files(""));
+        let whole = files(target.trim_start_matches('/'));
+        let content = files("");
         match container.upload("/", move |to| whole.pack(to)).await {
             // With a read-only root file system, the directory cannot get the owner of the local one.
             Err(Failure::Refused { .. }) if self.path.is_dir() => {

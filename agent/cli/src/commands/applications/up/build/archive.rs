@@ -65,7 +65,8 @@ pub(super) fn temporary_file() -> io::Result<File> {
 impl Archive {
     fn open(mut file: File) -> io::Result<Self> {
         file.rewind()?;
-        let (mut members, mut links) = (BTreeMap::new(), Vec::new());
+        let mut members = BTreeMap::new();
+        let mut links = Vec::new();
         for entry in tar::Archive::new(&file).entries_with_seek()? {
             let entry = entry?;
             let path = normalized(&entry.path()?);

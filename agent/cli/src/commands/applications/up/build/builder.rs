@@ -40,7 +40,8 @@ impl Builder<'_> {
         image: &str,
     ) -> Result<(&'n Engine, Option<Announcement<'n>>), Failure> {
         let (node, _) = self.choose(nodes).await?;
-        let (docker, announcement) = (self.docker.on_node(node), announce(node, image).await);
+        let docker = self.docker.on_node(node);
+        let announcement = announce(node, image).await;
         self.run(&docker, &node.name, image, self.pull).await?;
         Ok((node, announcement))
     }
@@ -126,7 +127,8 @@ impl Builder<'_> {
             }
             Ok::<_, Failure>((node, present))
         });
-        let (mut usable, mut reasons) = (Vec::new(), String::new());
+        let mut usable = Vec::new();
+        let mut reasons = String::new();
         for answer in join_all(asked).await {
             match answer {
                 Ok(found) => usable.push(found),

@@ -231,7 +231,8 @@ type Files = BTreeMap<PathBuf, fs::Metadata>;
 /// What cannot be read is no error here: BuildKit reports it if the Dockerfile needs it.
 fn list(root: &Path, patterns: &str) -> Result<Files, Failure> {
     let rules = parse(patterns, root)?;
-    let (mut files, mut bytes) = (Files::new(), 0_u64);
+    let mut files = Files::new();
+    let mut bytes = 0_u64;
     let mut pending = vec![PathBuf::new()];
     while let Some(directory) = pending.pop() {
         let entries = fs::read_dir(root.join(&directory)).into_iter().flatten();

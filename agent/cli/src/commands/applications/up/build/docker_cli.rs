@@ -228,7 +228,8 @@ fn build_command(build: &Build, context: &Context, directory: &Path) -> io::Resu
             command.env(name, OsStr::from_bytes(value));
         }
     }
-    let (labels, contexts) = (build.labels.iter(), build.additional_contexts.iter());
+    let labels = build.labels.iter();
+    let contexts = build.additional_contexts.iter();
     flags.extend(labels.map(|(name, value)| format!("--label={name}={value}")));
     flags.extend(contexts.map(|(name, path)| format!("--build-context={name}={path}")));
     // Older versions of docker accept only `name:address`.

@@ -58,7 +58,9 @@ impl Registry {
                 "Enable the registry in the servers' configuration, or replace `build` with `image`.",
             ));
         };
-        let (dc, stack, port) = (&status.dc, &status.stack, first.port());
+        let dc = &status.dc;
+        let stack = &status.stack;
+        let port = first.port();
         // A CI system may reach the servers only under the names in SWARMER_HTTP.
         let given = match agent.target() {
             Target::Tls { servers, .. } if connect.restricted()?.is_some() => servers.as_slice(),

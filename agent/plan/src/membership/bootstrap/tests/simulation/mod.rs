@@ -192,7 +192,8 @@ impl Simulation {
             self.start(at);
         }
         if self.fails(12) {
-            let (one, other) = (self.roll(self.servers.len()), self.roll(self.servers.len()));
+            let one = self.roll(self.servers.len());
+            let other = self.roll(self.servers.len());
             if !self.cut_links.remove(&(one, other)) {
                 self.cut_links.insert((one, other));
             }
@@ -250,7 +251,8 @@ impl Simulation {
     }
 
     fn lose_disk(&mut self, at: usize) {
-        let (own, expect) = (self.servers[at].own, self.servers[at].expect);
+        let own = self.servers[at].own;
+        let expect = self.servers[at].expect;
         let known = self.servers[at].me.known.clone();
         self.servers[at].me = self.blank(own, expect);
         self.servers[at].me.known = known;

@@ -63,7 +63,8 @@ impl Simulation {
         for other in (0..self.servers.len()).filter(|other| *other != at) {
             if self.arrives(at, other) {
                 self.accept(other, &credentials);
-                let (server, now) = (self.servers[at].me.clone(), self.now);
+                let server = self.servers[at].me.clone();
+                let now = self.now;
                 self.servers[other]
                     .callers
                     .insert(server.node, (server, now));
