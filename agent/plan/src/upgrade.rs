@@ -118,10 +118,12 @@ impl Readers {
             .filter(|member| version_of(member) < *wanted)
             .map(|member| format!("{} ({})", member.name, member.version))
             .collect();
-        match older.is_empty() {
-            true if self.are_all(wanted) => Ok(self.clone()),
-            true => Ok(Self::of(wanted)),
-            false => Err(older),
+        if !older.is_empty() {
+            Err(older)
+        } else if self.are_all(wanted) {
+            Ok(self.clone())
+        } else {
+            Ok(Self::of(wanted))
         }
     }
 

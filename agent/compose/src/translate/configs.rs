@@ -83,12 +83,15 @@ pub(super) fn ship(
             survey.summary()
         ),
     };
-    match one.mount.read_only {
-        true => context.notes.add(one.service, text),
-        false if is_file => context.notes.warn(one.service, format!("{text}, although the mount is not marked `:ro`")),
-        false => context.notes.warn(one.service, format!(
+    if one.mount.read_only {
+        context.notes.add(one.service, text);
+    } else if is_file {
+        let warning = format!("{text}, although the mount is not marked `:ro`");
+        context.notes.warn(one.service, warning);
+    } else {
+        context.notes.warn(one.service, format!(
             "{text}. Files that the container adds there are lost when it stops; to keep them, use `--data {key}`"
-        )),
+        ));
     }
     let mut volumes = others
         .iter()

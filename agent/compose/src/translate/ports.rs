@@ -240,13 +240,15 @@ fn add_to_spec(context: &Context<'_>, service: &mut Service<'_>, port: &Port) {
     let is_host_mode = port.is_host_mode
         || !context.inputs.has_ipvs
         || service.spec["EndpointSpec"]["Mode"] == "dnsrr";
-    let (mode, place) = match is_host_mode {
-        true if service.has_several_tasks() => (
+    let (mode, place) = if !is_host_mode {
+        ("ingress", "every node")
+    } else if service.has_several_tasks() {
+        (
             "host",
             "each node that runs a replica, so each replica needs its own node",
-        ),
-        true => ("host", "the node that runs the container"),
-        false => ("ingress", "every node"),
+        )
+    } else {
+        ("host", "the node that runs the container")
     };
     for (offset, target) in (0..=u16::MAX).zip(port.target.0..=port.target.1) {
         let spec = json!({

@@ -411,15 +411,12 @@ impl Service {
         let mut starting = Vec::new();
         let mut vacant = None;
         for slot in &slots {
-            let state = match self.mode.is_job() {
-                true => Some(slot.job_state(now)),
-                false
-                    if self.is_abandoned(slot.task)
-                        && slot.task.node_state != NodeState::Unreachable =>
-                {
-                    Some(SlotState::Vacant(slot.task.exit_reason()))
-                }
-                false => slot.state(now),
+            let state = if self.mode.is_job() {
+                Some(slot.job_state(now))
+            } else if self.is_abandoned(slot.task) && slot.task.node_state != NodeState::Unreachable {
+                Some(SlotState::Vacant(slot.task.exit_reason()))
+            } else {
+                slot.state(now)
             };
             let Some(state) = state else { continue };
             on_reachable_nodes += u64::from(slot.task.node_state != NodeState::Unreachable);

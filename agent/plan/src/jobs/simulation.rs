@@ -216,10 +216,10 @@ fn j1_a_job_runs_once_per_minute_through_30_leader_changes() {
             for (_, round) in paused.iter_mut().filter(|(until, _)| *until <= now) {
                 world.continue_round(round);
             }
-            match round.is_empty() {
-                true if world.now < elected => {}
-                true => round = world.begin_round(world.now + skew),
-                false => world.continue_round(&mut round),
+            if !round.is_empty() {
+                world.continue_round(&mut round);
+            } else if world.now >= elected {
+                round = world.begin_round(world.now + skew);
             }
         }
         let expected: Vec<String> = (1..=31).map(|n| format!("2026122710{n:02}")).collect();

@@ -67,10 +67,12 @@ pub fn retired<'t>(service: &Value, tasks: impl IntoIterator<Item = &'t Value>) 
         tasks.partition(|task| TaskView::of(task).state() == TaskState::Complete);
     let has_failed =
         !others.is_empty() && !others.iter().any(|task| TaskView::of(task).is_wanted());
-    let label = match completed.len() as u64 >= count {
-        true => completed.into_iter().map(end).max()?.to_string(),
-        false if has_failed => format!("{FAILED}{run}"),
-        false => return None,
+    let label = if completed.len() as u64 >= count {
+        completed.into_iter().map(end).max()?.to_string()
+    } else if has_failed {
+        format!("{FAILED}{run}")
+    } else {
+        return None;
     };
     let mut spec = spec.clone();
     retire(&mut spec, &label);

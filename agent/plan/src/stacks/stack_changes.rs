@@ -328,10 +328,12 @@ pub(super) fn is_command(key: &[String]) -> bool {
 
 /// The texts of two different facts. Commands that differ only in their quotes are shown as lists of words.
 fn distinct_texts(key: &[String], from: &Fact, to: &Fact) -> (String, String) {
-    match from.text == to.text {
-        false => (from.text.clone(), to.text.clone()),
-        true if is_command(key) => (from.value.to_string(), to.value.to_string()),
-        true => (from.text.clone(), format!("{} (changed)", to.text)),
+    if from.text != to.text {
+        (from.text.clone(), to.text.clone())
+    } else if is_command(key) {
+        (from.value.to_string(), to.value.to_string())
+    } else {
+        (from.text.clone(), format!("{} (changed)", to.text))
     }
 }
 

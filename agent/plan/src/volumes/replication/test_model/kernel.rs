@@ -174,10 +174,12 @@ impl Kernel {
         let rank = |replica: &Replica| (!replica.is_torn, replica.is_ahead, replica.has_crashed);
         let [first, second] = &self.0;
         let is_split = first.is_ahead && second.is_ahead;
-        let target = match is_split {
-            true => (first.discards != second.discards).then_some(usize::from(second.discards)),
-            false if rank(first) == rank(second) => None,
-            false => Some(usize::from(rank(first) > rank(second))),
+        let target = if is_split {
+            (first.discards != second.discards).then_some(usize::from(second.discards))
+        } else if rank(first) == rank(second) {
+            None
+        } else {
+            Some(usize::from(rank(first) > rank(second)))
         };
         let is_refused = match target {
             _ if first.device.is_primary && second.device.is_primary => true,
