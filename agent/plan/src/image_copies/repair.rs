@@ -138,6 +138,7 @@ impl ReturnDelay {
 
     /// Records a return, which doubles the next delay.
     pub fn restart(&mut self) {
-        (self.failures, self.returns) = (0, Self::MOST_DOUBLINGS.min(self.returns + 1));
+        self.failures = 0;
+        self.returns = Self::MOST_DOUBLINGS.min(self.returns + 1);
     }
 }

@@ -7,7 +7,8 @@ const KEY_DIGITS: usize = 64;
 /// Removes surrounding whitespace and trailing slashes, with which an address names the same repository.
 #[must_use]
 pub fn normal_address(address: &str) -> &str {
-    let (address, shorter) = (address.trim(), address.trim().trim_end_matches('/'));
+    let address = address.trim();
+    let shorter = address.trim_end_matches('/');
     if shorter.is_empty() || shorter.ends_with(':') {
         address
     } else {

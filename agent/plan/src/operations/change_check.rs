@@ -385,7 +385,8 @@ mod tests {
 
     #[test]
     fn replacing_a_task_asks_before_it_adds_a_writer_or_leaves_data_behind() {
-        let (volume, reader) = (mount("volume", "db", false), mount("volume", "db", true));
+        let volume = mount("volume", "db", false);
+        let reader = mount("volume", "db", true);
         for (mount, constraint, node, expected, may_restart) in [
             (&volume, PIN, "n1", (true, 0), true),
             (&volume, "node.hostname == a", "n1", (true, 0), true),

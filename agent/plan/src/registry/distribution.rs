@@ -38,7 +38,9 @@ impl OldFile {
         let path = path.strip_prefix(ROOT)?;
         if let Some(blob) = path.strip_prefix("/blobs/") {
             let mut parts = blob.strip_suffix("/data")?.split('/');
-            let (algorithm, _, hex) = (parts.next()?, parts.next()?, parts.next()?);
+            let algorithm = parts.next()?;
+            let _prefix = parts.next()?;
+            let hex = parts.next()?;
             return Digest::parse(&format!("{algorithm}:{hex}")).map(Self::Blob);
         }
         let repositories = path.strip_prefix("/repositories/")?;

@@ -312,7 +312,8 @@ fn a_backup_takes_along_the_stack_s_volumes_whose_schedules_allow_it() {
     ));
     assert!(!joins(|world| world.holdings(1).volumes.clear()));
     assert!(!joins(|world| {
-        let (time, why) = (0, "no".to_owned());
+        let time = 0;
+        let why = "no".to_owned();
         (world.volume("shop_db")).end(VolumeJobKind::Backup, Some(Failure { time, why }));
     }));
     assert!(!joins(|world| world.volumes.ask(

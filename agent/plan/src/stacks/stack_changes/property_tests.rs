@@ -55,7 +55,8 @@ proptest! {
     #[test]
     fn the_same_meanings_are_no_change(meanings in numbers(), old in numbers(), new in numbers()) {
         let fields = fields();
-        let (present, wanted) = (spec(&fields, &meanings, &old), spec(&fields, &meanings, &new));
+        let present = spec(&fields, &meanings, &old);
+        let wanted = spec(&fields, &meanings, &new);
         let found = service_changes("web", Some(&present), &wanted);
         prop_assert_eq!((found.act, found.changes), (Act::Keep, Vec::new()));
     }
