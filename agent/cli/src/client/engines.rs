@@ -37,11 +37,13 @@ impl Engine {
         // A ping is answered with plain text, and a write may be answered with nothing or with a stream.
         let expects_json = request.method == "GET" && request.path != "/_ping";
         let answer = self.client.send(request).await?;
-        match answer.is_success() {
-            true if expects_json => connect::parse(&answer),
-            true => Ok(answer.json().unwrap_or_default()),
-            false => Err(self.refused(answer.status, &answer.text())),
-        }
+        if !answer.is_success() {
+Err(self.refused(answer.status, &answer.text()))
+} else if expects_json {
+connect::parse(&answer)
+} else {
+Ok(answer.json().unwrap_or_default())
+}
     }
 
     /// Returns a response's body as it arrives.

@@ -57,13 +57,13 @@ fn guide(demo: &Demo, detached: bool) -> String {
     } else {
         String::new()
     };
-    let end = match detached {
-        true => format!("\nStop the demo and remove its files:\n  {swarmer} demo stop{option}\n"),
-        false if demo.named => {
-            "\nPress Ctrl-C to stop the demo. Its files will be kept.\n".to_owned()
-        }
-        false => "\nPress Ctrl-C to stop the demo and remove its files.\n".to_owned(),
-    };
+    let end = if detached {
+format!("\nStop the demo and remove its files:\n  {swarmer} demo stop{option}\n")
+} else if demo.named {
+"\nPress Ctrl-C to stop the demo. Its files will be kept.\n".to_owned()
+} else {
+"\nPress Ctrl-C to stop the demo and remove its files.\n".to_owned()
+};
     text.push_str(&end);
     text
 }

@@ -59,9 +59,10 @@ pub(super) async fn start(
     let served = tokio::select! {
         served = async {
             serve(&mut demo, &nodes, &mut children).await?;
-            match with_services {
-                true => services::register(&nodes).await,
-                false => Ok(()),
+            if with_services {
+                services::register(&nodes).await
+            } else {
+                Ok(())
             }
         } => served,
         () = signal => Err(DemoError::Interrupted),

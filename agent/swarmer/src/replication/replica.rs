@@ -202,11 +202,13 @@ impl LocalReplica {
         if let Some(saved) = self.saved.filter(|saved| Some(saved.id) != wanted) {
             take_down(Drbd(saved.minor), &self.paths).await?;
             self.paths.unlink()?;
-            match reply.is_obsolete {
-                _ if !self.paths.files().exists() => {}
-                true => Image(&self.paths).retire(saved.was_active)?,
-                false => Image(&self.paths).set_aside()?,
-            }
+            if self.paths.files().exists() {
+if reply.is_obsolete {
+Image(&self.paths).retire(saved.was_active)?;
+} else {
+Image(&self.paths).set_aside()?;
+}
+}
             self.saved = None;
             self.attached = None;
             return Ok(true);

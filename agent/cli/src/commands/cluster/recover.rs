@@ -110,15 +110,15 @@ async fn recent_recovery(client: &AgentClient) -> Option<Recovered> {
     let newest: Option<Recovered> = connect::read(client, NEWEST).await.ok()?;
     let newest = newest?;
     let age = Duration::from_millis(clock::unix_millis().saturating_sub(newest.time));
-    let newest = match newest.writable {
-        true => newest,
-        // Another command may still be making this recovery.
-        false if age < TIMEOUT => {
-            let waited = wait_for_writes(client, newest.number, &newest.by, OTHER_RECOVERY);
-            waited.await.ok()?
-        }
-        false => return None,
-    };
+    let newest = if newest.writable {
+newest
+} else if age < TIMEOUT {
+// Another command may still be making this recovery.
+let waited = wait_for_writes(client, newest.number, &newest.by, OTHER_RECOVERY);
+waited.await.ok()?
+} else {
+return None;
+};
     let status: ClusterStatus = connect::read(client, "/v1/swarmer/status").await.ok()?;
     (status.voters.len() < usize::try_from(status.expect?).ok()?).then_some(newest)
 }

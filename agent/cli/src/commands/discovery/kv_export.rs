@@ -75,11 +75,13 @@ pub(crate) async fn import(
             output::line(&format!("Imported: {key}"))?;
         }
     }
-    match json {
-        true => output::json(&json!({"imported": entries.len()})),
-        false if as_consul => Ok(()),
-        false => output::line(&format!("imported {} keys", entries.len())),
-    }
+    if json {
+output::json(&json!({"imported": entries.len()}))
+} else if as_consul {
+Ok(())
+} else {
+output::line(&format!("imported {} keys", entries.len()))
+}
 }
 
 fn parse(text: &str) -> Result<Vec<(String, u64, Vec<u8>)>, Failure> {

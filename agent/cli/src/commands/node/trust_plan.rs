@@ -138,11 +138,13 @@ pub(crate) fn remove(file: PathBuf) -> Step {
     let agent = file
         .parent()
         .is_some_and(|directory| is_registry(directory) && directory.join(AGENT_KEY).exists());
-    let act = match file.exists() {
-        true if agent => Act::LeaveToAgent,
-        true => Act::Remove,
-        false => Act::Absent,
-    };
+    let act = if !file.exists() {
+Act::Absent
+} else if agent {
+Act::LeaveToAgent
+} else {
+Act::Remove
+};
     Step { file, act }
 }
 

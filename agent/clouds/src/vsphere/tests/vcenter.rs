@@ -182,17 +182,16 @@ impl Vcenter {
         let mut left = self.machines.keys().filter(requested).filter(visible);
         let found = left.next();
         let Some(id) = found else {
-            return match body.contains("<reportMissingObjectsInResults>true<") || continued {
-                true => soap("<r/>"),
-                false if self.machines.keys().any(|id| requested(&id)) => fault(
-                    "NoPermission",
-                    "Permission to perform this operation was denied.",
-                ),
-                false => fault(
-                    "ManagedObjectNotFound",
-                    "The object 'vim.VirtualMachine:vm-1' has already been deleted or has not been completely created",
-                ),
-            };
+            return if body.contains("<reportMissingObjectsInResults>true<") || continued {
+soap("<r/>")
+} else if self.machines.keys().any(|id| requested(&id)) {
+fault("NoPermission", "Permission to perform this operation was denied.")
+} else {
+fault(
+"ManagedObjectNotFound",
+"The object 'vim.VirtualMachine:vm-1' has already been deleted or has not been completely created",
+)
+};
         };
         let mut page = String::from("<r><returnval>");
         let rest: Vec<&str> = left.map(String::as_str).collect();

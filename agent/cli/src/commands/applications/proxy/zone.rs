@@ -87,13 +87,13 @@ pub(super) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     for finding in &findings {
         output::line(&format!("warning: {finding}. {}", finding.next))?;
     }
-    output::line(match zone.is_delegated() {
-        true if !zone.aliases.is_empty() => "The zone resolves, but not with every resolver.",
-        true => "The zone resolves.",
-        false => {
-            "Open port 53 for UDP and TCP at your provider, and with `ufw allow 53`. Then check with `swarmer proxy zone`."
-        }
-    })
+    output::line(if !zone.is_delegated() {
+"Open port 53 for UDP and TCP at your provider, and with `ufw allow 53`. Then check with `swarmer proxy zone`."
+} else if zone.aliases.is_empty() {
+"The zone resolves."
+} else {
+"The zone resolves, but not with every resolver."
+})
 }
 
 fn records(zone: &PublicZone, health: &ZoneHealth<'_>) -> String {

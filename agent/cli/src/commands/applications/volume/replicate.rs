@@ -190,11 +190,13 @@ pub(super) async fn run(
         }
         done.push(found);
     }
-    match json {
-        true => output::json(&done),
-        false if changed.is_empty() => output::line(&format!("{name} is not replicated")),
-        false => Ok(()),
-    }
+    if json {
+output::json(&done)
+} else if changed.is_empty() {
+output::line(&format!("{name} is not replicated"))
+} else {
+Ok(())
+}
 }
 
 /// Waits until the volume could fail over, or until its replicas are gone if `off`.
