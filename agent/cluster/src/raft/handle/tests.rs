@@ -72,7 +72,8 @@ impl Trio {
 
     async fn start(&mut self) {
         for (number, directory) in (1..).zip(&self.directories) {
-            let (id, wires) = (id(number), self.hub.wires(id(number)));
+            let id = id(number);
+let wires = self.hub.wires(id);
             let store = Store::new(true);
             let founders = (1..=3).map(|number| (self::id(number), Peer::default()));
             let founders = founders.collect();

@@ -26,10 +26,8 @@ fn filled() -> TestState {
     test.does(create(session(1, "n1", &[])));
     test.does(put("a", "value"));
     test.does(acquire("locked", 1));
-    let (web, up) = (
-        service("web", "web", &[]),
-        check("up", "web", CheckStatus::Passing),
-    );
+    let web = service("web", "web", &[]);
+let up = check("up", "web", CheckStatus::Passing);
     test.does(register(node("ext", "192.0.2.1"), vec![web], vec![up]));
     test
 }

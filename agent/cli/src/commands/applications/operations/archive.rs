@@ -275,7 +275,8 @@ mod tests {
             ("d/ d/a->../other/key d/b=>d/a", false),
         ] {
             let top = tempfile::tempdir().unwrap();
-            let (other, key) = (top.path().join("other"), top.path().join("other/key"));
+            let other = top.path().join("other");
+let key = top.path().join("other/key");
             fs::create_dir(&other).unwrap();
             fs::write(&key, "secret").unwrap();
             let state = || {

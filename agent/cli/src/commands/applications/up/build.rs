@@ -177,7 +177,9 @@ impl Builds<'_> {
 
     async fn context(&self, build: &Build) -> Result<Context, Failure> {
         progress::set(&format!("Reading the build context of {}", build.name));
-        let (build, platform, data) = (build.clone(), self.platform(build), self.data.clone());
+        let platform = self.platform(build);
+let build = build.clone();
+let data = self.data.clone();
         blocking(move || Context::read(&build, &platform, &data)).await
     }
 

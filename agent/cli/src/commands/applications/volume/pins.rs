@@ -19,7 +19,9 @@ pub(super) async fn pin(client: &AgentClient, volume: &str, json: bool) -> Resul
     let ask = async |volume: &str| {
         connect::ask(client, Request::put(&path("-pin", volume), String::new())).await
     };
-    let (mut asked, mut volume, full) = (ask(volume).await, volume, super::in_project(volume));
+    let mut asked = ask(volume).await;
+let full = super::in_project(volume);
+let mut volume = volume;
     // The server refuses a volume that no service mounts.
     if let (Err(Failure::Refused { status: 400, .. }), Some(full)) = (&asked, &full)
         && let Ok(answer) = ask(full).await

@@ -119,7 +119,8 @@ impl Reader<'_> {
         service: &Value,
         printer: &mut Printer,
     ) -> Result<Vec<(Source, Line)>, Failure> {
-        let (name, newest) = (name(service), self.newest.get(name(service)));
+        let name = name(service);
+let newest = self.newest.get(name);
         let since = newest.map(|time| time - OVERLAP).or(self.arguments.since);
         let path = format!(
             "/v1/swarmer/swarm/log/{}?lines={MAX_LOG_LINES}&since={}",
