@@ -22,15 +22,19 @@ pub enum Need {
 /// Returns whether all `needs` are met. Otherwise it prints what is missing, and the caller skips the test. The
 /// skip is also appended to the file that `SWARMER_SKIPPED` names.
 ///
+/// Call this function on the test's own thread, which libtest names after the test.
+///
 /// # Panics
 /// If a need is not met and `SWARMER_NO_SKIP` is set, as it is in the Makefile.
 #[must_use]
-pub fn met(test: &str, needs: &[Need]) -> bool {
+pub fn met(needs: &[Need]) -> bool {
     let missing: Vec<String> = needs.iter().filter_map(missing).collect();
     if missing.is_empty() {
         return true;
     }
     let missing = missing.join(", ");
+    let thread = std::thread::current();
+    let test = thread.name().unwrap_or("this test");
     let may_skip = std::env::var_os("SWARMER_NO_SKIP").is_none();
     assert!(may_skip, "{test} needs {missing}");
     let line = format!("{test}: skipped, because it needs {missing}");

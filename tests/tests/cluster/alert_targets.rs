@@ -91,7 +91,7 @@ impl Site {
 
 #[test]
 fn every_kind_of_target_gets_a_test_message_and_keeps_its_url_secret() -> Result<()> {
-    if !needs::met("every_kind_of_target_gets_a_test_message", smtp::NEEDS) {
+    if !needs::met(smtp::NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("an operator adds alert targets, and tests them");

@@ -212,7 +212,6 @@ fn a_data_folder_of_another_cluster_is_refused() -> Result<()> {
 #[test]
 fn a_full_disk_stops_one_server_and_no_acknowledged_write_is_lost() -> Result<()> {
     if !needs::met(
-        "a_full_disk_stops_one_server_and_no_acknowledged_write_is_lost",
         disk::NEEDS,
     ) {
         return Ok(());

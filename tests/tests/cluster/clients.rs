@@ -19,7 +19,7 @@ fn py_consul_does_kv_locks_and_catalog_reads() -> Result<()> {
     let python = python()?;
     let path = python.to_str().context("an odd path")?;
     let need = needs::Need::File(Box::leak(path.to_owned().into_boxed_str()));
-    if !needs::met("py_consul_does_kv_locks_and_catalog_reads", &[need]) {
+    if !needs::met(&[need]) {
         return Ok(());
     }
     let phases = Phases::of("py-consul does KV, locks and catalog reads");

@@ -47,8 +47,7 @@ impl Operator<'_> {
 
 #[test]
 fn what_deletes_or_replaces_asks_a_person_and_obeys_a_script() -> Result<()> {
-    let test = "what_deletes_or_replaces_asks_a_person_and_obeys_a_script";
-    if !needs::met(test, &[images::NEEDS, &[Need::Program(TERMINAL)]].concat()) {
+    if !needs::met(&[images::NEEDS, &[Need::Program(TERMINAL)]].concat()) {
         return Ok(());
     }
     let cluster = Cluster::of(1).registry().start()?;

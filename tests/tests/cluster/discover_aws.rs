@@ -40,8 +40,7 @@ fn source(moto: &Moto, more: &str) -> String {
 
 #[test]
 fn instances_are_listed_with_the_reason_if_one_is_not_used() -> Result<()> {
-    let name = "instances_are_listed_with_the_reason_if_one_is_not_used";
-    if !needs::met(name, &[Moto::need()?]) {
+    if !needs::met(&[Moto::need()?]) {
         return Ok(());
     }
     let phases = Phases::of("instances are listed, with the reason if one is not used");

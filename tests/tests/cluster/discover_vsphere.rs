@@ -123,7 +123,7 @@ impl Node {
 
 #[test]
 fn machines_are_found_by_their_tag() -> Result<()> {
-    if !needs::met("machines_are_found_by_their_tag", &NEEDS) {
+    if !needs::met(&NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("machines are found by their tag, with the reason if one is not used");
@@ -178,7 +178,7 @@ fn machines_are_found_by_their_tag() -> Result<()> {
 
 #[test]
 fn only_a_trusted_vcenter_is_used() -> Result<()> {
-    if !needs::met("only_a_trusted_vcenter_is_used", &NEEDS) {
+    if !needs::met(&NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("only a trusted vCenter is used, with the right credentials");

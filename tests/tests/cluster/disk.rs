@@ -49,9 +49,7 @@ fn crash_while_writing(disk: &LossyDisk, how: &str) -> Result<(usize, usize)> {
 
 #[test]
 fn only_synced_writes_survive_a_crash() -> Result<()> {
-    let test = "only_synced_writes_survive_a_crash";
     if !needs::met(
-        test,
         &[disk::NEEDS, &[needs::Need::Program("python3")]].concat(),
     ) {
         return Ok(());
@@ -72,7 +70,7 @@ fn only_synced_writes_survive_a_crash() -> Result<()> {
 
 #[test]
 fn it_works_like_other_file_systems() -> Result<()> {
-    if !needs::met("it_works_like_other_file_systems", disk::NEEDS) {
+    if !needs::met(disk::NEEDS) {
         return Ok(());
     }
     let folder = tempfile::TempDir::new()?;
@@ -117,7 +115,7 @@ fn it_works_like_other_file_systems() -> Result<()> {
 #[test]
 fn a_disk_can_go_while_a_lab_stays() -> Result<()> {
     let needs = [disk::NEEDS, lab::NEEDS].concat();
-    if !needs::met("a_disk_can_go_while_a_lab_stays", &needs) {
+    if !needs::met(&needs) {
         return Ok(());
     }
     let folder = tempfile::TempDir::new()?;

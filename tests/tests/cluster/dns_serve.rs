@@ -110,7 +110,7 @@ fn names_are_forwarded_from_an_operator_s_machine() -> Result<()> {
 
 #[test]
 fn dnsmasq_accepts_the_snippet() -> Result<()> {
-    if !needs::met("dnsmasq_accepts_the_snippet", &[Need::Program("dnsmasq")]) {
+    if !needs::met(&[Need::Program("dnsmasq")]) {
         return Ok(());
     }
     let phases = Phases::of("dnsmasq with the snippet sends the cluster's names to the forwarder");

@@ -112,7 +112,7 @@ fn kill_rounds_lose_no_acknowledged_key() -> Result<()> {
 
 #[test]
 fn power_failures_lose_no_acknowledged_key() -> Result<()> {
-    if !needs::met("power_failures_lose_no_acknowledged_key", disk::NEEDS) {
+    if !needs::met(disk::NEEDS) {
         return Ok(());
     }
     let phases =
@@ -171,7 +171,7 @@ fn pauses_lose_no_acknowledged_key() -> Result<()> {
 
 #[test]
 fn partitions_lose_no_acknowledged_key() -> Result<()> {
-    if !needs::met("partitions_lose_no_acknowledged_key", lab::NEEDS) {
+    if !needs::met(lab::NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("network partitions lose no acknowledged key");

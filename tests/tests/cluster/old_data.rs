@@ -233,8 +233,7 @@ fn nodes_join_and_leave(phases: &Phases, cluster: &Cluster) -> Result<()> {
 
 #[test]
 fn todays_program_goes_on_with_the_data_of_version_0_1_0() -> Result<()> {
-    let name = "todays_program_goes_on_with_the_data_of_version_0_1_0";
-    if !needs::met(name, &[images::NEEDS, &[Need::Program("xz")]].concat()) {
+    if !needs::met(&[images::NEEDS, &[Need::Program("xz")]].concat()) {
         return Ok(());
     }
     goes_on(&[])
@@ -243,9 +242,8 @@ fn todays_program_goes_on_with_the_data_of_version_0_1_0() -> Result<()> {
 /// All certificates have expired: they live 72 hours.
 #[test]
 fn todays_program_goes_on_with_the_data_of_version_0_1_0_a_year_later() -> Result<()> {
-    let name = "todays_program_goes_on_with_the_data_of_version_0_1_0_a_year_later";
     let needs = [Need::Program("xz"), Need::Program("faketime")];
-    if !needs::met(name, &[images::NEEDS, &needs].concat()) {
+    if !needs::met(&[images::NEEDS, &needs].concat()) {
         return Ok(());
     }
     goes_on(&A_YEAR_LATER)
@@ -254,8 +252,7 @@ fn todays_program_goes_on_with_the_data_of_version_0_1_0_a_year_later() -> Resul
 /// The log's first entries are gone, so a blank server can only begin with the leader's snapshot.
 #[test]
 fn version_0_1_0_and_todays_take_one_anothers_raft_snapshots() -> Result<()> {
-    let name = "version_0_1_0_and_todays_take_one_anothers_raft_snapshots";
-    if !needs::met(name, &[Need::Program("xz")]) {
+    if !needs::met(&[Need::Program("xz")]) {
         return Ok(());
     }
     let phases = Phases::of("version 0.1.0 and today's take one another's raft snapshots");

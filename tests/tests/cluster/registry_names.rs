@@ -12,7 +12,7 @@ const HARNESS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src");
 
 #[test]
 fn every_repository_keeps_its_own_name() -> Result<()> {
-    if !needs::met("every_repository_keeps_its_own_name", images::NEEDS) {
+    if !needs::met(images::NEEDS) {
         return Ok(());
     }
     for through in ["s1", "w1"] {

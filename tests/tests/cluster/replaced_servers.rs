@@ -14,7 +14,6 @@ const WAIT: &str = "status --wait-healthy --nodes 3 --timeout 2m";
 #[test]
 fn l6_a_script_replaces_all_servers_without_a_pause() -> Result<()> {
     if !needs::met(
-        "l6_a_script_replaces_all_servers_without_a_pause",
         lab::NEEDS,
     ) {
         return Ok(());

@@ -50,8 +50,7 @@ fn watch_dns(cluster: &Cluster, dead: &str, workers: usize) -> (usize, Vec<Strin
 
 #[test]
 fn l3_no_healthy_node_leaves_dns_when_a_server_loses_power() -> Result<()> {
-    let test = "l3_no_healthy_node_leaves_dns_when_a_server_loses_power";
-    if !needs::met(test, lab::NEEDS) {
+    if !needs::met(lab::NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("no healthy node leaves DNS when a server loses power");
@@ -123,8 +122,7 @@ fn l3_no_healthy_node_leaves_dns_when_a_server_loses_power() -> Result<()> {
 
 #[test]
 fn a_worker_leaves_a_server_that_is_cut_off_from_the_others() -> Result<()> {
-    let test = "a_worker_leaves_a_server_that_is_cut_off_from_the_others";
-    if !needs::met(test, lab::NEEDS) {
+    if !needs::met(lab::NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("a worker leaves a server that is cut off from the others");

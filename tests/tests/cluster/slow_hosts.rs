@@ -49,7 +49,7 @@ fn metric(node: &Node, name: &str) -> Result<f64> {
 #[test]
 fn distant_servers_commit_and_elect() -> Result<()> {
     let needed = [lab::NEEDS, &[Need::Program("python3")]].concat();
-    if !needs::met("distant_servers_commit_and_elect", &needed) {
+    if !needs::met(&needed) {
         return Ok(());
     }
     let phases = Phases::of("the leader is far from the other nodes");
@@ -88,7 +88,6 @@ fn distant_servers_commit_and_elect() -> Result<()> {
 #[test]
 fn r13_slow_disks_elect_and_a_stalled_one_is_not_rolled_back() -> Result<()> {
     if !needs::met(
-        "r13_slow_disks_elect_and_a_stalled_one_is_not_rolled_back",
         slow_disk::NEEDS,
     ) {
         return Ok(());

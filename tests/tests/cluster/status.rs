@@ -89,7 +89,7 @@ fn with_wrong_clock<T>(
 #[test]
 fn status_names_what_is_wrong() -> Result<()> {
     let needs = [lab::NEEDS, &[Need::Program("cc")]].concat();
-    if !needs::met("status_names_what_is_wrong", &needs) {
+    if !needs::met(&needs) {
         return Ok(());
     }
     let phases = Phases::of("a node without Docker, a dead server, a clock that is a month ahead");

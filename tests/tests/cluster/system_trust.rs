@@ -34,7 +34,7 @@ fn trusts(on: &Node, server: &Node) -> Result<bool> {
 #[test]
 fn trust_installs_the_ca_and_undo_removes_it() -> Result<()> {
     let needs = [lab::NEEDS, NEEDS].concat();
-    if !needs::met("trust_installs_the_ca_and_undo_removes_it", &needs) {
+    if !needs::met(&needs) {
         return Ok(());
     }
     let phases =
@@ -103,7 +103,7 @@ fn trust_installs_the_ca_and_undo_removes_it() -> Result<()> {
 #[test]
 fn without_root_it_prints_the_sudo_command() -> Result<()> {
     let needs = [NEEDS, &[Need::Root, Need::Program("setpriv")]].concat();
-    if !needs::met("without_root_it_prints_the_sudo_command", &needs) {
+    if !needs::met(&needs) {
         return Ok(());
     }
     let _phases = Phases::of("without root it prints the sudo command");

@@ -179,8 +179,7 @@ impl Drop for Tls {
 
 #[test]
 fn t9_who_was_removed_or_revoked_is_cut_off_at_once() -> Result<()> {
-    let test = "t9_who_was_removed_or_revoked_is_cut_off_at_once";
-    if !needs::met(test, &[Need::Program("openssl")]) {
+    if !needs::met(&[Need::Program("openssl")]) {
         return Ok(());
     }
     let phases = Phases::of("who was removed, or whose token was revoked, is cut off at once");

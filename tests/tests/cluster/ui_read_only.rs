@@ -17,7 +17,7 @@ const NEEDS: &[Need] = &[
 
 #[test]
 fn an_edit_changes_only_what_was_typed() -> Result<()> {
-    if !needs::met("an_edit_changes_only_what_was_typed", NEEDS) {
+    if !needs::met(NEEDS) {
         return Ok(());
     }
     let cluster = Cluster::of(1).start()?;
@@ -34,7 +34,7 @@ fn person() -> Result<Command> {
 
 #[test]
 fn over_plain_http_nobody_is_an_operator() -> Result<()> {
-    if !needs::met("over_plain_http_nobody_is_an_operator", NEEDS) {
+    if !needs::met(NEEDS) {
         return Ok(());
     }
     let cluster = Cluster::of(1).start()?;

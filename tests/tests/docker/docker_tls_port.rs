@@ -173,7 +173,7 @@ fn swarmer_docker_is_docker(cluster: &Cluster) -> Result<()> {
 #[test]
 fn only_operators_may_use_the_engines_over_tls() -> Result<()> {
     let needs = [lab::ENGINE_NEEDS, &[Need::Program("openssl")]].concat();
-    if !needs::met("only_operators_may_use_the_engines_over_tls", &needs) {
+    if !needs::met(&needs) {
         return Ok(());
     }
     let phases = Phases::of("only operators may use the engines over TLS");

@@ -144,7 +144,7 @@ impl Ps<'_> {
 
 #[test]
 fn ps_shows_what_runs_and_why_it_fails() -> Result<()> {
-    if !needs::met("ps_shows_what_runs_and_why_it_fails", lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("swarmer ps shows what runs, and why it fails");

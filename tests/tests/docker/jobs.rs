@@ -98,7 +98,6 @@ fn shop(export: &str) -> [String; 4] {
 #[test]
 fn a_job_runs_at_its_due_time_and_on_request() -> Result<()> {
     if !needs::met(
-        "a_job_runs_at_its_due_time_and_on_request",
         lab::ENGINE_NEEDS,
     ) {
         return Ok(());

@@ -20,7 +20,7 @@ fn ping(from: &Machine, to: &Machine) -> Result<()> {
 
 #[test]
 fn links_can_be_cut_and_restored() -> Result<()> {
-    if !needs::met("links_can_be_cut_and_restored", lab::NEEDS) {
+    if !needs::met(lab::NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("links can be cut and restored");
@@ -62,7 +62,7 @@ fn links_can_be_cut_and_restored() -> Result<()> {
 
 #[test]
 fn agents_may_do_what_their_unit_allows() -> Result<()> {
-    if !needs::met("agents_may_do_what_their_unit_allows", lab::NEEDS) {
+    if !needs::met(lab::NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("agents in a lab may do what swarmer.service allows, and no more");
@@ -111,7 +111,6 @@ fn wait_nothing_runs() -> Result<()> {
 #[test]
 fn four_engines_form_a_swarm_and_are_removed_completely() -> Result<()> {
     if !needs::met(
-        "four_engines_form_a_swarm_and_are_removed_completely",
         lab::ENGINE_NEEDS,
     ) {
         return Ok(());
@@ -184,7 +183,7 @@ fn four_engines_form_a_swarm_and_are_removed_completely() -> Result<()> {
 #[test]
 fn a_machine_has_the_engine_that_it_is_given() -> Result<()> {
     let needed = [lab::NEEDS, &[lab::IMAGE_ENGINE, Need::Program("dockerd")]].concat();
-    if !needs::met("a_machine_has_the_engine_that_it_is_given", &needed) {
+    if !needs::met(&needed) {
         return Ok(());
     }
     let version = |machine: &Machine| process::run(machine.command("dockerd").arg("--version"));

@@ -83,7 +83,6 @@ fn failing_while(
 #[test]
 fn tasks_leave_dns_before_they_close_their_port() -> Result<()> {
     if !needs::met(
-        "tasks_leave_dns_before_they_close_their_port",
         lab::ENGINE_NEEDS,
     ) {
         return Ok(());
@@ -157,8 +156,7 @@ fn tasks_leave_dns_before_they_close_their_port() -> Result<()> {
 
 #[test]
 fn containers_leave_dns_before_their_engine_stops() -> Result<()> {
-    let name = "containers_leave_dns_before_their_engine_stops";
-    if !needs::met(name, lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("an engine is stopped in an orderly way, and starts again");
@@ -252,7 +250,7 @@ fn without_swarm_while(
 
 #[test]
 fn the_swarm_s_leader_is_rebooted() -> Result<()> {
-    if !needs::met("the_swarm_s_leader_is_rebooted", lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("the machine whose engine leads the Swarm is rebooted");

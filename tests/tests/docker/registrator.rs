@@ -80,7 +80,7 @@ fn accepts_connections(cluster: &Cluster, asked: &str, service: &str) -> Result<
 
 #[test]
 fn running_containers_are_in_dns() -> Result<()> {
-    if !needs::met("running_containers_are_in_dns", lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("running containers are in DNS on every node");
@@ -203,7 +203,6 @@ fn the_engine_comes_back(cluster: &Cluster) -> Result<()> {
 #[test]
 fn a_swarm_service_is_registered_where_its_tasks_run() -> Result<()> {
     if !needs::met(
-        "a_swarm_service_is_registered_where_its_tasks_run",
         lab::ENGINE_NEEDS,
     ) {
         return Ok(());

@@ -300,7 +300,7 @@ pub(crate) fn replace_machines(
 
 #[test]
 fn two_servers_are_replaced() -> Result<()> {
-    if !needs::met("two_servers_are_replaced", lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases =
@@ -316,7 +316,6 @@ fn two_servers_are_replaced() -> Result<()> {
 #[test]
 fn the_first_manager_dies_seconds_after_it_created_the_swarm() -> Result<()> {
     if !needs::met(
-        "the_first_manager_dies_seconds_after_it_created_the_swarm",
         lab::ENGINE_NEEDS,
     ) {
         return Ok(());

@@ -54,7 +54,7 @@ const PATHS: &str = "metrics v1/swarmer/status v1/swarmer/events v1/swarmer/serv
 
 #[test]
 fn t16_secrets_stay_in_their_stack() -> Result<()> {
-    if !is_possible("t16_secrets_stay_in_their_stack", &[Need::Program("curl")]) {
+    if !is_possible(&[Need::Program("curl")]) {
         return Ok(());
     }
     let cluster = start(1, 0)?;

@@ -51,8 +51,7 @@ fn is_whole(node: &Node, count: usize) -> Result<()> {
 
 #[test]
 fn r11_the_swarm_s_leader_leaves_with_its_engine() -> Result<()> {
-    let name = "r11_the_swarm_s_leader_leaves_with_its_engine";
-    if !needs::met(name, lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("of three servers, the one whose engine leads the Swarm leaves, twice");
@@ -81,7 +80,7 @@ fn r11_the_swarm_s_leader_leaves_with_its_engine() -> Result<()> {
 
 #[test]
 fn a_server_whose_engine_is_off_leaves() -> Result<()> {
-    if !needs::met("a_server_whose_engine_is_off_leaves", lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("a server leaves whose engine has crashed");

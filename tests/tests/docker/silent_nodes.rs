@@ -46,8 +46,7 @@ fn worker(cluster: &Cluster) -> Result<String> {
 
 #[test]
 fn s5_two_containers_never_write_to_one_volume() -> Result<()> {
-    let name = "s5_two_containers_never_write_to_one_volume";
-    if !needs::met(name, lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("a worker with a database is cut off, and comes back");
@@ -101,8 +100,7 @@ fn s5_two_containers_never_write_to_one_volume() -> Result<()> {
 
 #[test]
 fn v7_a_task_that_is_replaced_after_a_pause_waits_for_its_predecessor() -> Result<()> {
-    let name = "v7_a_task_that_is_replaced_after_a_pause_waits_for_its_predecessor";
-    if !needs::met(name, lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let lab = Arc::new(Lab::new()?);
@@ -210,8 +208,7 @@ fn no_failover_for_a_hanging_agent(cluster: &Cluster) -> Result<()> {
 
 #[test]
 fn s6_a_silent_node_s_services_run_elsewhere_at_once() -> Result<()> {
-    let name = "s6_a_silent_node_s_services_run_elsewhere_at_once";
-    if !needs::met(name, lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("a worker with half of a service is cut off for some seconds");

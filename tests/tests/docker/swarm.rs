@@ -33,7 +33,7 @@ fn is_complete(listed: &[String]) -> Result<()> {
 
 #[test]
 fn four_engines_are_one_swarm() -> Result<()> {
-    if !needs::met("four_engines_are_one_swarm", lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("four engines are one Swarm: three managers, one worker");
@@ -91,7 +91,7 @@ fn four_engines_are_one_swarm() -> Result<()> {
 
 #[test]
 fn s2_an_existing_swarm_is_not_touched() -> Result<()> {
-    if !needs::met("s2_an_existing_swarm_is_not_touched", lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of(

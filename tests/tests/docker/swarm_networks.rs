@@ -14,8 +14,7 @@ const SETTLES_WITHIN: Duration = Duration::from_secs(90);
 
 #[test]
 fn the_swarm_s_networks_hide_no_real_ones() -> Result<()> {
-    let name = "the_swarm_s_networks_hide_no_real_ones";
-    if !needs::met(name, lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("a Swarm on a site whose addresses Docker would use for its networks");

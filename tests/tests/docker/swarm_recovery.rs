@@ -129,8 +129,7 @@ pub(crate) fn wait_revived(
 
 #[test]
 fn s4_one_manager_revives_the_swarm_with_its_services() -> Result<()> {
-    let name = "s4_one_manager_revives_the_swarm_with_its_services";
-    if !needs::met(name, lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases =

@@ -12,7 +12,7 @@ use crate::cluster::alert_targets::Site;
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn the_output_of_a_check_stays_text_in_every_format() -> Result<()> {
-    if !needs::met("the_output_of_a_check_stays_text", smtp::NEEDS) {
+    if !needs::met(smtp::NEEDS) {
         return Ok(());
     }
     let site = Site::start()?;

@@ -74,7 +74,7 @@ fn serves(node: &Node, name: &str, writer: &Node) -> Result<()> {
 #[test]
 #[ignore = "needs the programs of make dist: make soak"]
 fn an_arm64_server_joins_x86_64_servers_and_leads_them() -> Result<()> {
-    if !needs::met("the ARM64 program", NEEDS) {
+    if !needs::met(NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("x86-64 servers store a key, a service and images");

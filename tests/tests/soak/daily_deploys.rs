@@ -10,7 +10,7 @@ const HISTORY: usize = 20;
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn built_images_expire_with_the_deploy_history() -> Result<()> {
-    if !is_possible("built_images_expire_with_the_deploy_history", &[]) {
+    if !is_possible(&[]) {
         return Ok(());
     }
     let cluster = &start(0)?;

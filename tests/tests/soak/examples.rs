@@ -210,7 +210,7 @@ fn the_logs(operator: &Operator<'_>, image: &str) -> Result<()> {
 fn the_examples_run_on_a_cluster() -> Result<()> {
     let more = [Need::Program("curl")];
     let needs = [lab::ENGINE_NEEDS, &more].concat();
-    if !needs::met("the_examples_run_on_a_cluster", &needs) {
+    if !needs::met(&needs) {
         return Ok(());
     }
     let phases = Phases::of("the examples run on a cluster, from an operator's machine");

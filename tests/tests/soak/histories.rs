@@ -18,7 +18,7 @@ use crate::cluster::histories::{CHECKER, FAST, Hosts, checked};
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn r6_histories_are_linearizable() -> Result<()> {
-    if !needs::met("r6_histories_are_linearizable", &[Need::Target(CHECKER)]) {
+    if !needs::met(&[Need::Target(CHECKER)]) {
         return Ok(());
     }
     let phases = Phases::of("eight clients read and write while servers are killed and paused");
@@ -36,7 +36,7 @@ fn r6_histories_are_linearizable() -> Result<()> {
 fn r6_histories_are_linearizable_on_slow_hosts() -> Result<()> {
     let own = [Need::Target(CHECKER), Need::Program("python3")];
     let needed = [lab::NEEDS, slow_disk::NEEDS, &own].concat();
-    if !needs::met("r6_histories_are_linearizable_on_slow_hosts", &needed) {
+    if !needs::met(&needed) {
         return Ok(());
     }
     let _phases = Phases::of("servers are killed and paused, with slow links and slow disks");

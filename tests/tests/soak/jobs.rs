@@ -18,7 +18,6 @@ use crate::docker::jobs::{
 fn a_job_runs_once_per_minute_while_leaders_die() -> Result<()> {
     let kills = rounds(2, 5);
     if !needs::met(
-        "a_job_runs_once_per_minute_while_leaders_die",
         lab::ENGINE_NEEDS,
     ) {
         return Ok(());

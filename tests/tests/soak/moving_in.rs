@@ -107,7 +107,7 @@ fn keys_of_consul(server: &Node) -> Result<String> {
 #[ignore = "make release-check"]
 fn a_swarm_and_consul_s_keys_move_in() -> Result<()> {
     let needed = [lab::ENGINE_NEEDS, &[Need::Target(CONSUL)]].concat();
-    if !needs::met("a_swarm_and_consul_s_keys_move_in", &needed) {
+    if !needs::met(&needed) {
         return Ok(());
     }
     let phases = Phases::of("three hosts with a plain Swarm get the agent");

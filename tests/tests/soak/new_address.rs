@@ -38,8 +38,7 @@ fn managers_are_listed_where_they_are(cluster: &Cluster) -> Result<()> {
 #[test]
 #[ignore = "make release-check"]
 fn managers_that_come_back_elsewhere_join_again() -> Result<()> {
-    let name = "managers_that_come_back_elsewhere_join_again";
-    if !needs::met(name, lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("machines with managers get other addresses, with their disks");

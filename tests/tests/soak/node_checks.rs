@@ -147,7 +147,7 @@ fn break_and_repair_the_hosts(cluster: &Cluster, phases: &Phases) -> Result<()> 
 #[ignore = "takes minutes: make soak"]
 fn status_names_the_fix_for_a_misconfigured_host() -> Result<()> {
     let needed = [lab::ENGINE_NEEDS, &[Need::Program("dnsmasq")]].concat();
-    if !needs::met("status_names_the_fix_for_a_misconfigured_host", &needed) {
+    if !needs::met(&needed) {
         return Ok(());
     }
     let phases = Phases::of("each node checks its host");

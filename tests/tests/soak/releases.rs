@@ -7,11 +7,11 @@ use crate::docker::releases::{release_0_2_0, release_0_3_0};
 #[test]
 #[ignore = "make release-check"]
 fn the_data_of_0_2_0_still_works_a_year_later() -> Result<()> {
-    release_0_2_0::stored_data::check_a_year_later("the_data_of_0_2_0_still_works_a_year_later")
+    release_0_2_0::stored_data::check_a_year_later()
 }
 
 #[test]
 #[ignore = "make release-check"]
 fn the_data_of_0_3_0_still_works_a_year_later() -> Result<()> {
-    release_0_3_0::stored_data::check_a_year_later("the_data_of_0_3_0_still_works_a_year_later")
+    release_0_3_0::stored_data::check_a_year_later()
 }

@@ -20,7 +20,7 @@ const SUCCEEDS_WITHIN: Duration = Duration::from_secs(60);
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn every_machine_is_replaced() -> Result<()> {
-    if !needs::met("every_machine_is_replaced", lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases =
@@ -45,7 +45,6 @@ fn every_machine_is_replaced() -> Result<()> {
 #[ignore = "takes minutes: make soak"]
 fn the_swarm_s_leader_is_replaced_again_and_again() -> Result<()> {
     if !needs::met(
-        "the_swarm_s_leader_is_replaced_again_and_again",
         lab::ENGINE_NEEDS,
     ) {
         return Ok(());
@@ -91,7 +90,6 @@ fn workers_containers(cluster: &Cluster) -> Result<Vec<String>> {
 #[ignore = "takes minutes: make soak"]
 fn two_servers_lose_power_at_once_and_return() -> Result<()> {
     if !needs::met(
-        "two_servers_lose_power_at_once_and_return",
         lab::ENGINE_NEEDS,
     ) {
         return Ok(());

@@ -20,8 +20,7 @@ use crate::docker::swarm_recovery::{
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn s4_a_failed_recovery_starts_again_from_the_survivors_state() -> Result<()> {
-    let name = "s4_a_failed_recovery_starts_again_from_the_survivors_state";
-    if !needs::met(name, lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("the last manager loses its state while it recovers the Swarm");
@@ -45,8 +44,7 @@ fn s4_a_failed_recovery_starts_again_from_the_survivors_state() -> Result<()> {
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn s4_a_manager_that_was_promoted_just_before_the_loss_recovers_the_swarm() -> Result<()> {
-    let name = "s4_a_manager_that_was_promoted_just_before_the_loss_recovers_the_swarm";
-    if !needs::met(name, lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("the only survivor is a manager that no agent has seen as one");
@@ -95,8 +93,7 @@ fn s4_a_manager_that_was_promoted_just_before_the_loss_recovers_the_swarm() -> R
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn s4_a_manager_that_has_not_received_the_state_does_not_recover_the_swarm() -> Result<()> {
-    let name = "s4_a_manager_that_has_not_received_the_state_does_not_recover_the_swarm";
-    if !needs::met(name, lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let lab = Arc::new(Lab::new()?);
@@ -128,8 +125,7 @@ fn s4_a_manager_that_has_not_received_the_state_does_not_recover_the_swarm() -> 
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn s4_a_swarm_without_any_manager_is_revived_from_a_copy() -> Result<()> {
-    let name = "s4_a_swarm_without_any_manager_is_revived_from_a_copy";
-    if !needs::met(name, lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("all managers lose the Swarm's state");
@@ -151,8 +147,7 @@ fn s4_a_swarm_without_any_manager_is_revived_from_a_copy() -> Result<()> {
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn s4_a_swarm_whose_managers_were_replaced_too_fast_is_revived() -> Result<()> {
-    let name = "s4_a_swarm_whose_managers_were_replaced_too_fast_is_revived";
-    if !needs::met(name, lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("all servers are replaced before a new engine manages the Swarm");
@@ -186,8 +181,7 @@ fn s4_a_swarm_whose_managers_were_replaced_too_fast_is_revived() -> Result<()> {
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn a_worker_that_tries_only_former_managers_finds_the_recovered_swarm() -> Result<()> {
-    let name = "a_worker_that_tries_only_former_managers_finds_the_recovered_swarm";
-    if !needs::met(name, lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let lab = Arc::new(Lab::new()?);
@@ -229,8 +223,7 @@ fn swarm_of(cluster: &Cluster, node: &str) -> Result<String> {
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn s4_a_swarm_that_a_person_made_is_adopted() -> Result<()> {
-    let name = "s4_a_swarm_that_a_person_made_is_adopted";
-    if !needs::met(name, lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("all managers are lost, and a person makes a new Swarm");
@@ -313,8 +306,7 @@ fn first_shut<'a>(cluster: &Cluster, nodes: &[&'a str]) -> Result<&'a str> {
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn s4_a_reviver_that_was_paused_does_no_harm_when_it_wakes() -> Result<()> {
-    let name = "s4_a_reviver_that_was_paused_does_no_harm_when_it_wakes";
-    if !needs::met(name, lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases =

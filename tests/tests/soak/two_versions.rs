@@ -114,8 +114,7 @@ fn becomes(node: &Node, program: Option<&Path>, blank: bool) -> Result<()> {
 #[test]
 #[ignore = "make release-check"]
 fn a_server_and_a_worker_of_an_old_release_work_with_todays() -> Result<()> {
-    let name = "a_server_and_a_worker_of_an_old_release_work_with_todays";
-    if !needs::met(name, &[images::NEEDS, &[Need::Program("xz")]].concat()) {
+    if !needs::met(&[images::NEEDS, &[Need::Program("xz")]].concat()) {
         return Ok(());
     }
     let phases = Phases::of("a server and a worker of an old release work with today's");
@@ -188,8 +187,7 @@ fn swarm(cluster: &Cluster) -> Result<Vec<String>> {
 #[test]
 #[ignore = "make release-check"]
 fn a_swarm_and_its_containers_stay_while_the_agents_change() -> Result<()> {
-    let name = "a_swarm_and_its_containers_stay_while_the_agents_change";
-    if !needs::met(name, &[lab::ENGINE_NEEDS, &[Need::Program("xz")]].concat()) {
+    if !needs::met(&[lab::ENGINE_NEEDS, &[Need::Program("xz")]].concat()) {
         return Ok(());
     }
     let phases = Phases::of("a Swarm and its containers stay while the agents change");
@@ -236,7 +234,7 @@ fn a_swarm_and_its_containers_stay_while_the_agents_change() -> Result<()> {
 #[test]
 #[ignore = "needs target/swarmer-0.2.0: make soak"]
 fn pinned_data_moves_between_version_0_2_0_and_todays() -> Result<()> {
-    if !volumes::is_possible("pinned_data_moves_between_version_0_2_0_and_todays", &[]) {
+    if !volumes::is_possible(&[]) {
         return Ok(());
     }
     let phases = Phases::of("a volume is moved, backed up and restored between two versions");

@@ -16,7 +16,7 @@ use crate::docker::ui::{ACTS_WITHIN, NEEDS, Root, browser, uses};
 #[test]
 #[ignore = "make release-check"]
 fn stacks_tasks_and_deploys_are_shown_in_every_state() -> Result<()> {
-    if !needs::met("stacks_tasks_and_deploys_are_shown_in_every_state", NEEDS) {
+    if !needs::met(NEEDS) {
         return Ok(());
     }
     let cluster = Cluster::of(1).start()?;
@@ -26,7 +26,7 @@ fn stacks_tasks_and_deploys_are_shown_in_every_state() -> Result<()> {
 #[test]
 #[ignore = "make release-check"]
 fn every_page_fits_a_phone() -> Result<()> {
-    if !needs::met("every_page_fits_a_phone", NEEDS) {
+    if !needs::met(NEEDS) {
         return Ok(());
     }
     let cluster = Cluster::of(1).start()?;
@@ -36,7 +36,7 @@ fn every_page_fits_a_phone() -> Result<()> {
 #[test]
 #[ignore = "make release-check"]
 fn ten_thousand_instances_are_one_list() -> Result<()> {
-    if !needs::met("ten_thousand_instances_are_one_list", NEEDS) {
+    if !needs::met(NEEDS) {
         return Ok(());
     }
     let cluster = Cluster::of(1).start()?;
@@ -46,8 +46,7 @@ fn ten_thousand_instances_are_one_list() -> Result<()> {
 #[test]
 #[ignore = "make release-check"]
 fn an_operator_removes_an_image_and_a_dead_node() -> Result<()> {
-    let test = "an_operator_removes_an_image_and_a_dead_node";
-    if !needs::met(test, &[NEEDS, images::NEEDS].concat()) {
+    if !needs::met(&[NEEDS, images::NEEDS].concat()) {
         return Ok(());
     }
     let phases = Phases::of("an operator removes an image and a dead node");
@@ -91,8 +90,7 @@ fn an_operator_removes_an_image_and_a_dead_node() -> Result<()> {
 #[test]
 #[ignore = "make release-check"]
 fn an_operator_sees_why_a_service_does_not_run_and_repairs_it() -> Result<()> {
-    let test = "an_operator_sees_why_a_service_does_not_run_and_repairs_it";
-    if !needs::met(test, &[NEEDS, lab::ENGINE_NEEDS].concat()) {
+    if !needs::met(&[NEEDS, lab::ENGINE_NEEDS].concat()) {
         return Ok(());
     }
     let phases = Phases::of("an operator sees why a service does not run, and repairs it");

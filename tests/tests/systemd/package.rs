@@ -124,7 +124,6 @@ fn traefik_has_its_certificates(machine: &BootedMachine, phases: &Phases) -> Res
 #[test]
 fn the_package_keeps_engine_and_agent_in_order() -> Result<()> {
     if !needs::met(
-        "the_package_keeps_engine_and_agent_in_order",
         &[systemd::NEEDS, &["restic", "sshd"].map(Need::Program)].concat(),
     ) {
         return Ok(());

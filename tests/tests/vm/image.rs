@@ -136,7 +136,7 @@ fn engine_is_for_operators(vm: &Vm, token: &str) -> Result<()> {
 #[test]
 #[ignore = "boots machines: make test-image"]
 fn a_node_starts_from_its_seed() -> Result<()> {
-    if !needs::met("a_node_starts_from_its_seed", vm::NEEDS) {
+    if !needs::met(vm::NEEDS) {
         return Ok(());
     }
     let phases =
@@ -262,7 +262,6 @@ fn a_node_starts_from_its_seed() -> Result<()> {
 #[ignore = "boots machines: make test-image"]
 fn errors_in_the_configuration_are_shown_on_the_console() -> Result<()> {
     if !needs::met(
-        "errors_in_the_configuration_are_shown_on_the_console",
         vm::NEEDS,
     ) {
         return Ok(());
@@ -300,7 +299,6 @@ fn errors_in_the_configuration_are_shown_on_the_console() -> Result<()> {
 #[ignore = "boots machines: make test-image"]
 fn without_its_configuration_a_node_waits_and_shows_it() -> Result<()> {
     if !needs::met(
-        "without_its_configuration_a_node_waits_and_shows_it",
         vm::NEEDS,
     ) {
         return Ok(());
@@ -343,7 +341,7 @@ fn without_its_configuration_a_node_waits_and_shows_it() -> Result<()> {
 #[test]
 #[ignore = "boots machines: make test-image"]
 fn a_disk_with_other_data_is_not_touched() -> Result<()> {
-    if !needs::met("a_disk_with_other_data_is_not_touched", vm::NEEDS) {
+    if !needs::met(vm::NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("a disk with other data is never formatted, and the console shows it");
@@ -393,7 +391,7 @@ fn a_disk_with_other_data_is_not_touched() -> Result<()> {
 #[test]
 #[ignore = "boots machines: make test-image"]
 fn a_node_is_upgraded_with_the_next_iso() -> Result<()> {
-    if !needs::met("a_node_is_upgraded_with_the_next_iso", vm::NEEDS) {
+    if !needs::met(vm::NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("a node boots the ISO, then the next ISO, and is the same node");

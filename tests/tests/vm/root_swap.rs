@@ -21,8 +21,7 @@ const SERVICE: &str = "docker service create -q --name db --no-resolve-image --s
 #[test]
 #[ignore = "boots machines: make test-box"]
 fn a_node_keeps_its_identity_images_and_volumes_under_a_new_root() -> Result<()> {
-    let name = "a_node_keeps_its_identity_images_and_volumes_under_a_new_root";
-    if !needs::met(name, vagrant::MACHINE_NEEDS) {
+    if !needs::met(vagrant::MACHINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("swarmer upgrade --in-place swaps a machine's root disk");

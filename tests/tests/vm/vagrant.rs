@@ -30,8 +30,8 @@ const STAYS_HEALTHY: Duration = Duration::from_mins(10);
 /// Settings with a box that is never opened.
 const SOME_BOX: &[(&str, &str)] = &[("SWARMER_BOX", "/dev/null")];
 
-fn can_read(test: &str) -> bool {
-    needs::met(test, vagrant::NEEDS)
+fn can_read() -> bool {
+    needs::met(vagrant::NEEDS)
 }
 
 /// Runs Vagrant where it must fail, and gives what it says.
@@ -48,7 +48,7 @@ fn refused(project: &Project, arguments: &[&str], settings: &[(&str, &str)]) -> 
 #[test]
 #[ignore = "Vagrant is a large package: make test-image"]
 fn a_wrong_list_of_servers_is_told_before_any_machine_starts() -> Result<()> {
-    if !can_read("a_wrong_list_of_servers_is_told_before_any_machine_starts") {
+    if !can_read() {
         return Ok(());
     }
     let project = Project::new()?;
@@ -80,7 +80,7 @@ fn a_wrong_list_of_servers_is_told_before_any_machine_starts() -> Result<()> {
 #[test]
 #[ignore = "Vagrant is a large package: make test-image"]
 fn what_is_missing_is_one_line_that_says_how_to_get_it() -> Result<()> {
-    if !can_read("what_is_missing_is_one_line_that_says_how_to_get_it") {
+    if !can_read() {
         return Ok(());
     }
     let project = Project::new()?;
@@ -234,8 +234,7 @@ fn dig(project: &Project, address: &str, name: &str) -> Result<String> {
 #[test]
 #[ignore = "boots machines: make test-image"]
 fn three_machines_become_a_cluster_and_one_is_replaced() -> Result<()> {
-    let name = "three_machines_become_a_cluster_and_one_is_replaced";
-    if !needs::met(name, vagrant::MACHINE_NEEDS) {
+    if !needs::met(vagrant::MACHINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("vagrant up: three machines on a network of their own");

@@ -30,7 +30,6 @@ fn neighbour(node: &Node, act: &str, from: &str, ports: &[u16]) -> Result<Proces
 #[test]
 fn a_thousand_silent_connections_leave_every_port_usable_for_others() -> Result<()> {
     if !needs::met(
-        "a_thousand_silent_connections_leave_every_port_usable_for_others",
         NEEDS,
     ) {
         return Ok(());
@@ -57,7 +56,7 @@ fn a_thousand_silent_connections_leave_every_port_usable_for_others() -> Result<
 
 #[test]
 fn a_neighbour_fills_neither_memory_nor_log() -> Result<()> {
-    if !needs::met("a_neighbour_fills_neither_memory_nor_log", NEEDS) {
+    if !needs::met(NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("a neighbour fills neither memory nor log");

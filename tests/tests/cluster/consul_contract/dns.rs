@@ -49,7 +49,7 @@ fn negative(dig: &Dig, status: &str) -> Result<()> {
 
 #[test]
 fn row_19_answers_have_the_form_that_resolvers_expect() -> Result<()> {
-    if !needs::met("row_19", NEEDS) {
+    if !needs::met(NEEDS) {
         return Ok(());
     }
     many("row19", "198.51.100")?;

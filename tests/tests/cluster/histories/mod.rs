@@ -174,7 +174,6 @@ pub(crate) fn checked(
 #[test]
 fn r6_a_short_history_is_linearizable() -> Result<()> {
     if !needs::met(
-        "r6_a_short_history_is_linearizable",
         &[Need::Target(CHECKER)],
     ) {
         return Ok(());

@@ -16,8 +16,7 @@ fn a_worker_s_registry_conforms_to_the_oci_distribution_specification() -> Resul
 
 /// Runs all of its tests through a node.
 pub(crate) fn conforms(through: &str) -> Result<()> {
-    let test = format!("the OCI Distribution Specification's tests through {through}");
-    if !needs::met(&test, &[Need::Target(PROGRAM)]) {
+    if !needs::met(&[Need::Target(PROGRAM)]) {
         return Ok(());
     }
     let cluster = Cluster::of(3).workers(1).registry().start()?;

@@ -15,8 +15,8 @@ const CLIENTS: usize = 4;
 /// From the last fault until all is well.
 const RECOVERS_WITHIN: Duration = Duration::from_secs(60);
 
-fn can_run(test: &str) -> bool {
-    needs::met(test, &[disk::NEEDS, images::NEEDS].concat())
+fn can_run() -> bool {
+    needs::met(&[disk::NEEDS, images::NEEDS].concat())
 }
 
 /// Waits until an operator hears that all is well: then every server has every image.
@@ -41,8 +41,7 @@ fn push_some(cluster: &Cluster) -> Result<(Client, Acknowledged)> {
 
 #[test]
 fn i1_no_acknowledged_image_is_lost_when_servers_lose_power() -> Result<()> {
-    let test = "i1_no_acknowledged_image_is_lost_when_servers_lose_power";
-    if !can_run(test) {
+    if !can_run() {
         return Ok(());
     }
     let phases = Phases::of("no acknowledged image is lost when servers lose power");
@@ -105,7 +104,7 @@ fn i1_no_acknowledged_image_is_lost_when_servers_lose_power() -> Result<()> {
 /// The test above proves something only if it notices a missing sync.
 #[test]
 fn i1_without_syncs_a_power_cut_loses_images() -> Result<()> {
-    if !can_run("i1_without_syncs_a_power_cut_loses_images") {
+    if !can_run() {
         return Ok(());
     }
     let cluster = Cluster::of(3).registry().prepare()?;
@@ -143,8 +142,7 @@ fn i1_without_syncs_a_power_cut_loses_images() -> Result<()> {
 
 #[test]
 fn pushes_go_on_while_a_server_is_frozen_or_its_disk_is_full() -> Result<()> {
-    let test = "pushes_go_on_while_a_server_is_frozen_or_its_disk_is_full";
-    if !can_run(test) {
+    if !can_run() {
         return Ok(());
     }
     let phases = Phases::of("pushes go on while a server is frozen, or its disk is full");
@@ -184,7 +182,6 @@ fn pushes_go_on_while_a_server_is_frozen_or_its_disk_is_full() -> Result<()> {
 #[test]
 fn i2_a_tag_comes_after_all_that_its_image_needs() -> Result<()> {
     if !needs::met(
-        "i2_a_tag_comes_after_all_that_its_image_needs",
         images::NEEDS,
     ) {
         return Ok(());
@@ -196,7 +193,7 @@ fn i2_a_tag_comes_after_all_that_its_image_needs() -> Result<()> {
 
 #[test]
 fn i4_damaged_content_is_replaced_by_a_good_copy() -> Result<()> {
-    if !can_run("i4_damaged_content_is_replaced_by_a_good_copy") {
+    if !can_run() {
         return Ok(());
     }
     let cluster = Cluster::of(3).registry().start()?;
@@ -223,7 +220,6 @@ fn i4_damaged_content_is_replaced_by_a_good_copy() -> Result<()> {
 #[test]
 fn i8_a_server_that_leaves_hands_over_the_only_copy_of_an_image() -> Result<()> {
     if !needs::met(
-        "i8_a_server_that_leaves_hands_over_the_only_copy_of_an_image",
         images::NEEDS,
     ) {
         return Ok(());
@@ -250,8 +246,7 @@ fn i8_a_server_that_leaves_hands_over_the_only_copy_of_an_image() -> Result<()> 
 /// Nobody is left who could tell that it is back.
 #[test]
 fn a_server_that_was_silent_serves_images_when_all_others_are_lost() -> Result<()> {
-    let test = "a_server_that_was_silent_serves_images_when_all_others_are_lost";
-    if !needs::met(test, images::NEEDS) {
+    if !needs::met(images::NEEDS) {
         return Ok(());
     }
     let cluster = Cluster::of(3).workers(1).registry().start()?;

@@ -37,7 +37,7 @@ pub(crate) fn remove_leftovers(cluster: &Cluster) -> Result<()> {
 #[test]
 fn an_interrupted_put_can_be_repeated() -> Result<()> {
     let needed = [Need::Program("curl"), Need::Program("sha256sum")];
-    if !needs::met("an_interrupted_put_can_be_repeated", &needed) {
+    if !needs::met(&needed) {
         return Ok(());
     }
     let cluster = Cluster::of(3).workers(1).registry().start()?;

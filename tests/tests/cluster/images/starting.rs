@@ -14,8 +14,7 @@ const DIGEST: &str = "sha256:2cf24dba5fb0a30e26e83b2ac5b9e29e1b161e5c1fa7425e730
 
 #[test]
 fn a_push_waits_for_a_second_registry_and_is_refused_without_one() -> Result<()> {
-    let name = "a_push_waits_for_a_second_registry_and_is_refused_without_one";
-    if !needs::met(name, &[Need::Program("curl")]) {
+    if !needs::met(&[Need::Program("curl")]) {
         return Ok(());
     }
     let cluster = Cluster::of(3).registry().prepare()?;

@@ -49,7 +49,7 @@ fn push_some(pusher: Pusher, images: &Acknowledged) -> Result<()> {
 #[test]
 fn a_bucket_outlives_the_whole_cluster() -> Result<()> {
     let needs = [images::NEEDS, &[Need::Target(S3)]].concat();
-    if !needs::met("a_bucket_outlives_the_whole_cluster", &needs) {
+    if !needs::met(&needs) {
         return Ok(());
     }
     let phases = Phases::of("a bucket outlives the whole cluster");
@@ -108,7 +108,7 @@ fn a_bucket_outlives_the_whole_cluster() -> Result<()> {
 #[test]
 fn images_of_cncf_distribution_are_taken_over() -> Result<()> {
     let needs = [images::NEEDS, &[Need::Program("docker-registry")]].concat();
-    if !needs::met("images_of_cncf_distribution_are_taken_over", &needs) {
+    if !needs::met(&needs) {
         return Ok(());
     }
     let cluster = Cluster::of(3).registry().start()?;

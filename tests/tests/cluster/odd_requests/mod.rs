@@ -327,8 +327,7 @@ fn compare(old: &Node, new: &Node, requests: &[Request], as_root: bool) -> Resul
 
 #[test]
 fn odd_requests_are_answered_as_by_version_0_1_0() -> Result<()> {
-    let name = "odd_requests_are_answered_as_by_version_0_1_0";
-    if !needs::met(name, &[Need::Program("xz")]) {
+    if !needs::met(&[Need::Program("xz")]) {
         return Ok(());
     }
     let program = binary::swarmer_0_1_0()?;

@@ -108,7 +108,7 @@ fn labelled_service_writes(cluster: &Cluster) -> Result<()> {
 #[test]
 fn t6_containers_do_what_the_operator_lets_them_do() -> Result<()> {
     let needs = [lab::ENGINE_NEEDS, &[Need::Program("curl")]].concat();
-    if !needs::met("t6_containers_do_what_the_operator_lets_them_do", &needs) {
+    if !needs::met(&needs) {
         return Ok(());
     }
     let phases = Phases::of("containers do what the operator lets them do");

@@ -45,7 +45,7 @@ fn registered(cluster: &Cluster, container: &str, expected: &[&str]) -> Result<(
 
 #[test]
 fn row_21_containers_are_named_as_registrator_names_them() -> Result<()> {
-    if !needs::met("row_21", lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let lab = Arc::new(Lab::new()?);
@@ -128,7 +128,7 @@ fn runs_on(cluster: &Cluster, expected: &[&str]) -> Result<()> {
 
 #[test]
 fn row_22_swarm_services_follow_their_tasks() -> Result<()> {
-    if !needs::met("row_22", lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let lab = Arc::new(Lab::new()?);

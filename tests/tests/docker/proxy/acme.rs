@@ -116,7 +116,6 @@ fn a_ca_signs_and_a_new_leader_goes_on_with_the_order() -> Result<()> {
     let own = [Need::Target(PEBBLE), Need::Program("openssl")];
     let needed = [&needed()[..], &own].concat();
     if !needs::met(
-        "a_ca_signs_and_a_new_leader_goes_on_with_the_order",
         &needed,
     ) {
         return Ok(());

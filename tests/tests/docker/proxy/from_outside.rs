@@ -9,7 +9,7 @@ const HOST: &str = "shop.example.com";
 
 #[test]
 fn one_label_leads_from_a_name_to_a_service() -> Result<()> {
-    if !needs::met("one_label_leads_from_a_name_to_a_service", &needed()) {
+    if !needs::met(&needed()) {
         return Ok(());
     }
     let phases =

@@ -16,7 +16,6 @@ const NEEDS: &[Need] = &[Need::Root, Need::Program("openssl"), Need::Target(PYTH
 #[test]
 fn grpc_calls_and_streams_pass_and_errors_have_a_reason() -> Result<()> {
     if !needs::met(
-        "grpc_calls_and_streams_pass_and_errors_have_a_reason",
         NEEDS,
     ) {
         return Ok(());

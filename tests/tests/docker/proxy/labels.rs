@@ -36,8 +36,7 @@ fn status(web: &Web, url: &str, options: &[&str]) -> Result<String> {
 
 #[test]
 fn labels_redirect_and_lock_and_a_wrong_one_keeps_a_service_closed() -> Result<()> {
-    let name = "labels_redirect_and_lock_and_a_wrong_one_keeps_a_service_closed";
-    if !needs::met(name, &needed()) {
+    if !needs::met(&needed()) {
         return Ok(());
     }
     let phases = Phases::of("several services share a name, some of them locked");
@@ -148,7 +147,7 @@ fn deploy_with_authentication(web: &Web) -> Result<()> {
 
 #[test]
 fn streams_uploads_and_sockets_pass() -> Result<()> {
-    if !needs::met("streams_uploads_and_sockets_pass", &needed()) {
+    if !needs::met(&needed()) {
         return Ok(());
     }
     let phases =

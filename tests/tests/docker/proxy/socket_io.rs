@@ -19,8 +19,7 @@ const NEEDS: &[Need] = &[
 
 #[test]
 fn socket_io_works_with_two_replicas_only_with_sticky_sessions() -> Result<()> {
-    let name = "socket_io_works_with_two_replicas_only_with_sticky_sessions";
-    if !needs::met(name, &[NEEDS, crate::docker::ui::NEEDS].concat()) {
+    if !needs::met(&[NEEDS, crate::docker::ui::NEEDS].concat()) {
         return Ok(());
     }
     let scratch = Scratch::new("socket-io")?;

@@ -31,9 +31,8 @@ for _ in range(int(sys.argv[2])):
     assert page.strip() == b'shop' and time.monotonic() - begun < 30, page
 ";
 
-pub(crate) fn is_possible(test: &str, more: &[Need]) -> bool {
+pub(crate) fn is_possible(more: &[Need]) -> bool {
     up::is_possible(
-        test,
         &[
             &["knotd", "unbound", "dig", "python3"].map(Need::Program),
             pebble::NEEDS,
@@ -223,7 +222,7 @@ impl Internet {
 
 #[test]
 fn z4_visitors_avoid_a_server_that_dies_or_shuts_down() -> Result<()> {
-    if !is_possible("z4_visitors_avoid_a_server_that_dies_or_shuts_down", &[]) {
+    if !is_possible(&[]) {
         return Ok(());
     }
     let internet = Internet::start()?;

@@ -16,8 +16,7 @@ use site::{S3, Site, WAITS_FOR_AGENT, sh};
 
 #[test]
 fn one_command_restores_a_cluster_that_has_lost_all_machines() -> Result<()> {
-    let name = "one_command_restores_a_cluster_that_has_lost_all_machines";
-    if !is_possible(name, &[Need::Target(S3), Need::Program("curl")]) {
+    if !is_possible(&[Need::Target(S3), Need::Program("curl")]) {
         return Ok(());
     }
     let phases = Phases::of("a shop is backed up to S3, and all its machines are lost");

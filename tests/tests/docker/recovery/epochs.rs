@@ -153,8 +153,7 @@ fn e1_five_servers_continue_from_the_most_complete_of_two_logs() -> Result<()> {
 
 #[test]
 fn e2_old_servers_with_a_quorum_do_not_change_the_recovered_cluster() -> Result<()> {
-    let name = "e2_old_servers_with_a_quorum_do_not_change_the_recovered_cluster";
-    if !needs::met(name, lab::NEEDS) {
+    if !needs::met(lab::NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("the operator recovers a server that was only cut off from the others");
@@ -241,8 +240,7 @@ fn a_worker_follows_a_survivor_that_has_a_new_address() -> Result<()> {
 
 #[test]
 fn a_cluster_of_two_versions_is_recovered_on_its_newer_server() -> Result<()> {
-    let name = "a_cluster_of_two_versions_is_recovered_on_its_newer_server";
-    if !needs::met(name, &[Need::Program("xz")]) {
+    if !needs::met(&[Need::Program("xz")]) {
         return Ok(());
     }
     let phases = Phases::of("the lost servers and the worker run an old release");

@@ -16,8 +16,7 @@ const SWARM_WITHIN: Duration = Duration::from_secs(300);
 
 #[test]
 fn s4_one_command_recovers_the_cluster_and_its_swarm() -> Result<()> {
-    let name = "s4_one_command_recovers_the_cluster_and_its_swarm";
-    if !needs::met(name, lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("two of three servers are lost, and the third recovers the cluster");

@@ -23,8 +23,7 @@ const SETTINGS: [&str; 5] = [
 
 #[test]
 fn the_package_has_the_released_units_and_files() -> Result<()> {
-    let name = "the_package_has_the_released_units_and_files";
-    if !needs::met(name, &[Need::Program("dpkg-deb")]) {
+    if !needs::met(&[Need::Program("dpkg-deb")]) {
         return Ok(());
     }
     let scratch = Scratch::new("package")?;

@@ -71,18 +71,17 @@ pub(crate) fn database(volume: &str, port: u16) -> Value {
 
 impl Site {
     /// `None`: this machine cannot run the test.
-    pub(crate) fn start(test: &str) -> Result<Option<Self>> {
-        Self::with_workers(test, 0)
+    pub(crate) fn start() -> Result<Option<Self>> {
+        Self::with_workers(0)
     }
 
-    pub(crate) fn with_workers(test: &str, workers: usize) -> Result<Option<Self>> {
-        Self::of_program(test, workers, &binary::swarmer()?)
+    pub(crate) fn with_workers(workers: usize) -> Result<Option<Self>> {
+        Self::of_program(workers, &binary::swarmer()?)
     }
 
-    pub(crate) fn of_program(test: &str, workers: usize, program: &Path) -> Result<Option<Self>> {
+    pub(crate) fn of_program(workers: usize, program: &Path) -> Result<Option<Self>> {
         let own = ["drbdsetup", "curl"].map(Need::Program);
         if !needs::met(
-            test,
             &[lab::ENGINE_NEEDS, uml::NEEDS, postgres::NEEDS, &own].concat(),
         ) {
             return Ok(None);

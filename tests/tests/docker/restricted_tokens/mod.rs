@@ -19,7 +19,7 @@ use crate::docker::up;
 #[test]
 fn deployers_and_viewers_do_only_what_their_role_allows() -> Result<()> {
     let name = "deployers_and_viewers_do_only_what_their_role_allows";
-    if !up::is_possible(name, &[]) {
+    if !up::is_possible(&[]) {
         return Ok(());
     }
     let phases = Phases::of(name);

@@ -101,7 +101,7 @@ fn values_that_look_alike_are_deployed(site: &Site, text: &str) -> Result<()> {
 
 #[test]
 fn a_stack_goes_through_its_changes() -> Result<()> {
-    if !needs::met("a_stack_goes_through_its_changes", lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("a stack goes through its changes");

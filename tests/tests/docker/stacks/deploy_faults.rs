@@ -194,8 +194,7 @@ pub(crate) fn start_cluster(lab: &Arc<Lab>) -> Result<Cluster> {
 
 #[test]
 fn d1_a_deploy_survives_who_asked_and_who_carries_it_out() -> Result<()> {
-    let name = "d1_a_deploy_survives_who_asked_and_who_carries_it_out";
-    if !needs::met(name, lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("a deploy survives who asked, and who carries it out");

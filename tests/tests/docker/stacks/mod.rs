@@ -177,7 +177,7 @@ fn is_the_same_as_a_file(server: &Node, service: &Value) -> Result<()> {
 
 #[test]
 fn deploys_what_docker_stack_deploy_would() -> Result<()> {
-    if !needs::met("deploys_what_docker_stack_deploy_would", lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("swarmer deploys what docker stack deploy would");

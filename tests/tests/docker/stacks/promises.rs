@@ -50,7 +50,7 @@ impl Shop {
 
 #[test]
 fn a_deploy_keeps_what_its_plan_promises() -> Result<()> {
-    if !needs::met("a_deploy_keeps_what_its_plan_promises", lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("a deploy keeps what its plan promises");

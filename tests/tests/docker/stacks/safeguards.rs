@@ -100,7 +100,7 @@ pub(super) fn a_port_of_the_agent_is_refused(cluster: &Cluster) -> Result<()> {
 
 #[test]
 fn the_plan_protects_the_user() -> Result<()> {
-    if !needs::met("the_plan_protects_the_user", lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("the plan protects the user");

@@ -86,7 +86,7 @@ fn register(cluster: &Cluster) -> Result<()> {
 
 #[test]
 fn a_person_sees_what_is_wrong_and_edits_a_key() -> Result<()> {
-    if !needs::met("a_person_sees_what_is_wrong_and_edits_a_key", NEEDS) {
+    if !needs::met(NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("a person sees what is wrong, and edits a key");

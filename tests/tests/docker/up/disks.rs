@@ -113,7 +113,7 @@ fn start() -> Result<Cluster> {
 
 #[test]
 fn i5_i6_filling_disks_are_reported_and_cleaned_and_a_full_one_stops_no_agent() -> Result<()> {
-    if !is_possible("filling_disks_are_reported_and_cleaned", &[]) {
+    if !is_possible(&[]) {
         return Ok(());
     }
     let phases = Phases::of("disks fill up");

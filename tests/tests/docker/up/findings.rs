@@ -51,7 +51,7 @@ services:
 
 #[test]
 fn findings_follow_what_visitors_get_and_how_containers_exit() -> Result<()> {
-    if !is_possible("findings_follow_what_visitors_get", &[]) {
+    if !is_possible(&[]) {
         return Ok(());
     }
     let cluster = &start(1)?;

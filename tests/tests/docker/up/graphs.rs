@@ -144,8 +144,7 @@ fn samples(cluster: &Cluster, viewer: &str) -> Result<String> {
 
 #[test]
 fn t6_a_stacks_page_shows_a_bad_release_and_rolls_it_back() -> Result<()> {
-    let test = "t6_a_stacks_page_shows_a_bad_release_and_rolls_it_back";
-    if !is_possible(test, &[ui::NEEDS, &[Need::Program("git")]].concat()) {
+    if !is_possible(&[ui::NEEDS, &[Need::Program("git")]].concat()) {
         return Ok(());
     }
     let phases = Phases::of("a shop answers 40 requests, and fails 25 after its second deploy");

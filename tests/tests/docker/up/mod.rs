@@ -52,7 +52,7 @@ const CHECKS: &[(&str, Check)] = &[
 
 #[test]
 fn compose_projects_run_on_a_cluster() -> Result<()> {
-    if !is_possible("compose_projects_run_on_a_cluster", &[]) {
+    if !is_possible(&[]) {
         return Ok(());
     }
     run_in_parallel(&start(1)?, CHECKS)
@@ -60,7 +60,7 @@ fn compose_projects_run_on_a_cluster() -> Result<()> {
 
 #[test]
 fn a_deploy_is_judged_by_what_visitors_get() -> Result<()> {
-    if !is_possible("a_deploy_is_judged_by_what_visitors_get", &[]) {
+    if !is_possible(&[]) {
         return Ok(());
     }
     let cluster = &start(0)?;
@@ -81,7 +81,6 @@ fn a_deploy_is_judged_by_what_visitors_get() -> Result<()> {
 #[test]
 fn changes_are_applied_and_slips_are_not() -> Result<()> {
     if !is_possible(
-        "changes_are_applied_and_slips_are_not",
         &[Need::Program("git")],
     ) {
         return Ok(());
@@ -118,13 +117,13 @@ fn run_in_parallel(cluster: &Cluster, checks: &[(&str, Check)]) -> Result<()> {
     Ok(())
 }
 
-pub(crate) fn is_possible(test: &str, more: &[Need]) -> bool {
+pub(crate) fn is_possible(more: &[Need]) -> bool {
     let own = [
         Need::Program("curl"),
         Need::Program("restic"),
         Need::Target("compose"),
     ];
-    needs::met(test, &[lab::ENGINE_NEEDS, &own, more].concat())
+    needs::met(&[lab::ENGINE_NEEDS, &own, more].concat())
 }
 
 /// Starts one server and these workers, logs the operator in, and pushes the images.

@@ -15,7 +15,7 @@ fn has_nodes(project: &Project, count: usize) -> Result<()> {
 
 #[test]
 fn t14_removed_nodes_return_with_their_engines_and_restored_data_wins() -> Result<()> {
-    if !is_possible("t14_removed_nodes_return_with_their_engines", &[]) {
+    if !is_possible(&[]) {
         return Ok(());
     }
     let phases = Phases::of("two databases are on s4");

@@ -93,7 +93,6 @@ fn has_orders(project: &Project<'_>, expected: &str) -> Result<()> {
 #[test]
 fn r13_v5_v6_rollbacks_of_hosts_and_slow_stops_lose_no_data() -> Result<()> {
     if !is_possible(
-        "r13_v5_v6_rollbacks_of_hosts_and_slow_stops_lose_no_data",
         &[],
     ) {
         return Ok(());

@@ -30,7 +30,6 @@ volumes: {data: {}}
 #[test]
 fn d6_t15_a_team_shares_production_staging_and_previews() -> Result<()> {
     if !is_possible(
-        "d6_t15_a_team_shares_production_staging_and_previews",
         &[Need::Program("git")],
     ) {
         return Ok(());

@@ -11,7 +11,7 @@ use super::{Project, is_possible, start, until};
 
 #[test]
 fn the_data_of_a_stack_stays_together() -> Result<()> {
-    if !is_possible("the_data_of_a_stack_stays_together", &[]) {
+    if !is_possible(&[]) {
         return Ok(());
     }
     let cluster = &start(2)?;

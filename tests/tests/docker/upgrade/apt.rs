@@ -77,9 +77,9 @@ struct Host {
 
 impl Host {
     /// Returns `None` if the test cannot run here.
-    fn new(test: &str) -> Result<Option<Self>> {
+    fn new() -> Result<Option<Self>> {
         let programs = [Need::Program("dpkg-deb"), Need::Program("apt-get")];
-        if !needs::met(test, &[lab::NEEDS, &programs].concat()) {
+        if !needs::met(&[lab::NEEDS, &programs].concat()) {
             return Ok(None);
         }
         let lab = Lab::new()?;
@@ -108,7 +108,7 @@ impl Host {
 
 #[test]
 fn the_installer_respects_holds_conflicts_and_locks() -> Result<()> {
-    let Some(host) = Host::new("the_installer_respects_holds_conflicts_and_locks")? else {
+    let Some(host) = Host::new()? else {
         return Ok(());
     };
     host.run("stub swarmer 1; stub neighbour 1; dpkg --install swarmer.deb neighbour.deb")?;
@@ -135,7 +135,7 @@ fn the_installer_respects_holds_conflicts_and_locks() -> Result<()> {
 
 #[test]
 fn the_installer_fetches_new_dependencies_and_rolls_back() -> Result<()> {
-    let Some(host) = Host::new("the_installer_fetches_new_dependencies_and_rolls_back")? else {
+    let Some(host) = Host::new()? else {
         return Ok(());
     };
     host.run("stub swarmer 1; dpkg --install swarmer.deb; apt-get -qq update")?;
@@ -163,7 +163,7 @@ fn the_installer_fetches_new_dependencies_and_rolls_back() -> Result<()> {
 
 #[test]
 fn the_package_never_removes_docker_or_installs_cloud_init() -> Result<()> {
-    let Some(host) = Host::new("the_package_never_removes_docker_or_installs_cloud_init")? else {
+    let Some(host) = Host::new()? else {
         return Ok(());
     };
     host.run(DOCKER_PACKAGES)?;

@@ -247,8 +247,7 @@ fn an_image_whose_agent_never_answers_stops_the_roll_at_its_first_machine() -> R
 
 #[test]
 fn a_cluster_of_an_old_release_is_rolled_to_todays_program() -> Result<()> {
-    let name = "a_cluster_of_an_old_release_is_rolled_to_todays_program";
-    if !needs::met(name, &[Need::Program("xz")]) {
+    if !needs::met(&[Need::Program("xz")]) {
         return Ok(());
     }
     let phases = Phases::of("one command replaces all machines of a cluster of an old release");

@@ -137,8 +137,7 @@ fn copy_to_s3(cluster: &Cluster) -> Result<Process> {
 
 #[test]
 fn v4_a_lost_node_s_service_goes_on_with_the_newest_copy() -> Result<()> {
-    let name = "v4_a_lost_node_s_service_goes_on_with_the_newest_copy";
-    if !is_possible(name, ui::NEEDS) {
+    if !is_possible(ui::NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("a service is copied, loses its node, and is restored");
@@ -213,7 +212,6 @@ fn v4_a_lost_node_s_service_goes_on_with_the_newest_copy() -> Result<()> {
 #[test]
 fn v3_copies_that_fail_are_told_and_harm_nothing() -> Result<()> {
     if !is_possible(
-        "v3_copies_that_fail_are_told_and_harm_nothing",
         &[Need::Target(S3)],
     ) {
         return Ok(());
@@ -322,8 +320,7 @@ const FILES: &str = "/var/lib/docker/volumes/files/_data";
 
 #[test]
 fn v3_a_damaged_repository_is_repaired_and_the_backup_before_a_shrinkage_is_held() -> Result<()> {
-    let name = "v3_a_damaged_repository_is_repaired_and_the_backup_before_a_shrinkage_is_held";
-    if !is_possible(name, &[]) {
+    if !is_possible(&[]) {
         return Ok(());
     }
     let phases = Phases::of("a repository loses a pack, and a volume loses its content");

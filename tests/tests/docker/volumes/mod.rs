@@ -26,10 +26,10 @@ pub(crate) const SETTLES_WITHIN: Duration = Duration::from_secs(180);
 /// Engines before version 23 have no `--all`, and prune named volumes without it.
 pub(crate) const PRUNE_VOLUMES: &str = "docker volume prune -af || docker volume prune -f";
 
-pub(crate) fn is_possible(test: &str, more: &[Need]) -> bool {
+pub(crate) fn is_possible(more: &[Need]) -> bool {
     let own = ["restic", "mkfs.xfs", "mkfs.ext4"].map(Need::Program);
     let disks = [Need::File("/dev/loop-control")];
-    needs::met(test, &[lab::ENGINE_NEEDS, &own, &disks, more].concat())
+    needs::met(&[lab::ENGINE_NEEDS, &own, &disks, more].concat())
 }
 
 /// Docker's disks are ext4, but for those of `s2` and `w2`, which are XFS.

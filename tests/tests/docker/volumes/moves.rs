@@ -18,7 +18,7 @@ pub(crate) fn labelled(cluster: &Cluster) -> Result<String> {
 
 #[test]
 fn v2_a_service_s_data_moves_with_it() -> Result<()> {
-    if !is_possible("v2_a_service_s_data_moves_with_it", &[]) {
+    if !is_possible(&[]) {
         return Ok(());
     }
     let phases = Phases::of("a service that was bound to its host is pinned, and moves");
@@ -145,7 +145,7 @@ fn a_copy_waits_for_the_operator(cluster: &Cluster, shop: &Shop<'_>) -> Result<(
 
 #[test]
 fn v2_a_move_that_breaks_off_loses_nothing() -> Result<()> {
-    if !is_possible("v2_a_move_that_breaks_off_loses_nothing", &[]) {
+    if !is_possible(&[]) {
         return Ok(());
     }
     let phases = Phases::of("agents are killed while a service stops for its move");

@@ -10,7 +10,7 @@ use super::{SETTLES_WITHIN, docker, home, is_possible, sh, swarmer, until};
 
 #[test]
 fn v1_the_data_on_a_node_that_has_just_joined_is_found() -> Result<()> {
-    if !is_possible("v1_the_data_on_a_node_that_has_just_joined_is_found", &[]) {
+    if !is_possible(&[]) {
         return Ok(());
     }
     let lab = Arc::new(Lab::new()?);

@@ -50,7 +50,7 @@ pub(crate) fn in_background(cluster: &Cluster, name: &str, script: &str) -> Resu
 
 #[test]
 fn a_pause_happens_only_when_needed_and_does_no_harm() -> Result<()> {
-    if !is_possible("a_pause_happens_only_when_needed_and_does_no_harm", &[]) {
+    if !is_possible(&[]) {
         return Ok(());
     }
     let phases = Phases::of("an unchanged volume is backed up without a pause");

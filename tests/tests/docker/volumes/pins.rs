@@ -151,7 +151,7 @@ fn restores_a_dropped_constraint(cluster: &Cluster) -> Result<()> {
 
 #[test]
 fn v1_a_pin_survives_files_and_commands_that_lack_it() -> Result<()> {
-    if !is_possible("v1_a_pin_survives_files_and_commands_that_lack_it", &[]) {
+    if !is_possible(&[]) {
         return Ok(());
     }
     let phases = Phases::of("a running database is pinned without a restart");

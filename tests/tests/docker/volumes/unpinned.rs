@@ -39,7 +39,7 @@ fn runs_on(cluster: &Cluster) -> Result<&'static str> {
 
 #[test]
 fn data_that_stays_behind_is_named() -> Result<()> {
-    if !needs::met("data_that_stays_behind_is_named", lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("a database moves to another machine, and its data does not");

@@ -25,7 +25,7 @@ fn run(line: &str) -> Result<String> {
 #[test]
 #[ignore = "make release-check"]
 fn row_24_consul_s_command_line() -> Result<()> {
-    if !needs::met("row_24_consul_s_command_line", &[Need::Target(CONSUL)]) {
+    if !needs::met(&[Need::Target(CONSUL)]) {
         return Ok(());
     }
     run("kv put -flags=42 row24/a 1")?;
@@ -63,7 +63,7 @@ fn row_24_consul_s_command_line() -> Result<()> {
 #[test]
 #[ignore = "make release-check"]
 fn row_24_the_rest_of_consul_s_command_line() -> Result<()> {
-    if !needs::met("row_24_the_rest", &[Need::Target(CONSUL)]) {
+    if !needs::met(&[Need::Target(CONSUL)]) {
         return Ok(());
     }
     let lines = [

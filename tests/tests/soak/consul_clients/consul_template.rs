@@ -18,7 +18,7 @@ const TEMPLATE: &str = r#"mode {{key "row24-template/mode"}}
 #[test]
 #[ignore = "building consul-template takes a minute: make soak"]
 fn row_24_consul_template_renders_again_after_each_change() -> Result<()> {
-    if !needs::met("row_24_consul_template", &[Need::Target(CONSUL_TEMPLATE)]) {
+    if !needs::met(&[Need::Target(CONSUL_TEMPLATE)]) {
         return Ok(());
     }
     let folder = cluster().folder().join("consul-template");

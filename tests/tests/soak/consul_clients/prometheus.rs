@@ -73,7 +73,7 @@ fn targets(prometheus: SocketAddr) -> Result<Vec<String>> {
 #[test]
 #[ignore = "building Prometheus takes minutes: make soak"]
 fn row_24_prometheus_scrapes_what_is_in_the_catalog() -> Result<()> {
-    if !needs::met("row_24_prometheus", &[Need::Target(PROMETHEUS)]) {
+    if !needs::met(&[Need::Target(PROMETHEUS)]) {
         return Ok(());
     }
     let folder = cluster().folder().join("prometheus");

@@ -21,7 +21,7 @@ const OURS: [&str; 5] = [
 #[test]
 #[ignore = "building Vault's tests takes minutes: make soak"]
 fn row_24_vault_s_storage() -> Result<()> {
-    if !needs::met("row_24_vault_s_storage", &[Need::Target(TESTS)]) {
+    if !needs::met(&[Need::Target(TESTS)]) {
         return Ok(());
     }
     let mut tests = child_command(binary::target_directory()?.join(TESTS));

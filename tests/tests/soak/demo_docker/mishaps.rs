@@ -34,9 +34,8 @@ const PROJECT: &str =
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn it_serves_within_45_s_and_pulls_a_user_s_image() -> Result<()> {
-    let name = "it_serves_within_45_s_and_pulls_a_user_s_image";
     let more = [Need::Program("docker-registry"), Need::Program("openssl")];
-    if !is_possible(name) || !needs::met(name, &more) {
+    if !is_possible() || !needs::met(&more) {
         return Ok(());
     }
     let host = Host::start()?;
@@ -64,7 +63,7 @@ fn it_serves_within_45_s_and_pulls_a_user_s_image() -> Result<()> {
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn nothing_is_left_after_interruptions_and_crashes() -> Result<()> {
-    if !is_possible("nothing_is_left_after_interruptions_and_crashes") {
+    if !is_possible() {
         return Ok(());
     }
     let phases = Phases::of("the demo leaves nothing behind after interruptions and crashes");

@@ -44,14 +44,14 @@ const GUIDE: [(&str, &str); 15] = [
     ("dig", "192.168.78.1"),
 ];
 
-fn is_possible(test: &str) -> bool {
-    needs::met(test, &[lab::ENGINE_NEEDS, NEEDS].concat())
+fn is_possible() -> bool {
+    needs::met(&[lab::ENGINE_NEEDS, NEEDS].concat())
 }
 
 #[test]
 #[ignore = "make release-check"]
 fn every_printed_command_works_and_nothing_is_left() -> Result<()> {
-    if !is_possible("every_printed_command_works_and_nothing_is_left") {
+    if !is_possible() {
         return Ok(());
     }
     let phases = Phases::of("the demo's commands work as printed, and it leaves nothing behind");

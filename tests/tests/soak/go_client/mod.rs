@@ -52,7 +52,7 @@ fn the_tests_of_consuls_go_client_pass() -> Result<()> {
         Need::Program("jq"),
         Need::Program("socat"),
     ];
-    if !needs::met("the_tests_of_consuls_go_client_pass", &needs) {
+    if !needs::met(&needs) {
         return Ok(());
     }
     let phases = Phases::of("The tests of Consul's Go client pass");

@@ -36,7 +36,7 @@ END
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn hosts_are_updated_and_rebooted_one_after_the_other() -> Result<()> {
-    if !crate::systemd::hosts::is_possible("hosts_are_updated_and_rebooted_one_after_the_other") {
+    if !crate::systemd::hosts::is_possible() {
         return Ok(());
     }
     let phases = Phases::of("swarmer upgrade --in-place reboots every host of a cluster");

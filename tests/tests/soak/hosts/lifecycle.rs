@@ -34,7 +34,7 @@ const BOOT_ID: &str = "cat /proc/sys/kernel/random/boot_id";
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn hosts_are_added_rebooted_and_removed() -> Result<()> {
-    if !crate::systemd::hosts::is_possible("hosts_are_added_rebooted_and_removed") {
+    if !crate::systemd::hosts::is_possible() {
         return Ok(());
     }
     let phases = Phases::of("a cluster of rented hosts grows, reboots and is taken apart");

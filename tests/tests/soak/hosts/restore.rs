@@ -22,8 +22,7 @@ const CREDENTIALS: &str = "export AWS_ACCESS_KEY_ID=ann AWS_SECRET_ACCESS_KEY='p
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn a_lost_cluster_is_restored_on_blank_hosts() -> Result<()> {
-    let name = "a_lost_cluster_is_restored_on_blank_hosts";
-    if !is_possible(name) || !needs::met(name, &[Need::Target(S3)]) {
+    if !is_possible() || !needs::met(&[Need::Target(S3)]) {
         return Ok(());
     }
     let phases = Phases::of("all hosts are lost, and swarmer restore brings the application back");

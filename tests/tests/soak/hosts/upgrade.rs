@@ -19,7 +19,7 @@ const UPGRADE: &str = "swarmer upgrade --yes --bake 2s";
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn one_command_upgrades_the_hosts_of_an_older_init() -> Result<()> {
-    if !is_possible("one_command_upgrades_the_hosts_of_an_older_init") {
+    if !is_possible() {
         return Ok(());
     }
     let phases = Phases::of("swarmer upgrade --agents upgrades a cluster of 0.3.0");

@@ -103,7 +103,7 @@ fn push_while_servers_die(cluster: &Cluster, phases: &Phases) -> Result<(Vec<Str
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn images_outlive_every_server() -> Result<()> {
-    if !needs::met("images_outlive_every_server", lab::ENGINE_NEEDS) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("images outlive every server");

@@ -39,13 +39,12 @@ fn first_receiver(cluster: &Cluster) -> Result<String> {
 #[test]
 #[ignore = "needs the newest engine: make soak"]
 fn containerd_completes_a_push_when_a_receiving_server_loses_power() -> Result<()> {
-    let test = "containerd_completes_a_push_when_a_receiving_server_loses_power";
     let needed = [
         lab::ENGINE_NEEDS,
         &[lab::NEWEST_ENGINE, Need::Program("tc")],
     ]
     .concat();
-    if !needs::met(test, &needed) {
+    if !needs::met(&needed) {
         return Ok(());
     }
     let phases =

@@ -41,7 +41,7 @@ fn update_under_load(web: &Web, name: &str, options: &str, updates: usize) -> Re
 #[test]
 #[ignore = "takes minutes: a part of make soak"]
 fn rolling_updates_under_load() -> Result<()> {
-    if !needs::met("rolling_updates_under_load", &needed()) {
+    if !needs::met(&needed()) {
         return Ok(());
     }
     let phases = Phases::of("a shop is updated again and again while people buy");
@@ -90,7 +90,7 @@ fn rolling_updates_under_load() -> Result<()> {
 #[test]
 #[ignore = "a part of make soak"]
 fn a_node_loses_power_under_load() -> Result<()> {
-    if !needs::met("a_node_loses_power_under_load", &needed()) {
+    if !needs::met(&needed()) {
         return Ok(());
     }
     let phases = Phases::of("one of three nodes loses its power while people buy");

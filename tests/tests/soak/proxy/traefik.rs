@@ -99,8 +99,7 @@ fn traefik_on_every_server_has_the_cluster_s_certificates() -> Result<()> {
         Need::Target(PEBBLE),
         Need::Program("openssl"),
     ];
-    let name = "traefik_on_every_server_has_the_cluster_s_certificates";
-    if !needs::met(name, &[&needed()[..], &own].concat()) {
+    if !needs::met(&[&needed()[..], &own].concat()) {
         return Ok(());
     }
     let phases = Phases::of("Traefik on every server gets its certificates from the cluster");

@@ -60,7 +60,6 @@ impl Web {
 #[ignore = "needs target/swarmer-0.2.0: make soak"]
 fn proxies_of_version_0_2_0_and_todays_serve_together() -> Result<()> {
     if !needs::met(
-        "proxies_of_version_0_2_0_and_todays_serve_together",
         &needed(),
     ) {
         return Ok(());

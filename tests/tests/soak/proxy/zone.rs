@@ -33,7 +33,6 @@ fn leaves(internet: &Internet, count: usize, fault: impl FnOnce() -> Result<()>)
 #[ignore = "takes minutes: make soak"]
 fn the_zone_survives_reboots_a_frozen_proxy_and_two_dead_servers() -> Result<()> {
     if !is_possible(
-        "the_zone_survives_reboots_a_frozen_proxy_and_two_dead_servers",
         &[Need::Program("named")],
     ) {
         return Ok(());

@@ -19,9 +19,7 @@ use crate::docker::recovery::all_lost::site;
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn a_shop_with_1_gb_is_restored_within_three_minutes() -> Result<()> {
-    let name = "a_shop_with_1_gb_is_restored_within_three_minutes";
     if !is_possible(
-        name,
         &[postgres::NEEDS, &[Need::Target(S3), Need::Program("curl")]].concat(),
     ) {
         return Ok(());
@@ -77,8 +75,7 @@ fn a_shop_with_1_gb_is_restored_within_three_minutes() -> Result<()> {
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn a_restore_survives_kills_at_random_moments() -> Result<()> {
-    let name = "a_restore_survives_kills_at_random_moments";
-    if !is_possible(name, &[Need::Target(S3), Need::Program("curl")]) {
+    if !is_possible(&[Need::Target(S3), Need::Program("curl")]) {
         return Ok(());
     }
     let mut faults = Faults::from_environment();

@@ -23,9 +23,8 @@ const GIVES_UP_AFTER: Duration = Duration::from_secs(300);
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn a_shop_with_1_gb_recovers_from_the_loss_of_two_servers() -> Result<()> {
-    let name = "a_shop_with_1_gb_recovers_from_the_loss_of_two_servers";
     let needs = [postgres::NEEDS, &[Need::Target(S3), Need::Program("curl")]].concat();
-    if !is_possible(name, &needs) {
+    if !is_possible(&needs) {
         return Ok(());
     }
     let phases = Phases::of("two of three servers are lost, one of them with a 1 GB database");

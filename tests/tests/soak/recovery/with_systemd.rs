@@ -55,8 +55,7 @@ fn back_up_a_cluster() -> Result<Vec<u8>> {
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn a_machine_with_only_the_package_restores_the_cluster() -> Result<()> {
-    let name = "a_machine_with_only_the_package_restores_the_cluster";
-    if !needs::met(name, &[systemd::NEEDS, &[Need::Program("restic")]].concat()) {
+    if !needs::met(&[systemd::NEEDS, &[Need::Program("restic")]].concat()) {
         return Ok(());
     }
     let phases = Phases::of("a machine with systemd restores a cluster");

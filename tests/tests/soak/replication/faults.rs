@@ -169,10 +169,10 @@ fn strike_after_command(site: &mut Site, fault: Fault, victim: &str) -> Result<(
 
 /// Each fault strikes the owner or the standby. The series begins with the kinds in `first`, so with few rounds the
 /// two tests together have each kind once. With all rounds, they have most combinations twice.
-fn run(test: &str, first: &[Fault]) -> Result<()> {
+fn run(first: &[Fault]) -> Result<()> {
     let phases = Phases::of("three machines run PostgreSQL");
     let mut dice = Faults::from_environment();
-    let Some(site) = Site::start(test)? else {
+    let Some(site) = Site::start()? else {
         return Ok(());
     };
     site.run(|site| {
@@ -209,11 +209,11 @@ fn run(test: &str, first: &[Fault]) -> Result<()> {
 #[test]
 #[ignore = "takes half an hour: make soak"]
 fn no_commit_is_lost_in_seeded_faults() -> Result<()> {
-    run("no_commit_is_lost_in_seeded_faults", &FAULTS[..7])
+    run(&FAULTS[..7])
 }
 
 #[test]
 #[ignore = "takes half an hour: make soak"]
 fn no_commit_is_lost_in_more_seeded_faults() -> Result<()> {
-    run("no_commit_is_lost_in_more_seeded_faults", &FAULTS[7..])
+    run(&FAULTS[7..])
 }

@@ -27,7 +27,7 @@ fn sql(site: &Site, node: &str, text: &str) -> Result<String> {
 #[ignore = "make release-check"]
 fn mariadb_is_initialized_once_on_its_replica() -> Result<()> {
     let phases = Phases::of("MariaDB is deployed with the label");
-    let Some(mut site) = Site::start("mariadb_is_initialized_once_on_its_replica")? else {
+    let Some(mut site) = Site::start()? else {
         return Ok(());
     };
     site.pause_writers(true)?;

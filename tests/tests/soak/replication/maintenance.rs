@@ -144,7 +144,7 @@ fn restore(site: &mut Site, phases: &Phases) -> Result<()> {
 #[ignore = "takes minutes: make soak"]
 fn a_volume_stays_replicated_through_an_upgrade_and_the_loss_of_its_standby() -> Result<()> {
     let phases = Phases::of("three machines run PostgreSQL");
-    let Some(site) = Site::start("a_volume_stays_replicated_through_an_upgrade")? else {
+    let Some(site) = Site::start()? else {
         return Ok(());
     };
     site.run(|site| {
@@ -158,7 +158,7 @@ fn a_volume_stays_replicated_through_an_upgrade_and_the_loss_of_its_standby() ->
 #[ignore = "takes minutes: make soak"]
 fn a_restored_cluster_replicates_its_volume_again() -> Result<()> {
     let phases = Phases::of("three machines run PostgreSQL");
-    let Some(site) = Site::start("a_restored_cluster_replicates_its_volume_again")? else {
+    let Some(site) = Site::start()? else {
         return Ok(());
     };
     site.run(|site| {

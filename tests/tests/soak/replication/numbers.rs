@@ -61,7 +61,7 @@ fn print_timeline(site: &Site, node: &str, cut: f64) -> Result<()> {
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn the_cost_of_replication_and_the_time_of_a_failover() -> Result<()> {
-    let Some(site) = Site::start("the_cost_of_replication_and_the_time_of_a_failover")? else {
+    let Some(site) = Site::start()? else {
         return Ok(());
     };
     site.run(|site| {

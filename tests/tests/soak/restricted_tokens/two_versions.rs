@@ -12,7 +12,7 @@ use harness::{Cluster, binary};
 #[ignore = "runs with both old releases: make soak"]
 fn t10_an_old_release_refuses_restricted_tokens() -> Result<()> {
     let programs = ["curl", "xz"].map(Need::Program);
-    if !needs::met("t10_an_old_release_refuses_restricted_tokens", &programs) {
+    if !needs::met(&programs) {
         return Ok(());
     }
     let old = binary::release_before_0_3_0()?;

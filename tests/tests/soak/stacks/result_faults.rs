@@ -23,7 +23,6 @@ const BAD: [Kind; 5] = [
 #[ignore = "takes a quarter of an hour: make soak"]
 fn the_results_of_many_deploys_match_reality() -> Result<()> {
     if !needs::met(
-        "the_results_of_many_deploys_match_reality",
         lab::ENGINE_NEEDS,
     ) {
         return Ok(());

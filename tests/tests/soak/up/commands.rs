@@ -8,7 +8,6 @@ use crate::docker::up::commands;
 #[ignore = "make release-check"]
 fn services_and_jobs_are_stopped_and_a_run_builds_its_image() -> Result<()> {
     commands::check(
-        "services_and_jobs_are_stopped_and_a_run_builds_its_image",
         commands::VARIANTS,
     )
 }

@@ -66,8 +66,7 @@ struct Site<'c> {
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn exit_codes_status_and_alerts_agree_with_a_django_site_s_visitors() -> Result<()> {
-    let test = "exit_codes_status_and_alerts_agree_with_a_django_site_s_visitors";
-    if !is_possible(test, NEEDS) {
+    if !is_possible(NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("a Django site with PostgreSQL");

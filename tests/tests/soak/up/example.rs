@@ -28,7 +28,6 @@ const EXPECTED: [&str; 6] = [
 fn the_example_behaves_the_same_under_compose_and_swarmer() -> Result<()> {
     let needs = ["redis-cli", "redis-check-rdb"].map(Need::Program);
     if !is_possible(
-        "the_example_behaves_the_same_under_compose_and_swarmer",
         &needs,
     ) {
         return Ok(());

@@ -67,7 +67,6 @@ docker ps -a -f label=com.docker.swarm.node.id --format '{{.Label "com.docker.sw
 #[ignore = "takes half an hour: make soak"]
 fn half_a_year_needs_no_repair_and_no_more_disk_or_memory() -> Result<()> {
     if !is_possible(
-        "half_a_year_needs_no_repair",
         &["docker-registry", "openssl"].map(Need::Program),
     ) {
         return Ok(());

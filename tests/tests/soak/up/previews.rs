@@ -8,7 +8,7 @@ use crate::docker::up::{is_possible, sh, start_with, until};
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn thirty_previews_leave_nothing_behind() -> Result<()> {
-    if !is_possible("thirty_previews_leave_nothing_behind", &[]) {
+    if !is_possible(&[]) {
         return Ok(());
     }
     let cluster = &start_with(1, 0, "timing: { cleanup: 20s }")?;

@@ -38,7 +38,6 @@ fn write_dockerfile(project: &Project<'_>, page: &str) -> Result<()> {
 #[ignore = "takes minutes: make soak"]
 fn a_project_is_updated_without_errors_and_its_data_survives_its_node() -> Result<()> {
     if !is_possible(
-        "a_project_is_updated_without_errors_and_its_data_survives_its_node",
         &[],
     ) {
         return Ok(());

@@ -57,7 +57,6 @@ fn operate(project: &Project<'_>, operator: &str, command: &str, round: usize) -
 #[ignore = "takes minutes: make soak"]
 fn the_service_has_the_stored_values_whatever_two_operators_do() -> Result<()> {
     if !is_possible(
-        "the_service_has_the_stored_values_whatever_two_operators_do",
         &[],
     ) {
         return Ok(());

@@ -66,7 +66,7 @@ http {
 fn ten_releases_behind_nginx_fail_no_request() -> Result<()> {
     let own = ["nginx", "curl"].map(Need::Program);
     let needed = [lab::ENGINE_NEEDS, uml::NEEDS, &own].concat();
-    if !needs::met("ten_releases_behind_nginx_fail_no_request", &needed) {
+    if !needs::met(&needed) {
         return Ok(());
     }
     let phases = Phases::of("two machines with IPVS and ESP form a cluster");

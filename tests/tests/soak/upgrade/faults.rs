@@ -122,7 +122,7 @@ fn roll_and_kill(phases: &Phases, cloud: &Cloud<'_>, old: &Path, count: usize) -
 #[test]
 #[ignore = "takes many minutes: make soak"]
 fn rolls_go_on_whoever_is_killed() -> Result<()> {
-    if !needs::met("rolls_go_on_whoever_is_killed", &[Need::Program("xz")]) {
+    if !needs::met(&[Need::Program("xz")]) {
         return Ok(());
     }
     let phases = Phases::of("rolls go on whoever is killed");
@@ -138,7 +138,7 @@ fn rolls_go_on_whoever_is_killed() -> Result<()> {
 #[ignore = "takes many minutes: make soak"]
 fn rolls_of_a_swarm_go_on_whoever_is_killed() -> Result<()> {
     let needed = [lab::ENGINE_NEEDS, &[Need::Program("xz"), lab::IMAGE_ENGINE]].concat();
-    if !needs::met("rolls_of_a_swarm_go_on_whoever_is_killed", &needed) {
+    if !needs::met(&needed) {
         return Ok(());
     }
     let phases = Phases::of("rolls of a Swarm with real engines go on whoever is killed");

@@ -173,9 +173,8 @@ fn upgrade(cloud: &Cloud<'_>, version: &str) -> Result<(bool, String)> {
 #[test]
 #[ignore = "make release-check"]
 fn a_package_is_given_to_one_host_after_the_other() -> Result<()> {
-    let name = "a_package_is_given_to_one_host_after_the_other";
     let programs = [Need::Program("dpkg-deb"), Need::Program("apt-get")];
-    if !needs::met(name, &[lab::NEEDS, &programs].concat()) {
+    if !needs::met(&[lab::NEEDS, &programs].concat()) {
         return Ok(());
     }
     let phases = Phases::of("a new package of the agent is given to one host after the other");

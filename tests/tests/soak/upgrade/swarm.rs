@@ -90,7 +90,7 @@ fn finish_run(cluster: &Cluster, output: &dyn Fn() -> String) -> Result<()> {
 #[ignore = "make release-check"]
 fn a_swarm_is_rolled_and_its_service_stays() -> Result<()> {
     let needed = [lab::ENGINE_NEEDS, &[Need::Program("xz"), lab::IMAGE_ENGINE]].concat();
-    if !needs::met("a_swarm_is_rolled_and_its_service_stays", &needed) {
+    if !needs::met(&needed) {
         return Ok(());
     }
     let phases = Phases::of("a Swarm is rolled, and a service of one instance is never without it");

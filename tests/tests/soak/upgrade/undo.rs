@@ -19,7 +19,7 @@ use crate::docker::upgrade::{Cloud, SETTLES_WITHIN};
 #[ignore = "takes many minutes: make soak"]
 fn an_undo_names_the_fields_that_services_have_lost() -> Result<()> {
     let needed = [lab::ENGINE_NEEDS, &[lab::IMAGE_ENGINE]].concat();
-    if !needs::met("an_undo_names_the_fields_that_services_have_lost", &needed) {
+    if !needs::met(&needed) {
         return Ok(());
     }
     let phases = Phases::of("an undo brings an older engine, which drops fields of services");

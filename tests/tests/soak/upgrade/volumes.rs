@@ -10,7 +10,7 @@ use crate::docker::volumes::{is_possible, start, status_says, swarmer};
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn v2_an_upgrade_takes_the_data_along() -> Result<()> {
-    if !is_possible("v2_an_upgrade_takes_the_data_along", &[]) {
+    if !is_possible(&[]) {
         return Ok(());
     }
     let _phases = Phases::of("all machines are replaced under a service with data");

@@ -12,7 +12,7 @@ use crate::docker::volumes::moves::labelled;
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn v1_a_revived_swarm_starts_nothing_on_an_empty_volume() -> Result<()> {
-    if !is_possible("v1_a_revived_swarm_starts_nothing_on_an_empty_volume", &[]) {
+    if !is_possible(&[]) {
         return Ok(());
     }
     let phases =
@@ -67,7 +67,6 @@ fn runs_with_rows(cluster: &Cluster, node: &str, rows: &str) -> Result<()> {
 #[ignore = "takes minutes: make soak"]
 fn v2_a_move_succeeds_only_if_the_task_runs_on_the_new_node() -> Result<()> {
     if !is_possible(
-        "v2_a_move_succeeds_only_if_the_task_runs_on_the_new_node",
         &[],
     ) {
         return Ok(());

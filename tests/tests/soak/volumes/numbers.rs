@@ -43,7 +43,7 @@ fn copy_and_check(cluster: &Cluster, database: &Postgres<'_>, count: usize) -> R
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn v2_a_gigabyte_is_moved_copied_and_restored() -> Result<()> {
-    if !is_possible("v2_a_gigabyte_is_moved_copied_and_restored", NEEDS) {
+    if !is_possible(NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("a PostgreSQL of 1 GB moves between ext4 and XFS, and loses its node");
@@ -82,7 +82,7 @@ fn v2_a_gigabyte_is_moved_copied_and_restored() -> Result<()> {
 #[test]
 #[ignore = "a quarter of an hour: make soak"]
 fn v3_all_copies_under_load_are_whole() -> Result<()> {
-    if !is_possible("v3_all_copies_under_load_are_whole", NEEDS) {
+    if !is_possible(NEEDS) {
         return Ok(());
     }
     let _phases = Phases::of("a PostgreSQL is backed up again and again");
@@ -96,7 +96,7 @@ fn v3_all_copies_under_load_are_whole() -> Result<()> {
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn v2_a_database_and_its_copies_outlive_all_machines() -> Result<()> {
-    if !is_possible("v2_a_database_and_its_copies_outlive_all_machines", NEEDS) {
+    if !is_possible(NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("each machine leaves with the database on it, and is replaced");

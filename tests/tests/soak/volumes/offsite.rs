@@ -15,8 +15,7 @@ const REPOSITORY: &str = "/var/lib/docker/offsite";
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn the_off_site_backup_is_repaired_expires_and_stops_after_a_takeover() -> Result<()> {
-    let name = "the_off_site_backup_is_repaired_expires_and_stops_after_a_takeover";
-    if !is_possible(name, &[]) {
+    if !is_possible(&[]) {
         return Ok(());
     }
     let phases = Phases::of("an off-site repository is damaged, and later taken over");

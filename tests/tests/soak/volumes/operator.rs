@@ -340,8 +340,7 @@ impl Operator<'_> {
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn v1_a_database_keeps_its_rows_through_an_operator_s_actions() -> Result<()> {
-    let name = "v1_a_database_keeps_its_rows_through_an_operator_s_actions";
-    if !is_possible(name, NEEDS) {
+    if !is_possible(NEEDS) {
         return Ok(());
     }
     let count = rounds(ROUND.len(), 60);

@@ -47,7 +47,6 @@ fn settle_web(cluster: &Cluster) -> Result<()> {
 #[ignore = "40 minutes: make soak"]
 fn s5_a_database_loses_nothing_when_its_worker_is_cut_off() -> Result<()> {
     if !is_possible(
-        "s5_a_database_loses_nothing_when_its_worker_is_cut_off",
         NEEDS,
     ) {
         return Ok(());
@@ -91,7 +90,7 @@ fn s5_a_database_loses_nothing_when_its_worker_is_cut_off() -> Result<()> {
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn s6_services_run_elsewhere_when_a_machine_loses_power() -> Result<()> {
-    if !is_possible("s6_services_run_elsewhere_when_a_machine_loses_power", &[]) {
+    if !is_possible(&[]) {
         return Ok(());
     }
     let phases = Phases::of("a worker loses power, then the Swarm's leader");

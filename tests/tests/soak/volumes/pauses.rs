@@ -21,7 +21,7 @@ fn peak_megabytes(cluster: &Cluster, node: &str) -> Result<u64> {
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn the_pause_for_many_files_is_about_as_long_as_find() -> Result<()> {
-    if !is_possible("the_pause_for_many_files_is_about_as_long_as_find", &[]) {
+    if !is_possible(&[]) {
         return Ok(());
     }
     let phases = Phases::of("a volume has up to 200,000 files, of which three keep changing");

@@ -30,7 +30,7 @@ fn docker_settings() -> Value {
 
 #[test]
 fn init_and_up_lead_from_blank_machines_to_https() -> Result<()> {
-    if !super::is_possible("init_and_up_lead_from_blank_machines_to_https") {
+    if !super::is_possible() {
         return Ok(());
     }
     let phases = Phases::of("three rented hosts become a cluster that serves a shop");

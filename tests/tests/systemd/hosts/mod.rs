@@ -41,9 +41,9 @@ services:
 END
 "#;
 
-pub(crate) fn is_possible(test: &str) -> bool {
+pub(crate) fn is_possible() -> bool {
     let own = ["busybox", "curl", "docker", "restic", "socat"].map(Need::Program);
-    needs::met(test, &[systemd::NEEDS, systemd::SITE_NEEDS, &own].concat())
+    needs::met(&[systemd::NEEDS, systemd::SITE_NEEDS, &own].concat())
 }
 
 /// Runs a command as the operator, and prints its output and its duration.

@@ -46,7 +46,7 @@ listen balancer
 
 #[test]
 fn row_24_haproxy_sends_requests_to_healthy_instances() -> Result<()> {
-    if !needs::met("row_24_haproxy", &[Need::Program("haproxy")]) {
+    if !needs::met(&[Need::Program("haproxy")]) {
         return Ok(());
     }
     let [balancer, one, two] = [1, 2, 3].map(|number| cluster().free_address(number));

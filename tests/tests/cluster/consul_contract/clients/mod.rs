@@ -29,7 +29,7 @@ pub(crate) fn holds(log: &Path) -> Result<()> {
 /// Terraform keeps its state in a key, and locks it.
 #[test]
 fn row_24_terraform_s_backend() -> Result<()> {
-    if !needs::met("row_24_terraform_s_backend", &[Need::Program("terraform")]) {
+    if !needs::met(&[Need::Program("terraform")]) {
         return Ok(());
     }
     let folder = cluster().folder().join("terraform");

@@ -14,7 +14,7 @@ const PROGRAM: &str = include_str!("npm.js");
 #[test]
 fn row_24_npm_s_consul() -> Result<()> {
     let needs = [Need::Program("node"), Need::Target(MODULES)];
-    if !needs::met("row_24_npm_s_consul", &needs) {
+    if !needs::met(&needs) {
         return Ok(());
     }
     let address = worker().http_address();

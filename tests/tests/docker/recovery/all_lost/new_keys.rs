@@ -184,8 +184,7 @@ fn interrupt_restore(site: &Site) -> Result<String> {
 
 #[test]
 fn e5_no_old_credential_opens_a_cluster_that_is_restored_with_new_keys() -> Result<()> {
-    let name = "e5_no_old_credential_opens_a_cluster_that_is_restored_with_new_keys";
-    if !is_possible(name, &[pebble::NEEDS, &[Need::Target(S3)]].concat()) {
+    if !is_possible(&[pebble::NEEDS, &[Need::Target(S3)]].concat()) {
         return Ok(());
     }
     let phases = Phases::of("a cluster has every kind of secret, and its credentials are stolen");

@@ -15,8 +15,7 @@ fn swarmer(node: &Node, line: &str) -> Result<String> {
 
 #[test]
 fn e4_a_rehearsal_leaves_the_original_cluster_alone() -> Result<()> {
-    let name = "e4_a_rehearsal_leaves_the_original_cluster_alone";
-    if !is_possible(name, &[Need::Target(S3), Need::Program("curl")]) {
+    if !is_possible(&[Need::Target(S3), Need::Program("curl")]) {
         return Ok(());
     }
     let site = Site::start(1, 2)?;

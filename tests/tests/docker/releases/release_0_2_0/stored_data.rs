@@ -84,8 +84,7 @@ fn uses_the_acme_account(phases: &Phases, server: &Server) -> Result<()> {
 /// The three checks share a cluster, because starting one takes most of the time.
 #[test]
 fn the_data_scripts_and_interface_of_0_2_0_still_work() -> Result<()> {
-    let name = "the_data_scripts_and_interface_of_0_2_0_still_work";
-    if !needs::met(name, &server::needs()) {
+    if !needs::met(&server::needs()) {
         return Ok(());
     }
     let phases = Phases::of("today's program starts with the data of version 0.2.0");
@@ -99,9 +98,9 @@ fn the_data_scripts_and_interface_of_0_2_0_still_work() -> Result<()> {
 }
 
 /// The node's certificate has expired by then: it is valid for 72 hours.
-pub(crate) fn check_a_year_later(test: &str) -> Result<()> {
+pub(crate) fn check_a_year_later() -> Result<()> {
     let needed = [server::needs(), vec![Need::Program("faketime")]].concat();
-    if !needs::met(test, &needed) {
+    if !needs::met(&needed) {
         return Ok(());
     }
     let phases = Phases::of("today's program starts with the data of version 0.2.0, a year later");

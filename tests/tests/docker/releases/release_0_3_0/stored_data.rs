@@ -118,7 +118,6 @@ fn job_keeps_its_history(server: &Server, stored: &Value) -> Result<()> {
 #[test]
 fn the_data_scripts_and_interface_of_0_3_0_still_work() -> Result<()> {
     if !needs::met(
-        "the_data_scripts_and_interface_of_0_3_0_still_work",
         &server::needs(),
     ) {
         return Ok(());
@@ -132,9 +131,8 @@ fn the_data_scripts_and_interface_of_0_3_0_still_work() -> Result<()> {
     server.cluster.still_serves()
 }
 
-pub(crate) fn check_a_year_later(test: &str) -> Result<()> {
+pub(crate) fn check_a_year_later() -> Result<()> {
     if !needs::met(
-        test,
         &[server::needs(), vec![Need::Program("faketime")]].concat(),
     ) {
         return Ok(());
@@ -148,7 +146,7 @@ pub(crate) fn check_a_year_later(test: &str) -> Result<()> {
 
 #[test]
 fn the_off_site_backup_of_0_3_0_is_restored() -> Result<()> {
-    if !needs::met("the_off_site_backup_of_0_3_0_is_restored", &server::needs()) {
+    if !needs::met(&server::needs()) {
         return Ok(());
     }
     let phases = Phases::of("today's program restores the off-site backup of version 0.3.0");

@@ -27,7 +27,7 @@ const WITHIN: Duration = Duration::from_secs(90);
 #[ignore = "rewrites tests/fixtures/v0.4.0: see the README there"]
 fn fixture_of_release_0_4_0() -> Result<()> {
     FIXTURE.check_program()?;
-    let site = Site::start("fixture_of_release_0_4_0")?.context("this machine cannot run DRBD")?;
+    let site = Site::start()?.context("this machine cannot run DRBD")?;
     site.run(|site| {
         site.operator.run("volume backup shop_db --every off")?;
         site.operator.run("volume replicate shop_db --yes")?;
@@ -66,7 +66,6 @@ fn fixture_of_release_0_4_0() -> Result<()> {
 fn the_replicas_of_0_4_0_keep_their_roles_a_year_later() -> Result<()> {
     let needed = [lab::NEEDS, &["xz", "faketime"].map(Need::Program)].concat();
     if !needs::met(
-        "the_replicas_of_0_4_0_keep_their_roles_a_year_later",
         &needed,
     ) {
         return Ok(());

@@ -22,7 +22,6 @@ fn the_data_scripts_and_interface_of_0_5_0_still_work() -> Result<()> {
     ]
     .concat();
     if !needs::met(
-        "the_data_scripts_and_interface_of_0_5_0_still_work",
         &needed,
     ) {
         return Ok(());

@@ -32,9 +32,9 @@ index="{\"schemaVersion\":2,\"mediaType\":\"$type.list.v2+json\",\"manifests\":[
 registry -X PUT -H "Content-Type: $type.list.v2+json" -d "$index" https://HOST/v2/multi/manifests/1
 "#;
 
-pub(crate) fn check(test: &str) -> Result<()> {
+pub(crate) fn check() -> Result<()> {
     let needs = ["docker-registry", "openssl", "setarch"].map(Need::Program);
-    if !is_possible(test, &needs) {
+    if !is_possible(&needs) {
         return Ok(());
     }
     let lab = Arc::new(Lab::new()?);

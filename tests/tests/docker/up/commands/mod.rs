@@ -28,12 +28,12 @@ pub(crate) const VARIANTS: &[(&str, Check)] = &[
 
 #[test]
 fn commands_work_in_a_project_s_directory() -> Result<()> {
-    check("commands_work_in_a_project_s_directory", CHECKS)
+    check(CHECKS)
 }
 
-pub(crate) fn check(test: &str, checks: &[(&str, Check)]) -> Result<()> {
+pub(crate) fn check(checks: &[(&str, Check)]) -> Result<()> {
     let needs = [Need::Program("docker-registry"), Need::Program("openssl")];
-    if !is_possible(test, &needs) {
+    if !is_possible(&needs) {
         return Ok(());
     }
     let cluster = &start(1)?;

@@ -37,13 +37,13 @@ services:
 volumes: { data: }
 "#;
 
-pub(crate) fn check(test: &str) -> Result<()> {
+pub(crate) fn check() -> Result<()> {
     let needs = [
         Need::Program("docker-registry"),
         Need::Program("openssl"),
         Need::Target(S3),
     ];
-    if !is_possible(test, &needs) {
+    if !is_possible(&needs) {
         return Ok(());
     }
     let phases = Phases::of("three stacks run images of a private registry on the worker");
@@ -288,9 +288,8 @@ fn restore(site: &Site, project: &Project) -> Result<()> {
 }
 
 /// The containerd image store downloads only the first of two archives of one layer.
-pub(crate) fn check_skipped_layer(test: &str) -> Result<()> {
+pub(crate) fn check_skipped_layer() -> Result<()> {
     if !is_possible(
-        test,
         &[Need::Program("docker-registry"), Need::Program("openssl")],
     ) {
         return Ok(());
