@@ -13,7 +13,7 @@ use super::api::{SOON, delete, index, index_of, json, meanwhile, put, worker};
 const SLACK: Duration = Duration::from_millis(1500);
 
 #[test]
-fn row_08_a_query_waits_for_its_own_keys_only() -> Result<()> {
+fn a_query_waits_for_its_own_keys_only() -> Result<()> {
     put("/v1/kv/row8/a", "1", 200, "true")?;
     let before = index_of("/v1/kv/row8/a")?;
     let wait = Duration::from_secs(2);
@@ -46,7 +46,7 @@ fn row_08_a_query_waits_for_its_own_keys_only() -> Result<()> {
 }
 
 #[test]
-fn row_09_the_index_only_grows_and_clients_survive_a_restore() -> Result<()> {
+fn the_index_only_grows_and_clients_survive_a_restore() -> Result<()> {
     // A restore would take the keys of other rows away.
     let cluster = Cluster::of(1).workers(1).start()?;
     let w1 = cluster.node("w1");
@@ -80,7 +80,7 @@ fn row_09_the_index_only_grows_and_clients_survive_a_restore() -> Result<()> {
 }
 
 #[test]
-fn row_10_only_changes_change_the_index() -> Result<()> {
+fn only_changes_change_the_index() -> Result<()> {
     let body = |output: &str| {
         format!(
             r#"{{"Node": "row10", "Address": "192.0.2.10", "Service": {{"Service": "row10"}},
@@ -116,7 +116,7 @@ fn row_10_only_changes_change_the_index() -> Result<()> {
 }
 
 #[test]
-fn row_11_without_a_quorum_only_stale_reads_are_answered() -> Result<()> {
+fn without_a_quorum_only_stale_reads_are_answered() -> Result<()> {
     let cluster = Cluster::of(3).workers(1).start()?;
     let w1 = cluster.node("w1");
     w1.kv_put("a", "1")?;

@@ -6,7 +6,7 @@ use serde_json::json as object;
 use super::api::{cluster, column, get, json, put};
 
 #[test]
-fn row_15_catalog_and_health_list_the_same_instances_in_the_same_order() -> Result<()> {
+fn catalog_and_health_list_the_same_instances_in_the_same_order() -> Result<()> {
     for (node, id, tag, status) in [
         ("w1", "c", "Blue", "critical"),
         ("w1", "a", "blue", "warning"),
@@ -44,7 +44,7 @@ fn row_15_catalog_and_health_list_the_same_instances_in_the_same_order() -> Resu
 }
 
 #[test]
-fn row_16_what_is_missing_is_null_or_an_empty_list() -> Result<()> {
+fn what_is_missing_is_null_or_an_empty_list() -> Result<()> {
     get("/v1/catalog/node/row16-none", 200, "null")?;
     get("/v1/catalog/service/row16-none", 200, "[]")?;
     get("/v1/health/service/row16-none", 200, "[]")?;

@@ -16,7 +16,7 @@ const REAPED_WITHIN: Duration = Duration::from_secs(90);
 const COMPARED_WITHIN: Duration = Duration::from_secs(120);
 
 #[test]
-fn row_17_a_ttl_check_expires_and_a_critical_service_is_removed() -> Result<()> {
+fn a_ttl_check_expires_and_a_critical_service_is_removed() -> Result<()> {
     let body =
         r#"{"Name": "row17", "Check": {"TTL": "2s", "DeregisterCriticalServiceAfter": "1s"}}"#;
     let register = || put("/v1/agent/service/register", body, 200, "");
@@ -53,7 +53,7 @@ fn row_17_a_ttl_check_expires_and_a_critical_service_is_removed() -> Result<()> 
 }
 
 #[test]
-fn row_18_an_agent_restores_its_services_in_the_catalog() -> Result<()> {
+fn an_agent_restores_its_services_in_the_catalog() -> Result<()> {
     let body = r#"{"Name": "row18", "Port": 18}"#;
     put("/v1/agent/service/register", body, 200, "")?;
     let target = r#"{"Node": "w1", "ServiceID": "row18"}"#;

@@ -48,7 +48,7 @@ fn negative(dig: &Dig, status: &str) -> Result<()> {
 }
 
 #[test]
-fn row_19_answers_have_the_form_that_resolvers_expect() -> Result<()> {
+fn dns_answers_have_the_form_that_resolvers_expect() -> Result<()> {
     if !needs::met(NEEDS) {
         return Ok(());
     }
@@ -83,7 +83,7 @@ fn row_19_answers_have_the_form_that_resolvers_expect() -> Result<()> {
 }
 
 #[test]
-fn row_20_critical_checks_and_maintenance_hide_instances() -> Result<()> {
+fn critical_checks_and_maintenance_hide_instances() -> Result<()> {
     let is = |service: &str, expected: &[&str]| {
         cluster().wait("the DNS has the healthy instances", SOON, || {
             let found = worker().resolve(&format!("{service}.service.consul"))?;

@@ -5,7 +5,7 @@ use anyhow::{Result, ensure};
 use super::api::{answers, get, json, put, worker};
 
 #[test]
-fn row_12_errors_are_plain_text_without_a_line_feed() -> Result<()> {
+fn errors_are_plain_text_without_a_line_feed() -> Result<()> {
     let missing = put(
         "/v1/agent/service/register",
         "{}",
@@ -27,7 +27,7 @@ fn row_12_errors_are_plain_text_without_a_line_feed() -> Result<()> {
 }
 
 #[test]
-fn row_13_json_is_read_as_go_reads_it() -> Result<()> {
+fn json_is_read_as_go_reads_it() -> Result<()> {
     // As py-consul and npm's client write it, with a field of older versions.
     let service = r#"{
         "name": "row13", "port": 80, "enabletagoverride": true,
@@ -58,7 +58,7 @@ fn row_13_json_is_read_as_go_reads_it() -> Result<()> {
 }
 
 #[test]
-fn row_23_acls_are_off_and_any_token_is_accepted() -> Result<()> {
+fn acls_are_off_and_any_token_is_accepted() -> Result<()> {
     let off = "ACL support disabled";
     for path in ["/v1/acl/tokens", "/v1/acl/policies", "/v1/acl/token/self"] {
         get(path, 401, off)?;

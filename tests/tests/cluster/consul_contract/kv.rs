@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::api::{answers, delete, get, index, index_of, json as read, put, worker};
 
 #[test]
-fn row_01_a_key_is_the_same_however_it_is_written() -> Result<()> {
+fn a_key_is_the_same_however_it_is_written() -> Result<()> {
     for (written, read) in [
         ("a%2Fb", "a/b"),
         ("a/c", "a%2Fc"),
@@ -32,7 +32,7 @@ fn row_01_a_key_is_the_same_however_it_is_written() -> Result<()> {
 }
 
 #[test]
-fn row_02_a_missing_key_is_a_404_with_an_index() -> Result<()> {
+fn a_missing_key_is_a_404_with_an_index() -> Result<()> {
     for query in ["", "?keys", "?recurse"] {
         index(&get(&format!("/v1/kv/row2/{query}"), 404, "")?)?;
     }
@@ -40,7 +40,7 @@ fn row_02_a_missing_key_is_a_404_with_an_index() -> Result<()> {
 }
 
 #[test]
-fn row_03_compare_and_set() -> Result<()> {
+fn compare_and_set_changes_a_key_only_at_its_index() -> Result<()> {
     put("/v1/kv/row3?cas=0", "1", 200, "true")?;
     put("/v1/kv/row3?cas=0", "2", 200, "false")?;
     let index = index_of("/v1/kv/row3")?;
@@ -64,7 +64,7 @@ fn txn(query: &str, operations: &Value) -> Result<(u16, Value)> {
 }
 
 #[test]
-fn row_14_a_transaction_is_all_or_nothing() -> Result<()> {
+fn a_transaction_is_all_or_nothing() -> Result<()> {
     let set = |key: &str| json!({"KV": {"Verb": "set", "Key": key, "Value": "MQ=="}});
     let stale = json!({"KV": {"Verb": "cas", "Key": "row14/a", "Value": "Mg==", "Index": 1}});
     let (status, done) = txn("", &json!([set("row14/a")]))?;

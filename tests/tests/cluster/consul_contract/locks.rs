@@ -11,7 +11,7 @@ use super::api::{SOON, cluster, get, index_of, json, meanwhile, put, session, wo
 const TTL: Duration = Duration::from_secs(10);
 
 #[test]
-fn row_04_a_held_key_is_not_given_to_another_session() -> Result<()> {
+fn a_held_key_is_not_given_to_another_session() -> Result<()> {
     let one = session("")?;
     let two = session("{}")?;
     let path = |act: &str, session: &str| format!("/v1/kv/row4?{act}={session}");
@@ -32,7 +32,7 @@ fn row_04_a_held_key_is_not_given_to_another_session() -> Result<()> {
 }
 
 #[test]
-fn row_05_nobody_gets_a_key_during_the_lock_delay() -> Result<()> {
+fn nobody_gets_a_key_during_the_lock_delay() -> Result<()> {
     let delay = Duration::from_secs(2);
     let one = session(r#"{"LockDelay": "2s"}"#)?;
     let two = session("")?;
@@ -56,7 +56,7 @@ fn row_05_nobody_gets_a_key_during_the_lock_delay() -> Result<()> {
 }
 
 #[test]
-fn row_06_a_session_lives_between_one_and_two_ttls() -> Result<()> {
+fn a_session_lives_between_one_and_two_ttls() -> Result<()> {
     for (ttl, nanos) in [("9s", "9000000000"), ("86401s", "86401000000000")] {
         let body = format!(r#"{{"TTL": "{ttl}"}}"#);
         let text = format!("Invalid Session TTL '{nanos}', must be between [10s=24h0m0s]");
@@ -90,7 +90,7 @@ fn row_06_a_session_lives_between_one_and_two_ttls() -> Result<()> {
 }
 
 #[test]
-fn row_07_the_end_of_a_session_frees_or_deletes_its_keys_and_wakes_watchers() -> Result<()> {
+fn the_end_of_a_session_frees_or_deletes_its_keys_and_wakes_watchers() -> Result<()> {
     for (behavior, status) in [("release", 200), ("delete", 404)] {
         for query in ["", "?recurse"] {
             let holder = session(&format!(

@@ -1,5 +1,4 @@
-//! The contract with Consul's clients: one test for each row of its checklist, through a worker's
-//! API and DNS. `row_04` is row 4.
+//! The contract with Consul's clients, tested through a worker's API and DNS.
 
 mod answers;
 pub(crate) mod api;

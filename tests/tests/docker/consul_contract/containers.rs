@@ -44,7 +44,7 @@ fn registered(cluster: &Cluster, container: &str, expected: &[&str]) -> Result<(
 }
 
 #[test]
-fn row_21_containers_are_named_as_registrator_names_them() -> Result<()> {
+fn containers_are_named_as_registrator_names_them() -> Result<()> {
     if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
@@ -127,7 +127,7 @@ fn runs_on(cluster: &Cluster, expected: &[&str]) -> Result<()> {
 }
 
 #[test]
-fn row_22_swarm_services_follow_their_tasks() -> Result<()> {
+fn swarm_services_follow_their_tasks() -> Result<()> {
     if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }

@@ -24,7 +24,7 @@ fn run(line: &str) -> Result<String> {
 
 #[test]
 #[ignore = "make release-check"]
-fn row_24_consul_s_command_line() -> Result<()> {
+fn consul_s_command_line_manages_keys_services_and_locks() -> Result<()> {
     if !needs::met(&[Need::Target(CONSUL)]) {
         return Ok(());
     }
@@ -62,7 +62,7 @@ fn row_24_consul_s_command_line() -> Result<()> {
 
 #[test]
 #[ignore = "make release-check"]
-fn row_24_the_rest_of_consul_s_command_line() -> Result<()> {
+fn consul_s_event_and_operator_commands_succeed() -> Result<()> {
     if !needs::met(&[Need::Target(CONSUL)]) {
         return Ok(());
     }

@@ -17,7 +17,7 @@ const TEMPLATE: &str = r#"mode {{key "row24-template/mode"}}
 
 #[test]
 #[ignore = "building consul-template takes a minute: make soak"]
-fn row_24_consul_template_renders_again_after_each_change() -> Result<()> {
+fn consul_template_renders_again_after_each_change() -> Result<()> {
     if !needs::met(&[Need::Target(CONSUL_TEMPLATE)]) {
         return Ok(());
     }

@@ -98,7 +98,7 @@ fn primary(node: &Node) -> Result<IpAddr> {
 
 #[test]
 #[ignore = "a database fails over after 20 s, and its packages are large: make soak"]
-fn row_24_patroni_fails_over_and_dns_follows() -> Result<()> {
+fn patroni_fails_over_and_dns_follows() -> Result<()> {
     let needs = ["patroni", "psql", "unshare"].map(Need::Program);
     if !needs::met(&[&needs[..], &[Need::Root]].concat()) {
         return Ok(());

@@ -72,7 +72,7 @@ fn targets(prometheus: SocketAddr) -> Result<Vec<String>> {
 
 #[test]
 #[ignore = "building Prometheus takes minutes: make soak"]
-fn row_24_prometheus_scrapes_what_is_in_the_catalog() -> Result<()> {
+fn prometheus_scrapes_what_is_in_the_catalog() -> Result<()> {
     if !needs::met(&[Need::Target(PROMETHEUS)]) {
         return Ok(());
     }

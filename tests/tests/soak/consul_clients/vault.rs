@@ -20,7 +20,7 @@ const OURS: [&str; 5] = [
 
 #[test]
 #[ignore = "building Vault's tests takes minutes: make soak"]
-fn row_24_vault_s_storage() -> Result<()> {
+fn the_tests_of_vault_s_storage_backend_pass() -> Result<()> {
     if !needs::met(&[Need::Target(TESTS)]) {
         return Ok(());
     }

@@ -45,7 +45,7 @@ listen balancer
 }
 
 #[test]
-fn row_24_haproxy_sends_requests_to_healthy_instances() -> Result<()> {
+fn haproxy_sends_requests_to_healthy_instances() -> Result<()> {
     if !needs::met(&[Need::Program("haproxy")]) {
         return Ok(());
     }

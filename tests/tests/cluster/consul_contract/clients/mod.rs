@@ -28,7 +28,7 @@ pub(crate) fn holds(log: &Path) -> Result<()> {
 
 /// Terraform keeps its state in a key, and locks it.
 #[test]
-fn row_24_terraform_s_backend() -> Result<()> {
+fn terraform_stores_and_locks_its_state() -> Result<()> {
     if !needs::met(&[Need::Program("terraform")]) {
         return Ok(());
     }

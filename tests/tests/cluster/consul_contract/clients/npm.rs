@@ -12,7 +12,7 @@ const MODULES: &str = "npm-consul/node_modules";
 const PROGRAM: &str = include_str!("npm.js");
 
 #[test]
-fn row_24_npm_s_consul() -> Result<()> {
+fn the_npm_consul_client_works() -> Result<()> {
     let needs = [Need::Program("node"), Need::Target(MODULES)];
     if !needs::met(&needs) {
         return Ok(());

@@ -25,7 +25,7 @@ pub(crate) fn trust(folder: &Path) -> Result<[PathBuf; 2]> {
 
 /// As Prometheus sends it: workers have no tokens, and ask a server.
 #[test]
-fn row_24_every_agent_serves_metrics_for_a_token() -> Result<()> {
+fn every_agent_serves_metrics_for_a_token() -> Result<()> {
     if !needs::met(&[Need::Program("curl")]) {
         return Ok(());
     }
