@@ -11,12 +11,12 @@ use crate::firewall::{self, Firewall};
 
 /// Runs before the agent listens on any port, and before it waits for its address.
 pub(super) async fn prepare(config: &Config) {
-    let prepared = match config.firewall.enabled {
-        true => firewall::load_saved(&config.data_dir).await,
-        false if firewall::was_enabled(&config.data_dir) => {
-            firewall::remove(&config.data_dir).await
-        }
-        false => Ok(()),
+    let prepared = if config.firewall.enabled {
+        firewall::load_saved(&config.data_dir).await
+    } else if firewall::was_enabled(&config.data_dir) {
+        firewall::remove(&config.data_dir).await
+    } else {
+        Ok(())
     };
     if let Err(error) = prepared {
         tracing::warn!("firewall: {}", Chain(&error));

@@ -69,15 +69,17 @@ pub async fn claim(store: &Store, pattern: &str, stack: &str) -> Result<(), Depl
                 .decode(bytes)
                 .is_ok_and(|preview| preview == wanted)
         });
-        match *preview == wanted {
-            false if !is_new_stack(&state, stack) => return Err(foreign(pattern, stack)),
-            false if siblings.count() >= MAX_PREVIEWS => {
+        if *preview != wanted {
+            if !is_new_stack(&state, stack) {
+                return Err(foreign(pattern, stack));
+            }
+            if siblings.count() >= MAX_PREVIEWS {
                 return Err(DeployError::Refused(vec![format!(
                     "{pattern} already has {MAX_PREVIEWS} previews: remove some with `swarmer down --purge --name STACK`"
                 )]));
             }
-            _ => preview.clone_from(&wanted),
-        }
+            }
+        preview.clone_from(&wanted);
         Ok(())
     };
     store.update(PREVIEWS.named(stack), edit).await.map(drop)

@@ -306,16 +306,12 @@ impl LocalEngine {
             if stack.services.contains_key(&name) {
                 continue;
             }
-            let (act, how) = match options.removes(&name) {
-                true if is_template(&other["Spec"]) => (
-                    Act::Remove,
-                    "The schedule ends. A run that is in progress continues to its end.",
-                ),
-                true => (Act::Remove, "All its replicas stop."),
-                false => (
-                    Act::Leave,
-                    "The service is not in the Compose file, but keeps running.",
-                ),
+            let (act, how) = if !options.removes(&name) {
+                (Act::Leave, "The service is not in the Compose file, but keeps running.")
+            } else if is_template(&other["Spec"]) {
+                (Act::Remove, "The schedule ends. A run that is in progress continues to its end.")
+            } else {
+                (Act::Remove, "All its replicas stop.")
             };
             plan.services.push(ServiceChanges {
                 name,

@@ -102,10 +102,12 @@ impl Round for PeerLoop {
         };
         let is_settled = !peers.nodes.is_empty() && peers.nodes == member_addresses(&self.store);
         self.peers.send_replace(Some(peers));
-        Ok(match is_settled {
-            true => Next::OnTick,
-            false if clock::now() < self.started + START => Next::After(UNSETTLED_AT_START),
-            false => Next::After(UNSETTLED),
-        })
+        if is_settled {
+            Ok(Next::OnTick)
+        } else if clock::now() < self.started + START {
+            Ok(Next::After(UNSETTLED_AT_START))
+        } else {
+            Ok(Next::After(UNSETTLED))
+        }
     }
 }

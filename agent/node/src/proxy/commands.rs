@@ -88,10 +88,12 @@ impl ProxyCommands<'_> {
                 "there is no certificate for {name}: `swarmer certificate list` shows all"
             )));
         }
-        let removal = match force {
-            true => Removal::Delete,
-            false if index == 0 => return Ok(Removal::Retain(Box::default())),
-            false => inventory.unconfirmed_removal(name, &current),
+        let removal = if force {
+            Removal::Delete
+        } else if index == 0 {
+            return Ok(Removal::Retain(Box::default()));
+        } else {
+            inventory.unconfirmed_removal(name, &current)
         };
         // A duplicate of the deleted certificate must not be restored. Those of other CAs are kept, unless the
         // name has nothing else to remove.

@@ -201,10 +201,12 @@ impl Round for DrainLoop {
             tracing::debug!(%error, "cannot find the tasks that Swarm is about to stop");
             RETRY
         });
-        Ok(match self.watched.is_empty() {
-            true if self.is_outdated => Next::After(WATCH),
-            true => Next::OnTick,
-            false => Next::After(pause),
-        })
+        if !self.watched.is_empty() {
+            Ok(Next::After(pause))
+        } else if self.is_outdated {
+            Ok(Next::After(WATCH))
+        } else {
+            Ok(Next::OnTick)
+        }
     }
 }
