@@ -167,7 +167,8 @@ pub(crate) async fn set_retention(api: Api, request: Request) -> Outcome {
     )
     .await?;
     let edit = |old: &mut RetentionSettings| -> Result<(), VolumeError> {
-        (old.volumes, old.offsite) = (new.volumes.or(old.volumes), new.offsite.or(old.offsite));
+        old.volumes = new.volumes.or(old.volumes);
+        old.offsite = new.offsite.or(old.offsite);
         Ok(())
     };
     api.store().update(RETENTION, edit).await?;

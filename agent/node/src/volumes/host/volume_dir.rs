@@ -212,7 +212,8 @@ impl VolumeDir {
                 mark,
             });
         }
-        let (exists, is_held) = (fs::exists(&self.live)?, fs::exists(self.path(HELD))?);
+        let exists = fs::exists(&self.live)?;
+        let is_held = fs::exists(self.path(HELD))?;
         let mut mark = None;
         if exists && !is_held && fs::exists(self.path(MARK))? {
             let text = fs::read_to_string(self.path(MARK))?;
