@@ -13,7 +13,8 @@ use super::error::AgentError;
 
 /// Docker takes its networks from this pool by default. The pool covers containers behind bridges with custom names,
 /// but real hosts may use it too, so it only counts for queries to a bridge's address.
-const DOCKER_POOL: (IpAddr, u8) = (IpAddr::V4(Ipv4Addr::new(172, 16, 0, 0)), 12);
+const DOCKER_POOL: IpAddr = IpAddr::V4(Ipv4Addr::new(172, 16, 0, 0));
+const DOCKER_POOL_PREFIX: u8 = 12;
 
 /// What this host's resolv.conf named before this node's own address was the only one in it.
 const RECURSORS: &str = "recursors.json";
@@ -48,7 +49,7 @@ pub(super) fn dns_config(
             Recursors::List(list) => Some(list.clone()),
         },
         recurse_for: own_networks(node.address),
-        recurse_for_later: networks([DOCKER_POOL].into_iter()),
+        recurse_for_later: networks([(DOCKER_POOL, DOCKER_POOL_PREFIX)].into_iter()),
         bridge_networks: bridges::networks,
         registry: config.registry.enabled.then_some(node.address),
         ttl: 0,

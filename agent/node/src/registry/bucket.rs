@@ -33,8 +33,9 @@ const INDEX: &str = "images.json";
 /// The size of an upload's parts, unless there would be too many. So much of each is in memory.
 const PART: u64 = 8 << 20;
 const MAX_PARTS: u64 = 10_000;
-/// For a connection, and for one part or answer.
-const TIMEOUTS: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(60));
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// For one part or answer.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct Bucket {
     store: AmazonS3,
@@ -249,7 +250,7 @@ struct Connector {
 
 impl HttpConnector for Connector {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<StoreClient> {
-        let client = HttpClient::new().with_timeouts(TIMEOUTS.0, TIMEOUTS.1);
+        let client = HttpClient::new().with_timeouts(CONNECT_TIMEOUT, TRANSFER_TIMEOUT);
         let client = client.with_proxies(Arc::new(Proxies::from_environment()));
         Ok(StoreClient::new(Service(if self.insecure {
             client.with_tls(swarmer_runtime::pki::tls::any_server_config())
@@ -272,7 +273,7 @@ impl Service {
         let (parts, body) = request.into_parts();
         let body = body.collect().await?.to_bytes();
         let sending = self.0.open(Request::from_parts(parts, body));
-        let answer = tokio::time::timeout(TIMEOUTS.1, sending).await;
+        let answer = tokio::time::timeout(TRANSFER_TIMEOUT, sending).await;
         let answer = answer.map_err(|late| HttpError::new(HttpErrorKind::Timeout, late))?;
         let answer = answer.map_err(|error| HttpError::new(HttpErrorKind::Connect, error))?;
         let (parts, body) = answer.into_parts();
