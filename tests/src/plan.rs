@@ -14,8 +14,9 @@ use crate::lab::Lab;
 use crate::place;
 use crate::scratch::Scratch;
 
+const DISK_SPACE_VARIABLE: &str = "SWARMER_TEST_DISK_SPACE";
 /// The total and free bytes that a debug build of the agent assumes for its disks: 100 GB and 80 GB.
-const DISK_SPACE: (&str, &str) = ("SWARMER_TEST_DISK_SPACE", "100000000000:80000000000");
+const DISK_SPACE: &str = "100000000000:80000000000";
 
 #[derive(Debug)]
 pub struct Plan {
@@ -222,6 +223,6 @@ impl Plan {
         if self.lab.is_some() || self.lossy {
             return BTreeMap::new();
         }
-        BTreeMap::from([(DISK_SPACE.0.to_owned(), DISK_SPACE.1.to_owned())])
+        BTreeMap::from([(DISK_SPACE_VARIABLE.to_owned(), DISK_SPACE.to_owned())])
     }
 }

@@ -26,8 +26,9 @@ pub const SHOP_NAME: &str = "shop.example.com";
 pub const OPERATOR_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 242);
 /// The upstream DNS server, which runs on the router.
 pub const RESOLVER: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 253);
+const HOST1_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 2);
 const HOSTS: [(&str, Ipv4Addr); 6] = [
-    ("host1", Ipv4Addr::new(192, 0, 2, 2)),
+    ("host1", HOST1_ADDRESS),
     ("host2", Ipv4Addr::new(198, 51, 100, 2)),
     ("host3", Ipv4Addr::new(203, 0, 113, 2)),
     ("host4", Ipv4Addr::new(192, 0, 2, 18)),
@@ -231,7 +232,7 @@ fn start_resolver(router: &Holder, directory: &Path) -> Result<Process> {
     dnsmasq.args(["--no-daemon", "--conf-file=/dev/null", "--no-hosts"]);
     dnsmasq.args(["--no-resolv", "--local=/#/", "--bind-interfaces"]);
     dnsmasq.arg(format!("--listen-address={RESOLVER}"));
-    let others = [(OUTSIDE_NAME, OUTSIDE_ADDRESS), (SHOP_NAME, HOSTS[0].1)];
+    let others = [(OUTSIDE_NAME, OUTSIDE_ADDRESS), (SHOP_NAME, HOST1_ADDRESS)];
     for (name, address) in HOSTS.iter().chain(&others) {
         dnsmasq.arg(format!("--host-record={name},{address}"));
     }

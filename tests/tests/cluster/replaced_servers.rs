@@ -43,7 +43,10 @@ fn b5_the_first_server_of_a_grown_cluster_forms_no_second_one() -> Result<()> {
     let cluster = Cluster::of(3).prepare()?;
     let within = Duration::from_secs(90);
     let first = cluster.node("s1");
-    first.reconfigure(|settings| (settings.expect, settings.join) = (1, Vec::new()));
+    first.reconfigure(|settings| {
+        settings.expect = 1;
+        settings.join = Vec::new();
+    });
     first.start()?;
     cluster.wait("it forms a cluster", within, || first.kv_put("kept", "yes"))?;
     cluster

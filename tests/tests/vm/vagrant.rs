@@ -14,10 +14,12 @@ use harness::vagrant::{self, Moments, Project, Timeline};
 use harness::wait;
 use serde_json::Value;
 
+const NODE_1_ADDRESS: &str = "192.168.101.101";
+const NODE_2_ADDRESS: &str = "192.168.101.102";
 /// The machines of `vagrant/servers.yml`.
 const MACHINES: [(&str, &str); 3] = [
-    ("node-1", "192.168.101.101"),
-    ("node-2", "192.168.101.102"),
+    ("node-1", NODE_1_ADDRESS),
+    ("node-2", NODE_2_ADDRESS),
     ("node-3", "192.168.101.103"),
 ];
 const CLUSTER: &str = "vagrant:dev";
@@ -187,7 +189,7 @@ fn wait_whole(project: &Project) -> Result<()> {
     wait::until("the Swarm has three ready managers", ACTS_WITHIN, || {
         wait::briefly(Duration::from_secs(1));
         let format = "docker node ls --format '{{.Hostname}} {{.Status}} {{.ManagerStatus}}'";
-        let nodes = project.run(MACHINES[1].1, format)?;
+        let nodes = project.run(NODE_2_ADDRESS, format)?;
         for (name, _) in MACHINES {
             let ready = nodes.lines().any(|line| {
                 line.starts_with(&format!("{name} Ready"))
@@ -416,8 +418,8 @@ fn from_the_host(project: &Project) -> Result<()> {
 }
 
 fn images(project: &Project) -> Result<()> {
-    let from = MACHINES[0].1;
-    let to = MACHINES[1].1;
+    let from = NODE_1_ADDRESS;
+    let to = NODE_2_ADDRESS;
     project.import_busybox(from, IMAGE)?;
     wait::until("an image is pushed", ACTS_WITHIN, || {
         project.run(from, &format!("docker push -q {IMAGE}"))
@@ -432,17 +434,17 @@ fn serve(project: &Project) -> Result<()> {
     let create = format!(
         "docker service create -q -d --name web --replicas 3 --publish 8080:80 {IMAGE} sh -c '{page}'"
     );
-    project.run(MACHINES[1].1, &create).map(drop)
+    project.run(NODE_2_ADDRESS, &create).map(drop)
 }
 
 fn over_https(project: &Project) -> Result<()> {
     project.swarmer(&["proxy", "on", "--ca", "cluster", "--cluster", CLUSTER])?;
     let label = "--label-add swarmer.host=hello.example.com --label-add swarmer.port=80";
     let update = format!("docker service update -q -d {label} web");
-    project.run(MACHINES[1].1, &update)?;
+    project.run(NODE_2_ADDRESS, &update)?;
     wait::until("curl gets the page over HTTPS", ACTS_WITHIN, || {
         wait::briefly(Duration::from_secs(1));
-        let page = project.https("hello.example.com", MACHINES[0].1)?;
+        let page = project.https("hello.example.com", NODE_1_ADDRESS)?;
         ensure!(page.trim().len() == 12, "no container's name: {page}");
         Ok(())
     })
@@ -467,7 +469,7 @@ fn replace(project: &Project, settings: &[(&str, &str)]) -> Result<()> {
     eprint!("{}", project.swarmer(&["status", CLUSTER])?);
     let kept = project.swarmer(&["kv", "get", "greeting", "--cluster", CLUSTER])?;
     ensure!(kept.trim() == "hello", "greeting is {kept:?}");
-    let node = dig(project, MACHINES[1].1, &format!("{name}.node.dev.vagrant"))?;
+    let node = dig(project, NODE_2_ADDRESS, &format!("{name}.node.dev.vagrant"))?;
     ensure!(node == address, "{name} is {node:?}");
     Ok(())
 }

@@ -61,7 +61,10 @@ fn t14_removed_nodes_return_with_their_engines_and_restored_data_wins() -> Resul
     // With the configuration of a first server, which a blank node would take as the order to form a cluster.
     cluster
         .node("s4")
-        .reconfigure(|settings| (settings.expect, settings.join) = (1, Vec::new()));
+        .reconfigure(|settings| {
+        settings.expect = 1;
+        settings.join = Vec::new();
+    });
     cluster.node("s4").start()?;
     cluster.engine("s4").power_on()?;
     cluster.net().heal_all()?;
