@@ -31,7 +31,9 @@ pub(super) fn select(
         let is_active = active
             .iter()
             .any(|profile| profile == "*" || profiles.contains(profile));
-        if let Some(first) = profiles.into_iter().next().filter(|_| !is_active) {
+        if !is_active
+            && let Some(first) = profiles.into_iter().next()
+        {
             inactive.insert(name.to_owned(), first);
         }
     }
@@ -117,21 +119,21 @@ pub(super) fn read_env_files(
                 let is_default = source == "env_file"
                     && tree::get_text(file, "path")
                         .is_some_and(|path| loader.selection.is_default_env_file(&path));
-                let values = match loader.project.stored.filter(|_| is_default) {
-                    Some(_) => loader.selection.variables.clone(),
-                    None => read_env_file(
+                let values = if is_default && loader.project.stored.is_some() {
+                    loader.selection.variables.clone()
+                } else {
+                    read_env_file(
                         file,
                         &format!("services.{name}.{source}"),
                         &outer,
                         &variables,
                         loader,
-                    )?,
+                    )?
                 };
-                loader
-                    .uses
-                    .get_mut()
-                    .other
-                    .extend(read.take().into_iter().filter(|_| !is_default));
+                let names_read = read.take();
+                if !is_default {
+                    loader.uses.get_mut().other.extend(names_read);
+                }
                 if source == "env_file" {
                     describe_env_file(
                         &mut template,

@@ -208,9 +208,8 @@ fn translate_services(context: &Context<'_>, entries: &[(&str, Field<'_>)]) -> T
         lifecycle::translate(context, service, awaited.contains(service.name));
         tmpfs::translate(context, service);
         let variables = service.spec.pointer_mut("/TaskTemplate/ContainerSpec/Env");
-        if let Some(variables) = variables
-            .and_then(Value::as_array_mut)
-            .filter(|_| context.inputs.has_old_servers)
+        if context.inputs.has_old_servers
+            && let Some(variables) = variables .and_then(Value::as_array_mut)
         {
             variables.retain(|variable| {
                 variable

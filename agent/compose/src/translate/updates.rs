@@ -31,8 +31,8 @@ pub(super) fn translate(context: &Context<'_>, services: &mut [Service<'_>], vol
         let is_public_web_server = is_published && backends.web_servers.contains(service.name);
         let has_visitors = service.is_behind_proxy() || ports.is_some() || is_public_web_server;
         // The rules for a backend's volumes do not apply to a service that the proxy reaches directly.
-        let web_servers = Some(&backends.web_servers);
-        let web_servers = web_servers.filter(|_| ports.is_some() && !service.is_behind_proxy());
+        let is_only_backend = ports.is_some() && !service.is_behind_proxy();
+        let web_servers = is_only_backend.then_some(&backends.web_servers);
         let has_exclusive_data = volumes.has_exclusive_data(service, &jobs, web_servers);
         let obstacle = obstacle(service, has_exclusive_data);
         update_order(context, service, has_visitors, obstacle);

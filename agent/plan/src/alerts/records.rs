@@ -35,12 +35,13 @@ impl Alerts {
         } else {
             incidents::update(&mut self.incidents, &mut self.outbox, seen);
         }
-        let failed = seen.deploys.values().flat_map(|ended| &ended.failed);
-        for (begun, finding) in failed.filter(|_| !seen.is_muted) {
-            let id = incident_id(&seen.cluster, &finding.subject, *begun);
-            let message = Message::new(Kind::Event, &id, &seen.cluster, finding, seen.now);
-            self.outbox
-                .push(message, seen.targets.keys().cloned().collect());
+        if !seen.is_muted {
+            for (begun, finding) in seen.deploys.values().flat_map(|ended| &ended.failed) {
+                let id = incident_id(&seen.cluster, &finding.subject, *begun);
+                let message = Message::new(Kind::Event, &id, &seen.cluster, finding, seen.now);
+                self.outbox
+                    .push(message, seen.targets.keys().cloned().collect());
+            }
         }
         let deploys = seen.deploys.iter();
         self.deploys = deploys

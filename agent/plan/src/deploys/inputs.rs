@@ -154,7 +154,9 @@ impl Comparison<'_> {
         }
         // A pipeline may set all variables in its environment instead.
         let replaced = list(before.env_files.difference(&now.env_files)).zip(list(&now.env_files));
-        if let Some((old, new)) = replaced.filter(|_| changes_variables(stack, plan)) {
+        if let Some((old, new)) = replaced
+            && changes_variables(stack, plan)
+        {
             mistakes.push(format!("The last deploy of {name} took its variables from {old}, but this one takes other values from {new}."));
         }
         if let Some(variables) = list(before.variables.intersection(self.unset)) {

@@ -71,10 +71,12 @@ impl Restarts<'_> {
             replaced.insert(planned.name.clone());
             restarted.insert(planned.name.clone());
         }
-        for name in replaced.difference(&jobs).filter(|_| self.is_up) {
-            for backend in cached_backends(stack, name, &replaced, &jobs) {
-                let conditions = stack.depends_on.entry(name.clone()).or_default();
-                conditions.entry(backend).or_insert(Condition::Healthy);
+        if self.is_up {
+            for name in replaced.difference(&jobs) {
+                for backend in cached_backends(stack, name, &replaced, &jobs) {
+                    let conditions = stack.depends_on.entry(name.clone()).or_default();
+                    conditions.entry(backend).or_insert(Condition::Healthy);
+                }
             }
         }
         for name in self.unedited.difference(&replaced) {
@@ -153,9 +155,10 @@ impl Restarts<'_> {
                 "The service restarts, because {other} is replaced."
             ));
         }
-        let backend = cached_backends(stack, name, replaced, jobs)
-            .pop_first()
-            .filter(|_| self.is_up)?;
+        if !self.is_up {
+            return None;
+        }
+        let backend = cached_backends(stack, name, replaced, jobs).pop_first()?;
         Some(format!(
             "The service restarts, because {backend} gets new addresses and has no virtual IP."
         ))

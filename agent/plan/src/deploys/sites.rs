@@ -95,7 +95,9 @@ impl Evidence<'_> {
         let is_good = response.is_some_and(Response::is_good);
         let mut unreachable = self.unreachable.iter();
         let unreachable = unreachable.find(|(_, diagnosis)| diagnosis.service == route.service);
-        if let Some((node, one)) = unreachable.filter(|_| !is_good || route.has_forward_auth) {
+        if let Some((node, one)) = unreachable
+            && (!is_good || route.has_forward_auth)
+        {
             return Some(Problem {
                 text: one.describe(node),
                 patience: if one.is_misconfigured {

@@ -24,7 +24,9 @@ pub(super) fn findings(status: &ClusterStatus, volume: &Summary, subject: &str) 
         .chain(failure.map(|failure| &failure.why));
     let causes: String = causes.map(|cause| format!(" {cause}.")).collect();
     let mut findings = Vec::new();
-    if let Some(risk) = replication.risk.as_ref().filter(|_| replication.enabled) {
+    if replication.enabled
+        && let Some(risk) = replication.risk.as_ref()
+    {
         let problem = format!("would not survive the loss of {}", volume.owner);
         let left = replication.verification_left(status.time);
         let left = left.map(|left| format!(" That needs about {} more.", duration::age(left)));

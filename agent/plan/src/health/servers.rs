@@ -169,7 +169,9 @@ fn missing_voters(status: &ClusterStatus) -> Option<Finding> {
     let lost: Vec<&MemberSummary> = lost
         .filter(|member| member.role == "server" && !member.voter && is_unreachable(member))
         .collect();
-    if let Some(server) = lost.first().filter(|_| voters + lost.len() >= expect) {
+    if let Some(server) = lost.first()
+        && voters + lost.len() >= expect
+    {
         finding = finding.caused_by(&silent(server));
     }
     Some(if new.is_empty() {

@@ -436,7 +436,8 @@ impl Service {
         };
         let ready = running + completed;
         let is_outdated = |slot: &Slot<'_>| slot.task.is_wanted() && !slot.task.up_to_date;
-        let update = Some(self.update.as_str()).filter(|_| slots.iter().any(is_outdated));
+        let has_outdated = slots.iter().any(is_outdated);
+        let update = has_outdated.then_some(self.update.as_str());
         let (health, reason) = match (vacant, update) {
             _ if wanted == 0 && self.is_global() => (
                 Health::Stopped,

@@ -144,7 +144,10 @@ impl<'s> ZoneHealth<'s> {
     /// Names the record that must change before a server is removed.
     #[must_use]
     pub fn removal_cost(&self, server: &MemberSummary) -> Option<String> {
-        let zone = &self.0.first().filter(|_| server.role == "server")?.1.zone;
+        if server.role != "server" {
+            return None;
+        }
+        let zone = &self.0.first()?.1.zone;
         let mut own = report(server).unwrap_or_default().local;
         own.extend(server.address.parse::<IpAddr>());
         let record = zone

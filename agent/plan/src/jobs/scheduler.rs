@@ -252,7 +252,9 @@ fn follow_run(name: &str, job: &mut Job, swarm: &Observation, now: u64) -> Optio
             let node = swarm.node(task);
             follow_task(run, task, node, elapsed, now);
             let exceeded = run.timeout.filter(|timeout| elapsed >= *timeout);
-            if let Some(timeout) = exceeded.filter(|_| !run.state.has_ended()) {
+            if let Some(timeout) = exceeded
+                && !run.state.has_ended()
+            {
                 let waiting = run.message.as_ref().map(|why| format!(": {why}"));
                 let waiting = waiting.unwrap_or_default();
                 let timeout = duration::format(Duration::from_millis(timeout));

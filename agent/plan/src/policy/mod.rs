@@ -384,11 +384,16 @@ impl<'a> Policy<'a> {
         let is_kept = is_given
             && matches!(owner, Owner::Nobody | Owner::Free)
             && !cluster.is_used_outside(self.stack, volume);
-        if let Some(why) = self.ownership_problem(volume).filter(|_| !is_kept) {
+        if !is_kept
+            && let Some(why) = self.ownership_problem(volume)
+        {
             return Some(format!("uses {why}"));
         }
         let is_known = owner == Owner::ThisStack || is_kept && owner == Owner::Nobody;
-        let node = cluster.unanswered.first().filter(|_| !is_known)?;
+        if is_known {
+            return None;
+        }
+        let node = cluster.unanswered.first()?;
         Some(format!(
             "uses {volume}, whose owner is unknown while node {node} does not list its volumes: try again, or let an operator deploy the stack"
         ))

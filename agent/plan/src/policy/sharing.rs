@@ -78,7 +78,9 @@ impl Policy<'_> {
                 let is_declared = items(&container_spec(wanted)[list]).any(|declared| {
                     declared[name] == first && declared["File"]["Name"] == reference["File"]["Name"]
                 });
-                if let Some(reference) = reference.as_object_mut().filter(|_| is_declared) {
+                if is_declared
+                    && let Some(reference) = reference.as_object_mut()
+                {
                     reference.insert(name.to_owned(), first.into());
                     reference.remove(id);
                 }

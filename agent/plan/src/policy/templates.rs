@@ -60,7 +60,9 @@ impl Policy<'_> {
             let known = before.get(name).map(uses).unwrap_or_default();
             let added = &uses(spec) - &known;
             let problem = added.iter().find_map(|used| self.problem(name, used));
-            if let Some(why) = problem.filter(|_| !protected.contains(name)) {
+            if let Some(why) = problem
+                && !protected.contains(name)
+            {
                 return Err(format!(
                     "a deployer may have written the environment of service {name}, and with the stored variables that service {why}. Check the Compose file, and deploy it with `swarmer up`"
                 ));

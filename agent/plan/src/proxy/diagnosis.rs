@@ -95,7 +95,10 @@ fn problem(site: &Site, task: &Task, inspection: Option<&Inspection>) -> Option<
             "Attach the service to an overlay network instead.",
         );
     }
-    let inspection = inspection.filter(|_| task.ready)?;
+    if !task.ready {
+        return None;
+    }
+    let inspection = inspection?;
     let Some(bridge) = inspection.address else {
         let address = task.networks.first();
         let address = address.map_or(format!("port {port}"), |ip| {

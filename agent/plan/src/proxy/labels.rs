@@ -258,7 +258,9 @@ impl ServiceLabels {
         };
         // A service without host names may serve forward authentication on any port.
         let unused = self.protocols.keys().flatten().find(|port| !is_used(port));
-        if let Some(port) = unused.filter(|_| first.is_some()) {
+        if let Some(port) = unused
+            && first.is_some()
+        {
             return Some(format!(
                 "{PROTOCOL}: no host name leads to port {port}: name the port in {PORT} or {HOST}"
             ));

@@ -124,7 +124,9 @@ impl NewCluster<'_> {
                 .get(name)
                 .map(|restore| &restore.repository.shown);
             let is_there = source == Some(&volume.repository.shown);
-            if let Some(listing) = self.listings.get(name).filter(|_| is_there) {
+            if is_there
+                && let Some(listing) = self.listings.get(name)
+            {
                 record_backups(volume, listing);
             } else {
                 // Without a recorded backup, no cleanup deletes a snapshot from before the restore.

@@ -86,7 +86,9 @@ fn keep_file_modes(old: &Value, new: &mut Value, is_meant: impl Fn(&Value) -> bo
             let wanted = &reference["File"];
             let mut had = items(&old[list]).map(|reference| &reference["File"]);
             let had = had.find(|file| file["Name"] == wanted["Name"] && !is_private(file));
-            if let Some(file) = had.filter(|_| is_private(wanted) && is_meant(wanted)) {
+            if let Some(file) = had
+                && is_private(wanted) && is_meant(wanted)
+            {
                 kept.push(string(&file["Name"]).to_owned());
                 reference["File"] = file.clone();
             }
@@ -112,9 +114,8 @@ fn leave_out_backend_settings(present: &Value, spec: &mut Value) {
                 && had["VolumeOptions"]["Labels"][SHARED_LABEL].is_null()
         });
         let labels = mount.pointer_mut("/VolumeOptions/Labels");
-        if let Some(labels) = labels
-            .and_then(Value::as_object_mut)
-            .filter(|_| was_exclusive)
+        if was_exclusive
+            && let Some(labels) = labels .and_then(Value::as_object_mut)
         {
             has_exclusive_data |= labels.remove(SHARED_LABEL).is_some();
         }

@@ -60,7 +60,10 @@ pub fn end(task: &Value) -> u64 {
 #[must_use]
 pub fn retired<'t>(service: &Value, tasks: impl IntoIterator<Item = &'t Value>) -> Option<Value> {
     let spec = &service["Spec"];
-    let count = task_count(spec).filter(|_| !is_run(string(&spec["Name"])))?;
+    if is_run(string(&spec["Name"])) {
+        return None;
+    }
+    let count = task_count(spec)?;
     let run = run_of(&service["JobStatus"]);
     let tasks = tasks.into_iter().filter(|task| run_of(task) == run);
     let (completed, others): (Vec<_>, Vec<_>) =
@@ -111,7 +114,9 @@ pub fn before_plan(stack: &mut Stack, present: &Observation) {
         let label = present
             .service(name)
             .and_then(|service| retirement(&service["Spec"]));
-        if let Some(label) = label.filter(|_| task_count(spec).is_some()) {
+        if let Some(label) = label
+            && task_count(spec).is_some()
+        {
             retire(spec, label);
         }
     }

@@ -58,8 +58,9 @@ pub fn irreversible(stack: &Stack, written: &[&str]) -> Vec<String> {
         if jobs.contains(name) || is_never_restarted(spec) {
             irreversible.insert(format!("the effects of job {name}"));
         }
-        let used = volumes(spec).filter(|_| !is_template(spec));
-        irreversible.extend(used.map(|volume| format!("the data in {volume}")));
+        if !is_template(spec) {
+            irreversible.extend(volumes(spec).map(|volume| format!("the data in {volume}")));
+        }
     }
     irreversible.into_iter().collect()
 }

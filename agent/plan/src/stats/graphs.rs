@@ -115,6 +115,9 @@ impl Graphs {
     pub fn add_nodes(&mut self, frames: &Frames) {
         let [mut cpu, mut memory, mut disk] = [const { Columns::new() }; 3];
         for (position, node, frame) in self.placed(frames) {
+            if frame.samples == 0 {
+                continue;
+            }
             let own = frame.node;
             let values = [
                 (&mut cpu, own.usage.cpu_percent(frame.samples)),
@@ -124,7 +127,7 @@ impl Graphs {
                 ),
                 (&mut disk, own.disk as f64),
             ];
-            for (columns, value) in values.into_iter().filter(|_| frame.samples > 0) {
+            for (columns, value) in values {
                 self.change(columns, node, position, |sum| *sum = value);
             }
         }

@@ -35,7 +35,10 @@ pub(super) fn plan(view: &SwarmInput<'_>) -> Option<Plan> {
 
 /// Takes the lock, if this node may revive the Swarm.
 fn begin(view: &SwarmInput<'_>) -> Option<Plan> {
-    let source = may_revive(view).ok().filter(|_| view.leaving.is_none())?;
+    if view.leaving.is_some() {
+        return None;
+    }
+    let source = may_revive(view).ok()?;
     // A recovery from this engine's log would give an empty Swarm. Once it has left, the snapshot is used instead.
     if source == Source::Engine && view.engine.has_empty_log {
         return Some(super::leave(true));

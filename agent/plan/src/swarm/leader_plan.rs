@@ -241,7 +241,9 @@ impl<'a> SwarmLeaderPlan<'a> {
         let going = going.filter(|node| node.manager && node.ready);
         // The Swarm's leader last: its demotion causes an election.
         let first = going.min_by_key(|node| node.leader);
-        if let Some(node) = first.filter(|_| may_demote(managers, living)) {
+        if let Some(node) = first
+            && may_demote(managers, living)
+        {
             return Some(SwarmStep::Demote(node.id.clone()));
         }
         if !may_promote(managers, living) {

@@ -83,7 +83,10 @@ pub fn must_hand_over(swarm: &SwarmView, engine: &str) -> bool {
 
 /// The step that ends the record of this node's stop, if its engine is back.
 pub(super) fn step(view: &SwarmInput<'_>) -> Option<SwarmStep> {
-    let known_for = view.stopping.filter(|_| view.role == Role::Server)?;
+    if view.role != Role::Server {
+        return None;
+    }
+    let known_for = view.stopping?;
     let stop = view.records.stop_of(view.me)?;
     let changing = stop.value.half_demoted && view.engine.manager;
     (known_for >= IS_BACK_AFTER && !changing).then_some(SwarmStep::EndStop(stop.index))

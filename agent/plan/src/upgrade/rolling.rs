@@ -186,7 +186,9 @@ impl RollingUpgrade {
             let mut others = status.members.iter();
             let same =
                 |member: &&MemberSummary| member.name == machine.name && !new.contains(&member.id);
-            if let Some(member) = others.find(same).filter(|_| !is_there) {
+            if !is_there
+                && let Some(member) = others.find(same)
+            {
                 machine.id = member.id;
                 machine.version.clone_from(&member.version);
             }

@@ -133,7 +133,10 @@ impl BackupState {
     /// Detects whether the volume has suddenly shrunk since its newest backup.
     #[must_use]
     pub fn shrinkage(&self, name: &str, volume: &Volume, now: BackupSize) -> Option<Shrinkage> {
-        let time = newest(volume).filter(|_| !volume.changes_repository())?;
+        if volume.changes_repository() {
+            return None;
+        }
+        let time = newest(volume)?;
         let known = self.sizes.iter().find(|size| size.time == time).copied();
         let before = known.or(volume.bytes.map(|bytes| BackupSize {
             time,

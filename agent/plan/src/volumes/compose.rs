@@ -36,15 +36,16 @@ pub fn warnings(services: &[ServiceVolumes]) -> Vec<String> {
         found.extend(service.pins.iter().filter(|pin| !is_mounted(pin)).map(|pin| {
             format!("{name} is pinned to the volume {pin}, but no service of this stack mounts that volume: volume names begin with the stack's name, as in STACK_VOLUME")
         }));
-        let binds = service.binds.iter().filter(|_| !service.pins.is_empty());
-        found.extend(binds.map(|directory| {
+        if service.pins.is_empty() {
+            continue;
+        }
+        found.extend(service.binds.iter().map(|directory| {
             format!("{name} can move to another node with its pinned volumes, but the bind-mounted host directory {directory} would stay behind")
         }));
         let host = service
             .constraints
             .iter()
             .find(|constraint| names_a_host(constraint));
-        let host = host.filter(|_| !service.pins.is_empty());
         found.extend(host.map(|host| {
             format!("{name} and its volumes cannot move to another node while it has the constraint `{host}`")
         }));

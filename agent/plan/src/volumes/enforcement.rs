@@ -202,8 +202,8 @@ impl Pin<'_> {
             ))
         };
         let mut found = Vec::new();
-        if let Some(evidence) =
-            quarantine(name).filter(|_| self.view.is_replaced(name, self.volume))
+        if let Some(evidence) = quarantine(name)
+            && self.view.is_replaced(name, self.volume)
         {
             found.push(Finding::fails(codes::VOLUME_REPLACED, &subject, format!("was replaced on {owner}, and a task started on the new directory"))
                 .evidence(evidence)

@@ -219,8 +219,11 @@ pub(super) fn reason_to_skip(
             member.version
         ));
     }
+    if accepted {
+        return None;
+    }
     let at_risk = local::left_behind_by_drain(status, member.id);
-    let volume = at_risk.first().filter(|_| !accepted)?;
+    let volume = at_risk.first()?;
     Some(format!(
         "a service would start on another node without its volume {volume}. Run `swarmer volume pin {volume}`, or add --accept-loss {name}"
     ))

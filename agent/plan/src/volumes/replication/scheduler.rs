@@ -132,10 +132,10 @@ pub(in crate::volumes) fn maintenance(
     let images = view.images_of(group);
     let is_done = |pair: &&Pair| pair.standby.node == first.standby.node && pair.images == images;
     let is_due = pairs.len() < all.len() || !pairs.iter().all(is_done);
-    let standby = view
-        .checked(group, first.standby.node)
-        .ok()
-        .filter(|_| is_due)?;
+    if !is_due {
+        return None;
+    }
+    let standby = view.checked(group, first.standby.node).ok()?;
     Some(job(view, group, Ok(vec![standby]), false))
 }
 

@@ -200,7 +200,10 @@ impl Kernel {
                 one.has_crashed = false;
             }
         }
-        let target = target.filter(|_| !is_refused)?;
+        if is_refused {
+            return None;
+        }
+        let target = target?;
         let (own, source) = self.both(target);
         own.is_torn = true;
         own.is_complete = false;
