@@ -8,8 +8,10 @@ use super::class::Class;
 use super::entry::{Actor, ActorRole, Entry};
 use super::storage::BATCH;
 
-/// How many different requests of one class are kept with their paths: of changes, and of a summarised class.
-const DETAILED: (usize, usize) = (500, 32);
+/// How many different requests of one class of changes are kept with their paths.
+const DETAILED_CHANGES: usize = 500;
+/// How many different requests of one summarised class are kept with their paths.
+const DETAILED_SUMMARISED: usize = 32;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backlog {
@@ -23,9 +25,9 @@ impl Backlog {
     /// Adds a request. A full backlog still counts it: first without its path, and then without its sender.
     pub fn add(&mut self, class: Class, mut entry: Entry) {
         let limit = if class.is_summarised() {
-            DETAILED.1
+            DETAILED_SUMMARISED
         } else {
-            DETAILED.0
+            DETAILED_CHANGES
         };
         let entries = self.open.entry(class).or_default();
         entry.shorten();

@@ -9,14 +9,15 @@ use crate::codes;
 use crate::volumes::pinned;
 
 /// The first major and minor version that provides the guarantees.
-const PROTECTS_VOLUMES: (u64, u64) = (0, 3);
+const PROTECTING_MAJOR: u64 = 0;
+const PROTECTING_MINOR: u64 = 3;
 
 const WITH_OLD_SERVERS: &str = "While such a server leads the Swarm, a dropped constraint is not put back, a task on the wrong data may keep running, moves are neither checked nor moved back, restores cannot use --as or --undo, repositories are not verified, and the backup before a shrinkage is not held and can expire. A deploy through such a server does not add the constraints.";
 const WITH_OLD_NODES: &str = "On such a node, volumes are not protected from `docker volume prune`, tasks are not checked when they start, data in anonymous or bound volumes is not reported and blocks no move, idle volumes are paused for backups, a pause outlasts a stopped agent, and a move to the node is not moved back if its task fails.";
 
 fn is_old(member: &MemberSummary) -> bool {
     let version = Version::parse(&member.version);
-    version.is_ok_and(|version| (version.major, version.minor) < PROTECTS_VOLUMES)
+    version.is_ok_and(|version| (version.major, version.minor) < (PROTECTING_MAJOR, PROTECTING_MINOR))
 }
 
 pub(super) fn finding(status: &ClusterStatus) -> Option<Finding> {
@@ -31,14 +32,13 @@ pub(super) fn finding(status: &ClusterStatus) -> Option<Finding> {
     } else {
         WITH_OLD_NODES.to_owned()
     };
-    let (major, minor) = PROTECTS_VOLUMES;
     let finding = Finding::warns(
         codes::VOLUMES_AWAIT_UPGRADE,
         "pinned volumes",
         "are not fully protected yet",
     )
     .evidence(format!(
-        "A version older than {major}.{minor}.0 runs on {}.",
+        "A version older than {PROTECTING_MAJOR}.{PROTECTING_MINOR}.0 runs on {}.",
         list(&names)
     ))
     .cost(cost)
