@@ -27,7 +27,7 @@ use super::run::{self, End};
 use super::termination::{self, TerminationWatcher};
 use super::{
     alert_setup, disk_setup, docker_setup, first_server, offsite_setup, recovery_setup,
-    stats_setup, volume_setup,
+    registry_setup, stats_setup, volume_setup,
 };
 use crate::node_checks::{NodeChecks, OverlayProbes};
 use crate::proxy::ProxyLeave;
@@ -118,7 +118,7 @@ fn start_parts(
     raft_setup::renew_certificate(joined);
     raft_setup::announce_address(joined);
     if let Some(listener) = listeners.registry {
-        docker_setup::registry(joined, listener)?;
+        registry_setup::start(joined, listener)?;
     }
     docker_setup::inventory(joined)?;
     let swarm = docker_setup::swarm(joined);

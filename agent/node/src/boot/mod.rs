@@ -23,6 +23,7 @@ mod member;
 mod offsite_setup;
 mod raft_setup;
 mod recovery_setup;
+mod registry_setup;
 pub mod run;
 mod stats_setup;
 mod termination;

@@ -33,7 +33,7 @@ use swarmer_runtime::pki::{DataKey, tls};
 use swarmer_runtime::task::{self, clock};
 
 use super::agent::Agent;
-use super::docker_setup;
+use super::{docker_setup, registry_setup};
 use super::error::AgentError;
 use super::member::Joined;
 use crate::proxy::{CertificateRenewal, ProxyConfigServer};
@@ -115,7 +115,7 @@ pub(super) async fn connect(
         leader,
         server,
         report: Arc::clone(&agent.report),
-        front: docker_setup::front_certificate(&agent.node)?,
+        front: registry_setup::front_certificate(&agent.node)?,
         volumes: None,
         proxy_leave: agent.machine_stop.proxy.clone(),
     })

@@ -1,0 +1,131 @@
+//! The image registry: its port, a server's images, and who may use them.
+
+use std::sync::Arc;
+
+use rustls::pki_types::CertificateDer;
+use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::membership::restricted_tokens;
+use swarmer_core::config::Storage;
+use swarmer_core::model::Role;
+use swarmer_runtime::disk::read_secret;
+use swarmer_runtime::pki::{FrontCertificate, PkiError, RestrictedToken, tls};
+use tokio::net::TcpListener;
+
+use super::docker_setup::manager;
+use super::error::AgentError;
+use super::member::Joined;
+use crate::machine::package::Package;
+use crate::registry::{
+    Admission, Authorizer, Bucket, BucketLoop, Credential, Front, ImageCopier, ImageCopyLoop,
+    Images, Peers, PolicyLoop, RereadLoop, Serves, UpkeepLoop,
+};
+
+/// Serves the registry's port: a server stores images, a worker asks the servers.
+pub(super) fn start(joined: &Joined<'_>, listener: TcpListener) -> Result<(), AgentError> {
+    let agent = joined.agent;
+    let shutdown = joined.agent.tasks.shutdown();
+    let certificates = &agent.certificates;
+    let peers = Peers::new(
+        agent.node.id,
+        Arc::clone(&agent.store),
+        tls::https_client_config(Arc::clone(certificates))?,
+        usize::try_from(agent.config.registry.copies).unwrap_or(1),
+    );
+    let tls = match &joined.front {
+        Some(front) => tls::front_server_config(certificates, front.clone())?,
+        None => tls::https_server_config(Arc::clone(certificates))?,
+    };
+    let serves = match agent.node.role {
+        Role::Server => Serves::Images(images(joined, peers)?),
+        _ => Serves::Servers(peers),
+    };
+    let package = Package::new(agent.disk.clone(), serves.clone());
+    let _ = agent.api.parts().package.set(package);
+    let engine = manager(&agent.config, &agent.engine).ok();
+    let front = Front::new(
+        tls,
+        registry_authorizer(joined),
+        serves,
+        engine,
+        Arc::clone(agent.api.audit()),
+    );
+    let serving = front.run(listener, shutdown.clone());
+    agent.tasks.critical("registry", serving);
+    Ok(())
+}
+
+/// This server's images, and what looks after them.
+fn images(joined: &Joined<'_>, peers: Peers) -> Result<Images, AgentError> {
+    let agent = joined.agent;
+    let tasks = &joined.agent.tasks;
+    let directory = agent.config.images();
+    let bucket = match &agent.config.registry.storage {
+        Storage::S3(s3) => Some(Arc::new(Bucket::new(s3, read_secret)?)),
+        Storage::Filesystem(_) => None,
+    };
+    let images = Images::open(&directory, peers, bucket.clone());
+    let images = images.map_err(|cause| AgentError::Images { directory, cause })?;
+    let node = Arc::clone(&agent.node);
+    let report = Arc::clone(&joined.report);
+    let grace = agent.config.timing.cleanup;
+    let upkeep = UpkeepLoop::run(images.clone(), node, report, grace, tasks.shutdown());
+    tasks.critical("images", upkeep);
+    if let Some(bucket) = bucket {
+        let report = Arc::clone(&joined.report);
+        let bucket = BucketLoop::run(images.clone(), bucket, report, tasks.shutdown());
+        tasks.critical("images' bucket", bucket);
+    }
+    let reread = RereadLoop::run(images.clone(), tasks.shutdown());
+    tasks.critical("images' check", reread);
+    let engine = manager(&agent.config, &agent.engine);
+    let policy = PolicyLoop::run(images.clone(), engine.ok(), tasks.shutdown());
+    tasks.critical("images' policy", policy);
+    if let Ok(engine) = manager(&agent.config, &agent.engine)
+        && let Some(deploys) = agent.api.parts().deploys.get().cloned()
+    {
+        deploys.copy_images_with(ImageCopier::starter(images.clone(), Arc::clone(&engine)));
+        let copies = ImageCopyLoop::run(images.clone(), engine, deploys, tasks.shutdown().clone());
+        tasks.critical("copies of images", Box::pin(copies));
+    }
+    let _ = agent.api.parts().images.set(images.clone());
+    Ok(images)
+}
+
+/// By these names clients know the registry.
+pub(super) fn registry_names(node: &LocalNode) -> [String; 3] {
+    swarmer_plan::node_checks::registry_names(node.stack.as_str(), node.dc.as_str())
+}
+
+/// A server's own certificate has the registry's names.
+pub(super) fn front_certificate(node: &LocalNode) -> Result<Option<FrontCertificate>, PkiError> {
+    let is_worker = node.role != Role::Server;
+    let front = is_worker.then(|| FrontCertificate::new(registry_names(node).into(), &node.key));
+    front.transpose()
+}
+
+/// Members and operators authenticate with their certificate, people with a token.
+fn registry_authorizer(joined: &Joined<'_>) -> Authorizer {
+    let agent = joined.agent;
+    let certificates = joined.certificates();
+    let api = agent.api.clone();
+    let role = agent.node.role;
+    Arc::new(move |credential| match credential {
+        Credential::Certificate(der) => certificates
+            .identify(&CertificateDer::from(der))
+            .map_or(Admission::Refused, |identity| {
+                Admission::Granted(identity.role)
+            }),
+        Credential::Token(_) if role == Role::Worker => Admission::AskServer,
+        Credential::Token(text) if RestrictedToken::is_restricted(text) => {
+            match restricted_tokens::check(api.store(), text) {
+                Ok((grant, id)) => Admission::Restricted(grant, id),
+                Err(refusal) => Admission::InvalidToken(refusal),
+            }
+        }
+        Credential::Token(text) => {
+            let authority = api.parts().authority.get();
+            let granted = authority.and_then(|authority| authority.granted(text));
+            granted.map_or(Admission::Refused, |(role, _)| Admission::Granted(role))
+        }
+    })
+}
