@@ -106,7 +106,8 @@ impl ZoneLookup<'_> {
         let own = self.own_registry.and_then(|own| address_data(own, qtype));
         let asked = matches!(subject, Subject::Service { name, tag: None } if name.eq_ignore_ascii_case(REGISTRY_SERVICE));
         // If no server offers the registry, this node's registry port cannot answer either.
-        if let Some(own) = own.filter(|_| asked && !answer.answers.is_empty()) {
+        if let Some(own) = own
+&& asked && !answer.answers.is_empty() {
             answer.answers.retain(|record| record.data != own);
             answer.answers.insert(0, self.record(Owner::Asked, own));
         }

@@ -380,7 +380,8 @@ impl Exchange<'_> {
             _ => None,
         });
         let is_unsent = matches!(error, SendError::Http(_, Some(_)));
-        if let Some(upload) = self.upload.as_ref().filter(|_| !is_unsent) {
+        if let Some(upload) = self.upload.as_ref()
+&& !is_unsent {
             upload.cancel();
         }
         if let Some(failure) = by_client {

@@ -215,7 +215,8 @@ impl Streaming {
             return Poll::Ready(Err(io::Error::from(ErrorKind::ConnectionAborted).into()));
         }
         state.waker = Some(context.waker().clone());
-        if let Some(timer) = self.continue_timer.as_mut().filter(|_| !state.may_continue) {
+        if let Some(timer) = self.continue_timer.as_mut()
+&& !state.may_continue {
             ready!(timer.as_mut().poll(context));
         }
         self.continue_timer = None;

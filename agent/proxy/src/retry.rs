@@ -52,7 +52,10 @@ impl Retry {
             return unsent.filter(|_| self.unsent < MAX_UNSENT);
         }
         self.sent += 1;
-        let parts = self.repeatable.as_ref().filter(|_| self.sent < MAX_SENT)?;
+        if self.sent >= MAX_SENT {
+return None;
+}
+let parts = self.repeatable.as_ref()?;
         Some(Request::from_parts(parts.clone(), RequestBody::default()))
     }
 }

@@ -54,7 +54,8 @@ impl TrafficWindow {
     /// `now` is in Unix milliseconds.
     pub(crate) fn add(&mut self, mut sample: Sample, now: u64) {
         // The route that fails its check stays the one that is checked.
-        if let Some(place) = sample.place.take().filter(|_| !self.check().has_failed()) {
+        if let Some(place) = sample.place.take()
+&& !self.check().has_failed() {
             self.place = Some(place);
         }
         self.samples.push_front(sample);

@@ -54,7 +54,8 @@ pub(crate) async fn access(
         .filter(|address| !address.is_loopback())
         .min_by_key(|address| address.is_ipv6());
     if let Some(&outside) =
-        outside.filter(|_| host.shell.arrived_at() == Some(own.ip()) && !dialed.contains(&own.ip()))
+        outside
+&& host.shell.arrived_at() == Some(own.ip()) && !dialed.contains(&own.ip())
         && network::is_open(outside, own.port()).await
     {
         nat.insert(own.ip(), outside);

@@ -100,7 +100,8 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut statuses = installations
         .iter()
         .filter_map(|installation| installation.status.as_ref());
-    if let Some(status) = statuses.next().filter(|_| plan.ends_cluster) {
+    if let Some(status) = statuses.next()
+&& plan.ends_cluster {
         forget_login(status)?;
     }
     output::line(
@@ -186,10 +187,12 @@ async fn remove(
     for one in leaving {
         Box::pin(leave(&one.host, force, limit)).await?;
     }
-    for (one, departure) in all().filter(|_| plan.ends_cluster) {
+    if plan.ends_cluster {
+for (one, departure) in all() {
         let store = format!("echo {} >{DECISION}", *departure == LEAVES_SWARM);
         one.host.shell.run(&store, b"").await?;
     }
+}
     // All agents must be gone before an engine leaves the Swarm, or they would repair the Swarm.
     let stops = installations
         .iter()

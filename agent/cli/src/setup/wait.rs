@@ -83,12 +83,10 @@ pub(super) async fn healthy(
 
 /// With three managers, an engine that the Swarm lists at a former address joins again, which restarts its containers.
 fn pending_rejoin(status: &ClusterStatus) -> Option<Finding> {
-    let mut findings = status
-        .findings
-        .iter()
-        .filter(|_| status.swarm.managers.len() >= 3);
-    findings
-        .find(|finding| finding.code == codes::SWARM_ADDRESS_OUTDATED)
+    if status.swarm.managers.len() < 3 {
+return None;
+}
+status.findings.iter().find(|finding| finding.code == codes::SWARM_ADDRESS_OUTDATED)
         .cloned()
 }
 

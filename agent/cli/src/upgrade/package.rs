@@ -81,7 +81,7 @@ impl Options {
             .members
             .iter()
             .find(is_newer)
-            .filter(|_| self.wants_own_version())
+&& self.wants_own_version()
         {
             return Err(Failure::not(
                 format!(

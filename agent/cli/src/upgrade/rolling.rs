@@ -362,7 +362,8 @@ impl<'c> Orchestrator<'c> {
                     ));
                 };
                 if let Some(why) =
-                    quorum_obstacle(status, member).filter(|_| machine.step == UpgradeStep::Fetches)
+                    quorum_obstacle(status, member)
+&& machine.step == UpgradeStep::Fetches
                 {
                     return Ok(StepOutcome::Waits(why.to_owned()));
                 }

@@ -122,11 +122,13 @@ pub(super) fn end(
 ) -> Vec<String> {
     let done = roll.names_at(&UpgradeStep::Done).len();
     let mut lines = vec![format!("done: {done} nodes upgraded")];
-    for machine in roll.machines.iter().filter(|_| roll.in_place) {
+    if roll.in_place {
+for machine in &roll.machines {
         if let UpgradeStep::LeftOut { why } = &machine.step {
             lines.push(format!("Skipped {}: {why}.", machine.name));
         }
     }
+}
     lines.extend(lost(roll));
     if let Some(why) = unknown {
         lines.push(format!(

@@ -123,7 +123,8 @@ impl Azure {
                 Which::ScaleSet { .. } => true,
             };
             // Ignores interfaces without a machine.
-            if let Some(machine) = interface.machine().filter(|_| counts) {
+            if let Some(machine) = interface.machine()
+&& counts {
                 by_machine.entry(machine).or_default().push(interface);
             }
         }

@@ -61,7 +61,8 @@ impl Recorder {
         let client = client();
         let time = clock::unix_millis();
         let mut by = Actor::new(client.role, client.token);
-        if let Some(node) = client.node.filter(|_| client.role != ActorRole::Operator) {
+        if let Some(node) = client.node
+&& client.role != ActorRole::Operator {
             by.name = self.store.state().name_of(node);
         }
         let entry = Entry {

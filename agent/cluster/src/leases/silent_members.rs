@@ -251,7 +251,8 @@ impl CloudChecks {
                 .context
                 .memory
                 .with_table(|table, _| table.begin_removal(query.node, asked));
-        if let Some(name) = name.filter(|_| being_removed) {
+        if let Some(name) = name
+&& being_removed {
             tracing::warn!(
                 node = %name, id = %query.node, machine = format!("{}/{}", query.kind, query.machine),
                 "removing an unreachable member: the cloud provider reports that its machine is terminated"

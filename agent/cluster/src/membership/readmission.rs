@@ -174,7 +174,10 @@ async fn answer_rolled_back(store: &Store, node: NodeId) -> Option<Readmission> 
             .member(node)
             .is_some_and(|member| member.status == MemberStatus::Alive)
     };
-    let member = state.member(node).filter(|_| !is_alive(node))?;
+    let member = state.member(node)?;
+if is_alive(node) {
+return None;
+}
     let leases = report.leases.iter().filter(|lease| is_alive(lease.node));
     let mut engines = leases.filter_map(|lease| EngineRole::reported(&lease.report));
     let request = RejoinRequest {

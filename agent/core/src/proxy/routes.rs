@@ -36,9 +36,10 @@ impl Route {
     /// Returns no route for a site that refuses all requests, or whose check is turned off.
     #[must_use]
     pub fn of(site: &Site) -> Vec<Self> {
-        let is_checked = !(site.skips_check || site.closed || site.stopped);
-        let places = site.places.iter().filter(|_| is_checked);
-        let routes = places.map(|place| Self {
+        if site.skips_check || site.closed || site.stopped {
+return Vec::new();
+}
+let routes = site.places.iter().map(|place| Self {
             service: site.name.clone(),
             place: place.clone(),
             path: match site.check_path.as_deref() {

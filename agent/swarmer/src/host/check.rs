@@ -25,7 +25,8 @@ fn wait_for_end_of_input() {
 }
 
 pub(super) fn hold_network(request: &Overlay, runtime: &Runtime) -> Result<(), Failure> {
-    if let Some(mtu) = request.defaults.host_mtu.filter(|_| request.is_new_swarm) {
+    if let Some(mtu) = request.defaults.host_mtu
+&& request.is_new_swarm {
         let engine = LocalEngine::new(Path::new(SOCKET));
         block_on(runtime, Box::pin(engine.fit_ingress(mtu))).map_err(|error| {
             Failure::not(

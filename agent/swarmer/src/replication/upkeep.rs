@@ -146,7 +146,8 @@ impl Upkeep {
             }
             _ => None,
         };
-        if let Some(option) = resize.filter(|_| device.is_mounted && !device.is_verifying) {
+        if let Some(option) = resize
+&& device.is_mounted && !device.is_verifying {
             drbd.set("resize", option).await?;
         }
         let size = drbd.size();

@@ -308,7 +308,10 @@ impl StackClient {
 /// Names the command that restores the backup from just before the deploy, if that backup exists.
 pub(crate) fn backup_advice(stack: &str, deploy: &DeploySummary) -> Option<String> {
     let backup = deploy.report.backup.as_ref()?;
-    let time = clock::utc(backup.time.filter(|_| !backup.ids.is_empty())?);
+    if backup.ids.is_empty() {
+return None;
+}
+let time = clock::utc(backup.time?);
     let command = |id| format!("`swarmer volume restore --stack {stack} --backup {id}`");
     let caveat = if backup.is_retry || deploy.back_to.is_some() {
         ", and may already have had the changes of the deploy before it"

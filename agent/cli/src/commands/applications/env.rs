@@ -167,7 +167,7 @@ fn list(stack: &str, listed: &StoredVariables) -> Result<(), Failure> {
         if let Some(pattern) = listed
             .pattern
             .as_ref()
-            .filter(|_| listed.inherited.contains(name))
+&& listed.inherited.contains(name)
         {
             notes.push(format!("from {pattern}"));
         }

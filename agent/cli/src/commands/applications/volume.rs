@@ -372,8 +372,11 @@ async fn forget(client: &AgentClient, volume: &str, yes: bool, json: bool) -> Re
     let details: VolumeDetails = connect::read(client, &path("", volume)).await?;
     let mut costs = backups::forget_effects(&details);
     let found = details.summary;
-    let waiting = found.services.iter().filter(|_| found.blocked.is_some());
-    costs.extend(waiting.map(|service| format!("{service} will start with an empty volume.")));
+    if found.blocked.is_some() {
+for service in &found.services {
+costs.push(format!("{service} will start with an empty volume."));
+}
+}
     consent::confirm(&format!("Forget {volume}"), &costs, yes, json)?;
     connect::ask(client, Request::delete(&path("", volume))).await?;
     if json {

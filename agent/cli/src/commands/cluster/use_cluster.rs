@@ -22,7 +22,8 @@ pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fa
     let chosen = chosen.transpose()?;
     let logins = Logins::read()?;
     let default = logins.default_cluster().ok().flatten();
-    if let Some(reason) = overridden(connect).filter(|_| default.is_some()) {
+    if let Some(reason) = overridden(connect)
+&& default.is_some() {
         output::note(&format!("The default cluster is not used while {reason}."));
     }
     if connect.json() {

@@ -38,7 +38,8 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let mut subjects = Vec::from_iter(arguments.subject.clone());
     let mut events = read_events(&client, &subjects, arguments.limit, is_deployer).await?;
     let mut is_unknown = false;
-    if let Some(name) = given.filter(|_| events.is_empty())
+    if let Some(name) = given
+&& events.is_empty()
         && (is_deployer || !exists(&client, name).await?)
     {
         subjects.extend(services_meant(connect, name).await);

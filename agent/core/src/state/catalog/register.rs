@@ -38,7 +38,8 @@ impl Catalog {
             .is_some_and(|before| before.owner.is_some() && before.owner != rows.node.owner);
         if before.is_none() || !(rows.skip_node_update || is_others) {
             let mut node = rows.node.clone();
-            if let Some(before) = before.filter(|_| node.id == NodeId::default()) {
+            if let Some(before) = before
+&& node.id == NodeId::default() {
                 node.id = before.id;
             }
             self.ensure_node(node, changes);

@@ -255,11 +255,13 @@ async fn print_history(
         }
     }
     // A log that becomes readable later must not be followed from its beginning.
-    for task in printer.incomplete.iter().filter(|_| tail.is_some()) {
+    if tail.is_some() {
+for task in &printer.incomplete {
         cursors
             .entry(task.clone())
             .or_insert(i128::from(clock::unix_millis()) * 1_000_000);
     }
+}
     keep_tails(&mut held, tail.unwrap_or(0), |(source, _)| {
         source.replica.clone()
     });

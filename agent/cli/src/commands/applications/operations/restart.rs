@@ -147,7 +147,8 @@ pub(crate) async fn restart(
         let query = "restart".to_owned();
         let check = Box::pin(check(&services, service, &ServiceChange::Restart, &query)).await?;
         risks.extend(check.risks);
-        if let Some(project) = services.project().filter(|_| !is_named && name == short) {
+        if let Some(project) = services.project()
+&& !is_named && name == short {
             risks.push(format!(
                 "{name} is not a service of this project, {project}."
             ));

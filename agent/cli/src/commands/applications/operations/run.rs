@@ -106,7 +106,8 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         local,
         is_copying_in: Cell::new(false),
     };
-    if let Some(risk) = command.runner.plan.risk().filter(|_| !arguments.yes) {
+    if let Some(risk) = command.runner.plan.risk()
+&& !arguments.yes {
         consent::confirm("Run it anyway", &[risk], false, connect.json())?;
     }
     if arguments.process.detach {

@@ -68,7 +68,8 @@ pub(crate) async fn stop(arguments: &StopArguments, connect: &Connect<'_>) -> Re
             output::note(&format!("{name} is not running."));
             continue;
         }
-        if let Some(obstacle) = unstoppable(spec).filter(|_| !is_named) {
+        if let Some(obstacle) = unstoppable(spec)
+&& !is_named {
             output::note(&format!("{}. {}", obstacle.problem, obstacle.next));
             continue;
         }
@@ -77,7 +78,8 @@ pub(crate) async fn stop(arguments: &StopArguments, connect: &Connect<'_>) -> Re
                 .await?
                 .risks,
         );
-        if let Some(project) = services.project().filter(|_| !is_named && name == short) {
+        if let Some(project) = services.project()
+&& !is_named && name == short {
             risks.push(format!(
                 "{name} is not a service of this project, {project}."
             ));
@@ -100,9 +102,11 @@ pub(crate) async fn stop(arguments: &StopArguments, connect: &Connect<'_>) -> Re
     confirm("Stop anyway", &risks, options, connect)?;
     for (rank, changes) in steps.iter().rev() {
         Box::pin(carry_out(&services, changes, options, connect.json())).await?;
-        for change in changes.iter().filter(|_| *rank == usize::MAX) {
+        if *rank == usize::MAX {
+for change in changes {
             Box::pin(job::stop_run(&services.engines.agent, change.name)).await?;
         }
+}
     }
     report(steps.values().flatten(), connect.json())
 }

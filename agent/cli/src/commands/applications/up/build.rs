@@ -302,7 +302,8 @@ let data = self.data.clone();
             format!("{}{CHANGED_SUFFIX}", context.tag)
         };
         progress::set(&format!("Uploading {}", build.name));
-        if let Some(node) = node.filter(|_| !self.options.build_local) {
+        if let Some(node) = node
+&& !self.options.build_local {
             let docker = builder.docker.on_node(node);
             let name = self.registry.name(&build.name, &tag);
             if name != image {

@@ -34,7 +34,7 @@ pub(super) async fn find(
     if let Some(old) = before
         .git
         .as_ref()
-        .filter(|_| request.commit.is_some() && !state.is_preview)
+&& request.commit.is_some() && !state.is_preview
         && git::is_behind(&project.directory, &old.commit)
     {
         doubts.push(format!("{name} runs commit {:.7}, which this checkout does not contain, so this deploy may undo it. Run `git pull` first, unless that commit was squashed or rebased into this branch.", old.commit));

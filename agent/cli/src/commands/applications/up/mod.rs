@@ -232,7 +232,10 @@ fn success(stack: &str, plan: &StackPlan, detach: bool) -> String {
         None if plan.new_logins.is_empty() => format!("{stack} is up, and nothing has changed"),
         _ => format!("{stack} is up"),
     };
-    let urls = plan.addresses.iter().filter(|_| !detach);
+    if detach {
+return result;
+}
+let urls = plan.addresses.iter();
     urls.fold(result, |text, url| format!("{text}\n  {url}"))
 }
 

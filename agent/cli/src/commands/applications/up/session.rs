@@ -178,7 +178,10 @@ impl Session {
     pub(super) fn last_inputs(&self) -> Option<ProjectInputs> {
         // A removed stack that has left no data has nothing to lose.
         let exists = self.state.command.is_some() || !self.state.volumes.is_empty();
-        let inputs = self.state.inputs.as_ref().filter(|_| exists)?;
+        if !exists {
+return None;
+}
+let inputs = self.state.inputs.as_ref()?;
         Some(match self.variables {
             0 => inputs.clone(),
             _ => inputs.without_file_variables(),

@@ -180,10 +180,11 @@ impl Several<'_> {
         let results = self.wait(times.keys(), VolumeJobKind::Restore).await;
         if self.json {
             output::json(&results.done)?;
-        }
-        for one in results.done.iter().filter(|_| !self.json) {
-            output::line(&format!("{} is on {}", one.name, one.owner))?;
-        }
+        } else {
+for volume in &results.done {
+output::line(&format!("{} is on {}", volume.name, volume.owner))?;
+}
+}
         Ok(results)
     }
 
@@ -272,12 +273,14 @@ impl Several<'_> {
         )?;
         let results = self.carry_out(&route, &times).await?;
         let mut places = BTreeSet::new();
-        for volume in results.done.iter().filter(|_| !self.json) {
+        if !self.json {
+for volume in &results.done {
             let state = undo_state(self.client, &volume.name)
                 .await
                 .unwrap_or_default();
             places.extend(state.undone.into_iter().flat_map(|point| point.set_aside));
         }
+}
         print_set_aside(&places)?;
         results.into_result()
     }
