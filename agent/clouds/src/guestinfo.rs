@@ -9,10 +9,22 @@ use super::ProviderError;
 use super::request::one_line;
 use swarmer_core::config::Secret;
 
-/// Each with the options before its request. Where the host demands secure requests, only the second
-/// one can send them.
-const RPCTOOL: (&str, &[&str]) = ("vmware-rpctool", &[]);
-const VMTOOLSD: (&str, &[&str]) = ("vmtoolsd", &["--cmd"]);
+/// A program that sends requests to the VM's host.
+struct Tool {
+    program: &'static str,
+    /// The options before the request.
+    options: &'static [&'static str],
+}
+
+const RPCTOOL: Tool = Tool {
+    program: "vmware-rpctool",
+    options: &[],
+};
+/// Where the host demands secure requests, only this tool can send them.
+const VMTOOLSD: Tool = Tool {
+    program: "vmtoolsd",
+    options: &["--cmd"],
+};
 const ANSWER: Duration = Duration::from_secs(5);
 const GET: &str = "vmware-rpctool info-get";
 const SET: &str = "vmware-rpctool info-set";
@@ -68,7 +80,7 @@ async fn run(call: &'static str, request: String) -> Result<Output, ProviderErro
 
 async fn run_one(
     call: &'static str,
-    (program, options): (&str, &[&str]),
+    tool: Tool,
     request: &str,
 ) -> Result<Output, ProviderError> {
     let failed = |why: String| ProviderError::Unreachable {
@@ -76,8 +88,8 @@ async fn run_one(
         at: "this VM's host".to_owned(),
         why,
     };
-    let mut command = Command::new(program);
-    command.args(options).arg(request);
+    let mut command = Command::new(tool.program);
+    command.args(tool.options).arg(request);
     command.stdin(Stdio::null()).kill_on_drop(true);
     let output = tokio::time::timeout(ANSWER, command.output())
         .await

@@ -23,8 +23,10 @@ use super::stats::Transport;
 const LONG_TTL: u32 = 300;
 /// The expiry in the SOA record, in seconds. RFC 1912 asks for at least a week.
 const EXPIRE: u32 = 7 * 86_400;
-/// The rate limits for untrusted clients, in queries per second and transport: per client network, and in total.
-const LIMITS: (u32, u32) = (200, 5000);
+/// The rate limit for all untrusted clients together, in queries per second and transport.
+const MAX_RATE: u32 = 5000;
+/// The same limit for one client network.
+const MAX_RATE_PER_NETWORK: u32 = 200;
 /// One in this many queries over the limit gets a truncated answer, which makes the client retry over TCP. Forged
 /// queries therefore cannot lock a resolver out.
 const SLIP: u32 = 3;
@@ -74,13 +76,13 @@ impl Public {
                 ..Window::default()
             };
         }
-        if window.answered < LIMITS.1 {
+        if window.answered < MAX_RATE {
             let network = IpNet::new(client, if client.is_ipv4() { 24 } else { 56 });
             let count = window
                 .by_network
                 .entry(network.map_or(client, |network| network.network()))
                 .or_default();
-            if *count < LIMITS.0 {
+            if *count < MAX_RATE_PER_NETWORK {
                 *count += 1;
                 window.answered += 1;
                 return Admission::Answer;

@@ -18,10 +18,12 @@ use super::responder::{Responder, Response};
 use super::shuffler::Shuffler;
 use super::stats::Transport;
 
-/// The connection limits for trusted clients: in total, and per address.
-const MAX_TRUSTED: (usize, usize) = (1024, 128);
-/// The connection limits for all other clients. They are separate, so that these clients cannot block trusted ones.
-const MAX_OTHER: (usize, usize) = (256, 32);
+/// The connection limit for all trusted clients together.
+const MAX_TRUSTED: usize = 1024;
+const MAX_TRUSTED_PER_ADDRESS: usize = 128;
+/// The connection limit for all other clients. It is separate, so that these clients cannot block trusted ones.
+const MAX_OTHER: usize = 256;
+const MAX_OTHER_PER_ADDRESS: usize = 32;
 /// A connection is closed after so long without a query (RFC 7766 section 6.2.3 recommends seconds).
 const IDLE: Duration = Duration::from_secs(10);
 /// How long a client may take to receive one answer.
@@ -43,8 +45,8 @@ pub(super) struct ConnectionLimits {
 impl ConnectionLimits {
     pub(super) fn new() -> Self {
         Self {
-            trusted: Shares::new(MAX_TRUSTED.0, MAX_TRUSTED.1),
-            other: Shares::new(MAX_OTHER.0, MAX_OTHER.1),
+            trusted: Shares::new(MAX_TRUSTED, MAX_TRUSTED_PER_ADDRESS),
+            other: Shares::new(MAX_OTHER, MAX_OTHER_PER_ADDRESS),
         }
     }
 

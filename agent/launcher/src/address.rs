@@ -6,7 +6,8 @@ use std::net::{IpAddr, Ipv4Addr, TcpListener, UdpSocket};
 /// The blocks are 127.77.0.0/24 to 127.77.255.0/24.
 const BLOCKS: u32 = 256;
 /// A block is claimed by binding its last address on a port that no agent uses.
-const CLAIM: (u8, u16) = (254, 64_999);
+const CLAIM_HOST: u8 = 254;
+const CLAIM_PORT: u16 = 64_999;
 /// Whoever listens on 0.0.0.0 has a port on every address: then others are tried.
 const SHIFTS: [u16; 3] = [0, 10_000, 20_000];
 /// The second byte of the blocks that [`Block::claim`] picks from, and of the fixed one.
@@ -82,7 +83,7 @@ impl Block {
     }
 
     fn try_claim(second: u8, third: u8, nodes: u8, ports: Ports) -> io::Result<Self> {
-        let claim = UdpSocket::bind((Ipv4Addr::new(127, second, third, CLAIM.0), CLAIM.1))?;
+        let claim = UdpSocket::bind((Ipv4Addr::new(127, second, third, CLAIM_HOST), CLAIM_PORT))?;
         let block = Self {
             second,
             third,

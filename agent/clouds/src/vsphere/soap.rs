@@ -17,11 +17,9 @@ use crate::request::one_line;
 const LOGIN: &str = "logging in to vCenter";
 const LOGOUT: &str = "logging out of vCenter";
 const CONTENT: &str = "asking vCenter for its API services (RetrieveServiceContent)";
+const SOAP_ACTION: HeaderName = HeaderName::from_static("soapaction");
 /// The oldest supported version; newer ones answer in its format.
-const ACTION: (HeaderName, HeaderValue) = (
-    HeaderName::from_static("soapaction"),
-    HeaderValue::from_static("\"urn:vim25/6.7\""),
-);
+const API_VERSION: HeaderValue = HeaderValue::from_static("\"urn:vim25/6.7\"");
 
 /// The fault in place of a property if the session has expired.
 const EXPIRED: &str = ":type=\"NotAuthenticated\"";
@@ -197,7 +195,7 @@ impl Soap {
     ) -> Result<(Response<()>, Reply), SoapError> {
         let mut built = Request::post(self.client.uri("/sdk"))
             .header(CONTENT_TYPE, "text/xml; charset=utf-8")
-            .header(ACTION.0, ACTION.1);
+            .header(SOAP_ACTION, API_VERSION);
         if let Some(cookie) = cookie {
             built = built.header(COOKIE, cookie);
         }

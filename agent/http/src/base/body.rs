@@ -19,8 +19,10 @@ const TIME: Duration = Duration::from_secs(120);
 const DISCARD: usize = 16 * 1024 * 1024;
 /// Bodies up to this size are exempt from the memory limits, because the connection limits bound their number.
 const SMALL: usize = 16 * 1024;
-/// The memory limits for the bodies on one port, in bytes: in total, and per client address.
-const MEMORY: (usize, usize) = (256 * 1024 * 1024, 64 * 1024 * 1024);
+/// The memory limit for all bodies on one port, in bytes.
+const MEMORY_PER_PORT: usize = 256 * 1024 * 1024;
+/// How much of it one client address may use.
+const MEMORY_PER_ADDRESS: usize = 64 * 1024 * 1024;
 
 /// Why a request's body can't be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +45,7 @@ pub struct BodyMemory {
 impl BodyMemory {
     /// Creates the memory budget that all clients of one port share.
     pub(crate) fn shares() -> Arc<Shares> {
-        Shares::new(MEMORY.0, MEMORY.1)
+        Shares::new(MEMORY_PER_PORT, MEMORY_PER_ADDRESS)
     }
 
     pub(crate) fn new(shares: &Arc<Shares>, client: IpAddr) -> Self {

@@ -42,10 +42,12 @@ const HEAD_BYTES: usize = 16 * 1024;
 /// The connection limit for programs on this host and clients with a certificate. Each blocking query needs a
 /// connection, and thousands are normal.
 const KNOWN: usize = 16_384;
-/// The connection limits for containers: in total, and per container.
-const CONTAINERS: (usize, usize) = (8192, 1024);
-/// The connection limits for TLS clients without a certificate: in total, and per address.
-const UNKNOWN: (usize, usize) = (2048, 256);
+/// The connection limit for all containers together.
+const CONTAINERS: usize = 8192;
+const PER_CONTAINER: usize = 1024;
+/// The connection limit for all TLS clients without a certificate together.
+const UNKNOWN: usize = 2048;
+const UNKNOWN_PER_ADDRESS: usize = 256;
 /// How long running requests may take when the agent stops.
 const DRAIN: Duration = Duration::from_secs(2);
 /// The pause after a failed accept, for example with too many open files.
@@ -85,7 +87,7 @@ pub fn serve_plain(
     shutdown: Shutdown,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let limits = ConnectionLimits::new(KNOWN, CONTAINERS);
+        let limits = ConnectionLimits::new(KNOWN, (CONTAINERS, PER_CONTAINER));
         let admit = |address: IpAddr| {
             if address.is_loopback() {
                 limits.admit_known()
@@ -120,7 +122,7 @@ pub fn serve_tls(
     shutdown: Shutdown,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let limits = ConnectionLimits::new(KNOWN, UNKNOWN);
+        let limits = ConnectionLimits::new(KNOWN, (UNKNOWN, UNKNOWN_PER_ADDRESS));
         let stop = shutdown.clone();
         let serve = move |stream, memory: BodyMemory, place| {
             let tls = tls.clone();
