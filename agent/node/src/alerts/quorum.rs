@@ -128,7 +128,9 @@ impl Round for QuorumWatch {
 
     async fn round(&mut self) -> Result<Next, AlertError> {
         let accepted = std::mem::take(&mut *self.accepted.lock());
-        if let Some(loss) = self.loss.as_mut().filter(|_| !accepted.is_empty()) {
+        if let Some(loss) = self.loss.as_mut()
+            && !accepted.is_empty()
+        {
             loss.delivered.extend(accepted);
             self.save();
         }

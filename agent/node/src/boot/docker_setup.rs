@@ -272,7 +272,9 @@ pub(super) fn checks_and_registrator(joined: &Joined<'_>) -> watch::Receiver<Opt
         joined.report.set(facts::CONTAINERS_WRITE, "true");
     }
     let found = Tasks::new(None);
-    if let Some(engine) = engine.filter(|_| docker.registrator.enabled) {
+    if let Some(engine) = engine
+        && docker.registrator.enabled
+    {
         let registrator = RegistratorLoop::new(
             docker.registrator.clone(),
             agent.node.address,

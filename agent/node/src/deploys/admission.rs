@@ -99,11 +99,8 @@ impl Server<'_> {
         let unmasked = (request.shows_values && !content.options.by_deployer).then(|| plan.clone());
         safeguards::mask(self, content, &mut plan).await;
         let mut shown = unmasked.unwrap_or_else(|| plan.clone());
-        if let Some(id) = request
-            .verdict
-            .request
-            .as_ref()
-            .filter(|_| !request.is_dry_run)
+        if let Some(id) = request.verdict.request.as_ref()
+            && !request.is_dry_run
         {
             shown.number = deploys.requested(name, id).await?;
         }
@@ -160,7 +157,7 @@ impl Server<'_> {
             plan.problems.extend(orphans);
         }
         if let Some(pattern) = claimed_by(&self.deploys.store.state(), &stack.name)
-            .filter(|_| request.pattern.is_none())
+            && request.pattern.is_none()
         {
             plan.problems.push(StackProblem::warning("stack_is_preview", format!("{} is a preview: the tokens for {pattern} can read its variables and delete its data", stack.name)));
         }
@@ -209,9 +206,8 @@ impl Server<'_> {
         let started = project.and_then(|project| project.started);
         self.deploys.accept(content, plan, started).await?;
         let is_disabled = proxy::setting(&store.state())?.is_none();
-        if let Some(setting) = project
-            .and_then(|project| project.proxy.clone())
-            .filter(|_| is_disabled)
+        if let Some(setting) = project.and_then(|project| project.proxy.clone())
+            && is_disabled
         {
             let commands = ProxyCommands {
                 node: self.node,

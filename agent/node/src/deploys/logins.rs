@@ -227,9 +227,8 @@ fn add_deploy(logins: &mut Logins, deploy: &Deploy, Content { stack, options }: 
             .changes
             .iter()
             .any(|change| change.service == *service);
-        if let Some(login) = options
-            .login(spec)
-            .filter(|_| is_written || is_template(spec))
+        if let Some(login) = options.login(spec)
+            && (is_written || is_template(spec))
         {
             logins.set(&repository_of(spec), login, stack.services.values());
             if deploy.progress == Progress::Done {

@@ -59,7 +59,9 @@ impl Deploys {
                 .services
                 .iter_mut()
                 .find(|service| service.name == *name);
-            if let Some(planned) = planned.filter(|_| spec["Mode"]["Global"].is_object()) {
+            if let Some(planned) = planned
+                && spec["Mode"]["Global"].is_object()
+            {
                 "The service was stopped, and starts again.".clone_into(&mut planned.how);
             }
             let can_wait = can_await_stops(&self.store.state());

@@ -144,9 +144,8 @@ impl Deploys {
         options.earlier_tasks = present.ended_tasks();
         options.retries.clear();
         for service in &mut plan.services {
-            if let Some(running) = present
-                .service(&service.name)
-                .filter(|_| forced.contains(&service.name))
+            if let Some(running) = present.service(&service.name)
+                && forced.contains(&service.name)
             {
                 let count = running["Spec"]["TaskTemplate"]["ForceUpdate"].as_u64();
                 options

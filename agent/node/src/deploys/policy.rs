@@ -60,10 +60,8 @@ impl Deploys {
             .map_err(DeployError::Refused)?;
         let Content { stack, options } = content;
         // A rollback stores no choices, and its templates were secured before they were rendered.
-        if let Some(settings) = options
-            .settings
-            .as_mut()
-            .filter(|_| options.context.back.is_none())
+        if let Some(settings) = options.settings.as_mut()
+            && options.context.back.is_none()
         {
             let (record, _) = PROJECTS.named(&name).read_or_default(&self.store.state())?;
             let checked =

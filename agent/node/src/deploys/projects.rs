@@ -105,10 +105,8 @@ impl Deploys {
                 record.edited.clear();
             }
             add_volumes(record, &stack.name, &stack.services);
-            if let Some(settings) = options
-                .settings
-                .as_ref()
-                .filter(|_| options.context.back.is_none())
+            if let Some(settings) = options.settings.as_ref()
+                && options.context.back.is_none()
             {
                 record.settings.clone_from(settings);
             }

@@ -100,11 +100,8 @@ impl RunningStack {
     fn complete(&self, mut verdict: Verdict, applied: &Applied, continues: Option<u64>) -> Verdict {
         let mut own = verdict.variables.take().unwrap_or_default();
         own.names = &self.names - &applied.held_variables;
-        if let Some(earlier) = self
-            .newest_verdict
-            .variables
-            .as_ref()
-            .filter(|_| continues.is_some())
+        if let Some(earlier) = self.newest_verdict.variables.as_ref()
+            && continues.is_some()
         {
             own.undone_on_failure.extend(&earlier.undone_on_failure);
         }

@@ -72,8 +72,10 @@ impl Round for UndeployedReporter {
         let state = self.deploys.store.state();
         let is_leader = self.deploys.store.contact().leader == Some(self.deploys.node);
         let mut stacks = Vec::new();
-        for (stack, _, index) in DEPLOYS.entries(&state).filter(|_| is_leader) {
-            stacks.push((stack.to_owned(), (index, revision(&state, stack)?)));
+        if is_leader {
+            for (stack, _, index) in DEPLOYS.entries(&state) {
+                stacks.push((stack.to_owned(), (index, revision(&state, stack)?)));
+            }
         }
         drop(state);
         for (stack, version) in stacks

@@ -202,12 +202,14 @@ impl Deploys {
                 "{name} was not deployed with `swarmer up`, and only that command uses stored variables: first run `swarmer up --convert`"
             )));
         }
-        match file.filter(|_| !request.change.is_import) {
-            Some(file) => Err(DeployError::Invalid(format!(
+        if let Some(file) = file
+            && !request.change.is_import
+        {
+            return Err(DeployError::Invalid(format!(
                 "{name} takes its variables from {file}, and stored variables replace that file: first run `swarmer env import {file} --name {name}`"
-            ))),
-            None => Ok(()),
+            )));
         }
+        Ok(())
     }
 
     fn similar_stack(&self, request: &ChangeRequest) -> Option<StackProblem> {
@@ -278,7 +280,9 @@ impl Deploys {
         }
         let (plan, _) = Box::pin(self.checked_plan(&mut content)).await?;
         // A deploy that has failed before its first write leaves only the stored values to undo.
-        if let Some(why) = undo::objection(&plan, failed.number, None).filter(|_| plan.changes()) {
+        if let Some(why) = undo::objection(&plan, failed.number, None)
+            && plan.changes()
+        {
             return Ok(Some(why));
         }
         self.store_variables(name, &change, &origin).await?;

@@ -207,7 +207,9 @@ fn with_facts<'l>(
     // The name of an authentication service is relative to the stack.
     let spec = service.spec.as_ref();
     let stack = spec.and_then(|spec| spec.labels.as_ref()?.get(STACK_LABEL));
-    if let Some(stack) = stack.filter(|_| !proxy::auth_service_names(&labels).is_empty()) {
+    if let Some(stack) = stack
+        && !proxy::auth_service_names(&labels).is_empty()
+    {
         labels.insert(STACK_LABEL.to_owned(), stack.clone());
     }
     if let Some(created) = &service.created_at {
@@ -257,7 +259,10 @@ pub(super) fn container(answer: ContainerInspectResponse) -> Option<Container> {
     let secrets = Secrets::of_container(&inspect);
     let state = answer.state.unwrap_or_default();
     let runs = state.running == Some(true) && state.restarting != Some(true);
-    let id = answer.id.filter(|_| runs)?;
+    if !runs {
+        return None;
+    }
+    let id = answer.id?;
     let config = answer.config.unwrap_or_default();
     let settings = answer.network_settings.unwrap_or_default();
     let host = answer.host_config.unwrap_or_default();

@@ -39,7 +39,7 @@ fn updated(event: EventMessage) -> Option<Updated> {
 fn declared_down(event: EventMessage) -> Option<String> {
     let actor = event.actor?;
     let is_down = actor.attributes?.get("state.new")? == "down";
-    actor.id.filter(|_| is_down)
+    if is_down { actor.id } else { None }
 }
 
 impl LocalEngine {

@@ -78,7 +78,11 @@ impl Round for DeadNodes {
             0
         };
         self.suspects = (lapsed, rounds);
-        let probed = Vec::from_iter(self.suspects.0.iter().copied().filter(|_| rounds < ROUNDS));
+        let probed = if rounds < ROUNDS {
+            Vec::from_iter(self.suspects.0.iter().copied())
+        } else {
+            Vec::new()
+        };
         let answers = join_all(probed.iter().copied().map(reach::is_running)).await;
         let dead: BTreeSet<IpAddr> = probed
             .iter()

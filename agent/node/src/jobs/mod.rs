@@ -95,7 +95,9 @@ impl Scheduler {
         let since = *self.failing_since.get_or_insert_with(clock::now);
         let is_due = clock::now().duration_since(since) >= HAND_OVER_AFTER;
         let next = schedulers(state, leader).hand_over();
-        if let Some(next) = next.filter(|_| is_due || !self.is_manager) {
+        if let Some(next) = next
+            && (is_due || !self.is_manager)
+        {
             self.failing_since = None;
             let put = EXECUTOR.put(Some(&next), None)?;
             self.runner.store.write(put).await?;

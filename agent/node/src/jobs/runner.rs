@@ -66,7 +66,9 @@ impl Runner {
     ) -> Result<bool, JobError> {
         let (stored, index) = JOBS.named(name).read(state)?;
         let step = jobs::step(name, stored.as_ref(), swarm, clock::unix_millis());
-        if let Some(ended) = step.ended.as_ref().filter(|_| step.job.is_some()) {
+        if let Some(ended) = step.ended.as_ref()
+            && step.job.is_some()
+        {
             self.store_output(ended).await?;
         }
         if step.job != stored {
@@ -131,7 +133,9 @@ impl Runner {
         };
         let lines = self.read_log(task).await;
         let encrypted = self.deploys.seal_value(&Output::of(&lines));
-        if let Some(encrypted) = encrypted.filter(|_| !lines.is_empty()) {
+        if let Some(encrypted) = encrypted
+            && !lines.is_empty()
+        {
             let output = EncryptedOutput { encrypted };
             let put = OUTPUTS.named(&ended.service).put(Some(&output), None)?;
             self.store.write(put).await?;

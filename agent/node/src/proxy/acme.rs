@@ -174,8 +174,9 @@ impl Acme<'_> {
         names: &[Identifier],
         record: &Certificate,
     ) -> Result<Order, Error> {
-        let replaced = identifier(record).filter(|_| record.is_issued_by(self.ca));
-        if let Some(replaced) = replaced {
+        if let Some(replaced) = identifier(record)
+            && record.is_issued_by(self.ca)
+        {
             let renewal = NewOrder::new(names).replaces(replaced);
             match account.new_order(&renewal).await {
                 Err(error) if may_work_without_replaces(&error, record.failures) => {}

@@ -95,7 +95,9 @@ impl CertificateRenewal {
         } else if let Some(name) = inventory.stale_failure() {
             let (record, index) = records::certificate(state, name)?;
             records::keep(&self.store, name, Some(&record.without_failures()), index).await?;
-        } else if let Some(token) = token.filter(|_| !inventory.has_open_order()) {
+        } else if let Some(token) = token
+            && !inventory.has_open_order()
+        {
             self.store.write(Op::put_raw(token, None)).await?;
         } else {
             return Ok(false);

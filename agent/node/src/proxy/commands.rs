@@ -29,7 +29,9 @@ impl ProxyCommands<'_> {
         let members: Vec<&Member> = state.members().map(AsRef::as_ref).collect();
         let setting = setting.admit(&members).map_err(ProxyError::Wrong)?;
         let mut has_new_options = false;
-        if let Some(directory) = setting.directory().filter(|_| !options.is_empty()) {
+        if let Some(directory) = setting.directory()
+            && !options.is_empty()
+        {
             options.check(&members).map_err(ProxyError::Wrong)?;
             has_new_options =
                 change_options(self.store, self.authority, directory, options).await?;

@@ -203,7 +203,9 @@ pub fn inventory(state: &State, node: &LocalNode) -> Result<Inventory, RecordErr
         retained: retained.collect::<Result<_, RecordError>>()?,
         now: now(),
     };
-    if let Some(zone) = ZONE.read(state)?.0.filter(|_| has_acme) {
+    if let Some(zone) = ZONE.read(state)?.0
+        && has_acme
+    {
         zone.want_wildcard(&mut inventory);
     }
     Ok(inventory)

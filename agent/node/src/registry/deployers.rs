@@ -164,7 +164,8 @@ impl Images {
         let answer = Box::pin(answer).await?;
         let created = answer.headers().get(CONTENT_DIGEST);
         let created = created.and_then(|value| Digest::parse(value.to_str().ok()?));
-        if let Some(digest) = created.filter(|_| answer.status() == StatusCode::CREATED && !reuses)
+        if let Some(digest) = created
+            && answer.status() == StatusCode::CREATED && !reuses
         {
             let add = |uploaded: &mut UploadedBlobs| {
                 uploaded.add(&digest);

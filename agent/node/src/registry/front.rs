@@ -290,8 +290,10 @@ fn token(headers: &HeaderMap) -> Option<String> {
 fn password(headers: &HeaderMap) -> Option<String> {
     let value = headers.get(AUTHORIZATION)?.to_str().ok()?;
     let (scheme, code) = value.split_once(' ')?;
-    let basic = scheme.eq_ignore_ascii_case("basic");
-    let text = STANDARD.decode(code.trim()).ok().filter(|_| basic)?;
+    if !scheme.eq_ignore_ascii_case("basic") {
+        return None;
+    }
+    let text = STANDARD.decode(code.trim()).ok()?;
     let text = String::from_utf8(text).ok()?;
     text.split_once(':')
         .map(|(_, password)| password.to_owned())

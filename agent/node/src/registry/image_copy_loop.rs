@@ -91,7 +91,10 @@ impl ImageCopyLoop {
         let id = string(&service["ID"]).to_owned();
         let delay = self.delays.entry(id).or_default();
         let is_over = delay.is_over(original.is_some());
-        let original = original.filter(|_| is_over)?;
+        if !is_over {
+            return None;
+        }
+        let original = original?;
         if !self.deploys.is_original_available(&original).await {
             return None;
         }

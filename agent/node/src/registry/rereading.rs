@@ -79,7 +79,9 @@ impl Round for RereadLoop {
         });
         match read.await {
             Ok((next, good)) => {
-                if let Some(damaged) = next.as_ref().filter(|_| !good) {
+                if let Some(damaged) = next.as_ref()
+                    && !good
+                {
                     self.replace(damaged).await;
                 }
                 self.last = next;

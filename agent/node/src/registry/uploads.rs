@@ -63,7 +63,8 @@ impl Images {
         let method = request.method().clone();
         if (&method, id) == (&Method::POST, "") {
             let mount = query.get("mount").and_then(|text| Digest::parse(text));
-            if let Some(mount) = mount.filter(|_| reuses)
+            if let Some(mount) = mount
+                && reuses
                 && self.copy(std::slice::from_ref(&mount)).await.is_ok()
             {
                 return created(repository, "blobs", &mount);
@@ -293,7 +294,10 @@ fn survivors(upload: &Upload, received: Vec<io::Result<u64>>) -> Result<(Upload,
 fn put_offset(query: &Query, request: &Request<Incoming>) -> Option<u64> {
     let has_range = request.headers().contains_key(CONTENT_RANGE);
     let applies = request.method() == Method::PUT && !has_range && !request.body().is_end_stream();
-    query.get("offset")?.parse().ok().filter(|_| applies)
+    if !applies {
+        return None;
+    }
+    query.get("offset")?.parse().ok()
 }
 
 /// Whether the request continues where the upload ends.

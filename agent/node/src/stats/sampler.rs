@@ -161,7 +161,8 @@ impl Sampler {
             .borrow()
             .as_ref()
             .is_some_and(|all| !all.is_empty());
-        if let Some(engine) = self.engine.as_ref().filter(|_| has_tasks)
+        if let Some(engine) = self.engine.as_ref()
+            && has_tasks
             && let Some(root) = engine.data_root().await
         {
             self.directories.push(root);

@@ -137,7 +137,10 @@ impl StartGuard {
     async fn ask_agent<T: DeserializeOwned>(&self, request: &StartRequest) -> Option<T> {
         let request = Request::json("PUT", "/v1/swarmer/engine/task-starting", &json!(request));
         let answer = self.agent.send(request).await.ok()?;
-        answer.json().ok().filter(|_| answer.is_success())
+        if !answer.is_success() {
+            return None;
+        }
+        answer.json().ok()
     }
 }
 

@@ -68,9 +68,9 @@ fn apply(
             ),
         ));
     }
-    let obstacle =
-        unstoppable(spec).filter(|_| matches!(change, ServiceChange::Stop | ServiceChange::Start));
-    if let Some(obstacle) = obstacle {
+    if let Some(obstacle) = unstoppable(spec)
+        && matches!(change, ServiceChange::Stop | ServiceChange::Start)
+    {
         return Err(EngineError::refused("service update", obstacle.problem));
     }
     if matches!(change, ServiceChange::Restart | ServiceChange::Image(_)) {

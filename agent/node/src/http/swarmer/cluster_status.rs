@@ -218,7 +218,9 @@ fn view(api: &Api, state: &State, report: &StatusReport, problem: Option<String>
     // A server's own events are as new as its catalog; what the leader reports is a moment older.
     let leaders = members.iter_mut().find(|member| member.leader);
     let told = leaders.and_then(|leader| leader.report.get_mut(facts::SERVICES_FAIL));
-    if let Some(told) = told.filter(|_| api.store().is_replica()) {
+    if let Some(told) = told
+        && api.store().is_replica()
+    {
         *told = failures::to_fact(state.events());
     }
     let applied = if api.store().is_replica() {

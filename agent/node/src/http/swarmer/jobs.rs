@@ -156,7 +156,9 @@ pub(crate) async fn stop(api: Api, request: Request) -> Outcome {
     let lines = log.into_iter().flat_map(|log| log.lines);
     let lines: Vec<String> = lines.map(|line| line.text).collect();
     let encrypted = api.parts().deploys()?.seal_value(&Output::of(&lines));
-    if let Some(encrypted) = encrypted.filter(|_| !lines.is_empty()) {
+    if let Some(encrypted) = encrypted
+        && !lines.is_empty()
+    {
         let put = OUTPUTS
             .named(&run.service)
             .put(Some(&EncryptedOutput { encrypted }), None)?;

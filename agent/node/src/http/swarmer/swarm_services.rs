@@ -221,7 +221,9 @@ pub(crate) async fn crashes(api: Api, request: Request) -> Outcome {
             .open_value(&std::mem::take(&mut series.sealed_log))
             .unwrap_or_default();
         // The largest container may belong to another stack.
-        if let Some(kill) = series.memory_kill.as_mut().filter(|_| is_deployer) {
+        if let Some(kill) = series.memory_kill.as_mut()
+            && is_deployer
+        {
             kill.largest = None;
         }
     }

@@ -276,7 +276,10 @@ impl VolumeDir {
             .and_then(|created| created.duration_since(about.modified().ok()?).ok());
         let is_mark_copied = age_at_creation > Some(Duration::from_secs(1));
         let is_copy = is_mark_copied || self.quarantined().is_none() && has_content(&self.data());
-        text.split(' ').next().filter(|_| is_copy)?.parse().ok()
+        if !is_copy {
+            return None;
+        }
+        text.split(' ').next()?.parse().ok()
     }
 
     /// This never looks into a replica, which may be frozen.
@@ -357,7 +360,9 @@ impl VolumeDir {
         let mark = self.mark();
         if let Some(quarantined) = self.quarantined() {
             // The directory already has its final name, which the user has been shown.
-            if let Some(mark) = mark.filter(|_| quarantined == marked) {
+            if let Some(mark) = mark
+                && quarantined == marked
+            {
                 let name = quarantined.file_name().unwrap_or_default();
                 let former = self.path(&format!("{FORMER}{mark}"));
                 disk::replace(&former, name.as_encoded_bytes(), 0o600)?;

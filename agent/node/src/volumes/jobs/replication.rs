@@ -78,7 +78,9 @@ impl Work {
             self.check_host(node, name, size).await?;
         }
         self.commit(|other, volume| {
-            if let Some(pair) = volume.pair.as_mut().filter(|_| other == name) {
+            if let Some(pair) = volume.pair.as_mut()
+                && other == name
+            {
                 pair.size = pair.size.max(size);
             }
         })

@@ -51,10 +51,8 @@ impl Work {
             transfers.push(transfer);
         }
         let mut owners = self.reachable_owners().await?;
-        if let Some(owner) = owners
-            .values()
-            .next()
-            .filter(|_| lost && owners.len() == transfers.len())
+        if let Some(owner) = owners.values().next()
+            && lost && owners.len() == transfers.len()
         {
             let name = &owner.name;
             return Err(refused(format!(

@@ -98,14 +98,16 @@ pub(super) async fn check_space(names: &str, sources: &mut [Link], targets: &mut
         needed = needed.saturating_add(bytes.saturating_sub(mirror));
         usable = free;
     }
-    match targets.first().filter(|_| needed > usable) {
-        None => Ok(()),
-        Some(Link { name: node, .. }) => Err(refused(format!(
+    if let Some(Link { name: node, .. }) = targets.first()
+        && needed > usable
+    {
+        return Err(refused(format!(
             "the disk of node {node} is too full: the data of {names} needs {}, but only {} can be used there. Free some space, or choose another node",
             size(needed),
             size(usable)
-        ))),
+        )));
     }
+    Ok(())
 }
 
 /// Prepares the final pass of a backup, which must follow soon. If no volume is changing, the mirrors are already

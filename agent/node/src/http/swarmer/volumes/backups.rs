@@ -72,8 +72,10 @@ fn ask_with_interval(
             volume.failures.remove(&VolumeJobKind::Backup);
         }
     }
-    for name in names.iter().filter(|_| every != Some(0)) {
-        all.ask(name, &VolumeRequest::Backup, clock::unix_millis());
+    if every != Some(0) {
+        for name in names {
+            all.ask(name, &VolumeRequest::Backup, clock::unix_millis());
+        }
     }
     Ok(())
 }

@@ -78,7 +78,9 @@ impl Restic<'_> {
                 damaged.push(claim.id.clone());
             }
         }
-        if let Some(newest) = Claim::newest(&snapshots).filter(|_| !damaged.is_empty()) {
+        if let Some(newest) = Claim::newest(&snapshots)
+            && !damaged.is_empty()
+        {
             self.write_claim(&snapshots, newest.owner).await?;
         }
         self.forget(&damaged).await

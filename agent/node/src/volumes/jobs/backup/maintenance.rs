@@ -96,7 +96,8 @@ impl Work {
             .ask_restic(attempt, ResticCommand::Check(slice))
             .await?;
         // The check fails for as long as incomplete snapshots exist.
-        if let Some(new) = new.filter(|_| !health.incomplete.is_empty())
+        if let Some(new) = new
+            && !health.incomplete.is_empty()
             && found.as_ref().is_some_and(|damage| !damage.affects_packs())
             && self.is_complete(attempt, &new).await?
         {
