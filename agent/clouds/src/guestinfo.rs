@@ -78,11 +78,7 @@ async fn run(call: &'static str, request: String) -> Result<Output, ProviderErro
     if second_counts { second } else { first }
 }
 
-async fn run_one(
-    call: &'static str,
-    tool: Tool,
-    request: &str,
-) -> Result<Output, ProviderError> {
+async fn run_one(call: &'static str, tool: Tool, request: &str) -> Result<Output, ProviderError> {
     let failed = |why: String| ProviderError::Unreachable {
         call,
         at: "this VM's host".to_owned(),

@@ -107,7 +107,9 @@ impl ZoneLookup<'_> {
         let asked = matches!(subject, Subject::Service { name, tag: None } if name.eq_ignore_ascii_case(REGISTRY_SERVICE));
         // If no server offers the registry, this node's registry port cannot answer either.
         if let Some(own) = own
-&& asked && !answer.answers.is_empty() {
+            && asked
+            && !answer.answers.is_empty()
+        {
             answer.answers.retain(|record| record.data != own);
             answer.answers.insert(0, self.record(Owner::Asked, own));
         }

@@ -381,7 +381,8 @@ impl Exchange<'_> {
         });
         let is_unsent = matches!(error, SendError::Http(_, Some(_)));
         if let Some(upload) = self.upload.as_ref()
-&& !is_unsent {
+            && !is_unsent
+        {
             upload.cancel();
         }
         if let Some(failure) = by_client {

@@ -103,9 +103,9 @@ impl CountedRequest<'_> {
     /// How long a visitor has waited. `None` for the request of a deploy, and when it is called again.
     fn finish(&mut self) -> Option<Duration> {
         let begun = self.begun.take()?;
-if self.entry.is_check() {
-return None;
-}
+        if self.entry.is_check() {
+            return None;
+        }
         Some(clock::now() - begun)
     }
 

@@ -216,7 +216,8 @@ impl Streaming {
         }
         state.waker = Some(context.waker().clone());
         if let Some(timer) = self.continue_timer.as_mut()
-&& !state.may_continue {
+            && !state.may_continue
+        {
             ready!(timer.as_mut().poll(context));
         }
         self.continue_timer = None;

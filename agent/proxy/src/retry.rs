@@ -53,9 +53,9 @@ impl Retry {
         }
         self.sent += 1;
         if self.sent >= MAX_SENT {
-return None;
-}
-let parts = self.repeatable.as_ref()?;
+            return None;
+        }
+        let parts = self.repeatable.as_ref()?;
         Some(Request::from_parts(parts.clone(), RequestBody::default()))
     }
 }

@@ -55,7 +55,8 @@ impl TrafficWindow {
     pub(crate) fn add(&mut self, mut sample: Sample, now: u64) {
         // The route that fails its check stays the one that is checked.
         if let Some(place) = sample.place.take()
-&& !self.check().has_failed() {
+            && !self.check().has_failed()
+        {
             self.place = Some(place);
         }
         self.samples.push_front(sample);

@@ -211,9 +211,7 @@ fn a_data_folder_of_another_cluster_is_refused() -> Result<()> {
 
 #[test]
 fn a_full_disk_stops_one_server_and_no_acknowledged_write_is_lost() -> Result<()> {
-    if !needs::met(
-        disk::NEEDS,
-    ) {
+    if !needs::met(disk::NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("a full disk stops one server, and no acknowledged write is lost");

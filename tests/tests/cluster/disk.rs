@@ -49,9 +49,7 @@ fn crash_while_writing(disk: &LossyDisk, how: &str) -> Result<(usize, usize)> {
 
 #[test]
 fn only_synced_writes_survive_a_crash() -> Result<()> {
-    if !needs::met(
-        &[disk::NEEDS, &[needs::Need::Program("python3")]].concat(),
-    ) {
+    if !needs::met(&[disk::NEEDS, &[needs::Need::Program("python3")]].concat()) {
         return Ok(());
     }
     let folder = tempfile::TempDir::new()?;

@@ -13,9 +13,7 @@ const WAIT: &str = "status --wait-healthy --nodes 3 --timeout 2m";
 
 #[test]
 fn l6_a_script_replaces_all_servers_without_a_pause() -> Result<()> {
-    if !needs::met(
-        lab::NEEDS,
-    ) {
+    if !needs::met(lab::NEEDS) {
         return Ok(());
     }
     // With a long lease, even a slow machine asks before the lease has lapsed.

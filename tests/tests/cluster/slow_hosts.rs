@@ -87,9 +87,7 @@ fn distant_servers_commit_and_elect() -> Result<()> {
 
 #[test]
 fn r13_slow_disks_elect_and_a_stalled_one_is_not_rolled_back() -> Result<()> {
-    if !needs::met(
-        slow_disk::NEEDS,
-    ) {
+    if !needs::met(slow_disk::NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("all disks are slow, and the leader freezes");

@@ -97,9 +97,7 @@ fn shop(export: &str) -> [String; 4] {
 
 #[test]
 fn a_job_runs_at_its_due_time_and_on_request() -> Result<()> {
-    if !needs::met(
-        lab::ENGINE_NEEDS,
-    ) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("a job runs at its due time and on request");

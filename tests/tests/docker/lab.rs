@@ -110,9 +110,7 @@ fn wait_nothing_runs() -> Result<()> {
 
 #[test]
 fn four_engines_form_a_swarm_and_are_removed_completely() -> Result<()> {
-    if !needs::met(
-        lab::ENGINE_NEEDS,
-    ) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("four engines form a Swarm and are removed completely");

@@ -82,9 +82,7 @@ fn failing_while(
 
 #[test]
 fn tasks_leave_dns_before_they_close_their_port() -> Result<()> {
-    if !needs::met(
-        lab::ENGINE_NEEDS,
-    ) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases =

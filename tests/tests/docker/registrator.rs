@@ -202,9 +202,7 @@ fn the_engine_comes_back(cluster: &Cluster) -> Result<()> {
 
 #[test]
 fn a_swarm_service_is_registered_where_its_tasks_run() -> Result<()> {
-    if !needs::met(
-        lab::ENGINE_NEEDS,
-    ) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("a Swarm service with host ports is registered where its tasks run");

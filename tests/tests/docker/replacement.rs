@@ -315,9 +315,7 @@ fn two_servers_are_replaced() -> Result<()> {
 
 #[test]
 fn the_first_manager_dies_seconds_after_it_created_the_swarm() -> Result<()> {
-    if !needs::met(
-        lab::ENGINE_NEEDS,
-    ) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("the Swarm's first manager dies seconds after it created the Swarm");

@@ -17,9 +17,7 @@ use crate::docker::jobs::{
 #[ignore = "takes minutes: make soak"]
 fn a_job_runs_once_per_minute_while_leaders_die() -> Result<()> {
     let kills = rounds(2, 5);
-    if !needs::met(
-        lab::ENGINE_NEEDS,
-    ) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("a job runs once per minute while leaders die");

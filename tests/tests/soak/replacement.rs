@@ -44,9 +44,7 @@ fn every_machine_is_replaced() -> Result<()> {
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn the_swarm_s_leader_is_replaced_again_and_again() -> Result<()> {
-    if !needs::met(
-        lab::ENGINE_NEEDS,
-    ) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases =
@@ -89,9 +87,7 @@ fn workers_containers(cluster: &Cluster) -> Result<Vec<String>> {
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn two_servers_lose_power_at_once_and_return() -> Result<()> {
-    if !needs::met(
-        lab::ENGINE_NEEDS,
-    ) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("two of three servers lose power at once, and return with their disks");

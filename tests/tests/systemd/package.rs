@@ -123,9 +123,7 @@ fn traefik_has_its_certificates(machine: &BootedMachine, phases: &Phases) -> Res
 
 #[test]
 fn the_package_keeps_engine_and_agent_in_order() -> Result<()> {
-    if !needs::met(
-        &[systemd::NEEDS, &["restic", "sshd"].map(Need::Program)].concat(),
-    ) {
+    if !needs::met(&[systemd::NEEDS, &["restic", "sshd"].map(Need::Program)].concat()) {
         return Ok(());
     }
     let phases = Phases::of("a server with systemd boots, restarts its engine, and is shut down");

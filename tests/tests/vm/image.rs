@@ -261,9 +261,7 @@ fn a_node_starts_from_its_seed() -> Result<()> {
 #[test]
 #[ignore = "boots machines: make test-image"]
 fn errors_in_the_configuration_are_shown_on_the_console() -> Result<()> {
-    if !needs::met(
-        vm::NEEDS,
-    ) {
+    if !needs::met(vm::NEEDS) {
         return Ok(());
     }
     let phases = Phases::of(
@@ -298,9 +296,7 @@ fn errors_in_the_configuration_are_shown_on_the_console() -> Result<()> {
 #[test]
 #[ignore = "boots machines: make test-image"]
 fn without_its_configuration_a_node_waits_and_shows_it() -> Result<()> {
-    if !needs::met(
-        vm::NEEDS,
-    ) {
+    if !needs::met(vm::NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("without its configuration a node waits, and shows it on its console");

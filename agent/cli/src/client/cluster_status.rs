@@ -28,7 +28,9 @@ pub(crate) async fn fetch(connect: &Connect<'_>) -> Result<(Answer, ClusterStatu
     }
     let client = connect.client()?;
     let (answer, status) = fetch_from(&client).await?;
-    if let Some(files) = connect.files()? && !status.is_outdated() {
+    if let Some(files) = connect.files()?
+        && !status.is_outdated()
+    {
         files.refresh(addresses(&status), status.applied)?;
     }
     Ok((answer, status))

@@ -38,12 +38,12 @@ impl Engine {
         let expects_json = request.method == "GET" && request.path != "/_ping";
         let answer = self.client.send(request).await?;
         if !answer.is_success() {
-Err(self.refused(answer.status, &answer.text()))
-} else if expects_json {
-connect::parse(&answer)
-} else {
-Ok(answer.json().unwrap_or_default())
-}
+            Err(self.refused(answer.status, &answer.text()))
+        } else if expects_json {
+            connect::parse(&answer)
+        } else {
+            Ok(answer.json().unwrap_or_default())
+        }
     }
 
     /// Returns a response's body as it arrives.

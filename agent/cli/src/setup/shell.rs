@@ -183,15 +183,15 @@ async fn sudo_password(host: &str, connection: &Connection) -> Result<Option<Sec
     let can_ask =
         consent::has_terminal() && (cause.contains("password") || cause.contains("authentication"));
     if can_ask {
-for _ in 0..PASSWORD_ATTEMPTS {
-        let password = consent::secret(&format!("Password for sudo on {host}: "))?;
-        match try_sudo(connection, SUDO_WITH_PASSWORD, password.expose()).await {
-            Ok(()) => return Ok(Some(password)),
-            Err(refusal) => cause = refusal,
+        for _ in 0..PASSWORD_ATTEMPTS {
+            let password = consent::secret(&format!("Password for sudo on {host}: "))?;
+            match try_sudo(connection, SUDO_WITH_PASSWORD, password.expose()).await {
+                Ok(()) => return Ok(Some(password)),
+                Err(refusal) => cause = refusal,
+            }
+            output::note("sudo did not accept the password.");
         }
-        output::note("sudo did not accept the password.");
     }
-}
     Err(Failure::not(
         format!("{host}: cannot become root with sudo: {cause}"),
         "Connect as root, or as a user who may use sudo. sudo can ask for a password only if this command runs in a terminal.",

@@ -53,9 +53,9 @@ pub(crate) async fn access(
         .iter()
         .filter(|address| !address.is_loopback())
         .min_by_key(|address| address.is_ipv6());
-    if let Some(&outside) =
-        outside
-&& host.shell.arrived_at() == Some(own.ip()) && !dialed.contains(&own.ip())
+    if let Some(&outside) = outside
+        && host.shell.arrived_at() == Some(own.ip())
+        && !dialed.contains(&own.ip())
         && network::is_open(outside, own.port()).await
     {
         nat.insert(own.ip(), outside);

@@ -101,7 +101,8 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         .iter()
         .filter_map(|installation| installation.status.as_ref());
     if let Some(status) = statuses.next()
-&& plan.ends_cluster {
+        && plan.ends_cluster
+    {
         forget_login(status)?;
     }
     output::line(
@@ -188,11 +189,11 @@ async fn remove(
         Box::pin(leave(&one.host, force, limit)).await?;
     }
     if plan.ends_cluster {
-for (one, departure) in all() {
-        let store = format!("echo {} >{DECISION}", *departure == LEAVES_SWARM);
-        one.host.shell.run(&store, b"").await?;
+        for (one, departure) in all() {
+            let store = format!("echo {} >{DECISION}", *departure == LEAVES_SWARM);
+            one.host.shell.run(&store, b"").await?;
+        }
     }
-}
     // All agents must be gone before an engine leaves the Swarm, or they would repair the Swarm.
     let stops = installations
         .iter()

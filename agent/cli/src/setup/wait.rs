@@ -84,9 +84,12 @@ pub(super) async fn healthy(
 /// With three managers, an engine that the Swarm lists at a former address joins again, which restarts its containers.
 fn pending_rejoin(status: &ClusterStatus) -> Option<Finding> {
     if status.swarm.managers.len() < 3 {
-return None;
-}
-status.findings.iter().find(|finding| finding.code == codes::SWARM_ADDRESS_OUTDATED)
+        return None;
+    }
+    status
+        .findings
+        .iter()
+        .find(|finding| finding.code == codes::SWARM_ADDRESS_OUTDATED)
         .cloned()
 }
 

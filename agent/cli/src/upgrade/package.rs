@@ -77,11 +77,8 @@ impl Options {
         let is_newer = |member: &&MemberSummary| {
             Version::parse(&member.version).ok() > Version::parse(VERSION).ok()
         };
-        if let Some(newer) = status
-            .members
-            .iter()
-            .find(is_newer)
-&& self.wants_own_version()
+        if let Some(newer) = status.members.iter().find(is_newer)
+            && self.wants_own_version()
         {
             return Err(Failure::not(
                 format!(

@@ -361,9 +361,8 @@ impl<'c> Orchestrator<'c> {
                         "the node has left the cluster".to_owned(),
                     ));
                 };
-                if let Some(why) =
-                    quorum_obstacle(status, member)
-&& machine.step == UpgradeStep::Fetches
+                if let Some(why) = quorum_obstacle(status, member)
+                    && machine.step == UpgradeStep::Fetches
                 {
                     return Ok(StepOutcome::Waits(why.to_owned()));
                 }

@@ -123,12 +123,12 @@ pub(super) fn end(
     let done = roll.names_at(&UpgradeStep::Done).len();
     let mut lines = vec![format!("done: {done} nodes upgraded")];
     if roll.in_place {
-for machine in &roll.machines {
-        if let UpgradeStep::LeftOut { why } = &machine.step {
-            lines.push(format!("Skipped {}: {why}.", machine.name));
+        for machine in &roll.machines {
+            if let UpgradeStep::LeftOut { why } = &machine.step {
+                lines.push(format!("Skipped {}: {why}.", machine.name));
+            }
         }
     }
-}
     lines.extend(lost(roll));
     if let Some(why) = unknown {
         lines.push(format!(

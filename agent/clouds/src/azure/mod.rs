@@ -124,7 +124,8 @@ impl Azure {
             };
             // Ignores interfaces without a machine.
             if let Some(machine) = interface.machine()
-&& counts {
+                && counts
+            {
                 by_machine.entry(machine).or_default().push(interface);
             }
         }

@@ -130,14 +130,15 @@ impl Delivery {
         let node = self.disk.node_id();
         let saved = Saved { node, backlog };
         let write = move || {
-if !saved.backlog.is_empty() {
-disk.write_versioned(FILE, FILE_VERSION, &saved).map(|()| saved)
-} else if disk.path(FILE).exists() {
-disk.remove(FILE).map(|()| saved)
-} else {
-Ok(saved)
-}
-};
+            if !saved.backlog.is_empty() {
+                disk.write_versioned(FILE, FILE_VERSION, &saved)
+                    .map(|()| saved)
+            } else if disk.path(FILE).exists() {
+                disk.remove(FILE).map(|()| saved)
+            } else {
+                Ok(saved)
+            }
+        };
         if let Ok(written) = tokio::task::spawn_blocking(write).await {
             self.saved = written?.backlog;
         }

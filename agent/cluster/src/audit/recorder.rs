@@ -62,7 +62,8 @@ impl Recorder {
         let time = clock::unix_millis();
         let mut by = Actor::new(client.role, client.token);
         if let Some(node) = client.node
-&& client.role != ActorRole::Operator {
+            && client.role != ActorRole::Operator
+        {
             by.name = self.store.state().name_of(node);
         }
         let entry = Entry {

@@ -252,7 +252,8 @@ impl CloudChecks {
                 .memory
                 .with_table(|table, _| table.begin_removal(query.node, asked));
         if let Some(name) = name
-&& being_removed {
+            && being_removed
+        {
             tracing::warn!(
                 node = %name, id = %query.node, machine = format!("{}/{}", query.kind, query.machine),
                 "removing an unreachable member: the cloud provider reports that its machine is terminated"

@@ -175,9 +175,9 @@ async fn answer_rolled_back(store: &Store, node: NodeId) -> Option<Readmission> 
             .is_some_and(|member| member.status == MemberStatus::Alive)
     };
     let member = state.member(node)?;
-if is_alive(node) {
-return None;
-}
+    if is_alive(node) {
+        return None;
+    }
     let leases = report.leases.iter().filter(|lease| is_alive(lease.node));
     let mut engines = leases.filter_map(|lease| EngineRole::reported(&lease.report));
     let request = RejoinRequest {

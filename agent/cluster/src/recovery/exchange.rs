@@ -156,7 +156,8 @@ impl Recoveries {
         let epoch = newest.recovery.epoch;
         self.hear(newest);
         if let Some(address) = address
-&& epoch == self.parts.store.epoch() {
+            && epoch == self.parts.store.epoch()
+        {
             self.note_address(sender, address);
         }
         epoch

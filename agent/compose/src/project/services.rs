@@ -31,9 +31,7 @@ pub(super) fn select(
         let is_active = active
             .iter()
             .any(|profile| profile == "*" || profiles.contains(profile));
-        if !is_active
-            && let Some(first) = profiles.into_iter().next()
-        {
+        if !is_active && let Some(first) = profiles.into_iter().next() {
             inactive.insert(name.to_owned(), first);
         }
     }

@@ -209,7 +209,7 @@ fn translate_services(context: &Context<'_>, entries: &[(&str, Field<'_>)]) -> T
         tmpfs::translate(context, service);
         let variables = service.spec.pointer_mut("/TaskTemplate/ContainerSpec/Env");
         if context.inputs.has_old_servers
-            && let Some(variables) = variables .and_then(Value::as_array_mut)
+            && let Some(variables) = variables.and_then(Value::as_array_mut)
         {
             variables.retain(|variable| {
                 variable

@@ -37,9 +37,9 @@ impl Route {
     #[must_use]
     pub fn of(site: &Site) -> Vec<Self> {
         if site.skips_check || site.closed || site.stopped {
-return Vec::new();
-}
-let routes = site.places.iter().map(|place| Self {
+            return Vec::new();
+        }
+        let routes = site.places.iter().map(|place| Self {
             service: site.name.clone(),
             place: place.clone(),
             path: match site.check_path.as_deref() {

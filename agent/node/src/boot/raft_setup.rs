@@ -33,9 +33,9 @@ use swarmer_runtime::pki::{DataKey, tls};
 use swarmer_runtime::task::{self, clock};
 
 use super::agent::Agent;
-use super::{docker_setup, registry_setup};
 use super::error::AgentError;
 use super::member::Joined;
+use super::{docker_setup, registry_setup};
 use crate::proxy::{CertificateRenewal, ProxyConfigServer};
 use crate::rpc_server::Services;
 use crate::services::failures;

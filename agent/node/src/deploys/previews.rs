@@ -78,7 +78,7 @@ pub async fn claim(store: &Store, pattern: &str, stack: &str) -> Result<(), Depl
                     "{pattern} already has {MAX_PREVIEWS} previews: remove some with `swarmer down --purge --name STACK`"
                 )]));
             }
-            }
+        }
         preview.clone_from(&wanted);
         Ok(())
     };

@@ -307,9 +307,15 @@ impl LocalEngine {
                 continue;
             }
             let (act, how) = if !options.removes(&name) {
-                (Act::Leave, "The service is not in the Compose file, but keeps running.")
+                (
+                    Act::Leave,
+                    "The service is not in the Compose file, but keeps running.",
+                )
             } else if is_template(&other["Spec"]) {
-                (Act::Remove, "The schedule ends. A run that is in progress continues to its end.")
+                (
+                    Act::Remove,
+                    "The schedule ends. A run that is in progress continues to its end.",
+                )
             } else {
                 (Act::Remove, "All its replicas stop.")
             };

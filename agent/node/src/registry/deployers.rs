@@ -165,7 +165,8 @@ impl Images {
         let created = answer.headers().get(CONTENT_DIGEST);
         let created = created.and_then(|value| Digest::parse(value.to_str().ok()?));
         if let Some(digest) = created
-            && answer.status() == StatusCode::CREATED && !reuses
+            && answer.status() == StatusCode::CREATED
+            && !reuses
         {
             let add = |uploaded: &mut UploadedBlobs| {
                 uploaded.add(&digest);

@@ -124,9 +124,7 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
             "Choose between the backup and the older data. Neither choice deletes the other.",
         ));
     }
-    if is_blocked
-        && let Some(copy) = CopiedDirectory::of(status, volume)
-    {
+    if is_blocked && let Some(copy) = CopiedDirectory::of(status, volume) {
         let evidence = format!(
             "Its directory on {owner} was replaced by a copy. {}",
             copy.describe(volume, status.time)

@@ -413,7 +413,8 @@ impl Service {
         for slot in &slots {
             let state = if self.mode.is_job() {
                 Some(slot.job_state(now))
-            } else if self.is_abandoned(slot.task) && slot.task.node_state != NodeState::Unreachable {
+            } else if self.is_abandoned(slot.task) && slot.task.node_state != NodeState::Unreachable
+            {
                 Some(SlotState::Vacant(slot.task.exit_reason()))
             } else {
                 slot.state(now)

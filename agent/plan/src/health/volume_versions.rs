@@ -17,7 +17,8 @@ const WITH_OLD_NODES: &str = "On such a node, volumes are not protected from `do
 
 fn is_old(member: &MemberSummary) -> bool {
     let version = Version::parse(&member.version);
-    version.is_ok_and(|version| (version.major, version.minor) < (PROTECTING_MAJOR, PROTECTING_MINOR))
+    version
+        .is_ok_and(|version| (version.major, version.minor) < (PROTECTING_MAJOR, PROTECTING_MINOR))
 }
 
 pub(super) fn finding(status: &ClusterStatus) -> Option<Finding> {

@@ -384,9 +384,7 @@ impl<'a> Policy<'a> {
         let is_kept = is_given
             && matches!(owner, Owner::Nobody | Owner::Free)
             && !cluster.is_used_outside(self.stack, volume);
-        if !is_kept
-            && let Some(why) = self.ownership_problem(volume)
-        {
+        if !is_kept && let Some(why) = self.ownership_problem(volume) {
             return Some(format!("uses {why}"));
         }
         let is_known = owner == Owner::ThisStack || is_kept && owner == Owner::Nobody;

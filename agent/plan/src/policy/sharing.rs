@@ -78,9 +78,7 @@ impl Policy<'_> {
                 let is_declared = items(&container_spec(wanted)[list]).any(|declared| {
                     declared[name] == first && declared["File"]["Name"] == reference["File"]["Name"]
                 });
-                if is_declared
-                    && let Some(reference) = reference.as_object_mut()
-                {
+                if is_declared && let Some(reference) = reference.as_object_mut() {
                     reference.insert(name.to_owned(), first.into());
                     reference.remove(id);
                 }

@@ -124,9 +124,7 @@ impl NewCluster<'_> {
                 .get(name)
                 .map(|restore| &restore.repository.shown);
             let is_there = source == Some(&volume.repository.shown);
-            if is_there
-                && let Some(listing) = self.listings.get(name)
-            {
+            if is_there && let Some(listing) = self.listings.get(name) {
                 record_backups(volume, listing);
             } else {
                 // Without a recorded backup, no cleanup deletes a snapshot from before the restore.

@@ -87,7 +87,8 @@ fn keep_file_modes(old: &Value, new: &mut Value, is_meant: impl Fn(&Value) -> bo
             let mut had = items(&old[list]).map(|reference| &reference["File"]);
             let had = had.find(|file| file["Name"] == wanted["Name"] && !is_private(file));
             if let Some(file) = had
-                && is_private(wanted) && is_meant(wanted)
+                && is_private(wanted)
+                && is_meant(wanted)
             {
                 kept.push(string(&file["Name"]).to_owned());
                 reference["File"] = file.clone();
@@ -114,9 +115,7 @@ fn leave_out_backend_settings(present: &Value, spec: &mut Value) {
                 && had["VolumeOptions"]["Labels"][SHARED_LABEL].is_null()
         });
         let labels = mount.pointer_mut("/VolumeOptions/Labels");
-        if was_exclusive
-            && let Some(labels) = labels .and_then(Value::as_object_mut)
-        {
+        if was_exclusive && let Some(labels) = labels.and_then(Value::as_object_mut) {
             has_exclusive_data |= labels.remove(SHARED_LABEL).is_some();
         }
     }

@@ -186,9 +186,7 @@ impl RollingUpgrade {
             let mut others = status.members.iter();
             let same =
                 |member: &&MemberSummary| member.name == machine.name && !new.contains(&member.id);
-            if !is_there
-                && let Some(member) = others.find(same)
-            {
+            if !is_there && let Some(member) = others.find(same) {
                 machine.id = member.id;
                 machine.version.clone_from(&member.version);
             }

@@ -197,9 +197,7 @@ impl DirectoryCheck<'_> {
         let is_pinned = self.volumes.volumes.contains_key(&task.volume);
         for (name, volume) in &self.volumes.volumes {
             let is_affected = *name == task.volume || !is_pinned && volume.is_on(self.node);
-            if is_affected
-                && let Some(state) = pins.reviewed.get_mut(name)
-            {
+            if is_affected && let Some(state) = pins.reviewed.get_mut(name) {
                 let earlier = state.strays.remove(self.swarm_id).unwrap_or_default();
                 let stray = StrayTask {
                     service: task.service.clone(),

@@ -58,12 +58,12 @@ fn guide(demo: &Demo, detached: bool) -> String {
         String::new()
     };
     let end = if detached {
-format!("\nStop the demo and remove its files:\n  {swarmer} demo stop{option}\n")
-} else if demo.named {
-"\nPress Ctrl-C to stop the demo. Its files will be kept.\n".to_owned()
-} else {
-"\nPress Ctrl-C to stop the demo and remove its files.\n".to_owned()
-};
+        format!("\nStop the demo and remove its files:\n  {swarmer} demo stop{option}\n")
+    } else if demo.named {
+        "\nPress Ctrl-C to stop the demo. Its files will be kept.\n".to_owned()
+    } else {
+        "\nPress Ctrl-C to stop the demo and remove its files.\n".to_owned()
+    };
     text.push_str(&end);
     text
 }

@@ -26,7 +26,8 @@ fn wait_for_end_of_input() {
 
 pub(super) fn hold_network(request: &Overlay, runtime: &Runtime) -> Result<(), Failure> {
     if let Some(mtu) = request.defaults.host_mtu
-&& request.is_new_swarm {
+        && request.is_new_swarm
+    {
         let engine = LocalEngine::new(Path::new(SOCKET));
         block_on(runtime, Box::pin(engine.fit_ingress(mtu))).map_err(|error| {
             Failure::not(

@@ -51,7 +51,7 @@ pub(super) fn all(others: &[Ipv4Addr]) -> io::Result<Vec<Crossing>> {
             let mut known = others.iter().zip(&mut results);
             let result = known.find(|(address, _)| IpAddr::V4(**address) == from.ip());
             if let Some((_, result)) = result
-&& packet.get(IP_HEADER) == Some(&ECHO_REPLY)
+                && packet.get(IP_HEADER) == Some(&ECHO_REPLY)
             {
                 *result = (*result).max(if length < full {
                     Crossing::OnlySmall

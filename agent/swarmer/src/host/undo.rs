@@ -172,7 +172,8 @@ fn remove_agent(runtime: &Runtime, record: &Record) -> Result<(), Failure> {
     files::remove(data_dir.join(isolation::FILE))?;
     files::remove(DATA_ROOT_DROP_IN)?;
     if let Some(text) = text
-&& !record.created_config {
+        && !record.created_config
+    {
         files::write(KEPT_CONFIG, text.as_bytes(), 0o600)?;
     }
     files::remove(NODE_CONFIG)

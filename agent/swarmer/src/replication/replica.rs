@@ -203,12 +203,12 @@ impl LocalReplica {
             take_down(Drbd(saved.minor), &self.paths).await?;
             self.paths.unlink()?;
             if self.paths.files().exists() {
-if reply.is_obsolete {
-Image(&self.paths).retire(saved.was_active)?;
-} else {
-Image(&self.paths).set_aside()?;
-}
-}
+                if reply.is_obsolete {
+                    Image(&self.paths).retire(saved.was_active)?;
+                } else {
+                    Image(&self.paths).set_aside()?;
+                }
+            }
             self.saved = None;
             self.attached = None;
             return Ok(true);

@@ -147,7 +147,9 @@ impl Upkeep {
             _ => None,
         };
         if let Some(option) = resize
-&& device.is_mounted && !device.is_verifying {
+            && device.is_mounted
+            && !device.is_verifying
+        {
             drbd.set("resize", option).await?;
         }
         let size = drbd.size();

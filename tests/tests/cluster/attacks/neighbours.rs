@@ -29,9 +29,7 @@ fn neighbour(node: &Node, act: &str, from: &str, ports: &[u16]) -> Result<Proces
 
 #[test]
 fn a_thousand_silent_connections_leave_every_port_usable_for_others() -> Result<()> {
-    if !needs::met(
-        NEEDS,
-    ) {
+    if !needs::met(NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("a thousand silent connections leave every port usable for others");

@@ -173,9 +173,7 @@ pub(crate) fn checked(
 
 #[test]
 fn r6_a_short_history_is_linearizable() -> Result<()> {
-    if !needs::met(
-        &[Need::Target(CHECKER)],
-    ) {
+    if !needs::met(&[Need::Target(CHECKER)]) {
         return Ok(());
     }
     let _phases = Phases::of("eight clients read and write during six faults of servers");

@@ -181,9 +181,7 @@ fn pushes_go_on_while_a_server_is_frozen_or_its_disk_is_full() -> Result<()> {
 
 #[test]
 fn i2_a_tag_comes_after_all_that_its_image_needs() -> Result<()> {
-    if !needs::met(
-        images::NEEDS,
-    ) {
+    if !needs::met(images::NEEDS) {
         return Ok(());
     }
     let cluster = Cluster::of(3).registry().start()?;
@@ -219,9 +217,7 @@ fn i4_damaged_content_is_replaced_by_a_good_copy() -> Result<()> {
 
 #[test]
 fn i8_a_server_that_leaves_hands_over_the_only_copy_of_an_image() -> Result<()> {
-    if !needs::met(
-        images::NEEDS,
-    ) {
+    if !needs::met(images::NEEDS) {
         return Ok(());
     }
     let cluster = Cluster::of(3).registry().start()?;

@@ -115,9 +115,7 @@ fn changes_ca_and_renews(web: &Web, orders: impl Fn() -> usize) -> Result<()> {
 fn a_ca_signs_and_a_new_leader_goes_on_with_the_order() -> Result<()> {
     let own = [Need::Target(PEBBLE), Need::Program("openssl")];
     let needed = [&needed()[..], &own].concat();
-    if !needs::met(
-        &needed,
-    ) {
+    if !needs::met(&needed) {
         return Ok(());
     }
     let phases =

@@ -15,9 +15,7 @@ const NEEDS: &[Need] = &[Need::Root, Need::Program("openssl"), Need::Target(PYTH
 
 #[test]
 fn grpc_calls_and_streams_pass_and_errors_have_a_reason() -> Result<()> {
-    if !needs::met(
-        NEEDS,
-    ) {
+    if !needs::met(NEEDS) {
         return Ok(());
     }
     let scratch = Scratch::new("grpc")?;

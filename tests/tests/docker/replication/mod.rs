@@ -12,8 +12,7 @@ use site::{FILES, Site};
 #[test]
 fn f1_f5_f8_a_database_survives_its_node_and_loses_no_write() -> Result<()> {
     let phases = Phases::of("three machines run PostgreSQL");
-    let Some(site) = Site::start()?
-    else {
+    let Some(site) = Site::start()? else {
         return Ok(());
     };
     site.run(|site| {

@@ -81,9 +81,7 @@ impl Site {
 
     pub(crate) fn of_program(workers: usize, program: &Path) -> Result<Option<Self>> {
         let own = ["drbdsetup", "curl"].map(Need::Program);
-        if !needs::met(
-            &[lab::ENGINE_NEEDS, uml::NEEDS, postgres::NEEDS, &own].concat(),
-        ) {
+        if !needs::met(&[lab::ENGINE_NEEDS, uml::NEEDS, postgres::NEEDS, &own].concat()) {
             return Ok(None);
         }
         let lab = Arc::new(Lab::new()?);

@@ -80,9 +80,7 @@ fn a_deploy_is_judged_by_what_visitors_get() -> Result<()> {
 
 #[test]
 fn changes_are_applied_and_slips_are_not() -> Result<()> {
-    if !is_possible(
-        &[Need::Program("git")],
-    ) {
+    if !is_possible(&[Need::Program("git")]) {
         return Ok(());
     }
     let checks: &[(&str, Check)] = &[

@@ -59,9 +59,7 @@ fn t14_removed_nodes_return_with_their_engines_and_restored_data_wins() -> Resul
 
     phases.phase("they return");
     // With the configuration of a first server, which a blank node would take as the order to form a cluster.
-    cluster
-        .node("s4")
-        .reconfigure(|settings| {
+    cluster.node("s4").reconfigure(|settings| {
         settings.expect = 1;
         settings.join = Vec::new();
     });

@@ -92,9 +92,7 @@ fn has_orders(project: &Project<'_>, expected: &str) -> Result<()> {
 
 #[test]
 fn r13_v5_v6_rollbacks_of_hosts_and_slow_stops_lose_no_data() -> Result<()> {
-    if !is_possible(
-        &[],
-    ) {
+    if !is_possible(&[]) {
         return Ok(());
     }
     let phases = Phases::of("databases run on the Swarm's leader and on a worker");

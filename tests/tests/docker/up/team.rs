@@ -29,9 +29,7 @@ volumes: {data: {}}
 
 #[test]
 fn d6_t15_a_team_shares_production_staging_and_previews() -> Result<()> {
-    if !is_possible(
-        &[Need::Program("git")],
-    ) {
+    if !is_possible(&[Need::Program("git")]) {
         return Ok(());
     }
     let cluster = &start(0)?;

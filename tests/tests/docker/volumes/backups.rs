@@ -211,9 +211,7 @@ fn v4_a_lost_node_s_service_goes_on_with_the_newest_copy() -> Result<()> {
 
 #[test]
 fn v3_copies_that_fail_are_told_and_harm_nothing() -> Result<()> {
-    if !is_possible(
-        &[Need::Target(S3)],
-    ) {
+    if !is_possible(&[Need::Target(S3)]) {
         return Ok(());
     }
     let phases = Phases::of("copies go to S3, and things go wrong");

@@ -59,9 +59,7 @@ impl Web {
 #[test]
 #[ignore = "needs target/swarmer-0.2.0: make soak"]
 fn proxies_of_version_0_2_0_and_todays_serve_together() -> Result<()> {
-    if !needs::met(
-        &needed(),
-    ) {
+    if !needs::met(&needed()) {
         return Ok(());
     }
     let phases = Phases::of("proxies of two versions serve the same services");

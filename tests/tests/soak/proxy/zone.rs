@@ -32,9 +32,7 @@ fn leaves(internet: &Internet, count: usize, fault: impl FnOnce() -> Result<()>)
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn the_zone_survives_reboots_a_frozen_proxy_and_two_dead_servers() -> Result<()> {
-    if !is_possible(
-        &[Need::Program("named")],
-    ) {
+    if !is_possible(&[Need::Program("named")]) {
         return Ok(());
     }
     let mut internet = Internet::start()?;

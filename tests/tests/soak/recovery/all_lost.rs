@@ -19,9 +19,7 @@ use crate::docker::recovery::all_lost::site;
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn a_shop_with_1_gb_is_restored_within_three_minutes() -> Result<()> {
-    if !is_possible(
-        &[postgres::NEEDS, &[Need::Target(S3), Need::Program("curl")]].concat(),
-    ) {
+    if !is_possible(&[postgres::NEEDS, &[Need::Target(S3), Need::Program("curl")]].concat()) {
         return Ok(());
     }
     let phases = Phases::of("three servers and a worker with a 1 GB database are lost");

@@ -221,8 +221,7 @@ fn a_volume_survives_other_programs_and_deleted_files() -> Result<()> {
 #[ignore = "takes minutes: make soak"]
 fn a_volume_survives_faults_of_its_growth_and_its_file_system() -> Result<()> {
     let phases = Phases::of("three machines run PostgreSQL");
-    let Some(site) = Site::start()?
-    else {
+    let Some(site) = Site::start()? else {
         return Ok(());
     };
     site.run(|site| {

@@ -223,8 +223,7 @@ fn recover(site: &mut Site, phases: &Phases) -> Result<()> {
 #[ignore = "takes minutes: make soak"]
 fn an_operator_converts_moves_restores_and_promotes_a_volume() -> Result<()> {
     let phases = Phases::of("three machines run PostgreSQL");
-    let Some(site) = Site::start()?
-    else {
+    let Some(site) = Site::start()? else {
         return Ok(());
     };
     site.run(|site| {

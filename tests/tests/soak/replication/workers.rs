@@ -25,9 +25,7 @@ fn add_volume(file: &mut Value) {
 #[ignore = "takes minutes: make soak"]
 fn two_volumes_fail_over_from_a_worker_which_then_leaves() -> Result<()> {
     let phases = Phases::of("three servers and a worker run PostgreSQL");
-    let Some(site) =
-        Site::with_workers(1)?
-    else {
+    let Some(site) = Site::with_workers(1)? else {
         return Ok(());
     };
     site.run(|site| {

@@ -22,9 +22,7 @@ const BAD: [Kind; 5] = [
 #[test]
 #[ignore = "takes a quarter of an hour: make soak"]
 fn the_results_of_many_deploys_match_reality() -> Result<()> {
-    if !needs::met(
-        lab::ENGINE_NEEDS,
-    ) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("the results of many deploys match reality");

@@ -27,9 +27,7 @@ const EXPECTED: [&str; 6] = [
 #[ignore = "takes minutes: make soak"]
 fn the_example_behaves_the_same_under_compose_and_swarmer() -> Result<()> {
     let needs = ["redis-cli", "redis-check-rdb"].map(Need::Program);
-    if !is_possible(
-        &needs,
-    ) {
+    if !is_possible(&needs) {
         return Ok(());
     }
     let cluster = start(0)?;

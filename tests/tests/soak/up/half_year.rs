@@ -66,9 +66,7 @@ docker ps -a -f label=com.docker.swarm.node.id --format '{{.Label "com.docker.sw
 #[test]
 #[ignore = "takes half an hour: make soak"]
 fn half_a_year_needs_no_repair_and_no_more_disk_or_memory() -> Result<()> {
-    if !is_possible(
-        &["docker-registry", "openssl"].map(Need::Program),
-    ) {
+    if !is_possible(&["docker-registry", "openssl"].map(Need::Program)) {
         return Ok(());
     }
     let phases = Phases::of("half a year");

@@ -37,9 +37,7 @@ fn write_dockerfile(project: &Project<'_>, page: &str) -> Result<()> {
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn a_project_is_updated_without_errors_and_its_data_survives_its_node() -> Result<()> {
-    if !is_possible(
-        &[],
-    ) {
+    if !is_possible(&[]) {
         return Ok(());
     }
     let cluster = start(2)?;

@@ -56,9 +56,7 @@ fn operate(project: &Project<'_>, operator: &str, command: &str, round: usize) -
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn the_service_has_the_stored_values_whatever_two_operators_do() -> Result<()> {
-    if !is_possible(
-        &[],
-    ) {
+    if !is_possible(&[]) {
         return Ok(());
     }
     let cluster = &start_with(3, 0, "")?;

@@ -66,9 +66,7 @@ fn runs_with_rows(cluster: &Cluster, node: &str, rows: &str) -> Result<()> {
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn v2_a_move_succeeds_only_if_the_task_runs_on_the_new_node() -> Result<()> {
-    if !is_possible(
-        &[],
-    ) {
+    if !is_possible(&[]) {
         return Ok(());
     }
     let phases = Phases::of("the new node lacks the image, then a host path");

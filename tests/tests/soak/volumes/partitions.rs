@@ -46,9 +46,7 @@ fn settle_web(cluster: &Cluster) -> Result<()> {
 #[test]
 #[ignore = "40 minutes: make soak"]
 fn s5_a_database_loses_nothing_when_its_worker_is_cut_off() -> Result<()> {
-    if !is_possible(
-        NEEDS,
-    ) {
+    if !is_possible(NEEDS) {
         return Ok(());
     }
     let count = rounds(5, 50) as u64;

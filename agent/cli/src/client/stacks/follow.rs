@@ -309,9 +309,9 @@ impl StackClient {
 pub(crate) fn backup_advice(stack: &str, deploy: &DeploySummary) -> Option<String> {
     let backup = deploy.report.backup.as_ref()?;
     if backup.ids.is_empty() {
-return None;
-}
-let time = clock::utc(backup.time?);
+        return None;
+    }
+    let time = clock::utc(backup.time?);
     let command = |id| format!("`swarmer volume restore --stack {stack} --backup {id}`");
     let caveat = if backup.is_retry || deploy.back_to.is_some() {
         ", and may already have had the changes of the deploy before it"

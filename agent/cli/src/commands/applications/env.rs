@@ -164,10 +164,8 @@ fn list(stack: &str, listed: &StoredVariables) -> Result<(), Failure> {
     }
     for name in listed.names.union(&listed.undeployed) {
         let mut notes = Vec::new();
-        if let Some(pattern) = listed
-            .pattern
-            .as_ref()
-&& listed.inherited.contains(name)
+        if let Some(pattern) = listed.pattern.as_ref()
+            && listed.inherited.contains(name)
         {
             notes.push(format!("from {pattern}"));
         }

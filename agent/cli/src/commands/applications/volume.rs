@@ -373,10 +373,10 @@ async fn forget(client: &AgentClient, volume: &str, yes: bool, json: bool) -> Re
     let mut costs = backups::forget_effects(&details);
     let found = details.summary;
     if found.blocked.is_some() {
-for service in &found.services {
-costs.push(format!("{service} will start with an empty volume."));
-}
-}
+        for service in &found.services {
+            costs.push(format!("{service} will start with an empty volume."));
+        }
+    }
     consent::confirm(&format!("Forget {volume}"), &costs, yes, json)?;
     connect::ask(client, Request::delete(&path("", volume))).await?;
     if json {

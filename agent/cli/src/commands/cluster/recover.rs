@@ -111,14 +111,14 @@ async fn recent_recovery(client: &AgentClient) -> Option<Recovered> {
     let newest = newest?;
     let age = Duration::from_millis(clock::unix_millis().saturating_sub(newest.time));
     let newest = if newest.writable {
-newest
-} else if age < TIMEOUT {
-// Another command may still be making this recovery.
-let waited = wait_for_writes(client, newest.number, &newest.by, OTHER_RECOVERY);
-waited.await.ok()?
-} else {
-return None;
-};
+        newest
+    } else if age < TIMEOUT {
+        // Another command may still be making this recovery.
+        let waited = wait_for_writes(client, newest.number, &newest.by, OTHER_RECOVERY);
+        waited.await.ok()?
+    } else {
+        return None;
+    };
     let status: ClusterStatus = connect::read(client, "/v1/swarmer/status").await.ok()?;
     (status.voters.len() < usize::try_from(status.expect?).ok()?).then_some(newest)
 }

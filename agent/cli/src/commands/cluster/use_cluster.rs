@@ -23,7 +23,8 @@ pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fa
     let logins = Logins::read()?;
     let default = logins.default_cluster().ok().flatten();
     if let Some(reason) = overridden(connect)
-&& default.is_some() {
+        && default.is_some()
+    {
         output::note(&format!("The default cluster is not used while {reason}."));
     }
     if connect.json() {

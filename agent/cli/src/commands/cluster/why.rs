@@ -39,7 +39,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let mut events = read_events(&client, &subjects, arguments.limit, is_deployer).await?;
     let mut is_unknown = false;
     if let Some(name) = given
-&& events.is_empty()
+        && events.is_empty()
         && (is_deployer || !exists(&client, name).await?)
     {
         subjects.extend(services_meant(connect, name).await);

@@ -76,12 +76,12 @@ pub(crate) async fn import(
         }
     }
     if json {
-output::json(&json!({"imported": entries.len()}))
-} else if as_consul {
-Ok(())
-} else {
-output::line(&format!("imported {} keys", entries.len()))
-}
+        output::json(&json!({"imported": entries.len()}))
+    } else if as_consul {
+        Ok(())
+    } else {
+        output::line(&format!("imported {} keys", entries.len()))
+    }
 }
 
 fn parse(text: &str) -> Result<Vec<(String, u64, Vec<u8>)>, Failure> {

@@ -95,14 +95,14 @@ pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fa
         print(&plan, true)
     } else {
         output::line(if arguments.registry && arguments.undo {
-"done: Docker's certificates for the cluster's registry are removed"
-} else if arguments.registry {
-"done: Docker on this machine trusts the cluster's registry"
-} else if arguments.undo {
-"done: this machine no longer trusts the cluster's CA"
-} else {
-"done: this machine trusts the cluster's CA. Restart running programs, and add the CA separately to programs with their own trust store (browsers, Java)"
-})
+            "done: Docker's certificates for the cluster's registry are removed"
+        } else if arguments.registry {
+            "done: Docker on this machine trusts the cluster's registry"
+        } else if arguments.undo {
+            "done: this machine no longer trusts the cluster's CA"
+        } else {
+            "done: this machine trusts the cluster's CA. Restart running programs, and add the CA separately to programs with their own trust store (browsers, Java)"
+        })
     }
 }
 

@@ -139,12 +139,12 @@ pub(crate) fn remove(file: PathBuf) -> Step {
         .parent()
         .is_some_and(|directory| is_registry(directory) && directory.join(AGENT_KEY).exists());
     let act = if !file.exists() {
-Act::Absent
-} else if agent {
-Act::LeaveToAgent
-} else {
-Act::Remove
-};
+        Act::Absent
+    } else if agent {
+        Act::LeaveToAgent
+    } else {
+        Act::Remove
+    };
     Step { file, act }
 }
 

@@ -183,15 +183,18 @@ impl Vcenter {
         let found = left.next();
         let Some(id) = found else {
             return if body.contains("<reportMissingObjectsInResults>true<") || continued {
-soap("<r/>")
-} else if self.machines.keys().any(|id| requested(&id)) {
-fault("NoPermission", "Permission to perform this operation was denied.")
-} else {
-fault(
-"ManagedObjectNotFound",
-"The object 'vim.VirtualMachine:vm-1' has already been deleted or has not been completely created",
-)
-};
+                soap("<r/>")
+            } else if self.machines.keys().any(|id| requested(&id)) {
+                fault(
+                    "NoPermission",
+                    "Permission to perform this operation was denied.",
+                )
+            } else {
+                fault(
+                    "ManagedObjectNotFound",
+                    "The object 'vim.VirtualMachine:vm-1' has already been deleted or has not been completely created",
+                )
+            };
         };
         let mut page = String::from("<r><returnval>");
         let rest: Vec<&str> = left.map(String::as_str).collect();

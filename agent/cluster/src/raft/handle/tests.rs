@@ -73,7 +73,7 @@ impl Trio {
     async fn start(&mut self) {
         for (number, directory) in (1..).zip(&self.directories) {
             let id = id(number);
-let wires = self.hub.wires(id);
+            let wires = self.hub.wires(id);
             let store = Store::new(true);
             let founders = (1..=3).map(|number| (self::id(number), Peer::default()));
             let founders = founders.collect();

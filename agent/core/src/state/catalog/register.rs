@@ -39,7 +39,8 @@ impl Catalog {
         if before.is_none() || !(rows.skip_node_update || is_others) {
             let mut node = rows.node.clone();
             if let Some(before) = before
-&& node.id == NodeId::default() {
+                && node.id == NodeId::default()
+            {
                 node.id = before.id;
             }
             self.ensure_node(node, changes);

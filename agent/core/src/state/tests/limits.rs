@@ -27,7 +27,7 @@ fn filled() -> TestState {
     test.does(put("a", "value"));
     test.does(acquire("locked", 1));
     let web = service("web", "web", &[]);
-let up = check("up", "web", CheckStatus::Passing);
+    let up = check("up", "web", CheckStatus::Passing);
     test.does(register(node("ext", "192.0.2.1"), vec![web], vec![up]));
     test
 }

@@ -63,9 +63,9 @@ impl UsageReader {
             let path = format!("/v1/swarmer/task-usage/{}", escape_path(service_id));
             let answer = client.send(Request::get(&path)).await.ok()?;
             if !answer.is_success() {
-            return None;
-        }
-        answer.json().ok()
+                return None;
+            }
+            answer.json().ok()
         };
         let usage = tokio::time::timeout(NODE_TIMEOUT, Box::pin(read)).await;
         usage.ok().flatten().unwrap_or_else(|| {

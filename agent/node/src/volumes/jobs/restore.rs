@@ -52,7 +52,8 @@ impl Work {
         }
         let mut owners = self.reachable_owners().await?;
         if let Some(owner) = owners.values().next()
-            && lost && owners.len() == transfers.len()
+            && lost
+            && owners.len() == transfers.len()
         {
             let name = &owner.name;
             return Err(refused(format!(

@@ -117,9 +117,7 @@ fn job_keeps_its_history(server: &Server, stored: &Value) -> Result<()> {
 /// The three checks share a cluster, because starting one takes most of the time.
 #[test]
 fn the_data_scripts_and_interface_of_0_3_0_still_work() -> Result<()> {
-    if !needs::met(
-        &server::needs(),
-    ) {
+    if !needs::met(&server::needs()) {
         return Ok(());
     }
     let phases = Phases::of("today's program starts with the data of version 0.3.0");
@@ -132,9 +130,7 @@ fn the_data_scripts_and_interface_of_0_3_0_still_work() -> Result<()> {
 }
 
 pub(crate) fn check_a_year_later() -> Result<()> {
-    if !needs::met(
-        &[server::needs(), vec![Need::Program("faketime")]].concat(),
-    ) {
+    if !needs::met(&[server::needs(), vec![Need::Program("faketime")]].concat()) {
         return Ok(());
     }
     let phases = Phases::of("today's program starts with the data of version 0.3.0, a year later");

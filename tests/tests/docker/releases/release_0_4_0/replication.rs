@@ -65,9 +65,7 @@ fn fixture_of_release_0_4_0() -> Result<()> {
 #[test]
 fn the_replicas_of_0_4_0_keep_their_roles_a_year_later() -> Result<()> {
     let needed = [lab::NEEDS, &["xz", "faketime"].map(Need::Program)].concat();
-    if !needs::met(
-        &needed,
-    ) {
+    if !needs::met(&needed) {
         return Ok(());
     }
     let stored: Value = serde_json::from_slice(&fs::read(FIXTURE.path(ANSWERS))?)?;

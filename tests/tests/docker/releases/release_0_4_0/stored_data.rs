@@ -49,9 +49,7 @@ fn the_data_scripts_and_interface_of_0_4_0_still_work() -> Result<()> {
         ["faketime", "git"].map(Need::Program).into(),
     ]
     .concat();
-    if !needs::met(
-        &needed,
-    ) {
+    if !needs::met(&needed) {
         return Ok(());
     }
     let phases = Phases::of("today's program starts with the data of version 0.4.0");

@@ -21,9 +21,7 @@ fn the_data_scripts_and_interface_of_0_5_0_still_work() -> Result<()> {
         ["faketime", "dig"].map(Need::Program).into(),
     ]
     .concat();
-    if !needs::met(
-        &needed,
-    ) {
+    if !needs::met(&needed) {
         return Ok(());
     }
     let phases = Phases::of("today's program starts with the data of version 0.5.0, a year later");

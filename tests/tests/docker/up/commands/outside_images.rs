@@ -289,9 +289,7 @@ fn restore(site: &Site, project: &Project) -> Result<()> {
 
 /// The containerd image store downloads only the first of two archives of one layer.
 pub(crate) fn check_skipped_layer() -> Result<()> {
-    if !is_possible(
-        &[Need::Program("docker-registry"), Need::Program("openssl")],
-    ) {
+    if !is_possible(&[Need::Program("docker-registry"), Need::Program("openssl")]) {
         return Ok(());
     }
     let cluster = &start_with(1, 0, "")?;

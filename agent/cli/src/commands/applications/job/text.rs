@@ -130,7 +130,8 @@ pub(super) fn result(job: &str, run: &Run, now: u64) -> String {
         let _ = write!(line, " on {node}");
     }
     if let Some(duration) = duration(run, now)
-&& run.state.has_ended() {
+        && run.state.has_ended()
+    {
         let _ = write!(line, " after {duration}");
     }
     match (&run.message, run.exit_code) {

@@ -276,7 +276,7 @@ mod tests {
         ] {
             let top = tempfile::tempdir().unwrap();
             let other = top.path().join("other");
-let key = top.path().join("other/key");
+            let key = top.path().join("other/key");
             fs::create_dir(&other).unwrap();
             fs::write(&key, "secret").unwrap();
             let state = || {

@@ -256,12 +256,12 @@ async fn print_history(
     }
     // A log that becomes readable later must not be followed from its beginning.
     if tail.is_some() {
-for task in &printer.incomplete {
-        cursors
-            .entry(task.clone())
-            .or_insert(i128::from(clock::unix_millis()) * 1_000_000);
+        for task in &printer.incomplete {
+            cursors
+                .entry(task.clone())
+                .or_insert(i128::from(clock::unix_millis()) * 1_000_000);
+        }
     }
-}
     keep_tails(&mut held, tail.unwrap_or(0), |(source, _)| {
         source.replica.clone()
     });

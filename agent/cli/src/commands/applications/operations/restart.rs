@@ -148,7 +148,9 @@ pub(crate) async fn restart(
         let check = Box::pin(check(&services, service, &ServiceChange::Restart, &query)).await?;
         risks.extend(check.risks);
         if let Some(project) = services.project()
-&& !is_named && name == short {
+            && !is_named
+            && name == short
+        {
             risks.push(format!(
                 "{name} is not a service of this project, {project}."
             ));

@@ -107,7 +107,8 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         is_copying_in: Cell::new(false),
     };
     if let Some(risk) = command.runner.plan.risk()
-&& !arguments.yes {
+        && !arguments.yes
+    {
         consent::confirm("Run it anyway", &[risk], false, connect.json())?;
     }
     if arguments.process.detach {

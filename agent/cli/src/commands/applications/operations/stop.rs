@@ -69,7 +69,8 @@ pub(crate) async fn stop(arguments: &StopArguments, connect: &Connect<'_>) -> Re
             continue;
         }
         if let Some(obstacle) = unstoppable(spec)
-&& !is_named {
+            && !is_named
+        {
             output::note(&format!("{}. {}", obstacle.problem, obstacle.next));
             continue;
         }
@@ -79,7 +80,9 @@ pub(crate) async fn stop(arguments: &StopArguments, connect: &Connect<'_>) -> Re
                 .risks,
         );
         if let Some(project) = services.project()
-&& !is_named && name == short {
+            && !is_named
+            && name == short
+        {
             risks.push(format!(
                 "{name} is not a service of this project, {project}."
             ));
@@ -103,10 +106,10 @@ pub(crate) async fn stop(arguments: &StopArguments, connect: &Connect<'_>) -> Re
     for (rank, changes) in steps.iter().rev() {
         Box::pin(carry_out(&services, changes, options, connect.json())).await?;
         if *rank == usize::MAX {
-for change in changes {
-            Box::pin(job::stop_run(&services.engines.agent, change.name)).await?;
+            for change in changes {
+                Box::pin(job::stop_run(&services.engines.agent, change.name)).await?;
+            }
         }
-}
     }
     report(steps.values().flatten(), connect.json())
 }

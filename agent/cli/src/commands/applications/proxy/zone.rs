@@ -88,12 +88,12 @@ pub(super) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         output::line(&format!("warning: {finding}. {}", finding.next))?;
     }
     output::line(if !zone.is_delegated() {
-"Open port 53 for UDP and TCP at your provider, and with `ufw allow 53`. Then check with `swarmer proxy zone`."
-} else if zone.aliases.is_empty() {
-"The zone resolves."
-} else {
-"The zone resolves, but not with every resolver."
-})
+        "Open port 53 for UDP and TCP at your provider, and with `ufw allow 53`. Then check with `swarmer proxy zone`."
+    } else if zone.aliases.is_empty() {
+        "The zone resolves."
+    } else {
+        "The zone resolves, but not with every resolver."
+    })
 }
 
 fn records(zone: &PublicZone, health: &ZoneHealth<'_>) -> String {

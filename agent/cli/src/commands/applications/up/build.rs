@@ -178,8 +178,8 @@ impl Builds<'_> {
     async fn context(&self, build: &Build) -> Result<Context, Failure> {
         progress::set(&format!("Reading the build context of {}", build.name));
         let platform = self.platform(build);
-let build = build.clone();
-let data = self.data.clone();
+        let build = build.clone();
+        let data = self.data.clone();
         blocking(move || Context::read(&build, &platform, &data)).await
     }
 
@@ -303,7 +303,8 @@ let data = self.data.clone();
         };
         progress::set(&format!("Uploading {}", build.name));
         if let Some(node) = node
-&& !self.options.build_local {
+            && !self.options.build_local
+        {
             let docker = builder.docker.on_node(node);
             let name = self.registry.name(&build.name, &tag);
             if name != image {

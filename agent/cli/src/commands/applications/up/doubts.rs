@@ -31,10 +31,9 @@ pub(super) async fn find(
     let uses = &project.uses;
     let is_first = state.command.is_none();
     // The branch of a preview is rebased all the time.
-    if let Some(old) = before
-        .git
-        .as_ref()
-&& request.commit.is_some() && !state.is_preview
+    if let Some(old) = before.git.as_ref()
+        && request.commit.is_some()
+        && !state.is_preview
         && git::is_behind(&project.directory, &old.commit)
     {
         doubts.push(format!("{name} runs commit {:.7}, which this checkout does not contain, so this deploy may undo it. Run `git pull` first, unless that commit was squashed or rebased into this branch.", old.commit));

@@ -233,9 +233,9 @@ fn success(stack: &str, plan: &StackPlan, detach: bool) -> String {
         _ => format!("{stack} is up"),
     };
     if detach {
-return result;
-}
-let urls = plan.addresses.iter();
+        return result;
+    }
+    let urls = plan.addresses.iter();
     urls.fold(result, |text, url| format!("{text}\n  {url}"))
 }
 

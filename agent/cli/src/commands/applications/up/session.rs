@@ -179,9 +179,9 @@ impl Session {
         // A removed stack that has left no data has nothing to lose.
         let exists = self.state.command.is_some() || !self.state.volumes.is_empty();
         if !exists {
-return None;
-}
-let inputs = self.state.inputs.as_ref()?;
+            return None;
+        }
+        let inputs = self.state.inputs.as_ref()?;
         Some(match self.variables {
             0 => inputs.clone(),
             _ => inputs.without_file_variables(),

@@ -126,18 +126,18 @@ pub(super) async fn release(
 fn state(details: &VolumeDetails, backup: &Backup) -> &'static str {
     let health = &details.summary.backup_health;
     if health.incomplete.contains(&backup.time) {
-"incomplete"
-} else if details.is_unchecked {
-"not checked yet"
-} else if health.held.iter().any(|held| held.backup == backup.time) {
-"held"
-} else if health.damage.is_some() {
-"may be damaged"
-} else if backup.skipped_command {
-"pre-backup command skipped"
-} else {
-"ok"
-}
+        "incomplete"
+    } else if details.is_unchecked {
+        "not checked yet"
+    } else if health.held.iter().any(|held| held.backup == backup.time) {
+        "held"
+    } else if health.damage.is_some() {
+        "may be damaged"
+    } else if backup.skipped_command {
+        "pre-backup command skipped"
+    } else {
+        "ok"
+    }
 }
 
 pub(super) fn table(details: &VolumeDetails) -> String {

@@ -20,8 +20,8 @@ pub(super) async fn pin(client: &AgentClient, volume: &str, json: bool) -> Resul
         connect::ask(client, Request::put(&path("-pin", volume), String::new())).await
     };
     let mut asked = ask(volume).await;
-let full = super::in_project(volume);
-let mut volume = volume;
+    let full = super::in_project(volume);
+    let mut volume = volume;
     // The server refuses a volume that no service mounts.
     if let (Err(Failure::Refused { status: 400, .. }), Some(full)) = (&asked, &full)
         && let Ok(answer) = ask(full).await

@@ -191,12 +191,12 @@ pub(super) async fn run(
         done.push(found);
     }
     if json {
-output::json(&done)
-} else if changed.is_empty() {
-output::line(&format!("{name} is not replicated"))
-} else {
-Ok(())
-}
+        output::json(&done)
+    } else if changed.is_empty() {
+        output::line(&format!("{name} is not replicated"))
+    } else {
+        Ok(())
+    }
 }
 
 /// Waits until the volume could fail over, or until its replicas are gone if `off`.

@@ -181,10 +181,10 @@ impl Several<'_> {
         if self.json {
             output::json(&results.done)?;
         } else {
-for volume in &results.done {
-output::line(&format!("{} is on {}", volume.name, volume.owner))?;
-}
-}
+            for volume in &results.done {
+                output::line(&format!("{} is on {}", volume.name, volume.owner))?;
+            }
+        }
         Ok(results)
     }
 
@@ -274,13 +274,13 @@ output::line(&format!("{} is on {}", volume.name, volume.owner))?;
         let results = self.carry_out(&route, &times).await?;
         let mut places = BTreeSet::new();
         if !self.json {
-for volume in &results.done {
-            let state = undo_state(self.client, &volume.name)
-                .await
-                .unwrap_or_default();
-            places.extend(state.undone.into_iter().flat_map(|point| point.set_aside));
+            for volume in &results.done {
+                let state = undo_state(self.client, &volume.name)
+                    .await
+                    .unwrap_or_default();
+                places.extend(state.undone.into_iter().flat_map(|point| point.set_aside));
+            }
         }
-}
         print_set_aside(&places)?;
         results.into_result()
     }

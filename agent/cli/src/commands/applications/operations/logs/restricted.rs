@@ -120,7 +120,7 @@ impl Reader<'_> {
         printer: &mut Printer,
     ) -> Result<Vec<(Source, Line)>, Failure> {
         let name = name(service);
-let newest = self.newest.get(name);
+        let newest = self.newest.get(name);
         let since = newest.map(|time| time - OVERLAP).or(self.arguments.since);
         let path = format!(
             "/v1/swarmer/swarm/log/{}?lines={MAX_LOG_LINES}&since={}",

@@ -213,14 +213,14 @@ fn parse(patterns: &str, path: &Path) -> Result<Dockerignore, Failure> {
 
 fn read_text(path: &Path) -> Result<Option<String>, Failure> {
     let bytes = fs::metadata(path).and_then(|found| {
-if !found.is_file() {
-Err(io::Error::other("it is not a regular file"))
-} else if found.len() > MAX_TEXT {
-Err(io::Error::other("the file is larger than 4 MiB"))
-} else {
-fs::read(path)
-}
-});
+        if !found.is_file() {
+            Err(io::Error::other("it is not a regular file"))
+        } else if found.len() > MAX_TEXT {
+            Err(io::Error::other("the file is larger than 4 MiB"))
+        } else {
+            fs::read(path)
+        }
+    });
     match bytes {
         Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
