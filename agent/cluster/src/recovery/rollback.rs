@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::cluster_status::ServerRollback;
-use swarmer_core::model::{MemberStatus, NodeId, Role};
+use swarmer_core::model::{NodeId, Role};
 use swarmer_plan::membership::rollback::SERVER_LOGS;
 
 use super::Recoveries;
@@ -65,9 +65,9 @@ impl Recoveries {
         let known = self.log_evidence().acknowledged;
         let state = self.parts.store.state();
         let is_away = |node: &NodeId| {
-            state.member(*node).is_some_and(|member| {
-                matches!(member.status, MemberStatus::Lapsed | MemberStatus::Failed)
-            })
+            state
+                .member(*node)
+                .is_some_and(|member| member.status.is_unreachable())
         };
         let (before, index) = SERVER_LOGS.read_or_default(&state).ok()?;
         let mut after = before.clone();

@@ -84,6 +84,12 @@ pub enum MemberStatus {
 }
 
 impl MemberStatus {
+    /// Whether the node's lease has expired.
+    #[must_use]
+    pub fn is_unreachable(self) -> bool {
+        matches!(self, Self::Lapsed | Self::Failed)
+    }
+
     /// Returns the status as it is spelled in JSON.
     #[must_use]
     pub fn as_str(self) -> &'static str {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use swarmer_core::model::{Member, MemberStatus};
+use swarmer_core::model::Member;
 use swarmer_plan::deploys::executors::mixed_versions_warning;
 use swarmer_plan::deploys::project::{Command, PROJECTS};
 use swarmer_plan::deploys::restarts::{Restarts, left_over};
@@ -179,9 +179,7 @@ impl Deploys {
     pub(super) async fn observe(&self, stack: &str) -> Result<Observation, EngineError> {
         let mut observation = self.engine.observe_stack(stack).await?;
         let state = self.store.state();
-        let is_unreachable = |member: &&Arc<Member>| {
-            matches!(member.status, MemberStatus::Lapsed | MemberStatus::Failed)
-        };
+        let is_unreachable = |member: &&Arc<Member>| member.status.is_unreachable();
         let unreachable = state.members().filter(is_unreachable);
         let nodes = unreachable.filter_map(|member| swarm_node_named(&state, member.name.as_str()));
         observation.suspect_nodes = nodes.collect();

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use swarmer_cluster::store::{Store, Watch};
-use swarmer_core::model::{MemberStatus, Topic};
+use swarmer_core::model::Topic;
 use swarmer_plan::network::firewall::FAILOVER_TABLE;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 
@@ -67,7 +67,7 @@ impl Round for DeadNodes {
         let state = self.store.state();
         let lapsed = state
             .members()
-            .filter(|member| matches!(member.status, MemberStatus::Lapsed | MemberStatus::Failed));
+            .filter(|member| member.status.is_unreachable());
         let lapsed: BTreeSet<IpAddr> = lapsed
             .map(|member| member.address)
             .filter(|address| !address.is_loopback())

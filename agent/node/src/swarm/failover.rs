@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use swarmer_cluster::store::Store;
 use swarmer_cluster::store::report::Report;
-use swarmer_core::model::MemberStatus;
 use swarmer_core::state::State;
 use swarmer_plan::swarm::{FailoverView, Records, SwarmView, TASK_VOLUMES};
 use swarmer_runtime::task::{Shutdown, clock};
@@ -123,7 +122,7 @@ async fn unreachable(
     for (member, entry) in records.nodes.iter().flat_map(|at| &at.value.nodes) {
         let is_up = (swarm.nodes.iter()).any(|node| node.id == entry.swarm && !node.down);
         if let Some(member) = state.member(*member)
-            && matches!(member.status, MemberStatus::Lapsed | MemberStatus::Failed)
+            && member.status.is_unreachable()
             && is_up
         {
             let id = entry.swarm.clone();

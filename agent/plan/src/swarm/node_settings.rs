@@ -39,10 +39,6 @@ pub enum Step {
     Delete(NodeId),
 }
 
-fn is_unreachable(status: MemberStatus) -> bool {
-    matches!(status, MemberStatus::Lapsed | MemberStatus::Failed)
-}
-
 /// Whether [`steps`] may have more to do than to save a label that an operator has changed.
 #[must_use]
 pub fn is_urgent(state: &State) -> bool {
@@ -51,7 +47,7 @@ pub fn is_urgent(state: &State) -> bool {
         let member = state.member(key.parse().ok()?)?;
         Some(recorded.nodes.get(&member.id)?.swarm == NODE_SETTINGS.decode(record).ok()?.node)
     };
-    state.members().any(|member| is_unreachable(member.status))
+    state.members().any(|member| member.status.is_unreachable())
         || NODE_SETTINGS
             .entries(state)
             .any(|(key, record, _)| is_current(key, record) != Some(true))
@@ -90,9 +86,9 @@ pub fn steps(state: &State, listed: &[Value]) -> Result<Vec<Step>, RecordError> 
         };
         let is_due = match NODE_SETTINGS.named(&member.id.to_string()).read(state)?.0 {
             // A running member's new Swarm node gets the saved settings first.
-            Some(saved) if saved.node != settings.node && !is_unreachable(member.status) => false,
+            Some(saved) if saved.node != settings.node && !member.status.is_unreachable() => false,
             Some(saved) => {
-                saved != settings && !(saved.is_returning && is_unreachable(member.status))
+                saved != settings && !(saved.is_returning && member.status.is_unreachable())
             }
             None => settings.is_drained || !settings.labels.is_empty(),
         };
@@ -104,7 +100,7 @@ pub fn steps(state: &State, listed: &[Value]) -> Result<Vec<Step>, RecordError> 
         };
         let may_return = absent.nodes.get(&id).is_some_and(|node| !node.is_barred);
         steps.extend(match state.member_named(&settings.name) {
-            Some(member) if member.id == id && is_unreachable(member.status) => None,
+            Some(member) if member.id == id && member.status.is_unreachable() => None,
             // A member that has stayed gets a new Swarm node too if its Swarm certificate has expired.
             Some(member) if member.id == id || settings.is_returning => match swarm_node(member.id)
             {

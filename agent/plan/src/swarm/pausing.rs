@@ -53,6 +53,6 @@ pub(super) fn is_unreachable(view: &SwarmInput<'_>, nodes: &Nodes, node: &SwarmN
     let owner = entries.find(|(_, entry)| entry.swarm == node.id);
     let member = owner.and_then(|(owner, _)| view.members.get(owner));
     let status = member.map(|member| member.status);
-    let lapsed = matches!(status, Some(MemberStatus::Lapsed | MemberStatus::Failed));
+    let lapsed = status.is_some_and(MemberStatus::is_unreachable);
     node.id != view.engine.node && (lapsed || status.is_some() && node.down)
 }

@@ -8,7 +8,7 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use serde_json::{Value, json};
 use swarmer_api::swarm::{ServiceOverview, TaskOverview, Usage};
-use swarmer_core::model::{Finding, MemberStatus};
+use swarmer_core::model::Finding;
 use swarmer_core::state::State;
 use swarmer_plan::deploys::finished::is_finished;
 use swarmer_plan::health::FailedService;
@@ -68,7 +68,7 @@ pub fn cluster_nodes(state: &State) -> ClusterNodes {
         let member = state.member(id)?;
         let node = ClusterNode {
             name: member.name.to_string(),
-            unreachable: matches!(member.status, MemberStatus::Lapsed | MemberStatus::Failed),
+            unreachable: member.status.is_unreachable(),
         };
         Some((entry.swarm, node))
     });

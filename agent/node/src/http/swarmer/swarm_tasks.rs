@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
 use swarmer_api::swarm::TaskOverview;
-use swarmer_core::model::{Member, MemberStatus};
+use swarmer_core::model::Member;
 use swarmer_core::proxy::site::Site;
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
 
@@ -45,7 +45,7 @@ fn open_sites(api: &Api) -> Option<Vec<Site>> {
 }
 
 fn is_unreachable(member: &Member) -> bool {
-    matches!(member.status, MemberStatus::Lapsed | MemberStatus::Failed)
+    member.status.is_unreachable()
 }
 
 pub(crate) async fn list_tasks(api: Api, request: Request) -> Outcome {
