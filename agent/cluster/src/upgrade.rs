@@ -7,7 +7,7 @@ use std::time::Duration;
 use swarmer_core::model::{Member, Requester, Topic};
 use swarmer_core::state::{Record, RecordError, State};
 use swarmer_plan::upgrade::rolling::in_place::IN_PLACE;
-use swarmer_plan::upgrade::rolling::{ROLL, RollingUpgrade, UpgradeState};
+use swarmer_plan::upgrade::rolling::{ROLLING_UPGRADE, RollingUpgrade, UpgradeState};
 use swarmer_plan::upgrade::settings::{SETTINGS, Settings};
 use swarmer_plan::upgrade::{FORMATS, READERS, Readers, Version};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
@@ -152,7 +152,7 @@ pub async fn roll(
 }
 
 /// Replaces the upgrade's record if it still has this index, and returns the new index.
-pub async fn keep_roll(
+pub async fn save_rolling_upgrade(
     store: &Store,
     requester: Requester,
     index: u64,
@@ -163,7 +163,11 @@ pub async fn keep_roll(
     if !next.in_place && in_place.is_some_and(|other| other.state != UpgradeState::Ended) {
         return Err(UpgradeError::InPlaceUnfinished);
     }
-    let record = if next.in_place { IN_PLACE } else { ROLL };
+    let record = if next.in_place {
+        IN_PLACE
+    } else {
+        ROLLING_UPGRADE
+    };
     let value = record.encode(next)?;
     let op = record.put(Some(next), Some(index))?;
     store.write_for(requester, op).await?;

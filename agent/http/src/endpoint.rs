@@ -156,7 +156,7 @@ impl Endpoint {
     }
 
     /// Sets the description of the method that was added last.
-    pub fn says(self, what: &'static str) -> Self {
+    pub fn description(self, what: &'static str) -> Self {
         self.last(|act| act.what = what)
     }
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 
-use super::server::LeaseKeeper;
+use super::server::LeaseServer;
 use crate::peers::connections::Peers;
 use crate::peers::leader_client::LeaderClient;
 use crate::peers::messages::{LeaseReply, LeaseRequest, LeaseUpdate, Open};
@@ -36,7 +36,7 @@ pub struct LeaseClient {
     pub leader: Arc<LeaderClient>,
     pub peers: Arc<Peers>,
     /// Set on servers. The leader renews its own lease directly through this value.
-    pub keeper: Option<Arc<LeaseKeeper>>,
+    pub keeper: Option<Arc<LeaseServer>>,
     pub report: Arc<Report>,
     /// Begins when this machine shuts down.
     pub machine_stop: Shutdown,
@@ -171,7 +171,7 @@ impl LeaseClient {
 
     async fn local(
         &self,
-        server: &LeaseKeeper,
+        server: &LeaseServer,
         attempts: &mut Attempts,
         shutdown: &Shutdown,
     ) -> Ended {
@@ -340,7 +340,7 @@ impl LeaseClient {
 
     /// Announces this agent's restart through another server, which forwards the message. A stopping leader has
     /// transferred its leadership, and does not know the next leader yet.
-    async fn announce_restart(&self, server: &LeaseKeeper, number: u64) {
+    async fn announce_restart(&self, server: &LeaseServer, number: u64) {
         let voters = server.raft.view().voters;
         for other in voters.into_iter().filter(|id| *id != self.node) {
             let Some(address) = self.leader.address_of(other) else {
@@ -360,7 +360,7 @@ impl LeaseClient {
 }
 
 enum Target {
-    ThisServer(Arc<LeaseKeeper>),
+    ThisServer(Arc<LeaseServer>),
     Server(NodeId, SocketAddr),
     None,
 }

@@ -22,7 +22,7 @@ const PAUSE: Duration = Duration::from_millis(30);
 /// their renewals share one message to the leader and one confirmation by a quorum.
 const GATHER: Duration = Duration::from_millis(25);
 
-pub struct LeaseKeeper {
+pub struct LeaseServer {
     pub node: NodeId,
     pub store: Arc<Store>,
     pub raft: Raft,
@@ -40,7 +40,7 @@ pub struct Renewer {
     pub number: u64,
 }
 
-impl LeaseKeeper {
+impl LeaseServer {
     /// Serves one node's stream until it ends. The leader is notified only if the node's side closed the stream,
     /// because only that indicates a failure of the node.
     pub async fn serve(&self, who: Renewer, mut stream: FrameStream) {

@@ -35,13 +35,13 @@ pub const FORMER_SERVERS: &str = "former_servers";
 /// The server on which the cluster was recovered without this server, which still has a quorum.
 pub const RECOVERED_ELSEWHERE: &str = "recovered_elsewhere";
 /// The problems of this node's proxy, as JSON of `plan::proxy::Trouble`.
-pub const ENTRY_TROUBLES: &str = "entry_troubles";
+pub const PROXY_TROUBLES: &str = "entry_troubles";
 /// The services whose tasks on this node the proxy cannot reach, as JSON of `plan::proxy::Unreachable`.
 pub const PROXY_UNREACHABLE: &str = "proxy_unreachable";
 /// The recent requests of this node's proxy, as JSON of `proxy::traffic::TrafficBySite`.
 pub const PROXY_TRAFFIC: &str = "proxy_traffic";
 /// Reported by the cluster's leader: the problems of host names and certificates, as JSON of subjects and problems.
-pub const ENTRY_WRONG: &str = "entry_wrong";
+pub const PROXY_NAME_PROBLEMS: &str = "entry_wrong";
 /// Reported by the cluster's leader: the uploaded certificates that nothing will replace, as JSON of names and Unix
 /// seconds.
 pub const UPLOADS_EXPIRING: &str = "uploads_expiring";
@@ -98,7 +98,7 @@ pub const SWARM_COPY: &str = "swarm_copy";
 /// Since when (Unix milliseconds) the server has failed to back up the Swarm's state. Empty if backups succeed.
 pub const SWARM_NOT_COPIED: &str = "swarm_not_copied";
 /// Why this server does not recover a Swarm that has lost its managers.
-pub const NOT_REVIVED: &str = "not_revived";
+pub const SWARM_NOT_RECOVERED: &str = "not_revived";
 /// The address of a second agent that runs with a copy of the node's data directory. The leader adds this fact.
 pub const SECOND_ADDRESS: &str = "second_address";
 /// The state of the node's engine in the Swarm, for people.

@@ -11,7 +11,7 @@ use swarmer_plan::services::sync::LocalCheck;
 
 use super::check_input::{CheckInput, check_id, parse_status};
 use super::filter::{Shape, keep_by};
-use super::room;
+use super::registration_limits;
 use super::views::CheckView;
 use crate::base::{Api, Object, Outcome, Problem, Reply, Request, parse_bool};
 
@@ -67,7 +67,7 @@ pub async fn register(api: Api, request: Request) -> Outcome {
         ),
     };
     let check = check.local(api.node().name.as_str(), service.as_ref());
-    room::check(&api, None, std::slice::from_ref(&check))?;
+    registration_limits::check(&api, None, std::slice::from_ref(&check))?;
     api.log_unknown(&check.row.check_id, &request, unknown_check_keys);
     api.local().add_check(check).await?;
     publish(&api).await;

@@ -15,7 +15,7 @@ use swarmer_plan::services::sync::{LocalCheck, LocalRows};
 use super::agent_checks::{publish, turn_maintenance};
 use super::check_input::{CheckInput, check_id};
 use super::filter::{Shape, keep_by};
-use super::room;
+use super::registration_limits;
 use super::service_input::{parse_agent_service, tag_own_address};
 use super::views::{CheckView, ServiceView, aggregate};
 use crate::base::{Api, Caller, Object, Outcome, Problem, Reply, Request};
@@ -117,7 +117,7 @@ pub async fn register(api: Api, request: Request) -> Outcome {
             )));
         }
     };
-    room::check(&api, Some(&service), &checks)?;
+    registration_limits::check(&api, Some(&service), &checks)?;
     api.log_unknown(&service.id, &request, unknown_service_keys);
     api.local().register(service, checks, replace).await?;
     publish(&api).await;

@@ -14,7 +14,7 @@ pub mod machine;
 mod probe_input;
 pub(crate) mod queries;
 pub mod register;
-mod room;
+mod registration_limits;
 mod service_input;
 pub(crate) mod session;
 pub mod status;

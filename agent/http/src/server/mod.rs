@@ -73,7 +73,7 @@ impl Server {
         let (head, body) = self.answer(request, caller, None).await.into_parts();
         // The body is already in memory, so it needs no size limit.
         let body = to_bytes(body, usize::MAX).await.unwrap_or_default();
-        if !limits.has_room(body.len()) {
+        if !limits.has_capacity(body.len()) {
             return Problem::Busy.reply().into();
         }
         let status = head.status.as_u16();

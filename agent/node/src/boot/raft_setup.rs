@@ -9,7 +9,7 @@ use futures_util::FutureExt as _;
 use swarmer_api::credentials::{self, NodeCredentials, ServerSecrets};
 use swarmer_cluster::leases::client::LeaseClient;
 use swarmer_cluster::leases::leader_context::LeaderContext;
-use swarmer_cluster::leases::server::LeaseKeeper;
+use swarmer_cluster::leases::server::LeaseServer;
 use swarmer_cluster::leases::{autopilot, keeper, leader_log, sessions, silent_members};
 use swarmer_cluster::membership::authority::Authority;
 use swarmer_cluster::membership::new_address::Announcer;
@@ -50,7 +50,7 @@ pub(super) struct RaftServer {
     pub(super) raft: Raft,
     secrets: ServerSecrets,
     memory: Arc<LeaderMemory>,
-    leases: Arc<LeaseKeeper>,
+    leases: Arc<LeaseServer>,
 }
 
 impl RaftServer {
@@ -96,7 +96,7 @@ pub(super) async fn connect(
     store.connect(Arc::clone(&leader) as Arc<dyn Leader>);
     let server = raft.zip(credentials.server.clone());
     let server = server.map(|(raft, secrets)| RaftServer {
-        leases: Arc::new(LeaseKeeper {
+        leases: Arc::new(LeaseServer {
             node: node.id,
             store: Arc::clone(store),
             raft: raft.clone(),

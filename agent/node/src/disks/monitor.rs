@@ -127,9 +127,9 @@ impl Monitor {
     }
 
     fn refill_reserve(&self) {
-        let has_room = |free| free > disk_limits::FULL + reserve::SIZE;
+        let has_capacity = |free| free > disk_limits::FULL + reserve::SIZE;
         if self.has_reserve
-            && space(&self.data_dir).is_ok_and(|disk| has_room(disk.free))
+            && space(&self.data_dir).is_ok_and(|disk| has_capacity(disk.free))
             && let Err(error) = reserve::refill(&self.data_dir)
         {
             tracing::debug!(%error, "cannot reserve disk space for the agent's state");

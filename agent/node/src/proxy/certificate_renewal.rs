@@ -62,7 +62,7 @@ impl CertificateRenewal {
     }
 
     fn clear_report(&self) {
-        self.report.set(facts::ENTRY_WRONG, "");
+        self.report.set(facts::PROXY_NAME_PROBLEMS, "");
         self.report.set(facts::UPLOADS_EXPIRING, "");
     }
 
@@ -277,7 +277,7 @@ impl Round for CertificateRenewal {
         let sites = records::sites(&state, &setting, &self.node)?;
         let inventory = records::inventory(&state, &self.node)?;
         self.report
-            .set(facts::ENTRY_WRONG, problems(&sites, &inventory));
+            .set(facts::PROXY_NAME_PROBLEMS, problems(&sites, &inventory));
         let expiring = serde_json::to_string(&inventory.expiring_uploads());
         self.report
             .set(facts::UPLOADS_EXPIRING, expiring.unwrap_or_default());

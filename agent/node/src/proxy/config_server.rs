@@ -112,7 +112,7 @@ impl ProxyConfigServer {
         let ca = self.authority.ca()?;
         let request = Csr::from_der(request)?;
         let lifetime = Lifetime(self.node.certificate);
-        let signed = ca.sign_entry(&request, caller, clock::wall(), lifetime)?;
+        let signed = ca.sign_proxy(&request, caller, clock::wall(), lifetime)?;
         Ok((ca.cert_pem().to_owned(), signed))
     }
 

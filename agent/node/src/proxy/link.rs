@@ -252,7 +252,7 @@ impl Link {
             Trouble::Service(unreachable.service.clone(), why)
         });
         let problems: Vec<Trouble> = lasting.chain(problems.iter().cloned()).collect();
-        self.report.set(facts::ENTRY_TROUBLES, json_list(&problems));
+        self.report.set(facts::PROXY_TROUBLES, json_list(&problems));
         self.report
             .set(facts::PROXY_UNREACHABLE, json_list(unreachable));
     }

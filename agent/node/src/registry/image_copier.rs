@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use swarmer_api::digest::digest_of;
 use swarmer_cluster::peers::inventory;
 use swarmer_core::model::{MemberStatus, Role, size};
-use swarmer_plan::image_copies::{MissingCopy, has_room, index_of};
+use swarmer_plan::image_copies::{MissingCopy, has_capacity, index_of};
 use swarmer_plan::registry::{Algorithm, Manifest, ManifestRecord, TagRecord};
 use swarmer_plan::spec::json::items;
 use swarmer_runtime::disk::space;
@@ -161,7 +161,7 @@ fn part_tag(architecture: &str) -> String {
 
 fn check_room(directory: &Path, bytes: u64) -> Result<(), String> {
     match space(directory) {
-        Ok(disk) if !has_room(disk.total, disk.free, bytes) => Err(format!(
+        Ok(disk) if !has_capacity(disk.total, disk.free, bytes) => Err(format!(
             "the server's disk is low on space, with {} free for {}",
             size(disk.free),
             directory.display()

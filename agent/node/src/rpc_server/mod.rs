@@ -11,7 +11,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use inventory::InventoryServer;
 use parking_lot::RwLock;
-use swarmer_cluster::leases::server::{LeaseKeeper, Renewer};
+use swarmer_cluster::leases::server::{LeaseServer, Renewer};
 use swarmer_cluster::membership::authority::Authority;
 use swarmer_cluster::membership::certificate::Certificates;
 use swarmer_cluster::membership::join_server::{self, Host};
@@ -46,7 +46,7 @@ pub struct Services {
     pub store: Arc<Store>,
     pub engine: Arc<crate::docker::LocalEngine>,
     pub raft: RaftCalls,
-    pub leases: Arc<LeaseKeeper>,
+    pub leases: Arc<LeaseServer>,
     pub leader: Arc<LeaderClient>,
     pub authority: Authority,
     pub http: HttpServer,

@@ -66,7 +66,7 @@ impl Report {
     /// Why this node does not revive the Swarm, if that has lost its managers.
     pub(super) fn not_revived(&self, why: Option<Refusal>) {
         let why = why.map_or_else(String::new, |why| why.to_string());
-        self.node.set(facts::NOT_REVIVED, why);
+        self.node.set(facts::SWARM_NOT_RECOVERED, why);
     }
 
     pub(super) fn known(&mut self, status: &Status) {

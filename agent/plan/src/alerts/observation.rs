@@ -15,7 +15,7 @@ use crate::codes;
 use crate::deploys::verdict::{DeployResult, Verdicts, verdict_of};
 use crate::deploys::{History, histories};
 use crate::spec::swarm::EngineRole;
-use crate::upgrade::rolling::ROLL;
+use crate::upgrade::rolling::ROLLING_UPGRADE;
 use crate::upgrade::rolling::in_place::IN_PLACE;
 
 /// The first version that sends alerts.
@@ -83,7 +83,7 @@ impl Observation {
             .collect();
         this.has_heartbeat = targets.heartbeat.is_some();
         this.is_muted = status.time < targets.muted_until;
-        for record in [ROLL, IN_PLACE] {
+        for record in [ROLLING_UPGRADE, IN_PLACE] {
             if let Ok((Some(upgrade), _)) = record.read(state) {
                 this.maintenance.add_upgrade(&upgrade, status);
             }

@@ -218,7 +218,7 @@ fn warnings_are_optional_but_failed_backups_and_renewals_are_not() {
         &(START / 1000 + 36_000).to_string(),
     );
     let certificates = json!([["shop.test", "cannot get a new certificate: 429"]]);
-    cluster.report("s1", facts::ENTRY_WRONG, &certificates.to_string());
+    cluster.report("s1", facts::PROXY_NAME_PROBLEMS, &certificates.to_string());
     cluster.status.swarm.locked = true;
     let expected = [
         "shop.test cannot get a new certificate: 429",

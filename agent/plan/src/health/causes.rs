@@ -79,7 +79,7 @@ mod tests {
 
     fn troubles(member: &mut MemberSummary, troubles: &[Trouble]) {
         let text = serde_json::to_string(troubles).unwrap();
-        report(member, facts::ENTRY_TROUBLES, &text);
+        report(member, facts::PROXY_TROUBLES, &text);
     }
 
     fn peer(name: &str) -> Trouble {

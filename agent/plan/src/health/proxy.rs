@@ -13,7 +13,7 @@ use crate::proxy::Unreachable;
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let leaders = status.members.iter().filter(|member| member.leader);
     let problems = leaders.flat_map(|leader| {
-        let problems = leader.reported(facts::ENTRY_WRONG);
+        let problems = leader.reported(facts::PROXY_NAME_PROBLEMS);
         serde_json::from_str::<Vec<(String, String)>>(&problems).unwrap_or_default()
     });
     let problems = problems.map(|(subject, problem)| {
@@ -88,7 +88,7 @@ fn troubles(status: &ClusterStatus) -> Vec<(&str, Trouble)> {
     let alive = status.members.iter().filter(|member| is_alive(member));
     alive
         .flat_map(|member| {
-            let troubles = member.reported(facts::ENTRY_TROUBLES);
+            let troubles = member.reported(facts::PROXY_TROUBLES);
             let troubles = serde_json::from_str::<Vec<Trouble>>(&troubles).unwrap_or_default();
             let node = member.name.as_str();
             troubles.into_iter().map(move |trouble| (node, trouble))

@@ -23,7 +23,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
         .filter(|member| role_of(member) == EngineRole::NoQuorum && !has_unknown_swarm(member))
         .map(|member| member.name.as_str())
         .collect();
-    let not_revived = alive().map(|member| (member, member.reported(facts::NOT_REVIVED)));
+    let not_revived = alive().map(|member| (member, member.reported(facts::SWARM_NOT_RECOVERED)));
     let not_revived = not_revived.filter(|(_, why)| !why.is_empty());
     let not_revived: Vec<_> = not_revived.collect();
     if managers.is_empty() && !(cut_off.is_empty() && not_revived.is_empty()) {

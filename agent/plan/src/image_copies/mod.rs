@@ -384,7 +384,7 @@ pub fn label_problems(stack: &Stack) -> impl Iterator<Item = StackProblem> {
 /// Whether a disk of `total` bytes with `free` bytes can take a copy of this size. A copy must not be the reason
 /// why deploy histories are shortened and backups are thinned.
 #[must_use]
-pub fn has_room(total: u64, free: u64, bytes: u64) -> bool {
+pub fn has_capacity(total: u64, free: u64, bytes: u64) -> bool {
     free.saturating_sub(bytes) >= disk_limits::low(total)
 }
 

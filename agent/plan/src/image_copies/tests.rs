@@ -260,7 +260,7 @@ fn an_index_lists_each_architecture_in_its_tag() {
 #[test]
 fn a_copy_leaves_room_for_builds_and_backups() {
     for (total, free, size, expected) in [(20, 5, 1, true), (20, 5, 2, false), (500, 60, 1, true)] {
-        assert_eq!(has_room(total << 30, free << 30, size << 30), expected);
+        assert_eq!(has_capacity(total << 30, free << 30, size << 30), expected);
     }
 }
 

@@ -14,7 +14,7 @@ use crate::deploys::verdict::{Outcome, VERDICTS};
 use crate::deploys::{DEPLOYS, History, Progress, histories};
 use crate::jobs::{self, JOBS};
 use crate::swarm::{REVIVAL, Revival, STOPPING};
-use crate::upgrade::rolling::ROLL;
+use crate::upgrade::rolling::ROLLING_UPGRADE;
 use crate::upgrade::rolling::in_place::IN_PLACE;
 use crate::volumes::{
     AwaitedRestore, BACKUP_STATES, Backup, PINS, RESTORES, Repository, VOLUMES, Volume,
@@ -70,7 +70,7 @@ impl NewCluster<'_> {
         let tokens = self.tokens.iter().cloned();
         changes.extend(tokens.map(|row| Op::TokenPut(Box::new(row))));
         changes.extend([
-            ROLL.put(None, None)?,
+            ROLLING_UPGRADE.put(None, None)?,
             IN_PLACE.put(None, None)?,
             STOPPING.put(None, None)?,
         ]);

@@ -21,7 +21,7 @@ mod known_failures;
 mod upgrade_order;
 mod watcher;
 
-pub const ROLL: Record<RollingUpgrade> = Record::new("upgrade/roll");
+pub const ROLLING_UPGRADE: Record<RollingUpgrade> = Record::new("upgrade/roll");
 /// After this many milliseconds without a heartbeat of the driver, another command may resume the upgrade.
 const DRIVER_SILENT: u64 = 20_000;
 

@@ -344,7 +344,7 @@ impl Proxy {
             let address = free_node_address();
             let key = NodeKey::generate().unwrap();
             let request = Csr::new(&key, "proxy").unwrap();
-            let certificate = ca.sign_entry(&request, id, clock::wall(), Lifetime::default());
+            let certificate = ca.sign_proxy(&request, id, clock::wall(), Lifetime::default());
             let credentials = Credentials {
                 ca: ca.cert_pem().to_owned(),
                 certificate: certificate.unwrap(),

@@ -138,12 +138,12 @@ impl Validity {
 }
 
 /// The URI in the certificate of a node's reverse proxy. It names no [`Role`], so only other proxies accept it.
-pub(super) fn entry_uri(cluster: ClusterId, node: NodeId) -> String {
+pub(super) fn proxy_uri(cluster: ClusterId, node: NodeId) -> String {
     format!("{SCHEME}{cluster}/{PROXY_PATH}/{node}")
 }
 
 /// Returns the node whose reverse proxy has this certificate (DER).
-pub(super) fn entry_node(der: &[u8]) -> Result<NodeId, IdentityError> {
+pub(super) fn proxy_node(der: &[u8]) -> Result<NodeId, IdentityError> {
     let certificate = parse(der)?;
     let uri = own_uri(&certificate)?;
     let mut parts = uri.strip_prefix(SCHEME).unwrap_or_default().splitn(3, '/');

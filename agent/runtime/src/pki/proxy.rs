@@ -20,7 +20,7 @@ use swarmer_core::model::NodeId;
 use swarmer_core::proxy::names::DOMAIN;
 
 use super::ca::{Ca, CaError, Lifetime, params, uri};
-use super::identity::{entry_node, entry_uri, host_names, key_of};
+use super::identity::{host_names, key_of, proxy_node, proxy_uri};
 use super::node_key::{Csr, NodeKey};
 use super::tls::{TlsError, WallClock, provider};
 use super::trust::Trust;
@@ -38,7 +38,7 @@ fn name_of(node: NodeId) -> String {
 
 impl Ca {
     /// A certificate (PEM) with which the proxy of `node` authenticates to other proxies.
-    pub fn sign_entry(
+    pub fn sign_proxy(
         &self,
         csr: &Csr,
         node: NodeId,
@@ -46,7 +46,7 @@ impl Ca {
         lifetime: Lifetime,
     ) -> Result<String, PkiError> {
         let name = name_of(node);
-        let identity = uri(entry_uri(self.cluster(), node))?;
+        let identity = uri(proxy_uri(self.cluster(), node))?;
         let usages = vec![
             ExtendedKeyUsagePurpose::ServerAuth,
             ExtendedKeyUsagePurpose::ClientAuth,
@@ -176,7 +176,7 @@ impl PeerTls {
     /// The node whose proxy has this certificate, or `None` for another kind of certificate.
     #[must_use]
     pub fn node_of(certificate: &CertificateDer<'_>) -> Option<NodeId> {
-        entry_node(certificate).ok()
+        proxy_node(certificate).ok()
     }
 }
 

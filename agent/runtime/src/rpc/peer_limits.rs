@@ -57,7 +57,7 @@ impl PeerLimits {
 
     /// Whether a response of this length may be queued. An empty queue accepts any length.
     #[must_use]
-    pub fn has_room(&self, answer: usize) -> bool {
+    pub fn has_capacity(&self, answer: usize) -> bool {
         let unsent = self.0.unsent.load(Ordering::Relaxed);
         unsent == 0 || answer <= SMALL || unsent.saturating_add(answer) <= MAX_UNSENT
     }
@@ -88,12 +88,12 @@ mod tests {
     #[test]
     fn large_answers_wait_only_while_there_is_room() {
         let limits = PeerLimits::authenticated();
-        assert!(limits.has_room(MAX_FRAME), "one alone");
+        assert!(limits.has_capacity(MAX_FRAME), "one alone");
         limits.waits(MAX_UNSENT - 100_000);
-        assert!(limits.has_room(100_000) && !limits.has_room(100_001));
+        assert!(limits.has_capacity(100_000) && !limits.has_capacity(100_001));
         limits.waits(100_000);
-        assert!(limits.has_room(SMALL) && !limits.has_room(SMALL + 1));
+        assert!(limits.has_capacity(SMALL) && !limits.has_capacity(SMALL + 1));
         limits.written(MAX_UNSENT);
-        assert!(limits.has_room(MAX_FRAME));
+        assert!(limits.has_capacity(MAX_FRAME));
     }
 }

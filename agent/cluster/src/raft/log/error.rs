@@ -17,7 +17,7 @@ pub enum LogError {
         source: io::Error,
     },
     #[error(transparent)]
-    Folder(#[from] DiskError),
+    Directory(#[from] DiskError),
     #[error(
         "{} is not a segment of the Raft log: {what}; move the file elsewhere, or restore the data directory",
         path.display()

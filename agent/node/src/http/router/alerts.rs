@@ -8,17 +8,17 @@ use crate::http::swarmer::alerts;
 pub(super) fn alert_targets() -> Vec<Endpoint> {
     vec![
         operator("/v1/swarmer/alerts")
-            .on("GET", alerts::show).says("Lists the alert targets and their delivery status, without their URLs").query(STALE),
+            .on("GET", alerts::show).description("Lists the alert targets and their delivery status, without their URLs").query(STALE),
         operator("/v1/swarmer/alerts/targets/{name}")
-            .on("PUT", alerts::add).says("Adds an alert target; its URL is stored encrypted").body(r#"{"url": "ntfy+https://HOST/TOPIC", "warnings": false, "replace": false}"#)
-            .on("DELETE", alerts::remove).says("Removes an alert target and its undelivered messages"),
+            .on("PUT", alerts::add).description("Adds an alert target; its URL is stored encrypted").body(r#"{"url": "ntfy+https://HOST/TOPIC", "warnings": false, "replace": false}"#)
+            .on("DELETE", alerts::remove).description("Removes an alert target and its undelivered messages"),
         operator("/v1/swarmer/alerts/test/{name}")
-            .on("PUT", alerts::test).says("Sends a test message from this server to an alert target, and returns the result").query(STALE),
+            .on("PUT", alerts::test).description("Sends a test message from this server to an alert target, and returns the result").query(STALE),
         operator("/v1/swarmer/alerts/mute")
-            .on("PUT", alerts::mute).says("Mutes alerts").query(&[("seconds", "Duration of the mute, at most one week")])
-            .on("DELETE", alerts::unmute).says("Ends the mute"),
+            .on("PUT", alerts::mute).description("Mutes alerts").query(&[("seconds", "Duration of the mute, at most one week")])
+            .on("DELETE", alerts::unmute).description("Ends the mute"),
         operator("/v1/swarmer/alerts/heartbeat")
-            .on("PUT", alerts::set_heartbeat).says("Sets the URL that the leader calls every minute; it is stored encrypted").body(r#"{"url": "https://HOST/ping/ID"}"#)
-            .on("DELETE", alerts::remove_heartbeat).says("Turns the heartbeat off"),
+            .on("PUT", alerts::set_heartbeat).description("Sets the URL that the leader calls every minute; it is stored encrypted").body(r#"{"url": "https://HOST/ping/ID"}"#)
+            .on("DELETE", alerts::remove_heartbeat).description("Turns the heartbeat off"),
     ]
 }

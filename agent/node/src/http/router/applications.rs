@@ -41,20 +41,20 @@ const LOG: &[(&str, &str)] = &[
 pub(super) fn reverse_proxy() -> Vec<Endpoint> {
     vec![
         operator("/v1/swarmer/entry")
-            .on("GET", proxy::show).viewers().says("Returns the state of the reverse proxy: its host names, their services and their certificates")
-            .on("PUT", proxy::switch_on).says("Enables the reverse proxy, or changes its settings").body(r#"{"ca": "letsencrypt", "nodes": ["worker-1"], "contact": "ops@example.com"}"#)
-            .on("DELETE", proxy::switch_off).says("Disables the reverse proxy"),
+            .on("GET", proxy::show).viewers().description("Returns the state of the reverse proxy: its host names, their services and their certificates")
+            .on("PUT", proxy::switch_on).description("Enables the reverse proxy, or changes its settings").body(r#"{"ca": "letsencrypt", "nodes": ["worker-1"], "contact": "ops@example.com"}"#)
+            .on("DELETE", proxy::switch_off).description("Disables the reverse proxy"),
         operator("/v1/swarmer/certificates/{name}")
-            .on("PUT", proxy::put_certificate).says("Uploads your own TLS certificate and key for the reverse proxy").body(r#"{"chain": "PEM", "key": "PEM"}"#)
-            .on("DELETE", proxy::remove_certificate).says("Removes a TLS certificate of the reverse proxy. A valid public certificate is kept until it is replaced or expires").query(&[("force", "Delete the certificate at once, even if it is valid and in use")])
-            .on("GET", proxy::certificates).viewers().says("Lists the TLS certificates of services, without their private keys")
+            .on("PUT", proxy::put_certificate).description("Uploads your own TLS certificate and key for the reverse proxy").body(r#"{"chain": "PEM", "key": "PEM"}"#)
+            .on("DELETE", proxy::remove_certificate).description("Removes a TLS certificate of the reverse proxy. A valid public certificate is kept until it is replaced or expires").query(&[("force", "Delete the certificate at once, even if it is valid and in use")])
+            .on("GET", proxy::certificates).viewers().description("Lists the TLS certificates of services, without their private keys")
             .lists("Lists the TLS certificates of services, without their private keys"),
         operator("/v1/swarmer/entry-zone")
-            .on("GET", zone::show).viewers().says("Returns the public DNS zone for which the servers answer, or null")
-            .on("PUT", zone::set).says("Makes the servers answer for a public DNS zone").body(r#"{"name": "apps.example.com", "name_servers": ["ns1.example.com", "ns2.example.com"]}"#)
-            .on("DELETE", zone::remove).says("Stops answering for the public DNS zone"),
+            .on("GET", zone::show).viewers().description("Returns the public DNS zone for which the servers answer, or null")
+            .on("PUT", zone::set).description("Makes the servers answer for a public DNS zone").body(r#"{"name": "apps.example.com", "name_servers": ["ns1.example.com", "ns2.example.com"]}"#)
+            .on("DELETE", zone::remove).description("Stops answering for the public DNS zone"),
         operator("/v1/swarmer/certificates-renew/{name}")
-            .on("PUT", proxy::renew_certificates).says("Retries the failed order of a TLS certificate at once, or all failed orders if the name is empty").query(&[("force", "Order a new certificate even if the current one is not due for renewal")]),
+            .on("PUT", proxy::renew_certificates).description("Retries the failed order of a TLS certificate at once, or all failed orders if the name is empty").query(&[("force", "Order a new certificate even if the current one is not due for renewal")]),
     ]
 }
 
@@ -62,43 +62,43 @@ pub(super) fn reverse_proxy() -> Vec<Endpoint> {
 pub(super) fn swarm_and_images() -> Vec<Endpoint> {
     vec![
         operator("/v1/swarmer/swarm/services/{name}")
-            .on("GET", swarm_services::show).needs_docker().restricted().says("Returns the current definition of a Swarm service as a Compose file")
-            .on("POST", swarm_services::create).needs_docker().says("Creates a Swarm service").query(&[
+            .on("GET", swarm_services::show).needs_docker().restricted().description("Returns the current definition of a Swarm service as a Compose file")
+            .on("POST", swarm_services::create).needs_docker().description("Creates a Swarm service").query(&[
                 ("image", "Image to run"),
                 ("replicas", "Number of replicas (default: 1)"),
                 ("port", "Container port to publish; each node publishes it on a free host port"),
             ])
-            .on("PUT", swarm_services::update).needs_docker().says("Updates a Swarm service; give one of the query parameters").query(SERVICE_CHANGES)
-            .on("DELETE", swarm_services::remove).needs_docker().says("Removes a Swarm service")
+            .on("PUT", swarm_services::update).needs_docker().description("Updates a Swarm service; give one of the query parameters").query(SERVICE_CHANGES)
+            .on("DELETE", swarm_services::remove).needs_docker().description("Removes a Swarm service")
             .lists("Lists the Swarm's services with their stack, URLs, nodes, restarts and health, and the reason why a service is not healthy"),
         operator("/v1/swarmer/swarm/change-check/{name}")
-            .on("GET", swarm_services::check).needs_docker().says("Returns the risks that an update of a Swarm service has for its data, or why it should not be made; give one of the query parameters").query(SERVICE_CHANGES),
+            .on("GET", swarm_services::check).needs_docker().description("Returns the risks that an update of a Swarm service has for its data, or why it should not be made; give one of the query parameters").query(SERVICE_CHANGES),
         operator("/v1/swarmer/swarm/runs/{name}")
-            .on("POST", swarm_services::create_run).needs_docker().says("Creates the temporary service of `swarmer run`, with the registry login of its stack").body(r#"{"stack": {"name": "shop", "services": {}}, "login": null}"#),
+            .on("POST", swarm_services::create_run).needs_docker().description("Creates the temporary service of `swarmer run`, with the registry login of its stack").body(r#"{"stack": {"name": "shop", "services": {}}, "login": null}"#),
         operator("/v1/swarmer/swarm/log/{name}")
-            .on("GET", logs::of_service).needs_docker().restricted().says("Returns a service's most recent log lines from all nodes").query(LOG),
+            .on("GET", logs::of_service).needs_docker().restricted().description("Returns a service's most recent log lines from all nodes").query(LOG),
         operator("/v1/swarmer/swarm/stack-log/{name}")
-            .on("GET", logs::of_stack).needs_docker().restricted().says("Returns the most recent log lines of all services of a stack").query(LOG),
+            .on("GET", logs::of_stack).needs_docker().restricted().description("Returns the most recent log lines of all services of a stack").query(LOG),
         operator("/v1/swarmer/swarm/crashes/{name}")
-            .on("GET", swarm_services::crashes).restricted().says("Returns a service's last three series of crashes, oldest first, each with the last log lines of its first crash"),
+            .on("GET", swarm_services::crashes).restricted().description("Returns a service's last three series of crashes, oldest first, each with the last log lines of its first crash"),
         operator("/v1/swarmer/swarm/nodes/{node}")
-            .on("GET", swarm_services::show_node).viewers().says("Returns a node's state in the Swarm and its tasks")
-            .on("PUT", swarm_services::set_availability).says("Sets a node's availability for Swarm tasks")
+            .on("GET", swarm_services::show_node).viewers().description("Returns a node's state in the Swarm and its tasks")
+            .on("PUT", swarm_services::set_availability).description("Sets a node's availability for Swarm tasks")
                 .query(&[("availability", "One of active, pause (no new tasks) or drain (tasks move to other nodes)")]),
         operator("/v1/swarmer/swarm/leader")
-            .on("GET", swarm_services::leader).says("Reports whether the Swarm leader runs an older Docker Engine than another manager")
-            .on("PUT", swarm_services::hand_over).says("Makes this node give up the Swarm leadership if another manager runs a newer Docker Engine; Docker chooses the next leader"),
+            .on("GET", swarm_services::leader).description("Reports whether the Swarm leader runs an older Docker Engine than another manager")
+            .on("PUT", swarm_services::hand_over).description("Makes this node give up the Swarm leadership if another manager runs a newer Docker Engine; Docker chooses the next leader"),
         operator("/v1/swarmer/swarm/adopt/{node}")
-            .on("PUT", members::adopt_swarm).says("Adopts the separate Swarm that the given server manages: all other nodes leave their current Swarm and join it. Services, networks and secrets that exist only in the current Swarm are lost"),
+            .on("PUT", members::adopt_swarm).description("Adopts the separate Swarm that the given server manages: all other nodes leave their current Swarm and join it. Services, networks and secrets that exist only in the current Swarm are lost"),
         api("/v1/swarmer/network").relayed()
-            .on("GET", network::show).says("Returns whether new overlay networks are encrypted, the Swarm's data port and nodes, and the firewall settings of the server that answers"),
+            .on("GET", network::show).description("Returns whether new overlay networks are encrypted, the Swarm's data port and nodes, and the firewall settings of the server that answers"),
         operator("/v1/swarmer/network/encryption/{setting}")
-            .on("PUT", network::set_encryption).says("Turns the encryption of new overlay networks `on` or `off`; existing networks do not change"),
+            .on("PUT", network::set_encryption).description("Turns the encryption of new overlay networks `on` or `off`; existing networks do not change"),
         operator("/v1/swarmer/swarm-copy")
-            .on("GET", snapshots::swarm_copy).says("Downloads the newest snapshot of the Swarm's state"),
+            .on("GET", snapshots::swarm_copy).description("Downloads the newest snapshot of the Swarm's state"),
         operator("/v1/swarmer/stacks/{name}").up_to(STACK_LIMIT)
-            .on("GET", stacks::show).restricted().says("Lists the deploys of a stack with their results, newest first")
-            .on("PUT", stacks::deploy).needs_docker().deployers().says("Deploys a Compose file as a stack").query(&[
+            .on("GET", stacks::show).restricted().description("Lists the deploys of a stack with their results, newest first")
+            .on("PUT", stacks::deploy).needs_docker().deployers().description("Deploys a Compose file as a stack").query(&[
                 ("dry_run", "Only report what would change, or what is wrong with the file"),
                 ("prune", "Remove services that are no longer in the file"),
                 ("convert", "Deploy the file even though `swarmer up` has made the stack"),
@@ -113,22 +113,22 @@ pub(super) fn swarm_and_images() -> Vec<Endpoint> {
                 ("secrets", "In a rollback (`back`), also roll back secrets"),
             ])
             .body(r#"{"compose": "services: …", "variables": {"TAG": "1.2"}, "files": {"./app.conf": "its content in base64"}}"#)
-            .on("DELETE", stacks::remove).needs_docker().says("Removes a stack, but keeps its volumes").query(&[("wait", "Respond when its containers have stopped")])
+            .on("DELETE", stacks::remove).needs_docker().description("Removes a stack, but keeps its volumes").query(&[("wait", "Respond when its containers have stopped")])
             .lists("Lists the stacks, with the newest deploy of each"),
         operator("/v1/swarmer/images/{name}")
-            .on("GET", images::show).restricted().says("Returns an image's manifest")
-            .on("DELETE", images::remove).says("Deletes an image from the registry").query(&[("force", "Delete the image even if a service uses it")])
+            .on("GET", images::show).restricted().description("Returns an image's manifest")
+            .on("DELETE", images::remove).description("Deletes an image from the registry").query(&[("force", "Delete the image even if a service uses it")])
             .lists("Lists the images in the registry"),
         operator("/v1/swarmer/images-prune")
-            .on("PUT", images::prune).says("Deletes old images from the registry").query(&[
+            .on("PUT", images::prune).description("Deletes old images from the registry").query(&[
                 ("repository", "Prune only the repositories whose names match this pattern (default: *)"),
                 ("keep", "Number of newest tags to keep in each repository"),
                 ("older_than", "Delete only images that are older than this many seconds"),
                 ("dry_run", "Only list the images that would be deleted"),
             ]),
         operator("/v1/swarmer/images-policy")
-            .on("GET", images::policy).viewers().says("Returns the retention policy, which deletes old images automatically")
-            .on("PUT", images::change_policy).says("Sets the image retention policy").body(r#"[{"repository": "*", "keep": 10}]"#),
+            .on("GET", images::policy).viewers().description("Returns the retention policy, which deletes old images automatically")
+            .on("PUT", images::change_policy).description("Sets the image retention policy").body(r#"[{"repository": "*", "keep": 10}]"#),
     ]
 }
 
@@ -136,8 +136,8 @@ pub(super) fn swarm_and_images() -> Vec<Endpoint> {
 pub(super) fn compose_projects() -> Vec<Endpoint> {
     vec![
         operator("/v1/swarmer/projects/{name}").up_to(STACK_LIMIT)
-            .on("GET", projects::show).needs_docker().deployers().says("Returns which command has made a stack, its volumes, and the choices that `swarmer up` remembers for it")
-            .on("PUT", projects::up).needs_docker().deployers().says("Deploys a stack that `swarmer up` has translated from a Compose project").query(&[
+            .on("GET", projects::show).needs_docker().deployers().description("Returns which command has made a stack, its volumes, and the choices that `swarmer up` remembers for it")
+            .on("PUT", projects::up).needs_docker().deployers().description("Deploys a stack that `swarmer up` has translated from a Compose project").query(&[
                 ("dry_run", "Only report what would change"),
                 ("convert", "Deploy the stack even though `swarmer deploy` has made it"),
                 ("detach", "Respond as soon as two servers have stored the deploy"),
@@ -148,25 +148,25 @@ pub(super) fn compose_projects() -> Vec<Endpoint> {
                 ("request_id", "Any text of up to 64 bytes; a repeated request with the same ID starts no second deploy"),
             ]).body(r#"{"stack": {"name": "shop", "services": {}}, "settings": {}}"#),
         operator("/v1/swarmer/variables/{name}").up_to(STACK_LIMIT)
-            .on("GET", variables::names).restricted().says("Lists the names of the stored variables of a stack or a pattern").query(&[("undeployed", "Also list the variables of which the running stack has other values")])
-            .on("PUT", variables::change).says("Changes stored variables, and deploys the services whose environment changes").query(VARIABLE_CHANGE.split_at(1).1)
+            .on("GET", variables::names).restricted().description("Lists the names of the stored variables of a stack or a pattern").query(&[("undeployed", "Also list the variables of which the running stack has other values")])
+            .on("PUT", variables::change).description("Changes stored variables, and deploys the services whose environment changes").query(VARIABLE_CHANGE.split_at(1).1)
             .body(r#"{"set": {"MAIL_TOKEN": "abc"}, "remove": []}"#),
         operator("/v1/swarmer/variable-history/{name}")
-            .on("GET", variables::history).restricted().says("Lists the recent changes of the stored variables, newest first, without values")
-            .on("PUT", variables::undo).says("Gives the variables of one revision their earlier values, and deploys the services whose environment changes").query(VARIABLE_CHANGE)
-            .on("DELETE", variables::forget).says("Deletes the earlier values of a variable from the history, and returns their number").query(&[("variable", "The variable's name")]),
+            .on("GET", variables::history).restricted().description("Lists the recent changes of the stored variables, newest first, without values")
+            .on("PUT", variables::undo).description("Gives the variables of one revision their earlier values, and deploys the services whose environment changes").query(VARIABLE_CHANGE)
+            .on("DELETE", variables::forget).description("Deletes the earlier values of a variable from the history, and returns their number").query(&[("variable", "The variable's name")]),
         operator("/v1/swarmer/variables-export/{name}")
-            .on("POST", variables::export).deployers().says("Returns the stored variables of a stack or a pattern with their values"),
+            .on("POST", variables::export).deployers().description("Returns the stored variables of a stack or a pattern with their values"),
         operator("/v1/swarmer/previews/{name}")
-            .on("DELETE", previews::remove).needs_docker().deployers().says("Removes a stack that a deployer token with a pattern has created").query(&[("purge", "Also delete the volumes, backups, images and certificates that only this stack owns")]),
+            .on("DELETE", previews::remove).needs_docker().deployers().description("Removes a stack that a deployer token with a pattern has created").query(&[("purge", "Also delete the volumes, backups, images and certificates that only this stack owns")]),
         operator("/v1/swarmer/projects-nodes")
-            .on("GET", swarm_services::platforms).needs_docker().deployers().says("Lists the platforms and labels of the Swarm's nodes, from which a deployer's `swarmer up` chooses the platform of a build"),
+            .on("GET", swarm_services::platforms).needs_docker().deployers().description("Lists the platforms and labels of the Swarm's nodes, from which a deployer's `swarmer up` chooses the platform of a build"),
         operator("/v1/swarmer/projects-image")
-            .on("PUT", projects::image).needs_docker().deployers().says("Returns an image's VOLUME paths and exposed ports; with `fetch`, the server may pull the image, and `built` is the tag under which `swarmer up` has built it").body(r#"{"image": "postgres:17", "fetch": true}"#),
+            .on("PUT", projects::image).needs_docker().deployers().description("Returns an image's VOLUME paths and exposed ports; with `fetch`, the server may pull the image, and `built` is the tag under which `swarmer up` has built it").body(r#"{"image": "postgres:17", "fetch": true}"#),
         operator("/v1/swarmer/projects-volumes/{name}")
-            .on("DELETE", projects::discard_volumes).needs_docker().says("Sets the data in a removed stack's volumes aside, and keeps their backups and keys"),
+            .on("DELETE", projects::discard_volumes).needs_docker().description("Sets the data in a removed stack's volumes aside, and keeps their backups and keys"),
         operator("/v1/swarmer/volumes-import/{name}").up_to(STACK_LIMIT)
-            .on("PUT", projects::import).needs_docker().says("Copies local data into a new volume in several requests; used by `swarmer up --copy-data`").query(&[
+            .on("PUT", projects::import).needs_docker().description("Copies local data into a new volume in several requests; used by `swarmer up --copy-data`").query(&[
                 ("node", "The node from the previous response; without it, the request begins the upload"),
                 ("token", "The token from the previous response"),
                 ("complete", "Create and pin the volume with the uploaded data"),
@@ -178,13 +178,13 @@ pub(super) fn compose_projects() -> Vec<Endpoint> {
 pub(super) fn tasks() -> Vec<Endpoint> {
     vec![
         operator("/v1/swarmer/swarm/tasks/{service}")
-            .on("GET", swarm_tasks::list_tasks).needs_docker().restricted().says("Lists a Swarm service's tasks, current ones first").query(&[
+            .on("GET", swarm_tasks::list_tasks).needs_docker().restricted().description("Lists a Swarm service's tasks, current ones first").query(&[
                 ("stats", "Also measure each task's CPU and memory usage, which takes up to 4 seconds; the values are null if the task's node does not answer"),
             ]),
         servers("/v1/swarmer/deploys/{stack}")
-            .on("GET", stacks::history).says("Lists the deploys of a stack, like GET /v1/swarmer/stacks/{name}; `swarmer deploy` on a server calls it on other servers while its own agent is down"),
+            .on("GET", stacks::history).description("Lists the deploys of a stack, like GET /v1/swarmer/stacks/{name}; `swarmer deploy` on a server calls it on other servers while its own agent is down"),
         servers("/v1/swarmer/task-usage/{id}")
-            .on("GET", swarm_tasks::local_usage).says("Measures the CPU and memory usage of the tasks that the service with this ID has on this node; called by servers"),
+            .on("GET", swarm_tasks::local_usage).description("Measures the CPU and memory usage of the tasks that the service with this ID has on this node; called by servers"),
     ]
 }
 
@@ -195,12 +195,12 @@ pub(super) fn samples() -> Vec<Endpoint> {
     const NODE: (&str, &str) = ("node", "Only this node's own usage");
     vec![
         operator("/v1/swarmer/stats")
-            .on("GET", stats::current).restricted().says("Returns the current usage of nodes and services, and the last minute's requests for each route").query(&[STACK, SERVICE, NODE]),
+            .on("GET", stats::current).restricted().description("Returns the current usage of nodes and services, and the last minute's requests for each route").query(&[STACK, SERVICE, NODE]),
         operator("/v1/swarmer/stats-metrics")
-            .on("GET", stats::prometheus).restricted().says("Returns the values of /v1/swarmer/stats in Prometheus' text format").query(&[STACK, SERVICE, NODE]),
+            .on("GET", stats::prometheus).restricted().description("Returns the values of /v1/swarmer/stats in Prometheus' text format").query(&[STACK, SERVICE, NODE]),
         operator("/v1/swarmer/graphs")
-            .on("GET", stats::graphs).restricted().says("Returns the graphs of a stack, a service or a node, with their events").query(&[STACK, SERVICE, NODE, ("range", "One of hour (default), day or week")]),
+            .on("GET", stats::graphs).restricted().description("Returns the graphs of a stack, a service or a node, with their events").query(&[STACK, SERVICE, NODE, ("range", "One of hour (default), day or week")]),
         servers("/v1/swarmer/node-samples")
-            .on("GET", stats::local).says("Returns the samples that this node has stored; called by servers"),
+            .on("GET", stats::local).description("Returns the samples that this node has stored; called by servers"),
     ]
 }

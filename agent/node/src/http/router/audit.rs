@@ -8,7 +8,7 @@ use crate::http::swarmer::audit;
 pub(super) fn audit_log() -> Vec<Endpoint> {
     vec![
         operator("/v1/swarmer/audit")
-            .on("GET", audit::list).says("Lists who has requested which change, newest first").query(&[
+            .on("GET", audit::list).description("Lists who has requested which change, newest first").query(&[
                 ("kind", "changes (default), keys, refused or all"),
                 ("match", "Return only entries whose sender, address, node or request contains this text"),
                 ("since", "Return only entries that are at most this old, such as 2h"),

@@ -7,7 +7,7 @@ use swarmer_core::model::{MemberStatus, Requester};
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::registry::Digest;
 use swarmer_plan::upgrade::rolling::in_place::IN_PLACE;
-use swarmer_plan::upgrade::rolling::{ROLL, RollingUpgrade, UpgradeState};
+use swarmer_plan::upgrade::rolling::{ROLLING_UPGRADE, RollingUpgrade, UpgradeState};
 use swarmer_plan::upgrade::settings::Settings;
 
 use crate::http::Api;
@@ -26,7 +26,7 @@ pub(crate) async fn finish(api: Api, request: Request) -> Outcome {
 }
 
 pub(crate) async fn roll(api: Api, request: Request) -> Outcome {
-    let (roll, index) = upgrade::roll(api.store(), ROLL).await?;
+    let (roll, index) = upgrade::roll(api.store(), ROLLING_UPGRADE).await?;
     let answer = StoredUpgrade { index, roll };
     Ok(Reply::json(request.pretty(), &answer))
 }
@@ -42,11 +42,11 @@ pub(crate) async fn boot(_: Api, request: Request) -> Outcome {
     Ok(Reply::json(request.pretty(), &answer))
 }
 
-pub(crate) async fn keep_roll(api: Api, request: Request) -> Outcome {
+pub(crate) async fn save_rolling_upgrade(api: Api, request: Request) -> Outcome {
     let kept: StoredUpgrade<RollingUpgrade> = serde_json::from_slice(&request.body)
         .map_err(|error| Problem::Bad(format!("invalid rolling upgrade state: {error}")))?;
     let by = Requester::Operator(request.caller.operator());
-    let index = match upgrade::keep_roll(api.store(), by, kept.index, &kept.roll).await {
+    let index = match upgrade::save_rolling_upgrade(api.store(), by, kept.index, &kept.roll).await {
         // After status 400, `swarmer upgrade pause` and `abort` of version 0.2.0 would retry forever.
         Err(error @ UpgradeError::InPlaceUnfinished)
             if kept.roll.state != UpgradeState::Running =>

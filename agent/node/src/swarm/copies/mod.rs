@@ -47,7 +47,7 @@ pub enum CopyError {
     #[error(transparent)]
     Engine(#[from] EngineError),
     #[error("cannot read or write Docker's Swarm directory")]
-    Folder(#[source] std::io::Error),
+    Directory(#[source] std::io::Error),
     #[error(transparent)]
     Disk(#[from] DiskError),
     #[error(transparent)]
@@ -73,8 +73,8 @@ pub(crate) async fn restore(
     let restored = tokio::task::spawn_blocking(move || {
         let packed = stored.read(&digest)?;
         let packed = packed.ok_or(CopyError::Missing(digest))?;
-        directory::unpack(&packed, &swarm).map_err(CopyError::Folder)?;
-        raft_log::commit_last_entries(&swarm.join(directory::LOG)).map_err(CopyError::Folder)
+        directory::unpack(&packed, &swarm).map_err(CopyError::Directory)?;
+        raft_log::commit_last_entries(&swarm.join(directory::LOG)).map_err(CopyError::Directory)
     });
     // The task is never aborted, and a panic ends the process.
     restored.await.unwrap_or(Ok(()))
@@ -92,7 +92,7 @@ pub(super) async fn snapshot(
     // The snapshot may lack the changes that are made while it is packed.
     let time = clock::unix_millis();
     let made = tokio::task::spawn_blocking(move || -> Result<_, CopyError> {
-        let packed = directory::pack(&swarm).map_err(CopyError::Folder)?;
+        let packed = directory::pack(&swarm).map_err(CopyError::Directory)?;
         let sealed = stored.seal(&packed)?;
         Ok((stored.put(&sealed, None)?, sealed.len() as u64))
     });
@@ -222,7 +222,7 @@ impl CopyLoop {
         if engine.local != EngineState::Active || !engine.manager {
             return Ok(());
         }
-        let changed = directory::changed(&swarm).map_err(CopyError::Folder)?;
+        let changed = directory::changed(&swarm).map_err(CopyError::Directory)?;
         let now = clock::wall();
         let age = |time: SystemTime| now.duration_since(time).unwrap_or_default();
         let settled = changed.is_some_and(|at| age(at) >= QUIET);

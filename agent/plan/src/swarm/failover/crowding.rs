@@ -47,8 +47,8 @@ pub fn crowded<'l>(
         let load: Vec<WantedTask> = wanted()
             .map(|task| WantedTask::read(task, None, false))
             .collect();
-        let has_room = Capacity::new(others.iter(), &load).reserve(&service, 1) == 1;
-        has_room.then(|| (string(&listed["Spec"]["Name"]), string(&first["NodeID"])))
+        let has_capacity = Capacity::new(others.iter(), &load).reserve(&service, 1) == 1;
+        has_capacity.then(|| (string(&listed["Spec"]["Name"]), string(&first["NodeID"])))
     });
     found.collect()
 }

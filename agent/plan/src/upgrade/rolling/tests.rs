@@ -295,7 +295,9 @@ fn one_command_drives_and_another_goes_on_when_it_is_gone() {
     assert!(!roll.is_driven_by_another("a", 2000));
     assert!(roll.is_driven_by_another("b", 2000));
     assert!(!roll.is_driven_by_another("b", 30_000));
-    let read = ROLL.decode(&ROLL.encode(&roll).unwrap()).unwrap();
+    let read = ROLLING_UPGRADE
+        .decode(&ROLLING_UPGRADE.encode(&roll).unwrap())
+        .unwrap();
     assert_eq!(read, roll);
 }
 
