@@ -425,6 +425,11 @@ async fn wait(services: &Services, change: &Change<'_>, timeout: Duration) -> Re
             }
             return Ok(Poll::Waiting(format!("{name}: its tasks are stopping")));
         }
+        if change.until == Until::Stopped && tasks.iter().any(Task::is_running) {
+            output::note(&format!(
+                "warning: a container of {name} is on an unreachable node, and may run until that node returns."
+            ));
+        }
         let health = match (change.until, health) {
             (Until::Stopped | Until::Written, _) => Health::Stopped,
             (Until::Running, Health::Stopped) => Health::Starting,
