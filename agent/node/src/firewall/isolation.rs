@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::Path;
 
-use swarmer_plan::restore::rehearsal::{self, TABLE};
+use swarmer_plan::network::firewall::REHEARSAL_TABLE;
+use swarmer_plan::restore::rehearsal;
 use swarmer_runtime::disk::{self, DiskError};
 
 use super::nft::{Nft, NftError};
@@ -28,7 +29,7 @@ pub(crate) async fn isolate(
     let rules = rehearsal::rules(original);
     if disk::read(&path)?.as_deref() != Some(rules.as_bytes()) {
         disk::replace(&path, rules.as_bytes(), 0o600)?;
-    } else if Nft::default().list(TABLE).await.is_ok() {
+    } else if Nft::default().list(REHEARSAL_TABLE).await.is_ok() {
         return Ok(());
     }
     load_saved(data_dir).await
@@ -42,7 +43,7 @@ pub(crate) fn is_saved(data_dir: &Path) -> bool {
 pub async fn load_saved(data_dir: &Path) -> Result<(), IsolationError> {
     if let Some(rules) = disk::read(&data_dir.join(FILE))? {
         Nft::default()
-            .load(TABLE, &String::from_utf8_lossy(&rules))
+            .load(REHEARSAL_TABLE, &String::from_utf8_lossy(&rules))
             .await?;
     }
     Ok(())

@@ -12,6 +12,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use swarmer_plan::network::firewall::NEW_KEYS_TABLE;
 use swarmer_plan::restore::{
     StoppedService, could_start, is_at_rest, new_keys, prepare_service, rehearsal,
 };
@@ -54,7 +55,7 @@ impl SwarmRecovery<'_> {
         let root = engine.info().await?.root;
         if self.replaces_keys {
             Nft::default()
-                .load(new_keys::TABLE, &new_keys::rules(SWARM_PORT))
+                .load(NEW_KEYS_TABLE, &new_keys::rules(SWARM_PORT))
                 .await?;
         }
         let begun = clock::unix_millis();
@@ -77,7 +78,7 @@ impl SwarmRecovery<'_> {
         end_tasks(&engine, &own, &ids).await?;
         if self.replaces_keys {
             replace_ca(&engine).await?;
-            Nft::default().load(new_keys::TABLE, "").await?;
+            Nft::default().load(NEW_KEYS_TABLE, "").await?;
         }
         allow_containers(Path::new(&root))?;
         let record = LocalRecord {

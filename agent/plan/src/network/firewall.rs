@@ -18,6 +18,8 @@ pub const TABLE: &str = "swarmer-firewall";
 pub const FAILOVER_TABLE: &str = "swarmer-failover";
 pub const FENCE_TABLE: &str = "swarmer-fence";
 pub const FORWARD_TABLE: &str = "swarmer-forward";
+pub const NEW_KEYS_TABLE: &str = "swarmer-new-keys";
+pub const REHEARSAL_TABLE: &str = "swarmer-rehearsal";
 pub const ZONE_TABLE: &str = "swarmer-zone";
 /// Every nftables table that the agent may load, and that `swarmer uninstall` therefore removes.
 pub const ALL_TABLES: [&str; 8] = [
@@ -27,8 +29,8 @@ pub const ALL_TABLES: [&str; 8] = [
     FORWARD_TABLE,
     ZONE_TABLE,
     super::probes::TABLE,
-    crate::restore::new_keys::TABLE,
-    crate::restore::rehearsal::TABLE,
+    NEW_KEYS_TABLE,
+    REHEARSAL_TABLE,
 ];
 
 /// Everything that the table is made from. A node saves it, and loads it again after a reboot.

@@ -6,19 +6,19 @@ use swarmer_core::state::{RecordError, State};
 use super::state::{StateError, apply, delete_all, put};
 use crate::access::RESTRICTED_TOKENS;
 use crate::access::join_tokens::TOKEN_DATES;
+use crate::network::firewall::NEW_KEYS_TABLE;
 use crate::offsite::{OFFSITE, Offsite};
 use crate::proxy::{ACCOUNTS, CERTIFICATES, REGISTRATIONS, RETAINED};
 use crate::swarm::COPY;
 use crate::volumes::{BACKUP_STATES, PINS, Repository, VOLUMES};
 
-pub const TABLE: &str = "swarmer-new-keys";
 pub const OLD_BACKUPS: &str = "The old backups still open with the old recovery key, and have the old keys. Restoring one needs --new-keys again.";
 
 /// Closes the Swarm's port while it still accepts the old CA and the old join tokens.
 #[must_use]
 pub fn rules(port: u16) -> String {
     format!(
-        "table inet {TABLE} {{\nchain input {{\ntype filter hook input priority 0\niif != lo tcp dport {port} drop\n}}\n}}\n"
+        "table inet {NEW_KEYS_TABLE} {{\nchain input {{\ntype filter hook input priority 0\niif != lo tcp dport {port} drop\n}}\n}}\n"
     )
 }
 

@@ -9,6 +9,7 @@ use swarmer_core::state::{RecordError, State};
 
 use super::services::{StoppedService, stop_by_constraint};
 use crate::alerts::targets::TARGETS;
+use crate::network::firewall::REHEARSAL_TABLE;
 use crate::offsite::OFFSITE;
 use crate::operations::change_check::unstoppable;
 use crate::proxy::zone::ZONE;
@@ -17,7 +18,6 @@ use crate::spec::json::string;
 use crate::spec::replicas::Replicas;
 use crate::spec::stopped;
 
-pub const TABLE: &str = "swarmer-rehearsal";
 pub const READ_ONLY: &str =
     "this cluster is the rehearsal of a restore, so it writes to no repository outside itself";
 
@@ -38,7 +38,7 @@ pub fn rules(original: &BTreeSet<IpAddr>) -> String {
         chain("output", "tcp sport 22 accept", "daddr", "reject"),
         chain("forward", "", "daddr", "reject"),
     ];
-    format!("table inet {TABLE} {{\n{}}}\n", chains.concat())
+    format!("table inet {REHEARSAL_TABLE} {{\n{}}}\n", chains.concat())
 }
 
 /// Without their tokens, the original cluster's machines and operators cannot enter the rehearsal by mistake.
