@@ -84,13 +84,13 @@ pub struct Recoveries {
     last_leader: Mutex<Option<Instant>>,
     /// Servers that other nodes have named. This node's state may be too old to list them.
     heard_of: Mutex<BTreeMap<NodeId, Member>>,
-    /// The content of [`ELSEWHERE`].
+    /// The servers of a recovery that this server has not followed, as stored in [`ELSEWHERE`].
     elsewhere: Mutex<BTreeMap<NodeId, SocketAddr>>,
     /// Set when this server continues with its old quorum after a recovery elsewhere. It then admits no new node.
     pub is_superseded: AtomicBool,
     /// Held during `swarmer recover`.
     recovering: tokio::sync::Mutex<()>,
-    /// Begins when this node must give up its membership and join again.
+    /// This signal fires when the node must give up its membership and join again.
     pub rejoin: Shutdown,
 }
 

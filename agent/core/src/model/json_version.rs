@@ -19,7 +19,7 @@ pub struct JsonVersion {
 impl JsonVersion {
     pub const FIRST: Self = Self { upgrades: &[] };
 
-    /// The version after these upgrades: the first one turns version 1 into version 2.
+    /// Returns the version that `upgrades` lead to. The first upgrade converts version 1 to version 2, and so on.
     #[must_use]
     pub const fn after(upgrades: &'static [Upgrade]) -> Self {
         Self { upgrades }

@@ -41,7 +41,7 @@ impl Default for Lifetime {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subject {
     pub cluster: ClusterId,
-    /// The node, or the operator's own id.
+    /// The node's ID. An operator's certificate has an ID of its own here.
     pub node: NodeId,
     pub role: Role,
     pub name: Name,
