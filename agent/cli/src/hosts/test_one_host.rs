@@ -192,11 +192,17 @@ fn only_what_is_missing_is_changed() {
         (|host| host.own_files.clear(), "HostDns"),
         (|host| host.resolver.hosts.clear(), "AddRegistry"),
         (
-            |host| (host.resolver.hosts, host.resolver.has_read_only_hosts) = (String::new(), true),
+            |host| {
+                host.resolver.hosts = String::new();
+                host.resolver.has_read_only_hosts = true;
+            },
             "",
         ),
         (
-            |host| (host.resolver.hosts, host.package) = (String::new(), Some("0.2.0".into())),
+            |host| {
+                host.resolver.hosts = String::new();
+                host.package = Some("0.2.0".into());
+            },
             "",
         ),
         (

@@ -53,7 +53,10 @@ pub async fn during<T>(message: &str, work: impl Future<Output = T>) -> T {
 
 /// Describes what the command is waiting for now.
 pub fn set(message: &str) {
-    with_line(|line| (line.message, line.bytes) = (clean(message), None));
+    with_line(|line| {
+        line.message = clean(message);
+        line.bytes = None;
+    });
 }
 
 /// Like [`set`], and counts the bytes that the returned client sends and receives.

@@ -166,7 +166,10 @@ impl Engine for FakeEngine {
                     node.reachable = true;
                     node.manages_at = Some(format!("{}:2377", node.address));
                 }
-                NodeChange::Demote => (node.manager, node.reachable) = (false, false),
+                NodeChange::Demote => {
+                    node.manager = false;
+                    node.reachable = false;
+                }
                 NodeChange::Drain => node.availability = Availability::Drain,
                 NodeChange::Pause => node.availability = Availability::Pause,
                 NodeChange::Activate => node.availability = Availability::Active,

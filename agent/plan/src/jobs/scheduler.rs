@@ -325,7 +325,10 @@ fn follow_task(run: &mut Run, task: &Value, node: Option<&Value>, elapsed: u64, 
             let message = "its node became unreachable, so the result is unknown";
             run.end(RunState::Failed, message, now);
         }
-        TaskState::Running => (run.state, run.message) = (RunState::Running, None),
+        TaskState::Running => {
+            run.state = RunState::Running;
+            run.message = None;
+        }
         _ if node.is_none() && elapsed >= LONGEST_WAIT => {
             let waited = duration::age(LONGEST_WAIT);
             let message = format!("no node could start it within {waited}: {error}");

@@ -105,7 +105,10 @@ mod tests {
             (|_| {}, true),
             (|status| status.is_working = false, false),
             (
-                |status| (status.is_working, status.events) = (false, Some(Vec::new())),
+                |status| {
+                    status.is_working = false;
+                    status.events = Some(Vec::new());
+                },
                 true,
             ),
             (|status| status.is_fenced = false, false),
@@ -114,7 +117,10 @@ mod tests {
                 false,
             ),
             (
-                |status| (status.is_former, status.is_fenced) = (true, false),
+                |status| {
+                    status.is_former = true;
+                    status.is_fenced = false;
+                },
                 true,
             ),
         ];

@@ -153,11 +153,17 @@ mod tests {
             (|me| me.node = KEPT, Reaction::Follow),
             (|me| me.node = OTHER, Reaction::SetAside),
             (
-                |me| (me.node, me.has_log) = (OTHER, false),
+                |me| {
+                    me.node = OTHER;
+                    me.has_log = false;
+                },
                 Reaction::Follow,
             ),
             (
-                |me| (me.role, me.is_working) = (Role::Worker, true),
+                |me| {
+                    me.role = Role::Worker;
+                    me.is_working = true;
+                },
                 Reaction::Follow,
             ),
             (|me| me.epoch = epoch(1), Reaction::Ignore),

@@ -175,7 +175,8 @@ impl CaState {
             }
             "/challenge" if !self.is_slow => self.order_status = "ready",
             "/finalize" => {
-                (self.certificate, self.order_status) = (issue(&payload["csr"]), "valid")
+                self.certificate = issue(&payload["csr"]);
+                self.order_status = "valid";
             }
             "/certificate" => return self.certificate.clone(),
             _ => {}

@@ -160,7 +160,10 @@ impl RegistratorLoop {
         }
         let inspected = self.inspect().await;
         match &inspected {
-            Ok(()) => (self.engine_seen, self.engine_down_since) = (true, None),
+            Ok(()) => {
+                self.engine_seen = true;
+                self.engine_down_since = None;
+            }
             Err(error) if self.is_down(error) => {
                 self.engine_down_since.get_or_insert_with(clock::now);
             }

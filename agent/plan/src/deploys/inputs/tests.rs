@@ -95,10 +95,13 @@ fn the_same_project_from_another_place_is_no_slip() {
         |case| case.now.files = set("compose.yaml compose.prod.yaml more.yaml"),
         |case| case.now.git = Some(checkout("ci.internal/a/shop", "docker/")),
         |case| {
-            (case.now.git, case.knows_commit) =
-                (Some(checkout("example.com/fork/shop", "docker/")), true)
+            case.now.git = Some(checkout("example.com/fork/shop", "docker/"));
+            case.knows_commit = true;
         },
-        |case| (case.now.env_files, case.key) = (set(".env"), "image"),
+        |case| {
+            case.now.env_files = set(".env");
+            case.key = "image";
+        },
     ];
     for (number, edit) in edits.into_iter().enumerate() {
         assert_eq!(input_checks(edit), "", "{number}");
@@ -138,7 +141,11 @@ fn a_vanished_input_or_another_project_is_named() {
             "but this is ./wiki/docker/.",
         ),
         (
-            |case| (case.now.git, case.orphans, case.act) = (None, set("wiki"), Act::Create),
+            |case| {
+                case.now.git = None;
+                case.orphans = set("wiki");
+                case.act = Act::Create;
+            },
             "has wiki, whereas this project has web.",
         ),
     ];

@@ -171,7 +171,10 @@ impl Arbiter<'_> {
             | (PairRequest::Link, PairState::Alone) => {
                 pair.set_state(PairState::Linked, self.now);
             }
-            (PairRequest::InSync, _) => (pair.state, pair.is_deposed) = (PairState::InSync, false),
+            (PairRequest::InSync, _) => {
+                pair.state = PairState::InSync;
+                pair.is_deposed = false;
+            }
             (PairRequest::TakeOver, _) => {
                 pair.swap(self.now);
                 pair.is_deposed = true;

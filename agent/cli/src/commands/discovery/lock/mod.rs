@@ -221,7 +221,10 @@ impl Session {
             tokio::time::sleep(pause).await;
             let sent = clock::now();
             match client.send(Request::put(&path, "")).await {
-                Ok(answer) if answer.is_success() => (renewed, pause) = (sent, RENEW_EVERY),
+                Ok(answer) if answer.is_success() => {
+                    renewed = sent;
+                    pause = RENEW_EVERY;
+                }
                 Ok(answer) if answer.status == 404 => {
                     return End::Lost("its session expired or was destroyed");
                 }
