@@ -235,7 +235,9 @@ fn i8_a_server_that_leaves_hands_over_the_only_copy_of_an_image() -> Result<()> 
             std::fs::remove_file(file)?;
         }
     }
-    process::run(&mut cluster.swarmer("s1", &["leave", "s3", "--yes"])?)?;
+    let operator = format!("{}/", cluster.log_in()?.display());
+    let leave = ["leave", "s3", "--yes", "--cluster", &operator];
+    process::run(&mut cluster.node("s1").swarmer(&leave)?)?;
     client.check(&images, [cluster.node("s1"), cluster.node("s2")])
 }
 
