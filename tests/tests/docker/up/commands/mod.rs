@@ -18,6 +18,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("run", one_off::check),
     ("registry logins", logins::check),
     ("a crash during a stop", stopping::check_crash),
+    ("a stop after a rejection", stopping::check_rejected),
 ];
 /// The release check runs these. In CI, the script of release 0.4.0 uses `stop`, `start`, `cp` and `job pause`.
 pub(crate) const VARIANTS: &[(&str, Check)] = &[

@@ -37,6 +37,32 @@ services:
     deploy: { placement: { constraints: [node.hostname == w1] } }
   web: { <<: *db, stop_grace_period: 5m, depends_on: [db] }
 "#;
+const NEEDS_A_LABEL: &str = r#"
+services:
+  db:
+    image: BASE
+    command: [sleep, "100000"]
+    stop_grace_period: 15s
+    deploy: { placement: { constraints: [node.labels.database == yes] } }
+"#;
+
+/// Swarm reports the task as rejected while its container still runs, as when a volume begins to move.
+pub(super) fn check_rejected(cluster: &Cluster) -> Result<()> {
+    let project = Project::new(cluster, "rejected")?;
+    project.write_compose(NEEDS_A_LABEL)?;
+    project.docker("node update --label-add database=yes w1")?;
+    project.run("up")?;
+    project.docker("node update --label-rm database w1")?;
+    until(cluster, "the task is rejected", || {
+        let tasks = project.docker("service ps rejected_db")?;
+        ensure!(tasks.contains("Rejected"), "{tasks}");
+        Ok(())
+    })?;
+    project.run("stop")?;
+    let running = sh(cluster.node("w1"), "docker ps -q --filter name=rejected_db")?;
+    ensure!(running.is_empty(), "the database still runs: {running}");
+    Ok(())
+}
 
 /// Swarm replaces the database's task while `swarmer stop` still waits for the web server.
 pub(super) fn check_crash(cluster: &Cluster) -> Result<()> {

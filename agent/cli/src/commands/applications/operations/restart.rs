@@ -425,10 +425,15 @@ async fn wait(services: &Services, change: &Change<'_>, timeout: Duration) -> Re
             }
             return Ok(Poll::Waiting(format!("{name}: its tasks are stopping")));
         }
-        if change.until == Until::Stopped && tasks.iter().any(Task::is_running) {
-            output::note(&format!(
-                "warning: a container of {name} is on an unreachable node, and may run until that node returns."
-            ));
+        if change.until == Until::Stopped {
+            if services.has_running_container(&change.previous).await {
+                return Ok(Poll::Waiting(format!("{name}: a container is stopping")));
+            }
+            if tasks.iter().any(Task::is_running) {
+                output::note(&format!(
+                    "warning: a container of {name} is on an unreachable node, and may run until that node returns."
+                ));
+            }
         }
         let health = match (change.until, health) {
             (Until::Stopped | Until::Written, _) => Health::Stopped,

@@ -90,6 +90,22 @@ impl Services {
         self.engines.node(node).is_ok()
     }
 
+    /// Asks the nodes whether a container of these tasks still runs. Swarm reports a task as rejected as soon as its
+    /// node no longer meets its constraints, although its container may need the whole grace period to stop.
+    pub(super) async fn has_running_container(&self, tasks: &[Task]) -> bool {
+        for task in tasks.iter().filter(|task| !task.container.is_empty()) {
+            let Ok(container) = self.container(task) else {
+                continue;
+            };
+            let path = container.path("/json");
+            let inspected = container.engine.call(Request::get(&path)).await;
+            if inspected.is_ok_and(|found| found["State"]["Running"] == true) {
+                return true;
+            }
+        }
+        false
+    }
+
     /// The container of a running replica of the service with this full name.
     pub(super) async fn replica(
         &self,
