@@ -19,6 +19,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("registry logins", logins::check),
     ("a crash during a stop", stopping::check_crash),
     ("a stop after a rejection", stopping::check_rejected),
+    ("a stop during a start", stopping::check_interrupted_start),
 ];
 /// The release check runs these. In CI, the script of release 0.4.0 uses `stop`, `start`, `cp` and `job pause`.
 pub(crate) const VARIANTS: &[(&str, Check)] = &[

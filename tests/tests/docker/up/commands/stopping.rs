@@ -45,6 +45,32 @@ services:
     stop_grace_period: 15s
     deploy: { placement: { constraints: [node.labels.database == yes] } }
 "#;
+const NEVER_HEALTHY: &str = r#"
+services:
+  web:
+    image: BASE
+    command: [sleep, "100000"]
+    stop_signal: SIGKILL
+    healthcheck: { test: [CMD, "false"], start_period: 1h }
+"#;
+
+pub(super) fn check_interrupted_start(cluster: &Cluster) -> Result<()> {
+    let project = Project::new(cluster, "undone")?;
+    project.write_compose(NEVER_HEALTHY)?;
+    project.run("up --detach")?;
+    let has_task = || {
+        ensure!(!project.tasks("undone_web")?.trim().is_empty());
+        Ok(())
+    };
+    until(cluster, "the service is deployed", has_task)?;
+    project.run("stop")?;
+    std::thread::scope(|scope| {
+        let start = scope.spawn(|| project.fails("start", "another command has stopped it again"));
+        until(cluster, "the service starts", has_task)?;
+        project.run("stop")?;
+        start.join().unwrap().map(drop)
+    })
+}
 
 /// Swarm reports the task as rejected while its container still runs, as when a volume begins to move.
 pub(super) fn check_rejected(cluster: &Cluster) -> Result<()> {

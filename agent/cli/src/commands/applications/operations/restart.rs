@@ -437,6 +437,10 @@ async fn wait(services: &Services, change: &Change<'_>, timeout: Duration) -> Re
         }
         let health = match (change.until, health) {
             (Until::Stopped | Until::Written, _) => Health::Stopped,
+            (Until::Running, Health::Stopped) if services.is_stopped(name).await? => {
+                let problem = format!("{}, but another command has stopped it again", change.done);
+                return Err(Failure::not(problem, &next));
+            }
             (Until::Running, Health::Stopped) => Health::Starting,
             (Until::Running, Health::Failing)
                 if tasks

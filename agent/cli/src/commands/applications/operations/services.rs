@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use swarmer_plan::operations::task::{Task, choose_replica};
 use swarmer_plan::operations::{Obstacle, selection};
 use swarmer_plan::spec::one_off::RUN_STACK_LABEL;
+use swarmer_plan::spec::stopped;
 use swarmer_runtime::http_client::{Request, escape};
 
 use crate::client::connect::Connect;
@@ -84,6 +85,13 @@ impl Services {
         let filters = escape(&json!({ "service": services }).to_string());
         let listed = self.list(&format!("/tasks?filters={filters}")).await?;
         Ok(Task::list(&listed.into()))
+    }
+
+    /// Whether `swarmer stop` has stopped the service with this full name, as of now.
+    pub(super) async fn is_stopped(&self, name: &str) -> Result<bool, Failure> {
+        let path = format!("/services/{name}");
+        let found: Value = Box::pin(self.engines.manager(Request::get(&path))).await?;
+        Ok(stopped::is_stopped(&found["Spec"]))
     }
 
     pub(super) fn is_reachable(&self, node: &str) -> bool {
