@@ -85,6 +85,16 @@ fn a_global_service_is_stopped_by_the_constraint_that_its_command_removes() {
 }
 
 #[test]
+fn a_backup_names_the_service_that_a_restore_would_leave_stopped() {
+    let spec = service(&json!([{ "Type": "volume", "Source": "db" }]), &[PIN]);
+    assert_eq!(
+        restore_warning(&spec, &BTreeSet::new()).unwrap(),
+        "A restore would leave app stopped, because its pinned volume db has no backup."
+    );
+    assert_eq!(restore_warning(&spec, &["db".to_owned()].into()), None);
+}
+
+#[test]
 fn a_stopped_service_gets_the_checks_of_a_running_one_and_its_start_asks() {
     use crate::operations::change_check::{ServiceChange, ServiceState};
     use crate::spec::stopped;

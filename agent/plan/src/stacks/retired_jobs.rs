@@ -165,6 +165,21 @@ mod tests {
     }
 
     #[test]
+    fn a_restore_does_not_make_a_completed_job_newer_than_the_backups() {
+        let service =
+            json!({ "Spec": job("a:1"), "JobStatus": { "JobIteration": { "Index": 2 } } });
+        let task = json!({
+            "JobIteration": { "Index": 2 },
+            "CreatedAt": "1970-01-01T00:00:10Z",
+            "Status": { "State": "complete", "Timestamp": "1970-01-01T00:00:50Z" },
+        });
+        for (begun, end) in [(60_000, 50_000), (40_000, 10_000)] {
+            let spec = retired_after_restore(&service, vec![task.clone()], begun);
+            assert_eq!(retired_at(&spec.unwrap()), Some(end));
+        }
+    }
+
+    #[test]
     fn d7_a_failed_job_is_retired_until_the_next_deploy() {
         let service = |spec: &Value, run: u64| json!({ "Spec": spec, "JobStatus": { "JobIteration": { "Index": run } } });
         let task = |state: &str, desired: &str| json!({ "JobIteration": { "Index": 2 }, "Status": { "State": state }, "DesiredState": desired });

@@ -111,7 +111,7 @@ fn t14_only_a_node_that_timed_out_and_was_neither_barred_nor_replaced_may_join_a
 
 #[test]
 fn labels_follow_a_node_that_returns_but_not_its_replacement() {
-    use crate::swarm::node_settings::{NODE_SETTINGS, Step, steps};
+    use crate::swarm::node_settings::{NODE_SETTINGS, Step, is_urgent, steps};
     use crate::swarm::{NODES, NodeEntry, Nodes};
     let listed = [
         serde_json::json!({ "ID": "n", "Spec": { "Labels": { "gpu": "yes", "volume.db": "here" } } }),
@@ -139,7 +139,9 @@ fn labels_follow_a_node_that_returns_but_not_its_replacement() {
             panic!("the labels are not saved");
         };
         assert_eq!(Vec::from_iter(settings.labels.keys()), ["gpu"]);
+        assert!(!is_urgent(&test.state));
         failed(&mut test, 3);
+        assert!(is_urgent(&test.state));
         settings.is_returning = is_returning;
         settings.node = "removed".into();
         test.does(
