@@ -20,6 +20,7 @@ use swarmer_plan::spec::one_off::is_run_of;
 use swarmer_plan::spec::pins::ServiceVolumes;
 use swarmer_plan::spec::replicas::is_half_way;
 use swarmer_plan::spec::slow_stop::stop_time;
+use swarmer_plan::spec::stopped::is_stopped;
 use swarmer_runtime::http_client::{Request, escape_path};
 use swarmer_runtime::task::clock;
 
@@ -359,9 +360,7 @@ pub(super) fn report<'c>(
 async fn set_order(services: &Services, name: &str, order: &str) -> Result<(), Failure> {
     let engines = &services.engines;
     let update = async || {
-        let found: Value = engines
-            .manager(Request::get(&format!("/services/{name}")))
-            .await?;
+        let found = services.inspect(name).await?;
         // The service has its previous specification until the agent makes the failover's second update.
         if is_half_way(&found) {
             return Ok(Poll::Waiting(format!("a failover is changing {name}")));
@@ -437,7 +436,9 @@ async fn wait(services: &Services, change: &Change<'_>, timeout: Duration) -> Re
         }
         let health = match (change.until, health) {
             (Until::Stopped | Until::Written, _) => Health::Stopped,
-            (Until::Running, Health::Stopped) if services.is_stopped(name).await? => {
+            (Until::Running, Health::Stopped)
+                if is_stopped(&services.inspect(name).await?["Spec"]) =>
+            {
                 let problem = format!("{}, but another command has stopped it again", change.done);
                 return Err(Failure::not(problem, &next));
             }

@@ -4,7 +4,6 @@ use serde_json::{Value, json};
 use swarmer_plan::operations::task::{Task, choose_replica};
 use swarmer_plan::operations::{Obstacle, selection};
 use swarmer_plan::spec::one_off::RUN_STACK_LABEL;
-use swarmer_plan::spec::stopped;
 use swarmer_runtime::http_client::{Request, escape};
 
 use crate::client::connect::Connect;
@@ -87,11 +86,10 @@ impl Services {
         Ok(Task::list(&listed.into()))
     }
 
-    /// Whether `swarmer stop` has stopped the service with this full name, as of now.
-    pub(super) async fn is_stopped(&self, name: &str) -> Result<bool, Failure> {
+    /// Reads the service with this full name again.
+    pub(super) async fn inspect(&self, name: &str) -> Result<Value, Failure> {
         let path = format!("/services/{name}");
-        let found: Value = Box::pin(self.engines.manager(Request::get(&path))).await?;
-        Ok(stopped::is_stopped(&found["Spec"]))
+        Box::pin(self.engines.manager(Request::get(&path))).await
     }
 
     pub(super) fn is_reachable(&self, node: &str) -> bool {
