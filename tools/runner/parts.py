@@ -40,7 +40,7 @@ class Part:
     command: str = ""
 
 
-ON_EACH_ENGINE = "^docker::(proxy::from_outside|proxy::labels|silent_nodes|volumes)::"
+ON_EACH_ENGINE = "^docker::(proxy::from_outside|proxy::labels|silent_nodes|start_guard|volumes)::"
 # Restricted tokens and recovery epochs must also be safe beside the newest release that lacks them.
 ONLY_WITH = {"0.2.0": "|::t10_an_old_release|::a_cluster_of_two_versions"}
 

@@ -47,6 +47,7 @@ pub const NODE_PAUSED: &str = "node_paused";
 pub const NODE_REMOVED: &str = "node_removed";
 pub const NODE_RESTARTING: &str = "node_restarting";
 pub const NODE_RUNS_TWICE: &str = "node_runs_twice";
+pub const NODE_START_GUARD_MISSING: &str = "node_start_guard_missing";
 pub const NODE_STARTING: &str = "node_starting";
 pub const NODE_SWARM_PORT_UNREACHABLE: &str = "node_swarm_port_unreachable";
 pub const NODE_UNREACHABLE: &str = "node_unreachable";

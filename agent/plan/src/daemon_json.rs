@@ -1,20 +1,18 @@
 //! Reads Docker's daemon.json, and edits `dns`, `log-opts` and the default runtime. Edits are made in the text, so
 //! that the order and formatting of all other settings are kept.
 
+mod runtime;
+
 use std::net::IpAddr;
 use std::ops::Range;
 
+pub use runtime::{MissingGuard, Obstacle, RUNTIME, RUNTIME_WRAPPER, supports_guard};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::disks::LOG_OPTIONS;
-use crate::node_checks::{config_file, options};
 
 pub const PATH: &str = "/etc/docker/daemon.json";
-/// The runtime that the agent points at its wrapper. Docker records a container's runtime by name. This name is built
-/// in, so those containers still start after the setting has been removed.
-pub const RUNTIME: &str = "io.containerd.runc.v2";
-pub const RUNTIME_WRAPPER: &str = "/etc/docker/swarmer-runc";
 
 /// A daemon.json whose text is a JSON object.
 pub struct DaemonJson {
@@ -58,6 +56,11 @@ impl DaemonJson {
         } else {
             Err("\"dns\" is not a list of addresses".to_owned())
         }
+    }
+
+    #[must_use]
+    pub fn text(&self) -> &str {
+        &self.text
     }
 
     #[must_use]
@@ -121,75 +124,6 @@ impl DaemonJson {
             (Some(server), Ok(file)) => file.without_dns(server),
             _ => text,
         })
-    }
-
-    /// The text with the wrapper as the default runtime of a `dockerd` with these arguments, or the obstacle.
-    pub fn with_runtime(&self, arguments: &[&str]) -> Result<String, String> {
-        // Docker does not start if a setting is both a flag and in the file.
-        for flag in ["--default-runtime", "--add-runtime"] {
-            if options(arguments, flag).next().is_some() {
-                return Err(format!("dockerd runs with {flag}"));
-            }
-        }
-        if config_file(arguments) != PATH {
-            return Err(format!("dockerd does not read {PATH}"));
-        }
-        let default = self.get("default-runtime");
-        let path = self.runtime_path();
-        if default.is_some_and(|name| name != RUNTIME)
-            || path.is_some_and(|path| path != RUNTIME_WRAPPER)
-        {
-            return Err(format!("{PATH} sets another default runtime"));
-        }
-        let entry = format!(r#"{{"path": "{RUNTIME_WRAPPER}"}}"#);
-        let text = match self.runtimes() {
-            _ if path.is_some() => self.text.clone(),
-            Some((range, runtimes)) => {
-                self.replaced(range, runtimes.with_setting(RUNTIME, &entry).trim_end())
-            }
-            None if self.get("runtimes").is_some() => {
-                return Err(format!("\"runtimes\" in {PATH} is not an object"));
-            }
-            None => self.with_setting("runtimes", &format!(r#"{{"{RUNTIME}": {entry}}}"#)),
-        };
-        if default.is_some() {
-            return Ok(text);
-        }
-        Ok(Self::parse(Some(&text))?.with_setting("default-runtime", &format!("\"{RUNTIME}\"")))
-    }
-
-    /// Takes back [`Self::with_runtime`]. Returns `None` if the file does not have the wrapper.
-    #[must_use]
-    pub fn without_runtime(&self) -> Option<String> {
-        self.runtime_path()
-            .filter(|path| *path == RUNTIME_WRAPPER)?;
-        let (range, runtimes) = self.runtimes()?;
-        let text = match runtimes.settings.len() {
-            1 => self.without_setting("runtimes"),
-            _ => self.replaced(range, &runtimes.without_setting(RUNTIME)),
-        };
-        if self
-            .get("default-runtime")
-            .is_none_or(|name| name != RUNTIME)
-        {
-            return Some(text);
-        }
-        Some(
-            Self::parse(Some(&text))
-                .ok()?
-                .without_setting("default-runtime"),
-        )
-    }
-
-    fn runtime_path(&self) -> Option<&Value> {
-        Some(&self.get("runtimes")?.get(RUNTIME)?["path"])
-    }
-
-    /// The object `runtimes`, and where it is in the text.
-    fn runtimes(&self) -> Option<(Range<usize>, Self)> {
-        let range = self.member("runtimes")?.value;
-        let runtimes = Self::parse(self.text.get(range.clone())).ok()?;
-        Some((range, runtimes))
     }
 
     fn without_setting(&self, key: &str) -> String {
@@ -401,51 +335,6 @@ mod tests {
         ] {
             let text = parsed(&added.replace(from, to)).without(both, None);
             assert_eq!(text.as_deref(), Some(restored));
-        }
-    }
-
-    #[test]
-    fn the_runtime_is_added_and_removed_without_touching_other_settings() {
-        for before in [
-            "{\n  \"mtu\": 1400\n}\n",
-            r#"{"mtu":1400,"runtimes": {"nvidia": {"path": "nvidia-container-runtime"}}}"#,
-        ] {
-            let after = parsed(&parsed(before).with_runtime(&["dockerd"]).unwrap());
-            assert_eq!(after.settings["default-runtime"], RUNTIME);
-            assert_eq!(after.settings["runtimes"][RUNTIME]["path"], RUNTIME_WRAPPER);
-            assert_eq!(after.with_runtime(&[]).as_ref(), Ok(&after.text));
-            assert_eq!(after.without_runtime().as_deref(), Some(before));
-            assert_eq!(parsed(before).without_runtime(), None);
-        }
-        for before in ["", r#"{"runtimes": {}}"#] {
-            let after = parsed(&parsed(before).with_runtime(&[]).unwrap());
-            assert!(
-                parsed(&after.without_runtime().unwrap())
-                    .settings
-                    .is_empty()
-            );
-        }
-    }
-
-    #[test]
-    fn the_runtime_never_replaces_a_choice_of_the_user() {
-        for (arguments, file) in [
-            ("dockerd", r#"{"default-runtime": "runc"}"#),
-            (
-                "dockerd",
-                r#"{"runtimes": {"io.containerd.runc.v2": {"path": "crun"}}}"#,
-            ),
-            ("dockerd", r#"{"runtimes": null}"#),
-            ("dockerd --default-runtime nvidia", "{}"),
-            ("dockerd --add-runtime=nvidia=/usr/bin/nvidia", "{}"),
-            ("dockerd --config-file /opt/daemon.json", "{}"),
-        ] {
-            let words: Vec<&str> = arguments.split(' ').collect();
-            assert!(
-                parsed(file).with_runtime(&words).is_err(),
-                "{arguments} {file}"
-            );
-            assert_eq!(parsed(file).without_runtime(), None);
         }
     }
 

@@ -19,6 +19,7 @@ mod secret_masking;
 mod servers_leave;
 mod silent_nodes;
 pub(crate) mod stacks;
+mod start_guard;
 mod swarm;
 mod swarm_networks;
 pub(crate) mod swarm_recovery;

@@ -22,7 +22,7 @@ const SERVICE: &str = "service create -d --no-resolve-image --name db --stop-gra
 
 /// The containers that have written, in the order of their lines; one that writes between two lines of
 /// another is there twice.
-fn writers(cluster: &Cluster, node: &str) -> Result<Vec<String>> {
+pub(super) fn writers(cluster: &Cluster, node: &str) -> Result<Vec<String>> {
     let Place::Machine(machine) = cluster.node(node).place() else {
         anyhow::bail!("{node} is on no machine");
     };
@@ -106,6 +106,9 @@ fn v7_a_task_that_is_replaced_after_a_pause_waits_for_its_predecessor() -> Resul
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(1).in_lab(&lab).docker().prepare()?;
     let docker = |line: &str| docker(&cluster, "s1", line);
+    if super::start_guard::is_old_engine(&cluster)? {
+        return Ok(());
+    }
     // The agent keeps an operator's period. With this one, Swarm declares the node down within 5 s.
     let address = cluster.node("s1").address();
     docker(&format!(
@@ -168,7 +171,7 @@ fn v7_a_task_that_is_replaced_after_a_pause_waits_for_its_predecessor() -> Resul
     })
 }
 
-fn docker(cluster: &Cluster, node: &str, line: &str) -> Result<String> {
+pub(super) fn docker(cluster: &Cluster, node: &str, line: &str) -> Result<String> {
     let words: Vec<&str> = line.split_whitespace().collect();
     cluster.engine(node).docker(&words)
 }

@@ -93,6 +93,8 @@ pub const SWARM_PAUSED: &str = "swarm_paused";
 pub const SWARM_SINGLE: &str = "swarm_single";
 /// The Swarm's services that have a running task on this node, as `shop_db,shop_web`.
 pub const SWARM_TASKS: &str = "swarm_tasks";
+/// Why the node's Docker Engine has no start guard, as JSON of `plan::daemon_json::MissingGuard`. Empty if it has one.
+pub const START_GUARD_MISSING: &str = "start_guard_missing";
 /// The digest of the server's newest backup of the Swarm's state.
 pub const SWARM_COPY: &str = "swarm_copy";
 /// Since when (Unix milliseconds) the server has failed to back up the Swarm's state. Empty if backups succeed.

@@ -57,7 +57,7 @@ pub(super) fn start(joined: &Joined<'_>) -> Result<Option<Arc<Host>>, AgentError
     tasks.critical("volume guard", guard.boxed());
     if agent.config.docker.swarm != SwarmMode::Off {
         let socket = agent.config.data_dir.join(SOCKET);
-        let runtime = RuntimeLoop::run(engine(), socket, shutdown());
+        let runtime = RuntimeLoop::run(engine(), socket, report(), shutdown());
         tasks.critical("container runtime", runtime.boxed());
     }
     if agent.config.manages_swarm() {

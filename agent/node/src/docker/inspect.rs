@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::error::EngineError;
 use super::local::LocalEngine;
-use swarmer_runtime::http_client::escape_path;
+use swarmer_runtime::http_client::{Request, escape_path};
 
 impl LocalEngine {
     /// Returns null if the container does not exist.
@@ -14,6 +14,10 @@ impl LocalEngine {
             Err(EngineError::Api { status: 404, .. }) => Ok(Value::Null),
             other => other,
         }
+    }
+
+    pub(crate) async fn ping(&self) -> Result<(), EngineError> {
+        self.send("ping", Request::get("/_ping")).await.map(drop)
     }
 
     pub async fn inspect_service(&self, name: &str) -> Result<Value, EngineError> {

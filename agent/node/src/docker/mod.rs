@@ -5,6 +5,7 @@
 //! itself opens no port.
 
 pub mod availability;
+pub(crate) mod container_files;
 mod containers;
 mod edit;
 mod engine;

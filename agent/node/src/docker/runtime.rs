@@ -1,77 +1,185 @@
-//! Makes a wrapper around runc the engine's default runtime, so that each task passes the start guard (safety.md, V7).
+//! Makes a wrapper around runc the engine's default runtime, so that each task passes the start guard, and reports an
+//! engine that lacks it (safety.md, V8).
 
 use std::convert::Infallible;
 use std::error::Error;
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
-use serde_json::Value;
+use serde_json::{Value, json};
+use swarmer_cluster::store::report::Report;
 use swarmer_core::config::{decode, encode_like};
-use swarmer_plan::daemon_json::{self, DaemonJson, RUNTIME, RUNTIME_WRAPPER};
+use swarmer_core::model::facts;
+use swarmer_plan::daemon_json::{
+    self, DaemonJson, MissingGuard, Obstacle, RUNTIME, RUNTIME_WRAPPER, supports_guard,
+};
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::task::START_CANCELLED;
+use swarmer_plan::volumes::start_guard::DEADLINE;
 use swarmer_runtime::disk;
-use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown};
+use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
 use tokio::net::UnixStream;
 
+use super::container_files::ContainerFiles;
 use super::local::LocalEngine;
 
 pub(crate) const PID_FILE: &str = "/run/docker.pid";
 const SCRIPT: &str = include_str!("runtime.sh");
-const TICK: Duration = Duration::from_secs(30);
+const SCRIPT_MODE: u32 = 0o755;
+/// The script kills a guard that has not kept its own deadline.
+const SCRIPT_TIMEOUT: Duration = DEADLINE.saturating_add(Duration::from_secs(10));
+/// How often the script is checked. While it is broken, no container starts and all health checks fail.
+const TICK: Duration = Duration::from_secs(5);
+/// How often the engine's settings are checked.
+const ENGINE_INTERVAL: Duration = Duration::from_secs(25);
 const RETRY: Duration = Duration::from_secs(1);
+const RELOAD_TIMEOUT: Duration = Duration::from_secs(10);
+const RELOAD_POLL: Duration = Duration::from_millis(500);
 
-type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
+type Cause = Box<dyn Error + Send + Sync>;
 
 pub(crate) struct RuntimeLoop {
     engine: Arc<LocalEngine>,
     agent_socket: PathBuf,
+    report: Arc<Report>,
+    /// Docker's data directory, once the engine has answered.
+    docker_root: Option<PathBuf>,
+    next_engine_check: Instant,
     /// The problem that was logged last.
-    problem: Option<String>,
+    logged: Option<Obstacle>,
+}
+
+/// Why the guard is missing. Only the log gets the cause.
+struct Problem {
+    obstacle: Obstacle,
+    cause: Option<Cause>,
+}
+
+impl Problem {
+    fn of<E: Into<Cause>>(obstacle: Obstacle) -> impl FnOnce(E) -> Self {
+        move |cause| Self {
+            obstacle,
+            cause: Some(cause.into()),
+        }
+    }
+}
+
+impl From<Obstacle> for Problem {
+    fn from(obstacle: Obstacle) -> Self {
+        Self {
+            obstacle,
+            cause: None,
+        }
+    }
 }
 
 impl RuntimeLoop {
-    pub(crate) async fn run(engine: Arc<LocalEngine>, agent_socket: PathBuf, shutdown: Shutdown) {
+    pub(crate) async fn run(
+        engine: Arc<LocalEngine>,
+        agent_socket: PathBuf,
+        report: Arc<Report>,
+        shutdown: Shutdown,
+    ) {
         let work = Self {
             engine,
             agent_socket,
-            problem: None,
+            report,
+            docker_root: None,
+            next_engine_check: clock::now(),
+            logged: None,
         };
         let looper = Looper::new("container runtime", TICK, &shutdown);
         looper.run_cancellable(work).await;
     }
 
-    /// `info` is the engine's response to `docker info`.
-    async fn install(&self, info: &Value) -> Result<()> {
-        self.write_wrapper(string(&info["DockerRootDir"]))?;
-        let (pid, command) = self.dockerd().await?;
-        let arguments: Vec<&str> = command.split('\0').collect();
-        let path = Path::new(daemon_json::PATH);
-        let bytes = disk::read(path)?.unwrap_or_default();
-        let text = decode(&bytes).map_err(std::io::Error::from)?;
-        let wanted = DaemonJson::parse(Some(&text))?.with_runtime(&arguments)?;
-        if wanted != text {
-            disk::edit(path, &encode_like(&bytes, &wanted))?;
+    /// `info` is the engine's response to `docker info`, which alone decides whether the guard is installed.
+    async fn install(&self, info: &Value, containers: &ContainerFiles<'_>) -> Result<(), Problem> {
+        // An old engine gets the script too, because its containers or a configuration tool may refer to it.
+        self.write_wrapper(containers.root)
+            .map_err(Problem::of(Obstacle::ScriptUnusable))?;
+        if !supports_guard(string(&info["ServerVersion"])) {
+            let cause = self.remove(info, containers).await.err();
+            let cause = cause.and_then(|problem| problem.cause);
+            return Err(Problem {
+                obstacle: Obstacle::OldEngine,
+                cause,
+            });
         }
-        if info["DefaultRuntime"] != RUNTIME || info["Runtimes"][RUNTIME]["path"] != RUNTIME_WRAPPER
-        {
-            // A reload restarts no container.
-            kill_process(pid, Signal::HUP)?;
-            tracing::info!(
-                "reloading Docker's configuration, so that it starts containers through {RUNTIME_WRAPPER}"
-            );
+        let (pid, command) = self
+            .dockerd()
+            .await
+            .map_err(Problem::of(Obstacle::NotReloaded))?;
+        let arguments: Vec<&str> = command.split('\0').collect();
+        edit_settings(|file| file.with_runtime(&arguments))?;
+        if !is_guarded(info) {
+            self.reload(pid, is_guarded).await?;
+            tracing::info!("Docker now starts containers through {RUNTIME_WRAPPER}");
         }
         Ok(())
     }
 
-    fn write_wrapper(&self, docker_root: &str) -> Result<()> {
+    /// Takes the guard that 0.6.0 has installed from an engine that it could crash.
+    async fn remove(&self, info: &Value, containers: &ContainerFiles<'_>) -> Result<(), Problem> {
+        edit_settings(|file| Ok(file.without_default_runtime()))?;
+        let is_default = info["DefaultRuntime"] == RUNTIME;
+        // A reload can drop the runtime, and the containers that were created with it then do not start.
+        let is_dropped = info["Runtimes"][RUNTIME].is_null() && containers.uses_runtime(RUNTIME);
+        if !is_default && !is_dropped {
+            return Ok(());
+        }
+        let (pid, command) = self
+            .dockerd()
+            .await
+            .map_err(Problem::of(Obstacle::NotReloaded))?;
+        let arguments: Vec<&str> = command.split('\0').collect();
+        let lasting = edit_settings(|file| file.with_runtime_entry(&arguments))?;
+        let temporary = edit_settings(|file| Ok(file.with_explicit_default_runtime()))?;
+        let is_removed = |info: &Value| {
+            info["DefaultRuntime"] != RUNTIME && !info["Runtimes"][RUNTIME].is_null()
+        };
+        let reloaded = self.reload(pid, is_removed).await;
+        // The explicit default would count as the operator's choice, and keep the guard from a newer engine.
+        edit_settings(|file| {
+            Ok(if file.text() == temporary {
+                lasting
+            } else {
+                file.text().to_owned()
+            })
+        })?;
+        reloaded
+    }
+
+    /// Makes the engine reload daemon.json, which restarts no container, and waits for the effect.
+    async fn reload(&self, pid: Pid, is_applied: impl Fn(&Value) -> bool) -> Result<(), Problem> {
+        kill_process(pid, Signal::HUP).map_err(Problem::of(Obstacle::NotReloaded))?;
+        let applied = async {
+            loop {
+                tokio::time::sleep(RELOAD_POLL).await;
+                if self
+                    .engine
+                    .get("info", "/info")
+                    .await
+                    .is_ok_and(|info| is_applied(&info))
+                {
+                    break;
+                }
+            }
+        };
+        let applied = tokio::time::timeout(RELOAD_TIMEOUT, Box::pin(applied)).await;
+        applied.map_err(|_| Obstacle::NotReloaded.into())
+    }
+
+    fn write_wrapper(&self, docker_root: &Path) -> Result<(), Cause> {
         let program = std::env::current_exe()?;
-        let mut script = SCRIPT.replace("@CANCELLED@", START_CANCELLED);
+        let mut script = SCRIPT
+            .replace("@CANCELLED@", START_CANCELLED)
+            .replace("@TIMEOUT@", &SCRIPT_TIMEOUT.as_secs().to_string());
         for (placeholder, path) in [
-            ("@ROOT@", Path::new(docker_root)),
+            ("@ROOT@", docker_root),
             ("@SWARMER@", &program),
             ("@DOCKER@", &self.engine.socket),
             ("@AGENT@", &self.agent_socket),
@@ -83,15 +191,37 @@ impl RuntimeLoop {
         }
         let path = Path::new(RUNTIME_WRAPPER);
         if disk::read(path)?.as_deref() != Some(script.as_bytes()) {
-            disk::replace(path, script.as_bytes(), 0o755)?;
+            disk::replace(path, script.as_bytes(), SCRIPT_MODE)?;
         }
         // No container would start from a file system that is mounted with `noexec`.
-        rustix::fs::access(path, rustix::fs::Access::EXEC_OK)
-            .map_err(|error| format!("cannot execute {RUNTIME_WRAPPER}: {error}").into())
+        Ok(rustix::fs::access(path, rustix::fs::Access::EXEC_OK)?)
+    }
+
+    fn publish(&mut self, problem: Option<Problem>, containers: &ContainerFiles<'_>) {
+        let obstacle = problem.as_ref().map(|problem| problem.obstacle);
+        let missing = obstacle.map(|obstacle| {
+            json!(MissingGuard {
+                obstacle,
+                has_task_with_data: containers.has_task_with_data()
+            })
+            .to_string()
+        });
+        self.report
+            .set(facts::START_GUARD_MISSING, missing.unwrap_or_default());
+        if let Some(Problem { obstacle, cause }) = problem
+            && self.logged != Some(obstacle)
+        {
+            tracing::warn!(
+                ?obstacle,
+                cause = cause.map(|cause| Chain(&*cause).to_string()),
+                "cannot install the start guard in Docker, so a task on this node can start while its predecessor still writes to its volume"
+            );
+        }
+        self.logged = obstacle;
     }
 
     /// The engine's process, and its command line.
-    async fn dockerd(&self) -> Result<(Pid, String)> {
+    async fn dockerd(&self) -> Result<(Pid, String), Cause> {
         let socket = UnixStream::connect(&self.engine.socket).await?;
         let pid = match socket.peer_cred()?.pid() {
             // With socket activation, systemd has created the socket.
@@ -108,24 +238,127 @@ impl RuntimeLoop {
     }
 }
 
+fn is_guarded(info: &Value) -> bool {
+    info["DefaultRuntime"] == RUNTIME && info["Runtimes"][RUNTIME]["path"] == RUNTIME_WRAPPER
+}
+
+/// Replaces the text of daemon.json, keeps its encoding, and returns the new text.
+fn edit_settings(
+    edit: impl FnOnce(&DaemonJson) -> Result<String, Obstacle>,
+) -> Result<String, Problem> {
+    let path = Path::new(daemon_json::PATH);
+    let bytes = disk::read(path).map_err(Problem::of(Obstacle::InvalidFile))?;
+    let bytes = bytes.unwrap_or_default();
+    let text = decode(&bytes).map_err(std::io::Error::from);
+    let text = text.map_err(Problem::of(Obstacle::InvalidFile))?;
+    let file = DaemonJson::parse(Some(&text)).map_err(Problem::of(Obstacle::InvalidFile))?;
+    let wanted = edit(&file)?;
+    if wanted != file.text() {
+        disk::edit(path, &encode_like(&bytes, &wanted))
+            .map_err(Problem::of(Obstacle::FileNotWritable))?;
+    }
+    Ok(wanted)
+}
+
+/// This needs no answer from the engine, so it also happens before Docker starts at a boot.
+fn repair_mode() -> std::io::Result<()> {
+    if fs::metadata(RUNTIME_WRAPPER)?.permissions().mode() & 0o7777 != SCRIPT_MODE {
+        fs::set_permissions(RUNTIME_WRAPPER, fs::Permissions::from_mode(SCRIPT_MODE))?;
+        tracing::warn!(
+            "restored the mode of {RUNTIME_WRAPPER}, which Docker runs for each container"
+        );
+    }
+    Ok(())
+}
+
 impl Round for RuntimeLoop {
     type Error = Infallible;
 
-    async fn round(&mut self) -> std::result::Result<Next, Infallible> {
+    async fn round(&mut self) -> Result<Next, Infallible> {
+        // The next check of the engine reports a script that cannot be repaired.
+        let _ = repair_mode();
+        if let Some(root) = &self.docker_root {
+            let _ = self.write_wrapper(root);
+        }
+        if clock::now() < self.next_engine_check {
+            return Ok(Next::OnTick);
+        }
         // An engine that does not answer is reported elsewhere.
         let Ok(info) = self.engine.get("info", "/info").await else {
             return Ok(Next::After(RETRY));
         };
-        let installed = self.install(&info).await;
-        let problem = installed.err().map(|error| Chain(&*error).to_string());
-        if let Some(why) = &problem
-            && problem != self.problem
-        {
-            tracing::warn!(
-                "cannot install the start guard in Docker, so a task on this node can start while its predecessor still writes to its volume: {why}"
+        let root = PathBuf::from(string(&info["DockerRootDir"]));
+        let containers = ContainerFiles { root: &root };
+        let problem = Box::pin(self.install(&info, &containers)).await.err();
+        // A guard that works is not missing, even if the file would not install it again.
+        let problem = problem.filter(|problem| {
+            !is_guarded(&info)
+                || matches!(
+                    problem.obstacle,
+                    Obstacle::ScriptUnusable | Obstacle::OldEngine
+                )
+        });
+        self.publish(problem, &containers);
+        self.docker_root = Some(root);
+        self.next_engine_check = clock::now() + ENGINE_INTERVAL;
+        Ok(Next::OnTick)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    /// Runs the script for a container with this `config.v2.json`, and returns whether it has run runc.
+    fn starts(config: &Value, guard: &str) -> bool {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path();
+        let files = root.join("containers/c1");
+        fs::create_dir_all(&files).unwrap();
+        fs::write(files.join("config.v2.json"), config.to_string()).unwrap();
+        fs::write(files.join("hostconfig.json"), r#"{"Mounts":[{}]}"#).unwrap();
+        fs::write(root.join("guard"), guard).unwrap();
+        let script = SCRIPT
+            .replace("@ROOT@", ".")
+            .replace(
+                "@TIMEOUT@",
+                if guard.contains("sleep") { "0.2" } else { "60" },
+            )
+            .replace("@SWARMER@", "sh guard")
+            .replace("exec runc", "exec echo");
+        let mut command = Command::new("sh");
+        command.args(["-c", &script, "runc", "create", "c1"]);
+        let output = command.current_dir(root).output().unwrap();
+        assert_eq!(output.status.success(), !root.join("log.json").exists());
+        output.stdout == b"create c1\n"
+    }
+
+    #[test]
+    fn v9_the_script_ends_a_guard_that_hangs_and_fails_the_start() {
+        for (guard, expected) in [
+            ("true", true),
+            ("echo cancel; echo start", true),
+            ("exit 127", true),
+            ("echo cancel", false),
+            ("echo cancel; exit 101", false),
+            ("sleep 600", false),
+        ] {
+            assert_eq!(
+                starts(&json!({ "Managed": true }), guard),
+                expected,
+                "{guard}"
             );
         }
-        self.problem = problem;
-        Ok(Next::OnTick)
+    }
+
+    #[test]
+    fn v8_the_script_runs_no_guard_for_a_container_outside_the_swarm() {
+        let config = json!({
+            "Managed": false, "Args": [r#""Managed":true"#],
+            "Config": { "Labels": { "com.docker.swarm.task.id": "copied" } },
+        });
+        assert!(starts(&config, "echo cancel"));
     }
 }

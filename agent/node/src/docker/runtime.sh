@@ -1,13 +1,24 @@
 #!/bin/sh
 # Swarmer's agent writes this file. Docker runs it instead of runc, so that a Swarm task does not start while its
-# predecessor still writes to its volume. If swarmer is missing or fails, the container starts.
-# Do not delete this file before Docker has been restarted without it: running containers need it to stop.
+# predecessor still writes to its volume. Without the program swarmer, it only runs runc.
+# Do not delete this file while daemon.json names it, or before Docker has been restarted without it.
+
+# The working directory is the container's bundle.
+must_not_start() {
+    files=@ROOT@/containers/$1
+    grep -qs '"Managed":true' "$files/config.v2.json" && grep -qs '"Mounts":\[' "$files/hostconfig.json" || return
+    # The output goes to a file, because a process that hangs in the kernel would keep a pipe open.
+    SWARMER_DOCKER_ROOT=@ROOT@ SWARMER_WRAPPER_PID=$$ timeout -s KILL @TIMEOUT@ \
+        @SWARMER@ task-starting @DOCKER@ @AGENT@ "$1" </dev/null >swarmer-guard.out 2>/dev/null
+    case $? in 124 | 137) return 0 ;; esac
+    [ -s swarmer-guard.out ] && [ "$(cat swarmer-guard.out)" = cancel ]
+}
+
 case " $* " in
 *" create "*)
     for id; do :; done
-    if grep -qs com.docker.swarm.task.id @ROOT@/containers/"$id"/config.v2.json &&
-        [ "$(@SWARMER@ task-starting @DOCKER@ @AGENT@ "$id" </dev/null 2>/dev/null)" = cancel ]; then
-        # containerd reads the error from runc's log in the working directory.
+    if must_not_start "$id" 2>/dev/null; then
+        # containerd reads the error from runc's log.
         echo '{"level":"error","msg":"@CANCELLED@"}' >>log.json
         exit 1
     fi

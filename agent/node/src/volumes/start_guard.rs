@@ -1,126 +1,156 @@
-//! Holds the start of a task's container until its predecessor has ended (safety.md, V7).
+//! Holds the start of a task's container until its predecessor has ended (safety.md, V7 to V9).
 //!
-//! Docker runs the guard in a process of its own, through the runtime wrapper. The agent only forwards its requests
-//! to a server, so a slow agent or a restart of the agent does not release the container.
+//! Docker runs the guard in a process of its own, through the runtime wrapper. Docker serves no API during its own
+//! start, and may wait for this container first, so the guard must not depend on that API.
 
-use std::path::Path;
+mod bundles;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+pub use bundles::Bundles;
+use futures_util::future::join_all;
+use rustix::process::Signal;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use swarmer_cluster::store::Store;
 use swarmer_core::model::{NodeId, Requester};
 use swarmer_plan::volumes::start_guard::{
-    GuardAction, StartRequest, StartVerdict, TaskContainer, verdict,
+    DEADLINE, GuardAction, StartRequest, StartVerdict, TaskContainer, Termination, verdict,
 };
 use swarmer_runtime::http_client::{AgentClient, Request, Target};
-use swarmer_runtime::task::clock;
+use tokio::time::timeout;
 
 use crate::docker::{EngineError, Filter, LocalEngine};
 
-const POLL: Duration = Duration::from_millis(250);
-const AGENT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Swarm may have replaced a task whose start has taken longer than this.
-const DELAYED: Duration = Duration::from_secs(2);
+/// How often the guard looks at the predecessor's process.
+const POLL: Duration = Duration::from_millis(100);
+/// How often the guard asks whether Swarm still wants the waiting task.
+const RECHECK: Duration = Duration::from_secs(2);
+/// The deadline of each call to the engine or the agent.
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub struct StartGuard {
+    bundles: Bundles,
     engine: LocalEngine,
     agent: AgentClient,
 }
 
 impl StartGuard {
     #[must_use]
-    pub fn new(docker_socket: &Path, agent_socket: &Path) -> Self {
+    pub fn new(bundles: Bundles, docker_socket: &Path, agent_socket: &Path) -> Self {
         let agent = AgentClient::new(Target::Socket(agent_socket.to_owned()));
         Self {
+            bundles,
             engine: LocalEngine::new(docker_socket),
-            agent: agent.with_timeout(AGENT_TIMEOUT),
+            agent: agent.with_timeout(CALL_TIMEOUT),
         }
     }
 
-    /// Returns true when the container with this ID may start, and false if it must not start at all.
-    pub async fn admits(&self, id: &str) -> bool {
-        let listed = without_timeout(|| {
-            self.engine
-                .get_all("container ls", "/containers/json?all=true")
-        });
-        let listed = listed.await.unwrap_or_default();
-        let Some(own) = TaskContainer::find(&listed, id) else {
-            return true;
+    /// Returns true when the container with this ID may start, and false if its start must fail. `on_conflict` is
+    /// called if another container of the service writes to its data.
+    pub async fn admits(&self, id: &str, on_conflict: impl FnOnce()) -> io::Result<bool> {
+        let Some(own) = self.bundles.task(id).filter(|own| !own.data.is_empty()) else {
+            return Ok(true);
         };
-        // An engine that shuts down closes its socket before it has stopped the predecessor.
-        let admitted = self.hold(own, &own.possible_writers(&listed)).await;
-        admitted.unwrap_or(false)
-    }
-
-    async fn hold(
-        &self,
-        own: TaskContainer<'_>,
-        candidates: &[TaskContainer<'_>],
-    ) -> Result<bool, EngineError> {
-        let began = clock::now();
-        loop {
-            let writers = self.writers(own, candidates).await?;
-            if writers.is_empty() && began.elapsed() < DELAYED {
+        let decision = async {
+            if self.bundles.admit(&own, &own.data).await? {
                 return Ok(true);
             }
-            match self.verdict(own, &writers).await {
-                StartVerdict::Start => return Ok(true),
-                StartVerdict::Cancel => return Ok(false),
-                StartVerdict::Wait(limit) => {
-                    let report = self.report(own, GuardAction::Waiting);
-                    tokio::join!(report, self.wait(own, &writers, limit)).1?;
+            on_conflict();
+            self.hold(&own).await
+        };
+        timeout(DEADLINE, decision).await.unwrap_or(Ok(false))
+    }
+
+    async fn hold(&self, own: &TaskContainer) -> io::Result<bool> {
+        // The mounts that are not known to be shared on purpose.
+        let mut mounts = own.data.clone();
+        let mut is_reported = false;
+        loop {
+            let writers = self.bundles.writers(own, &mounts);
+            let judged = mounts.iter().map(|mount| self.judge(own, mount, &writers));
+            let mut is_blocked = false;
+            let mut predecessors = Vec::new();
+            for (mount, others, verdict) in join_all(judged).await {
+                if verdict == StartVerdict::Cancel {
+                    return Ok(false);
                 }
-                StartVerdict::Unknown if began.elapsed() >= own.wait_without_verdict(&writers) => {
-                    return Ok(true);
+                if !own.may_join(&others, verdict) {
+                    is_blocked = true;
+                } else if !others.is_empty() {
+                    mounts.remove(&mount);
                 }
-                StartVerdict::Unknown => tokio::time::sleep(POLL).await,
+                if let StartVerdict::Wait(limit) = verdict {
+                    predecessors.extend(others.into_iter().map(|other| (other, limit)));
+                }
             }
+            if !is_blocked && self.bundles.admit(own, &mounts).await? {
+                return Ok(true);
+            }
+            // An engine that does not answer has ended, or its own start waits for this container.
+            if self.engine.ping().await.is_err() {
+                return Ok(false);
+            }
+            if is_blocked && !is_reported {
+                is_reported = true;
+                self.report(own, GuardAction::Waiting).await;
+            }
+            for (predecessor, limit) in predecessors {
+                self.end_if_due(predecessor, limit).await;
+            }
+            let _ = timeout(RECHECK, self.until_free(own, &mounts)).await;
         }
     }
 
-    /// Returns when the `writers` have ended. Those that outlast the `limit` are killed.
-    async fn wait(
+    /// Returns the `mount` with those of the `writers` that use it, and Swarm's verdict about them.
+    async fn judge<'w>(
         &self,
-        own: TaskContainer<'_>,
-        writers: &[TaskContainer<'_>],
-        limit: Duration,
-    ) -> Result<(), EngineError> {
-        let began = clock::now();
-        while let Some(writer) = self.writers(own, writers).await?.first() {
-            if began.elapsed() >= limit
-                && matches!(self.engine.kill_container(writer.id()).await, Ok(true))
-            {
-                self.report(own, GuardAction::Killed).await;
-            }
+        own: &TaskContainer,
+        mount: &Path,
+        writers: &'w [TaskContainer],
+    ) -> (PathBuf, Vec<&'w TaskContainer>, StartVerdict) {
+        let others = writers.iter().filter(|writer| writer.data.contains(mount));
+        let others: Vec<&TaskContainer> = others.collect();
+        let tasks = others.iter().map(|other| other.task.clone()).collect();
+        let verdict = self.verdict(own.task.clone(), tasks).await;
+        (mount.to_owned(), others, verdict)
+    }
+
+    async fn until_free(&self, own: &TaskContainer, mounts: &BTreeSet<PathBuf>) {
+        while !self.bundles.writers(own, mounts).is_empty() {
             tokio::time::sleep(POLL).await;
         }
-        Ok(())
     }
 
-    async fn writers<'l>(
-        &self,
-        own: TaskContainer<'_>,
-        candidates: &[TaskContainer<'l>],
-    ) -> Result<Vec<TaskContainer<'l>>, EngineError> {
-        let mut writers = Vec::new();
-        for candidate in candidates {
-            let inspected = without_timeout(|| self.engine.inspect_container(candidate.id()));
-            if own.conflicts_with(&inspected.await?) {
-                writers.push(*candidate);
+    async fn end_if_due(&self, predecessor: &TaskContainer, limit: Duration) {
+        match predecessor.termination(self.bundles.waited_for(predecessor), limit) {
+            None => {}
+            Some(Termination::Stop(grace)) => {
+                self.bundles.restart_wait(predecessor);
+                // Docker responds when the container has ended, and continues if the caller hangs up before.
+                let stop = self.engine.stop_container(&predecessor.id, grace.as_secs());
+                let report = self.report(predecessor, GuardAction::Stopped);
+                let _ = tokio::join!(timeout(CALL_TIMEOUT, stop), report);
+            }
+            Some(Termination::Terminate) => {
+                self.bundles.signal(predecessor, Signal::TERM);
+            }
+            Some(Termination::Kill) => {
+                if self.bundles.signal(predecessor, Signal::KILL) {
+                    self.report(predecessor, GuardAction::Killed).await;
+                }
             }
         }
-        Ok(writers)
     }
 
     /// Asks the local engine, which answers if it is a Swarm manager, and otherwise the agent.
-    async fn verdict(&self, own: TaskContainer<'_>, writers: &[TaskContainer<'_>]) -> StartVerdict {
-        let task = own.task().to_owned();
-        let others: Vec<String> = writers
-            .iter()
-            .map(|writer| writer.task().to_owned())
-            .collect();
-        if let Ok(verdict) = check(&self.engine, &task, &others).await {
+    async fn verdict(&self, task: String, others: Vec<String>) -> StartVerdict {
+        if let Ok(Ok(verdict)) = timeout(CALL_TIMEOUT, check(&self.engine, &task, &others)).await {
             return verdict;
         }
         let answer = self.ask_agent(&StartRequest::Check { task, others }).await;
@@ -128,8 +158,8 @@ impl StartGuard {
     }
 
     /// The event is lost if the agent is down.
-    async fn report(&self, own: TaskContainer<'_>, action: GuardAction) {
-        let service = own.service().to_owned();
+    async fn report(&self, container: &TaskContainer, action: GuardAction) {
+        let service = container.service.clone();
         let request = StartRequest::Report { service, action };
         self.ask_agent::<()>(&request).await;
     }
@@ -141,19 +171,6 @@ impl StartGuard {
             return None;
         }
         answer.json().ok()
-    }
-}
-
-/// Repeats a call that times out. The engine may be slow, and it inspects a container only after its start.
-async fn without_timeout<T, F>(call: impl Fn() -> F) -> Result<T, EngineError>
-where
-    F: Future<Output = Result<T, EngineError>>,
-{
-    loop {
-        match call().await {
-            Err(EngineError::Timeout { .. }) => {}
-            result => return result,
-        }
     }
 }
 

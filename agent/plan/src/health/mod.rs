@@ -25,6 +25,7 @@ mod servers;
 pub mod service_health;
 mod services;
 pub mod slow_servers;
+mod start_guard;
 mod swarm;
 mod variables;
 mod volume_versions;
@@ -75,6 +76,7 @@ pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
     findings.extend(causes::group_symptoms(status, symptoms));
     findings.extend(swarm::crowded_services(status));
     findings.extend(pinned::findings(status));
+    findings.extend(start_guard::findings(status));
     findings.extend(backups::findings(status));
     findings.extend(offsite::findings(status));
     findings.extend(keys::findings(status));

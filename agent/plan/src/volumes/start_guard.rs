@@ -1,16 +1,18 @@
 //! Decides whether a task's container may start while other containers of its service write to its data (safety.md,
-//! V7).
+//! V7 to V9).
 //!
-//! Only the desired states of the tasks count. With `start-first` or several replicas, Swarm still wants one of the
-//! other containers, so the overlap is intended. Otherwise they are predecessors that Swarm is stopping.
+//! Each mount is judged by itself, and the desired states of the tasks decide. With `start-first` or several replicas,
+//! Swarm still wants one of the mount's other writers, so the overlap is intended. Otherwise they are predecessors.
 
+use std::collections::BTreeSet;
+use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use swarmer_core::model::{NewEvent, Subject};
 
-use crate::spec::json::{items, string};
+use crate::spec::json::string;
 use crate::spec::slow_stop::exclusive_data;
 use crate::spec::task::TaskView;
 
@@ -21,8 +23,10 @@ const TASK_NAME: &str = "com.docker.swarm.task.name";
 const DEFAULT_GRACE: Duration = Duration::from_secs(10);
 /// Docker kills a container at the end of its grace period, but begins that period some seconds late.
 const KILL_MARGIN: Duration = Duration::from_secs(15);
-/// How long a replacement waits if no Swarm manager can say whether its predecessor is meant to stop.
-const WITHOUT_VERDICT: Duration = Duration::from_mins(1);
+/// How long Swarm gets to send the stop signal itself. Some programs skip their clean shutdown at a second signal.
+const SIGNAL_DELAY: Duration = Duration::from_secs(10);
+/// After this time, the start of a waiting container fails, and Swarm creates another task.
+pub const DEADLINE: Duration = Duration::from_mins(2);
 
 /// What the guard of a starting container sends to a server. The tasks are IDs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,17 +46,19 @@ pub enum StartRequest {
 pub enum GuardAction {
     Waiting,
     Killed,
+    /// Servers before 0.7.0 refuse this report.
+    Stopped,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StartVerdict {
     Start,
-    /// Wait for the other containers, and kill those that still run after this time.
+    /// Wait for the other containers. If Docker is stopping them, they end within this time.
     Wait(Duration),
     /// Swarm has replaced the starting task too.
     Cancel,
-    /// The Swarm does not know the starting task.
+    /// No Swarm manager has answered, or the Swarm does not know the starting task.
     Unknown,
 }
 
@@ -84,85 +90,95 @@ pub fn verdict(own: &str, others: &[String], tasks: &[Value]) -> StartVerdict {
     })
 }
 
-/// A task's container in Docker's list of containers.
-#[derive(Clone, Copy)]
-pub struct TaskContainer<'l>(&'l Value);
+/// A task's container, as the files in Docker's data directory describe it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TaskContainer {
+    pub id: String,
+    pub service: String,
+    pub task: String,
+    slot: String,
+    /// The names of the volumes, and the host paths, that the container expects to have for itself.
+    pub data: BTreeSet<PathBuf>,
+    /// Whether Docker has recorded the container's start, and not yet its end.
+    pub is_running: bool,
+    /// Whether Docker has sent the container a signal since its start.
+    is_signalled: bool,
+}
 
-impl<'l> TaskContainer<'l> {
+/// How the guard ends a predecessor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Termination {
+    /// Ask Docker to stop the container, with this grace period.
+    Stop(Duration),
+    /// Send SIGTERM to a process that Docker does not know, because Docker died while it started the container.
+    Terminate,
+    /// Send SIGKILL to such a process.
+    Kill,
+}
+
+impl TaskContainer {
+    /// Reads a container's `config.v2.json` and `hostconfig.json`. Returns `None` unless Swarm has created the
+    /// container. The labels alone prove nothing, because an image that was committed from a task has them too.
     #[must_use]
-    pub fn find(listed: &'l [Value], id: &str) -> Option<Self> {
-        listed
-            .iter()
-            .find(|container| container["Id"] == id)
-            .map(Self)
+    pub fn parse(config: &Value, host_config: &Value) -> Option<Self> {
+        let label = |name: &str| string(&config["Config"]["Labels"][name]);
+        let slot = label(TASK_NAME).rsplit('.').nth(1).unwrap_or_default();
+        (config["Managed"] == true).then(|| Self {
+            id: string(&config["ID"]).to_owned(),
+            service: label(SERVICE).to_owned(),
+            task: label(TASK).to_owned(),
+            slot: slot.to_owned(),
+            data: exclusive_data(host_config).map(normalize).collect(),
+            is_running: config["State"]["Running"] == true,
+            is_signalled: config["HasBeenManuallyStopped"] == true,
+        })
     }
 
+    /// Whether `other` is another container of the same service that writes to one of these `mounts`.
     #[must_use]
-    pub fn id(self) -> &'l str {
-        string(&self.0["Id"])
+    pub fn conflicts_with(&self, other: &Self, mounts: &BTreeSet<PathBuf>) -> bool {
+        other.id != self.id && other.service == self.service && !other.data.is_disjoint(mounts)
     }
 
+    /// Whether this container may start beside the other `writers` of one mount. Without a verdict, a container of
+    /// another slot that nobody is stopping counts as a replica that shares the mount on purpose.
     #[must_use]
-    pub fn service(self) -> &'l str {
-        string(&self.0["Labels"][SERVICE])
-    }
-
-    #[must_use]
-    pub fn task(self) -> &'l str {
-        string(&self.0["Labels"][TASK])
-    }
-
-    fn slot(self) -> Option<&'l str> {
-        string(&self.0["Labels"][TASK_NAME]).rsplit('.').nth(1)
-    }
-
-    /// The volumes and host paths that are mounted writable.
-    fn data(self) -> impl Iterator<Item = &'l str> {
-        let writable = items(&self.0["Mounts"]).filter(|mount| mount["RW"] == true);
-        writable.filter_map(|mount| mount["Name"].as_str().or(mount["Source"].as_str()))
-    }
-
-    /// The containers of the same service that may be writing to this one's data, newest first, like `listed`.
-    ///
-    /// A container that is being started is listed as created, and its inspection blocks until the start has ended.
-    /// Only older ones are included, because two starting containers would otherwise wait for each other.
-    #[must_use]
-    pub fn possible_writers(self, listed: &'l [Value]) -> Vec<Self> {
-        let mut is_older = false;
-        let mut found = Vec::new();
-        for other in listed.iter().map(Self) {
-            is_older |= other.id() == self.id();
-            let may_run = match string(&other.0["State"]) {
-                "created" => is_older && other.id() != self.id(),
-                "exited" | "dead" => false,
-                _ => true,
-            };
-            let shares_data = other.data().any(|data| self.data().any(|own| own == data));
-            if may_run && shares_data && other.service() == self.service() {
-                found.push(other);
-            }
+    pub fn may_join(&self, writers: &[&Self], verdict: StartVerdict) -> bool {
+        let is_replica = |writer: &&Self| writer.slot != self.slot && !writer.is_signalled;
+        match verdict {
+            StartVerdict::Start => true,
+            StartVerdict::Unknown => writers.is_empty() || writers.iter().any(is_replica),
+            StartVerdict::Wait(_) | StartVerdict::Cancel => false,
         }
-        found
     }
 
-    /// Whether the `inspected` container runs, and has data of this one that is neither shared nor a cache.
+    /// How to end this predecessor, for which tasks have `waited` so far. `limit` comes from [`StartVerdict::Wait`].
     #[must_use]
-    pub fn conflicts_with(self, inspected: &Value) -> bool {
-        let mut exclusive = exclusive_data(&inspected["HostConfig"]);
-        inspected["State"]["Running"] == true
-            && exclusive.any(|data| self.data().any(|own| own == data))
-    }
-
-    /// How long this container waits for these `writers` while it gets no verdict. Another slot is probably another
-    /// replica, which does not stop.
-    #[must_use]
-    pub fn wait_without_verdict(self, writers: &[Self]) -> Duration {
-        if writers.iter().any(|writer| writer.slot() == self.slot()) {
-            WITHOUT_VERDICT
+    pub fn termination(&self, waited: Duration, limit: Duration) -> Option<Termination> {
+        let is_overdue = waited >= limit;
+        if !is_overdue && (self.is_signalled || waited < SIGNAL_DELAY) {
+            None
+        } else if self.is_running {
+            Some(Termination::Stop(limit.saturating_sub(KILL_MARGIN)))
+        } else if is_overdue {
+            Some(Termination::Kill)
         } else {
-            Duration::ZERO
+            Some(Termination::Terminate)
         }
     }
+}
+
+/// Cleans a path as Docker does. Links are not resolved, because that would block on an unreachable file server.
+fn normalize(source: &str) -> PathBuf {
+    let mut path = PathBuf::new();
+    for component in Path::new(source).components() {
+        if component == Component::ParentDir {
+            path.pop();
+        } else {
+            path.push(component);
+        }
+    }
+    path
 }
 
 impl GuardAction {
@@ -178,6 +194,10 @@ impl GuardAction {
             Self::Killed => (
                 format!("the previous container of {service} on {node} was killed"),
                 "the container outlasted its stop grace period, and a new task needs its data",
+            ),
+            Self::Stopped => (
+                format!("the previous container of {service} on {node} was sent its stop signal"),
+                "Swarm has replaced the task without stopping its container, and a new task needs its data",
             ),
         };
         NewEvent {
@@ -243,50 +263,97 @@ mod tests {
         }
     }
 
-    fn listed(id: &str, task_name: &str, state: &str, volume: &str, is_writable: bool) -> Value {
+    fn config(task_name: &str) -> Value {
         let service = task_name.split('.').next();
         json!({
-            "Id": id, "State": state, "Labels": { SERVICE: service, TASK_NAME: task_name },
-            "Mounts": [{ "Name": volume, "Source": "/var/lib/docker", "RW": is_writable }],
+            "ID": task_name, "Managed": true, "State": { "Running": true },
+            "Config": { "Labels": { SERVICE: service, TASK_NAME: task_name } },
         })
     }
 
-    #[test]
-    fn v7_only_containers_of_the_same_service_and_data_can_be_predecessors() {
-        let list = [
-            listed("newer and waiting", "db.1.a", "created", "data", true),
-            listed("newer and running", "db.2.b", "running", "data", true),
-            listed("own", "db.1.c", "created", "data", true),
-            listed("older and waiting", "db.1.d", "created", "data", true),
-            listed("paused", "db.1.e", "paused", "data", true),
-            listed("crashed", "db.1.f", "exited", "data", true),
-            listed("reader", "db.1.g", "running", "data", false),
-            listed("other volume", "db.3.h", "running", "data-3", true),
-            listed("other service", "backup.1.i", "running", "data", true),
-        ];
-        let own = TaskContainer::find(&list, "own").unwrap();
-        let writers = own.possible_writers(&list);
-        let ids: Vec<&str> = writers.iter().map(|writer| writer.id()).collect();
-        assert_eq!(ids, ["newer and running", "older and waiting", "paused"]);
-        assert_eq!(own.wait_without_verdict(&writers), WITHOUT_VERDICT);
-        assert_eq!(own.wait_without_verdict(&writers[..1]), Duration::ZERO);
-        let reader = TaskContainer::find(&list, "reader").unwrap();
-        assert!(reader.possible_writers(&list).is_empty());
+    fn container(task_name: &str, mount: &Value) -> TaskContainer {
+        TaskContainer::parse(&config(task_name), &json!({ "Mounts": [mount] })).unwrap()
+    }
 
+    #[test]
+    fn v7_only_tasks_of_the_same_service_and_data_can_be_predecessors() {
+        let directory = json!({ "Source": "/srv/db/" });
+        let own = container("db.1.new", &directory);
         let shared = json!({ "Labels": { "swarmer.shared": "true" } });
-        for (is_running, mount, expected) in [
-            (true, json!({ "Source": "data" }), true),
-            (false, json!({ "Source": "data" }), false),
-            (true, json!({ "Source": "data-3" }), false),
+        for (task_name, mount, expected) in [
+            ("db.1.old", directory.clone(), true),
+            ("db.2.old", json!({ "Source": "/srv/db" }), true),
+            ("db.1.old", json!({ "Source": "//srv/./a/../db" }), true),
+            ("db.1.old", json!({ "Source": "/srv/db2" }), false),
             (
-                true,
-                json!({ "Source": "data", "VolumeOptions": shared }),
+                "db.1.old",
+                json!({ "Source": "/srv/db", "ReadOnly": true }),
                 false,
             ),
+            (
+                "db.1.old",
+                json!({ "Source": "/srv/db", "VolumeOptions": shared }),
+                false,
+            ),
+            ("db.1.new", directory.clone(), false),
+            ("backup.1.old", directory, false),
         ] {
-            let inspected =
-                json!({ "State": { "Running": is_running }, "HostConfig": { "Mounts": [mount] } });
-            assert_eq!(own.conflicts_with(&inspected), expected, "{inspected}");
+            let other = container(task_name, &mount);
+            assert_eq!(own.conflicts_with(&other, &own.data), expected, "{other:?}");
+        }
+    }
+
+    #[test]
+    fn v8_a_container_that_only_has_the_labels_of_a_task_is_no_task() {
+        let mut config = config("db.1.old");
+        config["Managed"] = json!(false);
+        assert_eq!(TaskContainer::parse(&config, &Value::Null), None);
+    }
+
+    #[test]
+    fn v9_without_a_verdict_only_a_replica_starts_beside_a_writer() {
+        let volume = json!({ "Source": "data" });
+        let own = container("db.1.new", &volume);
+        let predecessor = container("db.1.old", &volume);
+        let replica = container("db.2.other", &volume);
+        let stopping = TaskContainer {
+            is_signalled: true,
+            ..replica.clone()
+        };
+        for (writers, expected) in [
+            (vec![], true),
+            (vec![&predecessor], false),
+            (vec![&stopping], false),
+            (vec![&replica], true),
+            (vec![&predecessor, &replica], true),
+        ] {
+            let may_join = own.may_join(&writers, StartVerdict::Unknown);
+            assert_eq!(may_join, expected, "{writers:?}");
+        }
+        assert!(!own.may_join(&[&replica], StartVerdict::Wait(KILL_MARGIN)));
+        assert!(own.may_join(&[&predecessor], StartVerdict::Start));
+    }
+
+    #[test]
+    fn v9_a_predecessor_gets_its_stop_signal_and_its_grace_period() {
+        let grace = Duration::from_secs(600);
+        let stop = Some(Termination::Stop(grace));
+        for (is_running, is_signalled, waited, expected) in [
+            (true, false, 9, None),
+            (true, false, 10, stop),
+            (true, true, 614, None),
+            (true, true, 615, stop),
+            (false, false, 9, None),
+            (false, false, 614, Some(Termination::Terminate)),
+            (false, false, 615, Some(Termination::Kill)),
+        ] {
+            let predecessor = TaskContainer {
+                is_running,
+                is_signalled,
+                ..container("db.1.old", &Value::Null)
+            };
+            let found = predecessor.termination(Duration::from_secs(waited), grace + KILL_MARGIN);
+            assert_eq!(found, expected, "{predecessor:?} after {waited} s");
         }
     }
 }

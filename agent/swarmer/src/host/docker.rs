@@ -196,7 +196,8 @@ pub(super) fn add_settings(wanted: Additions, record: &mut Record) -> Result<(),
     write_settings(Some(&edited))
 }
 
-/// Removes the agent's runtime wrapper from daemon.json. The engine keeps using the wrapper until its next start.
+/// Removes the agent's runtime wrapper from daemon.json. The script stays, because the engine keeps using it until its
+/// next start, and a configuration tool may restore the settings.
 pub(super) fn remove_runtime() -> Result<(), Failure> {
     let file = parse(files::text(daemon_json::PATH)?.as_deref())?;
     file.without_runtime()

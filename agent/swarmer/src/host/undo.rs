@@ -11,7 +11,6 @@ use swarmer_cli::hosts::protocol::Undo;
 use swarmer_core::config::Config;
 use swarmer_node::firewall::isolation;
 use swarmer_node::restore::Installed;
-use swarmer_plan::daemon_json::RUNTIME_WRAPPER;
 use swarmer_plan::network::firewall::ALL_TABLES;
 use swarmer_runtime::task::{self, Chain};
 use tokio::runtime::Runtime;
@@ -104,11 +103,7 @@ impl Step {
             Self::RemoveAgent => remove_agent(runtime, record),
             Self::RestoreDaemonJson => docker::remove_settings(record),
             Self::RestartDocker(_) => {
-                let restarts = docker::is_outdated(record);
                 docker::restart(runtime, record)?;
-                if restarts {
-                    files::remove(RUNTIME_WRAPPER)?;
-                }
                 docker::start_containers(runtime, record)
             }
             Self::RemovePackage => apt::purge("swarmer"),

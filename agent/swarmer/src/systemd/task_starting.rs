@@ -1,13 +1,15 @@
 //! `swarmer task-starting`: Docker's runtime wrapper runs it before it starts a task's container.
 
+use std::os::unix::process::parent_id;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use swarmer_node::volumes::StartGuard;
+use swarmer_node::volumes::{Bundles, StartGuard};
 
 use crate::service;
 
+/// The wrapper sets the options in the environment, which the program of 0.6.0 ignores after a rollback.
 #[derive(Args)]
 pub(crate) struct Arguments {
     /// The Docker Engine's socket
@@ -16,14 +18,34 @@ pub(crate) struct Arguments {
     agent_socket: PathBuf,
     /// The ID of the container
     container: String,
+    /// Docker's data directory
+    #[arg(long, env = "SWARMER_DOCKER_ROOT", default_value = "/var/lib/docker")]
+    docker_root: PathBuf,
+    /// The process ID of the runtime wrapper; by default that of the parent process
+    #[arg(long, env = "SWARMER_WRAPPER_PID")]
+    wrapper_pid: Option<u32>,
 }
 
-/// Prints `cancel` if the container must not start. After any other result, including a crash, it starts.
+/// The container starts unless the whole output is `cancel`. That word is printed as soon as another writer is found,
+/// so that a crash of the waiting guard does not start the container.
 pub(crate) fn main(arguments: &Arguments) -> ExitCode {
     service::run(async {
-        let guard = StartGuard::new(&arguments.docker_socket, &arguments.agent_socket);
-        if !Box::pin(guard.admits(&arguments.container)).await {
+        let bundles = Bundles {
+            // The working directory is the container's bundle.
+            directory: "..".into(),
+            docker_root: arguments.docker_root.clone(),
+            wrapper_pid: arguments.wrapper_pid.unwrap_or_else(parent_id),
+        };
+        let guard = StartGuard::new(bundles, &arguments.docker_socket, &arguments.agent_socket);
+        let mut is_cancelled = false;
+        let admits = guard.admits(&arguments.container, || {
+            is_cancelled = true;
             println!("cancel");
+        });
+        match (Box::pin(admits).await?, is_cancelled) {
+            (true, true) => println!("start"),
+            (false, false) => println!("cancel"),
+            _ => {}
         }
         Ok(())
     })

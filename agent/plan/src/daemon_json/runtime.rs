@@ -1,0 +1,217 @@
+//! The settings that make Docker start containers through the start guard's script.
+
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::{DaemonJson, PATH};
+use crate::node_checks::{config_file, options};
+
+/// The runtime that the agent points at its wrapper. Docker records a container's runtime by name. This name is built
+/// in, so those containers still start after the setting has been removed.
+pub const RUNTIME: &str = "io.containerd.runc.v2";
+pub const RUNTIME_WRAPPER: &str = "/etc/docker/swarmer-runc";
+const DEFAULT_RUNTIME: &str = "default-runtime";
+
+/// Why an engine has no start guard. A node reports no free text, because the remedies are commands for root.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Obstacle {
+    OldEngine,
+    /// `dockerd` has a flag for runtimes, or reads another file.
+    Flag,
+    OtherRuntime,
+    InvalidFile,
+    FileNotWritable,
+    ScriptUnusable,
+    /// The file has the settings, but the engine has not applied them.
+    NotReloaded,
+    /// A newer node has reported a cause that this version does not know.
+    #[serde(other)]
+    Unknown,
+}
+
+/// What a node without a start guard reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MissingGuard {
+    pub obstacle: Obstacle,
+    /// Whether a task on the node writes to a volume or a host directory that the guard would protect.
+    pub has_task_with_data: bool,
+}
+
+/// Before version 25, Docker crashes after a reload that drops the default runtime's entry but sets no other default.
+/// A version without a number is a recent build from source.
+#[must_use]
+pub fn supports_guard(version: &str) -> bool {
+    let major = version.split('.').next().unwrap_or_default();
+    major.parse().ok().is_none_or(|major: u32| major >= 25)
+}
+
+impl DaemonJson {
+    /// The text with the wrapper as the default runtime of a `dockerd` with these arguments.
+    pub fn with_runtime(&self, arguments: &[&str]) -> Result<String, Obstacle> {
+        let text = self.with_runtime_entry(arguments)?;
+        match self.get(DEFAULT_RUNTIME) {
+            None => Ok(edited(&text)?.with_setting(DEFAULT_RUNTIME, &format!("\"{RUNTIME}\""))),
+            Some(name) if name == RUNTIME => Ok(text),
+            Some(_) => Err(Obstacle::OtherRuntime),
+        }
+    }
+
+    /// The text with the wrapper among the runtimes, where containers that were created with it look for it.
+    pub fn with_runtime_entry(&self, arguments: &[&str]) -> Result<String, Obstacle> {
+        // Docker does not start if a setting is both a flag and in the file.
+        let has_flag = |flag| options(arguments, flag).next().is_some();
+        if has_flag("--default-runtime")
+            || has_flag("--add-runtime")
+            || config_file(arguments) != PATH
+        {
+            return Err(Obstacle::Flag);
+        }
+        let entry = format!(r#"{{"path": "{RUNTIME_WRAPPER}"}}"#);
+        match (self.runtime_path(), self.runtimes()) {
+            (Some(path), _) if path == RUNTIME_WRAPPER => Ok(self.text.clone()),
+            (Some(_), _) => Err(Obstacle::OtherRuntime),
+            (None, Some((range, runtimes))) => {
+                Ok(self.replaced(range, runtimes.with_setting(RUNTIME, &entry).trim_end()))
+            }
+            (None, None) if self.get("runtimes").is_some() => Err(Obstacle::InvalidFile),
+            (None, None) => {
+                Ok(self.with_setting("runtimes", &format!(r#"{{"{RUNTIME}": {entry}}}"#)))
+            }
+        }
+    }
+
+    /// The text in which the wrapper is not the default runtime, but keeps its entry.
+    #[must_use]
+    pub fn without_default_runtime(&self) -> String {
+        if self.has_wrapper()
+            && self
+                .get(DEFAULT_RUNTIME)
+                .is_some_and(|name| name == RUNTIME)
+        {
+            self.without_setting(DEFAULT_RUNTIME)
+        } else {
+            self.text.clone()
+        }
+    }
+
+    /// The text that makes a running engine return to runc, unless it names a default runtime. A reload keeps the
+    /// present default if the file has none.
+    #[must_use]
+    pub fn with_explicit_default_runtime(&self) -> String {
+        match self.get(DEFAULT_RUNTIME) {
+            Some(_) => self.text.clone(),
+            None => self.with_setting(DEFAULT_RUNTIME, "\"runc\""),
+        }
+    }
+
+    /// Takes back [`Self::with_runtime`]. Returns `None` if the file does not have the wrapper.
+    #[must_use]
+    pub fn without_runtime(&self) -> Option<String> {
+        if !self.has_wrapper() {
+            return None;
+        }
+        let file = edited(&self.without_default_runtime()).ok()?;
+        let (range, runtimes) = file.runtimes()?;
+        Some(match runtimes.settings.len() {
+            1 => file.without_setting("runtimes"),
+            _ => file.replaced(range, &runtimes.without_setting(RUNTIME)),
+        })
+    }
+
+    fn has_wrapper(&self) -> bool {
+        self.runtime_path()
+            .is_some_and(|path| path == RUNTIME_WRAPPER)
+    }
+
+    fn runtime_path(&self) -> Option<&Value> {
+        Some(&self.get("runtimes")?.get(RUNTIME)?["path"])
+    }
+
+    /// The object `runtimes`, and where it is in the text.
+    fn runtimes(&self) -> Option<(Range<usize>, Self)> {
+        let range = self.member("runtimes")?.value;
+        let runtimes = Self::parse(self.text.get(range.clone())).ok()?;
+        Some((range, runtimes))
+    }
+}
+
+fn edited(text: &str) -> Result<DaemonJson, Obstacle> {
+    DaemonJson::parse(Some(text)).map_err(|_| Obstacle::InvalidFile)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parsed(text: &str) -> DaemonJson {
+        edited(text).unwrap()
+    }
+
+    #[test]
+    fn the_runtime_is_added_and_removed_without_touching_other_settings() {
+        for before in [
+            "{\n  \"mtu\": 1400\n}\n",
+            r#"{"mtu":1400,"runtimes": {"nvidia": {"path": "nvidia-container-runtime"}}}"#,
+        ] {
+            let after = parsed(&parsed(before).with_runtime(&["dockerd"]).unwrap());
+            assert_eq!(after.settings["default-runtime"], RUNTIME);
+            assert_eq!(after.settings["runtimes"][RUNTIME]["path"], RUNTIME_WRAPPER);
+            assert_eq!(after.with_runtime(&[]).as_ref(), Ok(&after.text));
+            assert_eq!(after.without_runtime().as_deref(), Some(before));
+            assert_eq!(parsed(before).without_runtime(), None);
+        }
+        for before in ["", r#"{"runtimes": {}}"#] {
+            let after = parsed(&parsed(before).with_runtime(&[]).unwrap());
+            assert!(
+                parsed(&after.without_runtime().unwrap())
+                    .settings
+                    .is_empty()
+            );
+        }
+    }
+
+    #[test]
+    fn the_runtime_never_replaces_a_choice_of_the_user() {
+        for (arguments, file) in [
+            ("dockerd", r#"{"default-runtime": "runc"}"#),
+            (
+                "dockerd",
+                r#"{"runtimes": {"io.containerd.runc.v2": {"path": "crun"}}}"#,
+            ),
+            ("dockerd", r#"{"runtimes": null}"#),
+            ("dockerd --default-runtime nvidia", "{}"),
+            ("dockerd --add-runtime=nvidia=/usr/bin/nvidia", "{}"),
+            ("dockerd --config-file /opt/daemon.json", "{}"),
+        ] {
+            let words: Vec<&str> = arguments.split(' ').collect();
+            assert!(
+                parsed(file).with_runtime(&words).is_err(),
+                "{arguments} {file}"
+            );
+            assert_eq!(parsed(file).without_runtime(), None);
+        }
+    }
+
+    #[test]
+    fn v8_an_engine_before_25_loses_the_default_runtime_but_keeps_its_entry() {
+        for (version, expected) in [
+            ("20.10.24+dfsg1", false),
+            ("24.0.9", false),
+            ("25.0.0", true),
+            ("dev", true),
+        ] {
+            assert_eq!(supports_guard(version), expected, "{version}");
+        }
+        let guarded = parsed(&parsed(r#"{"mtu": 1400}"#).with_runtime(&[]).unwrap());
+        let unguarded = parsed(&guarded.without_default_runtime());
+        assert!(unguarded.has_wrapper() && unguarded.get(DEFAULT_RUNTIME).is_none());
+        let reloaded = parsed(&unguarded.with_explicit_default_runtime());
+        assert_eq!(reloaded.settings[DEFAULT_RUNTIME], "runc");
+        let nvidia = parsed(&reloaded.text.replace("\"runc\"", "\"nvidia\""));
+        assert_eq!(nvidia.without_default_runtime(), nvidia.text);
+        assert_eq!(nvidia.with_explicit_default_runtime(), nvidia.text);
+    }
+}

@@ -1,0 +1,123 @@
+//! Warns about nodes that have data, but whose Docker Engine has no start guard (safety.md, V8).
+
+use std::collections::BTreeMap;
+
+use swarmer_core::model::{ClusterStatus, Finding, facts, is_alive, list};
+
+use crate::codes;
+use crate::daemon_json::{MissingGuard, Obstacle, PATH, RUNTIME, RUNTIME_WRAPPER};
+use crate::volumes::pinned;
+
+/// Nodes with the same cause share a finding.
+pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
+    let mut by_obstacle: BTreeMap<Obstacle, Vec<&str>> = BTreeMap::new();
+    for node in status.members.iter().filter(|member| is_alive(member)) {
+        let reported = node.reported(facts::START_GUARD_MISSING);
+        let owns_volume = || {
+            pinned(status)
+                .iter()
+                .any(|volume| volume.node == Some(node.id))
+        };
+        if let Ok(missing) = serde_json::from_str::<MissingGuard>(&reported)
+            && (missing.has_task_with_data || owns_volume())
+        {
+            by_obstacle
+                .entry(missing.obstacle)
+                .or_default()
+                .push(&node.name);
+        }
+    }
+    let finding = |(obstacle, nodes): (Obstacle, Vec<&str>)| {
+        let problem = format!("has no start guard on {}", list(&nodes));
+        Finding::warns(codes::NODE_START_GUARD_MISSING, "Docker", problem)
+            .evidence(cause(obstacle))
+            .cost("After a pause of the host or an update with plain `docker`, an old and a new container can write to one volume at once.")
+            .next(remedy(obstacle))
+    };
+    by_obstacle.into_iter().map(finding).collect()
+}
+
+fn cause(obstacle: Obstacle) -> String {
+    match obstacle {
+        Obstacle::OldEngine => "The guard needs Docker 25 or later.".to_owned(),
+        Obstacle::Flag => {
+            "dockerd runs with --default-runtime, --add-runtime or another --config-file."
+                .to_owned()
+        }
+        Obstacle::OtherRuntime => format!("{PATH} selects another runtime."),
+        Obstacle::InvalidFile => format!("{PATH} is invalid."),
+        Obstacle::FileNotWritable => {
+            format!(
+                "The agent cannot write {PATH}. The file may be read-only, or a link to another directory."
+            )
+        }
+        Obstacle::ScriptUnusable => format!("The agent cannot write or execute {RUNTIME_WRAPPER}."),
+        Obstacle::NotReloaded => {
+            format!("Docker has not applied {PATH}. It refuses a reload if any setting is invalid.")
+        }
+        Obstacle::Unknown => "This version of Swarmer does not know the cause.".to_owned(),
+    }
+}
+
+fn remedy(obstacle: Obstacle) -> String {
+    match obstacle {
+        Obstacle::OldEngine => {
+            "Upgrade Docker on one node at a time. Debian 13 and Docker's own repository have newer versions.".to_owned()
+        }
+        Obstacle::Flag => format!(
+            "Move those settings from `systemctl cat docker` to {PATH}. Then run `systemctl daemon-reload` and `systemctl restart docker`, which restarts the node's containers."
+        ),
+        Obstacle::OtherRuntime => format!(
+            "Remove \"default-runtime\" and any runtime named {RUNTIME} from that file, unless your services need them. The agent then installs the guard."
+        ),
+        Obstacle::InvalidFile | Obstacle::NotReloaded => {
+            "Correct the error that `dockerd --validate` or `journalctl -u docker` shows on the node. Then run `systemctl reload docker`.".to_owned()
+        }
+        Obstacle::FileNotWritable => format!(
+            "Add `\"default-runtime\": \"{RUNTIME}\", \"runtimes\": {{\"{RUNTIME}\": {{\"path\": \"{RUNTIME_WRAPPER}\"}}}}` to that file, and run `systemctl reload docker`."
+        ),
+        Obstacle::ScriptUnusable => {
+            "Make /etc/docker writable, mount it without `noexec`, and run `systemctl restart swarmer`.".to_owned()
+        }
+        Obstacle::Unknown => "Read `journalctl -u swarmer` on the node.".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use swarmer_core::model::Severity;
+
+    use super::super::tests::{report, whole};
+    use super::*;
+
+    #[test]
+    fn v8_a_missing_guard_is_a_warning_on_each_node_with_data() {
+        let mut status = whole();
+        let owner = status.members[1].id;
+        let volumes = json!([{ "name": "db", "home": "s2", "node": owner }]);
+        report(
+            &mut status.members[0],
+            facts::VOLUMES_PINNED,
+            &volumes.to_string(),
+        );
+        let reports = [
+            ("old_engine", true),
+            ("old_engine", false),
+            ("old_engine", false),
+            ("from_the_future", true),
+        ];
+        for (member, (obstacle, has_data)) in status.members.iter_mut().zip(reports) {
+            let missing = json!({ "obstacle": obstacle, "has_task_with_data": has_data });
+            report(member, facts::START_GUARD_MISSING, &missing.to_string());
+        }
+        let [old, unknown] = &findings(&status)[..] else {
+            panic!("{:?}", findings(&status));
+        };
+        assert_eq!(old.problem, "has no start guard on s1 and s2");
+        assert_eq!(old.severity, Severity::Warns);
+        assert!(old.evidence.contains("Docker 25"), "{old:?}");
+        assert!(unknown.problem.ends_with(status.members[3].name.as_str()));
+        assert!(findings(&whole()).is_empty());
+    }
+}

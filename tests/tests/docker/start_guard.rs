@@ -1,0 +1,105 @@
+//! The start guard never keeps Docker from starting, and never hurts a container that it does not have to hold.
+
+use std::collections::BTreeSet;
+use std::os::unix::fs::PermissionsExt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use harness::lab::{self, Lab};
+use harness::phases::Phases;
+use harness::process::{output, printed};
+use harness::{Cluster, needs};
+
+use super::silent_nodes::{docker, writers};
+
+const SETTLES_WITHIN: Duration = Duration::from_secs(120);
+const SERVICE: &str = "service create -d --no-resolve-image --name db --stop-grace-period 10m --restart-delay 0s \
+                       --network host --env TASK={{.Task.ID}} --mount source=data,target=/data busybox:test sh -c";
+/// It ends at SIGTERM, but only while the file `busy` is absent.
+const WRITER: &str = "trap 'echo $TASK >>/data/signals; [ -e /data/busy ] || exit' TERM; \
+                      while :; do echo $TASK >>/data/writers; sleep 0.1; done";
+const DATA: &str = "/var/lib/docker/volumes/data/_data";
+
+/// Whether the engine is too old for the guard, as Debian 12's is.
+pub(super) fn is_old_engine(cluster: &Cluster) -> Result<bool> {
+    let version = docker(cluster, "s1", "info --format {{.ServerVersion}}")?;
+    Ok(version.as_str() < "25")
+}
+
+#[test]
+fn v8_docker_starts_again_after_it_died_while_a_task_waited() -> Result<()> {
+    if !needs::met(lab::ENGINE_NEEDS) {
+        return Ok(());
+    }
+    let phases = Phases::of("Docker dies while the start guard holds a database's new task");
+    let lab = Arc::new(Lab::new()?);
+    let cluster = Cluster::of(1).in_lab(&lab).docker().start()?;
+    let docker = |line: &str| docker(&cluster, "s1", line);
+    let machine = Arc::clone(cluster.engine("s1").machine());
+    let is_old = is_old_engine(&cluster)?;
+    cluster.wait("the engine is ready", SETTLES_WITHIN, || {
+        ensure!(is_old || docker("info --format {{.DefaultRuntime}}")?.trim() != "runc");
+        docker("node ls")
+    })?;
+    cluster.engine("s1").import_busybox("busybox:test")?;
+    let create: Vec<&str> = SERVICE.split_whitespace().chain([WRITER]).collect();
+    cluster.engine("s1").docker(&create)?;
+    let has_had = |count: usize| {
+        cluster.wait(
+            &format!("{count} tasks have written"),
+            SETTLES_WITHIN,
+            || {
+                let turns = writers(&cluster, "s1")?;
+                ensure!(turns.len() >= count, "{turns:?}");
+                Ok(turns)
+            },
+        )
+    };
+    has_had(1)?;
+    if is_old {
+        return cluster.wait("status warns", SETTLES_WITHIN, || {
+            let status = printed(&output(&mut cluster.swarmer("s1", &["status"])?)?);
+            ensure!(status.contains("needs Docker 25"), "{status}");
+            ensure!(docker("info --format {{.DefaultRuntime}}")?.trim() == "runc");
+            Ok(())
+        });
+    }
+
+    phases.phase("a container that was restarted by hand gets SIGTERM before its successor starts");
+    docker(&format!("restart {}", docker("ps -q")?))?;
+    has_had(2)?;
+    let signals = std::fs::read_to_string(machine.path(&format!("{DATA}/signals")))?;
+    ensure!(signals.lines().count() == 2, "{signals}");
+
+    phases.phase("the script loses its mode");
+    let script = machine.path("/etc/docker/swarmer-runc");
+    std::fs::set_permissions(&script, PermissionsExt::from_mode(0o644))?;
+    cluster.wait("the mode is repaired", SETTLES_WITHIN, || {
+        ensure!(script.metadata()?.permissions().mode() & 0o777 == 0o755);
+        Ok(())
+    })?;
+    // Docker starts this container before it serves its API.
+    docker(
+        "run -d --restart always --network none -l com.docker.swarm.task.id=1 busybox:test sleep 86400",
+    )?;
+
+    phases.phase("Docker dies while a task waits");
+    std::fs::write(machine.path(&format!("{DATA}/busy")), "")?;
+    // Swarm does not wait for the old container if a second update arrives.
+    cluster.wait("the guard holds a task", SETTLES_WITHIN, || {
+        docker("service update -qd --force db")?;
+        cluster.wait("a task is starting", Duration::from_secs(5), || {
+            let tasks =
+                docker("service ps -f desired-state=running --format {{.CurrentState}} db")?;
+            ensure!(tasks.starts_with("Starting"), "{tasks}");
+            Ok(())
+        })
+    })?;
+    cluster.engine("s1").kill()?;
+    cluster.engine("s1").resume()?;
+    let turns = has_had(3)?;
+    let tasks: BTreeSet<&String> = turns.iter().collect();
+    ensure!(tasks.len() == turns.len(), "they wrote together: {turns:?}");
+    Ok(())
+}
