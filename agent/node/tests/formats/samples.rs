@@ -12,6 +12,7 @@ const SAMPLES: &str = concat!(
     include_str!("../../../../docs/interface/released/0.3.0/formats.txt"),
     include_str!("../../../../docs/interface/released/0.4.0/formats.txt"),
     include_str!("../../../../docs/interface/released/0.5.0/formats.txt"),
+    include_str!("../../../../docs/interface/released/0.6.0/formats.txt"),
 );
 
 /// Returns all samples with this name. There must be at least one.
