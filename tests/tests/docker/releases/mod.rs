@@ -8,6 +8,7 @@ pub(crate) mod release_0_2_0;
 pub(crate) mod release_0_3_0;
 mod release_0_4_0;
 mod release_0_5_0;
+pub(crate) mod release_0_6_0;
 pub(crate) mod server;
 
 // The release records are shared with the CLI's tests, which use the other readers.
