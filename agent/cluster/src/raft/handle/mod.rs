@@ -425,6 +425,9 @@ fn config() -> Config {
         replication_lag_threshold: LAG,
         backoff: Some("20ms 40ms 80ms ..500ms".into()),
         enable_pre_vote: Some(true),
+        // The heartbeats of a leader without a quorum would keep the followers that it reaches from voting. This is the
+        // shortest pause that openraft allows.
+        quorum_loss_probe_interval: Some(2 * lease),
         // A restarted leader that continues in its old term could acknowledge two different entries
         // at one index.
         enable_leader_restore: Some(false),

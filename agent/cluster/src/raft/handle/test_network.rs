@@ -50,6 +50,12 @@ impl Hub {
         }
     }
 
+    pub(crate) fn connect(&self, one: NodeId, other: NodeId) {
+        let mut cut = self.cut.lock();
+        cut.remove(&(one, other));
+        cut.remove(&(other, one));
+    }
+
     pub(crate) fn heal(&self) {
         self.cut.lock().clear();
     }

@@ -7,7 +7,7 @@ use swarmer_core::state::test_harness;
 
 /// Long enough for an election on a busy machine.
 const SOON: Duration = Duration::from_secs(20);
-/// The servers 1 to 3.
+/// The servers 1 to 3, unless a test asks for more.
 struct Trio {
     hub: Hub,
     directories: Vec<tempfile::TempDir>,
@@ -59,7 +59,11 @@ impl Trio {
 
     /// Three founders before their first election.
     async fn founders(config: fn() -> Config) -> Self {
-        let directories = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
+        Self::of(3, config).await
+    }
+
+    async fn of(count: usize, config: fn() -> Config) -> Self {
+        let directories = (0..count).map(|_| tempfile::tempdir().unwrap()).collect();
         let mut trio = Self {
             hub: Hub::default(),
             directories,
@@ -75,7 +79,8 @@ impl Trio {
             let id = id(number);
             let wires = self.hub.wires(id);
             let store = Store::new(true);
-            let founders = (1..=3).map(|number| (self::id(number), Peer::default()));
+            let founders =
+                (1..=self.directories.len()).map(|number| (self::id(number), Peer::default()));
             let founders = founders.collect();
             let raft = Raft::start_as(
                 id,
@@ -281,6 +286,21 @@ async fn r4_a_follower_that_reconnects_does_not_depose_the_leader() {
         .await
         .unwrap();
     assert_eq!(leader.leading(), Some(term));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn r4_a_leader_without_a_quorum_lets_its_last_follower_vote() {
+    let servers = Trio::of(5, config).await;
+    servers.allow_elections();
+    propose(&servers.leader().await, genesis()).await;
+    let old = servers.proven_leader().await;
+    let mut majority = servers.others(&old);
+    let dead = majority.pop().unwrap();
+    servers.hub.isolate(dead.id());
+    servers.hub.isolate(old.id());
+    servers.hub.connect(old.id(), majority[0].id());
+    let new = servers.leader_among(&majority).await;
+    write(&new, "elsewhere").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
