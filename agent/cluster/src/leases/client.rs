@@ -25,6 +25,9 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(650);
 /// A renewal is sent through another server if it takes twice as long as the previous one, and longer than the lease
 /// divided by this number.
 const PATIENCE: u32 = 6;
+/// The lease with `timing.multiplier: 1`. The leader applies its own lease, so a node with a longer one retries as early
+/// as this one requires (L3).
+const DEFAULT_LEASE: Duration = Duration::from_secs(2);
 /// The limit for `Attempts::replaced`. Without a leader, each attempt leaves a stream open, which its server closes
 /// after one lease period.
 const MOST_REPLACED: usize = 6;
@@ -81,7 +84,7 @@ impl LeaseClient {
     /// Renews the lease until the shutdown. Then the agent notifies the leader that it is restarting, so that the node
     /// keeps its lease for a moment. If the machine shuts down, the lease ends as soon as the agent learns of it (L2).
     pub async fn run(self, shutdown: Shutdown) {
-        let backoff = Backoff::new(Duration::from_millis(20), self.lease / 2);
+        let backoff = Backoff::new(Duration::from_millis(20), self.lease.min(DEFAULT_LEASE) / 2);
         let mut attempts = Attempts {
             number: 0,
             backoff,
@@ -326,7 +329,7 @@ impl LeaseClient {
     /// Records that the leader has renewed the lease. `begun` is when the renewal was requested.
     fn renewed(&self, begun: Instant, attempts: &mut Attempts) {
         attempts.backoff.reset();
-        attempts.patience = (begun.elapsed() * 2).clamp(self.lease / PATIENCE, self.lease * 2 / 3);
+        attempts.patience = patience(self.lease, begun.elapsed());
         attempts.replaced.clear();
         self.leader.confirmed(begun);
     }
@@ -365,6 +368,11 @@ enum Target {
     None,
 }
 
+/// How long the next renewal may take on the same server, if the previous one took `previous`.
+fn patience(lease: Duration, previous: Duration) -> Duration {
+    (previous * 2).clamp(lease.min(DEFAULT_LEASE) / PATIENCE, lease * 2 / 3)
+}
+
 async fn first_connected<F>(connecting: &mut FuturesUnordered<F>) -> Path
 where
     F: Future<Output = Option<Path>>,
@@ -386,4 +394,24 @@ async fn exchange(stream: &mut FrameStream, request: LeaseRequest) -> Option<Lea
 
 async fn send_restarting(stream: &mut FrameStream) -> Option<LeaseReply> {
     exchange(stream, LeaseRequest::Restarting).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn l3_a_node_with_any_multiplier_switches_servers_within_the_default_lease() {
+        for multiplier in 1..=5 {
+            let waited = patience(DEFAULT_LEASE * multiplier, Duration::from_millis(5));
+            // The other half remains for the connection to the next server.
+            assert!(LONGEST_PAUSE + waited <= DEFAULT_LEASE / 2, "{multiplier}");
+        }
+    }
+
+    #[test]
+    fn a_node_with_a_long_lease_keeps_a_server_that_is_always_slow() {
+        let previous = Duration::from_secs(3);
+        assert_eq!(patience(DEFAULT_LEASE * 5, previous), previous * 2);
+    }
 }
