@@ -51,7 +51,7 @@ const MEASURED: &str = "container ls";
 
 /// bollard 0.21 sends no API version, so every engine answers in its newest one, and its minimum does not matter.
 pub struct LocalEngine {
-    pub(super) socket: PathBuf,
+    pub(crate) socket: PathBuf,
     /// The timeout of most calls while the engine is fast.
     pub(super) timeout: Duration,
     client: Mutex<Option<Docker>>,

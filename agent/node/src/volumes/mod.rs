@@ -31,7 +31,7 @@ mod test_format_2;
 pub(crate) use coordinator::Coordinator;
 pub use error::VolumeError;
 pub(crate) use forget::forget_backups;
-pub use host::{Host, replica_paths};
+pub use host::{Host, PausedLists, replica_paths};
 pub(crate) use host::{Restic, bar_others, blocking, disk_space, host_name};
 pub(crate) use jobs::Context;
 pub(crate) use leaving::{answer_leaving, evacuate};

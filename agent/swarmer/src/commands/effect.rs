@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     /// `docker`, `log-level` and `swarm encryption` depend on their arguments.
-    const READ_ONLY_OR_LOCAL: &str = "agent,demo,demo kill,demo start,demo stop,status,why,audit,members,limits,kv get,kv list,kv export,watch,services,\
+    const READ_ONLY_OR_LOCAL: &str = "agent,agent-stopped,demo,demo kill,demo start,demo stop,status,why,audit,members,limits,kv get,kv list,kv export,watch,services,\
         catalog services,catalog nodes,catalog datacenters,ps,stats,job ls,job history,job logs,stack ls,stack history,volume ls,volume key,registry ls,\
         registry tags,registry inspect,registry policy,proxy,proxy serve,proxy zone,certificate list,ui,docker,discover,dns serve,\
         dns snippet,dns explain,token new,token derive,token list,login,use,upgrade status,cloud-init,config check,\

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 use swarmer_cli::client::connect::{Common, NODE_CONFIG};
+use swarmer_node::volumes::PausedLists;
 
 use super::effect::Effect;
 use super::{agent, complete, exit, restore};
@@ -38,6 +39,9 @@ pub(super) enum LinuxCommand {
     /// Wait until this node's agent is healthy
     #[command(hide = true)]
     AgentWhole(package_unit::Arguments),
+    /// Resume the containers that the agent has left paused
+    #[command(hide = true)]
+    AgentStopped,
     /// Run the privileged service that manages this node's replicas of volumes
     #[command(hide = true)]
     Replication(replication::Arguments),
@@ -66,6 +70,9 @@ pub(super) fn run(command: LinuxCommand, effect: Effect, common: &Common) -> Exi
         LinuxCommand::AgentWhole(arguments) => complete(effect, common, |connect| {
             Box::pin(async move { package_unit::run(&arguments, connect).await })
         }),
+        LinuxCommand::AgentStopped => {
+            return service::run(async { Ok(PausedLists::from_environment().resume_all().await?) });
+        }
         LinuxCommand::Replication(arguments) => return replication::main(&arguments),
         LinuxCommand::Host(command) => host::run(&command),
     })

@@ -32,6 +32,8 @@ pub(super) enum LinuxCommand {
     #[command(hide = true)]
     AgentWhole(Ignored),
     #[command(hide = true)]
+    AgentStopped(Ignored),
+    #[command(hide = true)]
     Replication(Ignored),
     #[command(hide = true)]
     Host(Ignored),
@@ -60,6 +62,7 @@ impl LinuxCommand {
             Self::EngineStopping(_) => ("engine-stopping", ON_A_NODE),
             Self::TaskStarting(_) => ("task-starting", ON_A_NODE),
             Self::AgentWhole(_) => ("agent-whole", ON_A_NODE),
+            Self::AgentStopped(_) => ("agent-stopped", ON_A_NODE),
             Self::Replication(_) => ("replication", ON_A_NODE),
             Self::Host(_) => ("host", ON_A_NODE),
         };

@@ -7,6 +7,7 @@ pub(crate) mod disk_space;
 mod health_watch;
 mod new_volume;
 mod pause;
+mod paused_lists;
 mod protection;
 pub mod replica_paths;
 mod replicas;
@@ -24,6 +25,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use pause::Pauses;
+pub use paused_lists::PausedLists;
 use protection::Protection;
 pub(crate) use restic::{Restic, host_name};
 use swarmer_cluster::local_node::LocalNode;
@@ -84,7 +86,7 @@ impl Host {
             node,
             store,
             disk,
-            pauses: Pauses::new(Arc::clone(&engine)),
+            pauses: Pauses::new(Arc::clone(&engine), PausedLists::from_environment()),
             engine,
             images,
             root: Mutex::default(),

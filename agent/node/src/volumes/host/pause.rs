@@ -1,7 +1,8 @@
 //! Pauses a volume's containers for the final pass of a backup.
 //!
 //! A pause ends when the job ends it or goes away, after [`LONGEST_STOP`], or when the agent stops. If the agent
-//! is killed, the next agent finds the container IDs in the volume's directory and resumes the containers.
+//! is killed, its systemd unit resumes the containers in [`PausedLists`]. The next agent also finds their IDs in the
+//! volume's directory.
 
 use std::fs;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use swarmer_runtime::task::{self, Shutdown, TaskHandle};
 use tokio::sync::{RwLock, oneshot};
 
 use super::health_watch::HealthWatch;
+use super::paused_lists::PausedLists;
 use super::volume_dir::{PAUSED, VolumeDir};
 use crate::docker::LocalEngine;
 use crate::volumes::error::{Result, VolumeError, refused};
@@ -25,6 +27,7 @@ pub(super) struct Pauses {
     stopping: Shutdown,
     /// Each pause holds a read lock until it has resumed its containers.
     active: RwLock<()>,
+    lists: PausedLists,
     pub(super) health: HealthWatch,
 }
 
@@ -51,12 +54,13 @@ impl Pause {
 }
 
 impl Pauses {
-    pub(super) fn new(engine: Arc<LocalEngine>) -> Arc<Self> {
+    pub(super) fn new(engine: Arc<LocalEngine>, lists: PausedLists) -> Arc<Self> {
         Arc::new(Self {
             health: HealthWatch::new(Arc::clone(&engine)),
             engine,
             stopping: Shutdown::new(),
             active: RwLock::default(),
+            lists,
         })
     }
 
@@ -120,7 +124,12 @@ impl Pauses {
         let running = users.iter().filter(|user| !user.paused);
         let running: Vec<&str> = running.map(|user| user.id.as_str()).collect();
         // The file needs no sync, because no container outlives a power cut.
-        fs::write(directory.path(PAUSED), running.join("\n"))?;
+        let ids = running.join("\n");
+        fs::write(directory.path(PAUSED), &ids)?;
+        let volume = &directory.volume;
+        if let Err(error) = self.lists.write(volume, &self.engine.socket, &ids) {
+            tracing::warn!(volume, %error, "cannot list the paused containers for the agent's systemd unit");
+        }
         let mut count = users.len();
         for container in running {
             if let Err(error) = self.engine.set_paused(container, true).await {
@@ -165,6 +174,55 @@ impl Pauses {
             self.health.add(user.id);
         }
         resumed?;
+        self.lists.remove(&directory.volume);
         Ok(fs::remove_file(directory.path(PAUSED))?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::http::StatusCode;
+    use parking_lot::Mutex;
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::docker::test_engine;
+
+    #[tokio::test]
+    async fn the_unit_resumes_only_the_containers_that_a_backup_has_left_paused() {
+        let root = tempfile::tempdir().unwrap();
+        let socket = root.path().join("docker.sock");
+        let requests = Arc::new(Mutex::new(Vec::new()));
+        let seen = Arc::clone(&requests);
+        test_engine::serve(&socket, move |request| {
+            let path = request.uri().path();
+            if path == "/containers/json" {
+                let running = json!({ "Id": "db", "State": "running" });
+                let paused_by_hand = json!({ "Id": "other", "State": "paused" });
+                return (StatusCode::OK, json!([running, paused_by_hand]));
+            }
+            seen.lock().push(path.to_owned());
+            (StatusCode::OK, Value::Null)
+        });
+        let lists = || PausedLists {
+            directory: Some(root.path().join("paused-lists")),
+        };
+        let requests_of_unit = async || {
+            requests.lock().clear();
+            lists().resume_all().await.unwrap();
+            requests.lock().clone()
+        };
+        let pauses = Pauses::new(Arc::new(LocalEngine::new(&socket)), lists());
+        let mut volume = VolumeDir::at(root.path());
+        volume.volume = "data".to_owned();
+        assert!(requests_of_unit().await.is_empty(), "before any backup");
+
+        pauses.pause_users(&volume).await.unwrap();
+        assert_eq!(requests_of_unit().await, ["/containers/db/unpause"]);
+        assert!(requests_of_unit().await.is_empty(), "at the next stop");
+
+        pauses.pause_users(&volume).await.unwrap();
+        pauses.resume(&volume).await.unwrap();
+        assert!(requests_of_unit().await.is_empty(), "after a backup");
     }
 }
