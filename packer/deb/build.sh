@@ -32,6 +32,7 @@ for unit in "$here"/*.service "$here"/*.path; do
 done
 put 644 "$here/docker.conf" lib/systemd/system/docker.service.d/swarmer-agent.conf
 put 644 "$here/containerd.conf" lib/systemd/system/containerd.service.d/swarmer-agent.conf
+put 644 "$here/resolv-conf.conf" lib/systemd/system/swarmer-resolv-conf.service.d/10-swarmer.conf
 # The number lets an operator's drop-in, or `systemctl set-property`, override this one.
 put 644 "$here/system-slice.conf" lib/systemd/system/system.slice.d/10-swarmer.conf
 put 644 "$here/journald.conf" usr/lib/systemd/journald@swarmer-entry.conf.d/swarmer.conf

@@ -29,6 +29,7 @@ const PACKAGE_FILES: &[(&str, &str)] = package_files![
     "postinst",
     "postrm",
     "prerm",
+    "resolv-conf.conf",
     "swarmer-console@.service",
     "swarmer-entry.service",
     "swarmer-failure.service",

@@ -11,3 +11,4 @@ mod hostile_worker;
 mod interface;
 mod links;
 mod structure;
+mod units;
