@@ -1,4 +1,4 @@
-//! Refuses published ports that the agent or Swarm itself listens on.
+//! Refuses published ports that the agent, Swarm itself or SSH listens on.
 //!
 //! Docker does not check them. An ingress port takes over the port's traffic on every node, and a task with a
 //! host port fails to start. The proxy's ports 80 and 443 are checked in `plan::proxy::Outlook`.
@@ -17,6 +17,7 @@ use crate::spec::pins::pinned_by;
 use crate::spec::placement::meets;
 use crate::spec::stack::Stack;
 
+const SSH_PORT: u16 = 22;
 const GOSSIP_PORT: u16 = 7946;
 const DEFAULT_DATA_PORT: u16 = 4789;
 /// A message names at most this many nodes.
@@ -58,7 +59,8 @@ impl UsedPorts<'_> {
                 } else {
                     &everywhere
                 };
-                let Some(what) = conflict(name, port, listeners) else {
+                let found = conflict(name, port, listeners).or_else(|| ssh_conflict(name, port));
+                let Some(what) = found else {
                     continue;
                 };
                 problems.push(StackProblem {
@@ -168,6 +170,16 @@ fn conflict(service: &str, port: &Value, listeners: &[(&str, Listener)]) -> Opti
         "service {service} publishes port {number}/{protocol}, which is used for {} on {nodes}: publish another port{otherwise}",
         listener.user
     ))
+}
+
+/// A host port is allowed, because sshd may use another port. If it does not, only the task fails.
+fn ssh_conflict(service: &str, port: &Value) -> Option<String> {
+    let is_ssh = port["PublishedPort"] == SSH_PORT && protocol(port) == "tcp";
+    (is_ssh && port["PublishMode"] != "host").then(|| {
+        format!(
+            "service {service} publishes port {SSH_PORT}/tcp through the routing mesh, which would take over SSH on every node: publish another port, or use `mode: host` if sshd does not use this one"
+        )
+    })
 }
 
 /// Whether the plan adds or changes this port. A plan shows ports as `53:53/udp` or `8080:80 (host)`.
