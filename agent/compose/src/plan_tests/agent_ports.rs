@@ -78,7 +78,6 @@ fn a_port_is_refused_only_where_it_is_in_use() {
             "{published: 5000, target: 80, mode: host}",
             "the registry on s1:",
         ),
-        ("'22:2222'", "would take over SSH on every node"),
         (&on_worker(22), ""),
         ("'2222:22', '22:22/udp'", ""),
         (&on_worker(8500), "the HTTP API on w1:"),
@@ -101,4 +100,12 @@ fn a_port_is_refused_only_where_it_is_in_use() {
 fn a_port_that_is_already_published_is_a_warning() {
     let found = conflicts("ports: ['5000:80']", true);
     assert!(matches!(found.as_slice(), [problem] if !problem.fails));
+}
+
+#[test]
+fn the_port_of_ssh_in_the_routing_mesh_is_a_warning() {
+    let found = conflicts("ports: ['22:2222']", false);
+    assert!(
+        matches!(found.as_slice(), [problem] if !problem.fails && problem.what.contains("sshd"))
+    );
 }

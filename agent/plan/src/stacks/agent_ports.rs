@@ -1,4 +1,4 @@
-//! Refuses published ports that the agent, Swarm itself or SSH listens on.
+//! Refuses published ports that the agent or Swarm itself listens on, and warns about the port of SSH.
 //!
 //! Docker does not check them. An ingress port takes over the port's traffic on every node, and a task with a
 //! host port fails to start. The proxy's ports 80 and 443 are checked in `plan::proxy::Outlook`.
@@ -59,8 +59,8 @@ impl UsedPorts<'_> {
                 } else {
                     &everywhere
                 };
-                let found = conflict(name, port, listeners).or_else(|| ssh_conflict(name, port));
-                let Some(what) = found else {
+                problems.extend(ssh_warning(name, port));
+                let Some(what) = conflict(name, port, listeners) else {
                     continue;
                 };
                 problems.push(StackProblem {
@@ -172,13 +172,17 @@ fn conflict(service: &str, port: &Value, listeners: &[(&str, Listener)]) -> Opti
     ))
 }
 
-/// A host port is allowed, because sshd may use another port. If it does not, only the task fails.
-fn ssh_conflict(service: &str, port: &Value) -> Option<String> {
+/// This is no refusal, because sshd may use another port. With a host port, only the task would fail.
+fn ssh_warning(service: &str, port: &Value) -> Option<StackProblem> {
     let is_ssh = port["PublishedPort"] == SSH_PORT && protocol(port) == "tcp";
     (is_ssh && port["PublishMode"] != "host").then(|| {
-        format!(
-            "service {service} publishes port {SSH_PORT}/tcp through the routing mesh, which would take over SSH on every node: publish another port, or use `mode: host` if sshd does not use this one"
-        )
+        let what = format!(
+            "service {service} publishes port {SSH_PORT}/tcp through the routing mesh, which takes over that port on every node: if sshd uses it, publish another port"
+        );
+        StackProblem {
+            service: Some(service.to_owned()),
+            ..StackProblem::warning("port_of_ssh", what)
+        }
     })
 }
 
