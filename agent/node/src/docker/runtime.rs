@@ -34,7 +34,7 @@ const SCRIPT_MODE: u32 = 0o755;
 const SCRIPT_TIMEOUT: Duration = DEADLINE.saturating_add(Duration::from_secs(10));
 /// How often the script is checked. While it is broken, no container starts and all health checks fail.
 const TICK: Duration = Duration::from_secs(5);
-/// How often the engine's settings are checked.
+/// How often the engine's settings are checked while daemon.json stays the same.
 const ENGINE_INTERVAL: Duration = Duration::from_secs(25);
 const RETRY: Duration = Duration::from_secs(1);
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(10);
@@ -49,6 +49,8 @@ pub(crate) struct RuntimeLoop {
     /// Docker's data directory, once the engine has answered.
     docker_root: Option<PathBuf>,
     next_engine_check: Instant,
+    /// The content of daemon.json before the last check of the engine.
+    checked_settings: Option<Vec<u8>>,
     /// The problem that was logged last.
     logged: Option<Obstacle>,
 }
@@ -90,6 +92,7 @@ impl RuntimeLoop {
             report,
             docker_root: None,
             next_engine_check: clock::now(),
+            checked_settings: None,
             logged: None,
         };
         let looper = Looper::new("container runtime", TICK, &shutdown);
@@ -102,11 +105,12 @@ impl RuntimeLoop {
         self.write_wrapper(containers.root)
             .map_err(Problem::of(Obstacle::ScriptUnusable))?;
         if !supports_guard(string(&info["ServerVersion"])) {
-            let cause = self.remove(info, containers).await.err();
-            let cause = cause.and_then(|problem| problem.cause);
-            return Err(Problem {
-                obstacle: Obstacle::OldEngine,
-                cause,
+            return Err(match self.remove(info, containers).await {
+                Err(Problem { cause, .. }) if info["DefaultRuntime"] == RUNTIME => Problem {
+                    obstacle: Obstacle::NotRemoved,
+                    cause,
+                },
+                _ => Obstacle::OldEngine.into(),
             });
         }
         let (pid, command) = self
@@ -280,7 +284,8 @@ impl Round for RuntimeLoop {
         if let Some(root) = &self.docker_root {
             let _ = self.write_wrapper(root);
         }
-        if clock::now() < self.next_engine_check {
+        let settings = fs::read(daemon_json::PATH).ok();
+        if clock::now() < self.next_engine_check && settings == self.checked_settings {
             return Ok(Next::OnTick);
         }
         // An engine that does not answer is reported elsewhere.
@@ -295,11 +300,12 @@ impl Round for RuntimeLoop {
             !is_guarded(&info)
                 || matches!(
                     problem.obstacle,
-                    Obstacle::ScriptUnusable | Obstacle::OldEngine
+                    Obstacle::ScriptUnusable | Obstacle::OldEngine | Obstacle::NotRemoved
                 )
         });
         self.publish(problem, &containers);
         self.docker_root = Some(root);
+        self.checked_settings = settings;
         self.next_engine_check = clock::now() + ENGINE_INTERVAL;
         Ok(Next::OnTick)
     }
@@ -344,6 +350,8 @@ mod tests {
             ("echo cancel", false),
             ("echo cancel; exit 101", false),
             ("sleep 600", false),
+            ("[ $SWARMER_GUARD_RUN = 3 ] || exit 75", true),
+            ("exit 75", false),
         ] {
             assert_eq!(
                 starts(&json!({ "Managed": true }), guard),

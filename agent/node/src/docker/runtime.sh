@@ -7,10 +7,15 @@
 must_not_start() {
     files=@ROOT@/containers/$1
     grep -qs '"Managed":true' "$files/config.v2.json" && grep -qs '"Mounts":\[' "$files/hostconfig.json" || return
-    # The output goes to a file, because a process that hangs in the kernel would keep a pipe open.
-    SWARMER_DOCKER_ROOT=@ROOT@ SWARMER_WRAPPER_PID=$$ timeout -s KILL @TIMEOUT@ \
-        @SWARMER@ task-starting @DOCKER@ @AGENT@ "$1" </dev/null >swarmer-guard.out 2>/dev/null
-    case $? in 124 | 137) return 0 ;; esac
+    # Exit code 75 asks for another run, because the predecessor has a long grace period.
+    run=0 code=75
+    while [ $code = 75 ] && [ $((run += 1)) -le 30 ]; do
+        # The output goes to a file, because a process that hangs in the kernel would keep a pipe open.
+        SWARMER_DOCKER_ROOT=@ROOT@ SWARMER_WRAPPER_PID=$$ SWARMER_GUARD_RUN=$run timeout -s KILL @TIMEOUT@ \
+            @SWARMER@ task-starting @DOCKER@ @AGENT@ "$1" </dev/null >swarmer-guard.out
+        code=$?
+    done
+    case $code in 75 | 124 | 137) return 0 ;; esac
     [ -s swarmer-guard.out ] && [ "$(cat swarmer-guard.out)" = cancel ]
 }
 

@@ -36,6 +36,6 @@ pub(crate) use host::{Restic, bar_others, blocking, disk_space, host_name};
 pub(crate) use jobs::Context;
 pub(crate) use leaving::{answer_leaving, evacuate};
 pub(crate) use local_restic::LocalRestic;
-pub use start_guard::{Bundles, StartGuard};
+pub use start_guard::{Admission, Bundles, StartGuard};
 pub(crate) use survey::unlabel_rolled_back;
 pub(crate) use verdicts::{answer_directories, ask_about_start};

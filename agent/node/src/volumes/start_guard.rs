@@ -20,7 +20,8 @@ use serde_json::{Value, json};
 use swarmer_cluster::store::Store;
 use swarmer_core::model::{NodeId, Requester};
 use swarmer_plan::volumes::start_guard::{
-    DEADLINE, GuardAction, StartRequest, StartVerdict, TaskContainer, Termination, verdict,
+    DEADLINE, GuardAction, StartRequest, StartVerdict, TaskContainer, Termination, may_run_again,
+    verdict,
 };
 use swarmer_runtime::http_client::{AgentClient, Request, Target};
 use tokio::time::timeout;
@@ -33,6 +34,15 @@ const POLL: Duration = Duration::from_millis(100);
 const RECHECK: Duration = Duration::from_secs(2);
 /// The deadline of each call to the engine or the agent.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Admission {
+    Start,
+    /// The start fails, and Swarm creates another task if it still needs one.
+    Cancel,
+    /// This run has reached its deadline, but the predecessor is still within its grace period.
+    RunAgain,
+}
 
 pub struct StartGuard {
     bundles: Bundles,
@@ -51,26 +61,45 @@ impl StartGuard {
         }
     }
 
-    /// Returns true when the container with this ID may start, and false if its start must fail. `on_conflict` is
+    /// Decides about the container with this ID, in the guard's `run` for it, which counts from 1. `on_conflict` is
     /// called if another container of the service writes to its data.
-    pub async fn admits(&self, id: &str, on_conflict: impl FnOnce()) -> io::Result<bool> {
-        let Some(own) = self.bundles.task(id).filter(|own| !own.data.is_empty()) else {
-            return Ok(true);
+    pub async fn decide(
+        &self,
+        id: &str,
+        run: u32,
+        on_conflict: impl FnOnce(),
+    ) -> io::Result<Admission> {
+        let Some(own) = self
+            .bundles
+            .starting_task(id)
+            .filter(|own| !own.data.is_empty())
+        else {
+            return Ok(Admission::Start);
         };
+        let mut longest_limit = Duration::ZERO;
         let decision = async {
             if self.bundles.admit(&own, &own.data).await? {
-                return Ok(true);
+                return Ok(Admission::Start);
             }
             on_conflict();
-            self.hold(&own).await
+            self.hold(&own, run > 1, &mut longest_limit).await
         };
-        timeout(DEADLINE, decision).await.unwrap_or(Ok(false))
+        match timeout(DEADLINE, Box::pin(decision)).await {
+            Ok(admission) => admission,
+            Err(_) if may_run_again(run, longest_limit) => Ok(Admission::RunAgain),
+            Err(_) => Ok(Admission::Cancel),
+        }
     }
 
-    async fn hold(&self, own: &TaskContainer) -> io::Result<bool> {
+    /// Raises `longest_limit` to the time that the predecessors may need to stop.
+    async fn hold(
+        &self,
+        own: &TaskContainer,
+        mut is_reported: bool,
+        longest_limit: &mut Duration,
+    ) -> io::Result<Admission> {
         // The mounts that are not known to be shared on purpose.
         let mut mounts = own.data.clone();
-        let mut is_reported = false;
         loop {
             let writers = self.bundles.writers(own, &mounts);
             let judged = mounts.iter().map(|mount| self.judge(own, mount, &writers));
@@ -78,7 +107,7 @@ impl StartGuard {
             let mut predecessors = Vec::new();
             for (mount, others, verdict) in join_all(judged).await {
                 if verdict == StartVerdict::Cancel {
-                    return Ok(false);
+                    return Ok(Admission::Cancel);
                 }
                 if !own.may_join(&others, verdict) {
                     is_blocked = true;
@@ -90,17 +119,18 @@ impl StartGuard {
                 }
             }
             if !is_blocked && self.bundles.admit(own, &mounts).await? {
-                return Ok(true);
+                return Ok(Admission::Start);
             }
             // An engine that does not answer has ended, or its own start waits for this container.
             if self.engine.ping().await.is_err() {
-                return Ok(false);
+                return Ok(Admission::Cancel);
             }
             if is_blocked && !is_reported {
                 is_reported = true;
                 self.report(own, GuardAction::Waiting).await;
             }
             for (predecessor, limit) in predecessors {
+                *longest_limit = limit.max(*longest_limit);
                 self.end_if_due(predecessor, limit).await;
             }
             let _ = timeout(RECHECK, self.until_free(own, &mounts)).await;

@@ -19,6 +19,8 @@ const DEFAULT_RUNTIME: &str = "default-runtime";
 #[serde(rename_all = "snake_case")]
 pub enum Obstacle {
     OldEngine,
+    /// An old engine still has the default runtime that 0.6.0 has set, which can crash it.
+    NotRemoved,
     /// `dockerd` has a flag for runtimes, or reads another file.
     Flag,
     OtherRuntime,

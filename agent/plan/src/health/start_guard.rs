@@ -19,7 +19,9 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
                 .any(|volume| volume.node == Some(node.id))
         };
         if let Ok(missing) = serde_json::from_str::<MissingGuard>(&reported)
-            && (missing.has_task_with_data || owns_volume())
+            && (missing.has_task_with_data
+                || missing.obstacle == Obstacle::NotRemoved
+                || owns_volume())
         {
             by_obstacle
                 .entry(missing.obstacle)
@@ -28,7 +30,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
         }
     }
     let finding = |(obstacle, nodes): (Obstacle, Vec<&str>)| {
-        let problem = format!("has no start guard on {}", list(&nodes));
+        let problem = format!("has no working start guard on {}", list(&nodes));
         Finding::warns(codes::NODE_START_GUARD_MISSING, "Docker", problem)
             .evidence(cause(obstacle))
             .cost("After a pause of the host or an update with plain `docker`, an old and a new container can write to one volume at once.")
@@ -40,6 +42,9 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
 fn cause(obstacle: Obstacle) -> String {
     match obstacle {
         Obstacle::OldEngine => "The guard needs Docker 25 or later.".to_owned(),
+        Obstacle::NotRemoved => format!(
+            "The guard needs Docker 25 or later. Its default runtime can crash this Docker at a reload, and the agent cannot remove it, because {PATH} is read-only or invalid."
+        ),
         Obstacle::Flag => {
             "dockerd runs with --default-runtime, --add-runtime or another --config-file."
                 .to_owned()
@@ -63,6 +68,9 @@ fn remedy(obstacle: Obstacle) -> String {
     match obstacle {
         Obstacle::OldEngine => {
             "Upgrade Docker on one node at a time. Debian 13 and Docker's own repository have newer versions.".to_owned()
+        }
+        Obstacle::NotRemoved => {
+            "Correct that file, set `\"default-runtime\": \"runc\"` in it, and run `systemctl reload docker`.".to_owned()
         }
         Obstacle::Flag => format!(
             "Move those settings from `systemctl cat docker` to {PATH}. Then run `systemctl daemon-reload` and `systemctl restart docker`, which restarts the node's containers."
@@ -114,7 +122,7 @@ mod tests {
         let [old, unknown] = &findings(&status)[..] else {
             panic!("{:?}", findings(&status));
         };
-        assert_eq!(old.problem, "has no start guard on s1 and s2");
+        assert_eq!(old.problem, "has no working start guard on s1 and s2");
         assert_eq!(old.severity, Severity::Warns);
         assert!(old.evidence.contains("Docker 25"), "{old:?}");
         assert!(unknown.problem.ends_with(status.members[3].name.as_str()));

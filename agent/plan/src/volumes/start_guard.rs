@@ -25,7 +25,7 @@ const DEFAULT_GRACE: Duration = Duration::from_secs(10);
 const KILL_MARGIN: Duration = Duration::from_secs(15);
 /// How long Swarm gets to send the stop signal itself. Some programs skip their clean shutdown at a second signal.
 const SIGNAL_DELAY: Duration = Duration::from_secs(10);
-/// After this time, the start of a waiting container fails, and Swarm creates another task.
+/// The deadline of one run of the guard. The start then fails, unless [`may_run_again`] allows another run.
 pub const DEADLINE: Duration = Duration::from_mins(2);
 
 /// What the guard of a starting container sends to a server. The tasks are IDs.
@@ -88,6 +88,13 @@ pub fn verdict(own: &str, others: &[String], tasks: &[Value]) -> StartVerdict {
     longest.map_or(StartVerdict::Start, |grace| {
         StartVerdict::Wait(grace + KILL_MARGIN)
     })
+}
+
+/// Whether a predecessor's grace period may outlast this many `runs` of the guard. Failing the start would then roll
+/// back a good update, or leave a service without a restart policy stopped. `limit` comes from [`StartVerdict::Wait`].
+#[must_use]
+pub fn may_run_again(runs: u32, limit: Duration) -> bool {
+    DEADLINE.saturating_mul(runs) < limit.saturating_add(SIGNAL_DELAY)
 }
 
 /// A task's container, as the files in Docker's data directory describe it.
@@ -168,7 +175,7 @@ impl TaskContainer {
     }
 }
 
-/// Cleans a path as Docker does. Links are not resolved, because that would block on an unreachable file server.
+/// Cleans a path as Docker does. The guard resolves links when the container starts.
 fn normalize(source: &str) -> PathBuf {
     let mut path = PathBuf::new();
     for component in Path::new(source).components() {
@@ -332,6 +339,19 @@ mod tests {
         }
         assert!(!own.may_join(&[&replica], StartVerdict::Wait(KILL_MARGIN)));
         assert!(own.may_join(&[&predecessor], StartVerdict::Start));
+    }
+
+    #[test]
+    fn v9_the_deadline_allows_for_the_grace_period() {
+        for (runs, grace, expected) in [
+            (1, 90, false),
+            (1, 100, true),
+            (2, 300, true),
+            (3, 300, false),
+        ] {
+            let limit = Duration::from_secs(grace) + KILL_MARGIN;
+            assert_eq!(may_run_again(runs, limit), expected, "{runs} {grace}");
+        }
     }
 
     #[test]

@@ -5,9 +5,12 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use swarmer_node::volumes::{Bundles, StartGuard};
+use swarmer_node::volumes::{Admission, Bundles, StartGuard};
 
 use crate::service;
+
+/// The exit code with which the guard asks the wrapper for another run.
+const RUN_AGAIN: u8 = 75;
 
 /// The wrapper sets the options in the environment, which the program of 0.6.0 ignores after a rollback.
 #[derive(Args)]
@@ -24,12 +27,16 @@ pub(crate) struct Arguments {
     /// The process ID of the runtime wrapper; by default that of the parent process
     #[arg(long, env = "SWARMER_WRAPPER_PID")]
     wrapper_pid: Option<u32>,
+    /// How often the wrapper has run this command for the container, including this run
+    #[arg(long, env = "SWARMER_GUARD_RUN", default_value_t = 1)]
+    run: u32,
 }
 
 /// The container starts unless the whole output is `cancel`. That word is printed as soon as another writer is found,
 /// so that a crash of the waiting guard does not start the container.
 pub(crate) fn main(arguments: &Arguments) -> ExitCode {
-    service::run(async {
+    let mut runs_again = false;
+    let code = service::run(async {
         let bundles = Bundles {
             // The working directory is the container's bundle.
             directory: "..".into(),
@@ -37,16 +44,21 @@ pub(crate) fn main(arguments: &Arguments) -> ExitCode {
             wrapper_pid: arguments.wrapper_pid.unwrap_or_else(parent_id),
         };
         let guard = StartGuard::new(bundles, &arguments.docker_socket, &arguments.agent_socket);
-        let mut is_cancelled = false;
-        let admits = guard.admits(&arguments.container, || {
-            is_cancelled = true;
+        let mut has_conflict = false;
+        let decision = guard.decide(&arguments.container, arguments.run, || {
+            has_conflict = true;
             println!("cancel");
         });
-        match (Box::pin(admits).await?, is_cancelled) {
-            (true, true) => println!("start"),
-            (false, false) => println!("cancel"),
-            _ => {}
+        match Box::pin(decision).await? {
+            Admission::Start if has_conflict => println!("start"),
+            Admission::Cancel if !has_conflict => println!("cancel"),
+            admission => runs_again = admission == Admission::RunAgain,
         }
         Ok(())
-    })
+    });
+    if runs_again {
+        ExitCode::from(RUN_AGAIN)
+    } else {
+        code
+    }
 }

@@ -19,6 +19,8 @@ use crate::docker::container_files::{ContainerFiles, entry_names};
 const INIT_PID: &str = "init.pid";
 /// Written when the guard admits a container. It has the ID of the wrapper's process, which then becomes runc.
 const ADMITTED_PID: &str = "swarmer-admitted.pid";
+/// The container's data, with each link resolved as it was at the container's start.
+const DATA: &str = "swarmer-data.json";
 /// Created when a task begins to wait for the container, so that the task which Swarm retries does not begin anew.
 const AWAITED: &str = "swarmer-awaited";
 const LOCK_POLL: Duration = Duration::from_millis(2);
@@ -32,9 +34,24 @@ pub struct Bundles {
 }
 
 impl Bundles {
-    pub(super) fn task(&self, id: &str) -> Option<TaskContainer> {
+    /// Only a container's own guard resolves its links, so that an unreachable file server blocks no other container.
+    pub(super) fn starting_task(&self, id: &str) -> Option<TaskContainer> {
+        let mut task = self.task(id)?;
+        let paths = task.data.iter().filter(|path| path.is_absolute());
+        let targets: Vec<PathBuf> = paths
+            .filter_map(|path| fs::canonicalize(path).ok())
+            .collect();
+        task.data.extend(targets);
+        Some(task)
+    }
+
+    fn task(&self, id: &str) -> Option<TaskContainer> {
         let root = &self.docker_root;
-        ContainerFiles { root }.task(id)
+        let mut task = ContainerFiles { root }.task(id)?;
+        let resolved = fs::read(self.path(&task, DATA)).unwrap_or_default();
+        task.data
+            .extend(serde_json::from_slice::<Vec<PathBuf>>(&resolved).unwrap_or_default());
+        Some(task)
     }
 
     /// The containers that are alive and conflict with `own` on one of these `mounts`.
@@ -67,6 +84,7 @@ impl Bundles {
         let is_free = self.writers(own, mounts).is_empty();
         if is_free {
             fs::write(self.path(own, ADMITTED_PID), self.wrapper_pid.to_string())?;
+            fs::write(self.path(own, DATA), serde_json::to_vec(&own.data)?)?;
         }
         Ok(is_free)
     }

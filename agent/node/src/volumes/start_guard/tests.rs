@@ -61,7 +61,7 @@ impl Host {
             wrapper_pid: wrapper.id(),
         };
         let guard = StartGuard::new(bundles, &self.socket(), &self.socket());
-        Box::pin(guard.admits(id, || {})).await.unwrap()
+        Box::pin(guard.decide(id, 1, || {})).await.unwrap() == Admission::Start
     }
 
     fn end(&mut self, index: usize) {
@@ -132,4 +132,18 @@ async fn v7_a_replica_on_one_mount_does_not_excuse_a_predecessor_on_another() {
     assert!(host.admits("db.2.replica").await);
     assert!(!host.admits("db.1.new").await);
     assert!(has_waited.load(Ordering::SeqCst));
+}
+
+#[tokio::test(start_paused = true)]
+async fn v7_a_link_to_a_directory_is_the_same_data() {
+    let data = tempfile::tempdir().unwrap();
+    let paths = ["old", "new", "real"].map(|name| data.path().join(name).display().to_string());
+    let [old, new, real] = &paths;
+    fs::create_dir(real).unwrap();
+    for link in [old, new] {
+        std::os::unix::fs::symlink(real, link).unwrap();
+    }
+    let host = Host::with(&[("db.1.old", &[old]), ("db.1.new", &[new])]);
+    assert!(host.admits("db.1.old").await);
+    assert!(!host.admits("db.1.new").await);
 }
