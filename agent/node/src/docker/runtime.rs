@@ -101,9 +101,14 @@ impl RuntimeLoop {
 
     /// `info` is the engine's response to `docker info`, which alone decides whether the guard is installed.
     async fn install(&self, info: &Value, containers: &ContainerFiles<'_>) -> Result<(), Problem> {
+        let obstacle = if is_guarded(info) {
+            Obstacle::ScriptBroken
+        } else {
+            Obstacle::ScriptUnusable
+        };
         // An old engine gets the script too, because its containers or a configuration tool may refer to it.
         self.write_wrapper(containers.root)
-            .map_err(Problem::of(Obstacle::ScriptUnusable))?;
+            .map_err(Problem::of(obstacle))?;
         if !supports_guard(string(&info["ServerVersion"])) {
             return Err(match self.remove(info, containers).await {
                 Err(Problem { cause, .. }) if info["DefaultRuntime"] == RUNTIME => Problem {
@@ -122,6 +127,9 @@ impl RuntimeLoop {
         if !is_guarded(info) {
             self.reload(pid, is_guarded).await?;
             tracing::info!("Docker now starts containers through {RUNTIME_WRAPPER}");
+        } else if info["RuncCommit"]["ID"] == "N/A" {
+            // The engine could not run the script. The agent's sandbox does not see a later remount with `noexec`.
+            return Err(Obstacle::ScriptBroken.into());
         }
         Ok(())
     }
@@ -298,10 +306,8 @@ impl Round for RuntimeLoop {
         // A guard that works is not missing, even if the file would not install it again.
         let problem = problem.filter(|problem| {
             !is_guarded(&info)
-                || matches!(
-                    problem.obstacle,
-                    Obstacle::ScriptUnusable | Obstacle::OldEngine | Obstacle::NotRemoved
-                )
+                || problem.obstacle.is_harmful()
+                || problem.obstacle == Obstacle::OldEngine
         });
         self.publish(problem, &containers);
         self.docker_root = Some(root);

@@ -27,11 +27,21 @@ pub enum Obstacle {
     InvalidFile,
     FileNotWritable,
     ScriptUnusable,
+    /// The engine uses the script, which it cannot run or the agent cannot update.
+    ScriptBroken,
     /// The file has the settings, but the engine has not applied them.
     NotReloaded,
     /// A newer node has reported a cause that this version does not know.
     #[serde(other)]
     Unknown,
+}
+
+impl Obstacle {
+    /// Whether it also endangers containers that have no data.
+    #[must_use]
+    pub fn is_harmful(self) -> bool {
+        matches!(self, Self::NotRemoved | Self::ScriptBroken)
+    }
 }
 
 /// What a node without a start guard reports.

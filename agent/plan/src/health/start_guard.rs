@@ -19,9 +19,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
                 .any(|volume| volume.node == Some(node.id))
         };
         if let Ok(missing) = serde_json::from_str::<MissingGuard>(&reported)
-            && (missing.has_task_with_data
-                || missing.obstacle == Obstacle::NotRemoved
-                || owns_volume())
+            && (missing.has_task_with_data || missing.obstacle.is_harmful() || owns_volume())
         {
             by_obstacle
                 .entry(missing.obstacle)
@@ -57,6 +55,9 @@ fn cause(obstacle: Obstacle) -> String {
             )
         }
         Obstacle::ScriptUnusable => format!("The agent cannot write or execute {RUNTIME_WRAPPER}."),
+        Obstacle::ScriptBroken => format!(
+            "Docker starts containers through {RUNTIME_WRAPPER}, which cannot be written or executed. If it cannot be executed, no container starts."
+        ),
         Obstacle::NotReloaded => {
             format!("Docker has not applied {PATH}. It refuses a reload if any setting is invalid.")
         }
@@ -84,7 +85,7 @@ fn remedy(obstacle: Obstacle) -> String {
         Obstacle::FileNotWritable => format!(
             "Add `\"default-runtime\": \"{RUNTIME}\", \"runtimes\": {{\"{RUNTIME}\": {{\"path\": \"{RUNTIME_WRAPPER}\"}}}}` to that file, and run `systemctl reload docker`."
         ),
-        Obstacle::ScriptUnusable => {
+        Obstacle::ScriptUnusable | Obstacle::ScriptBroken => {
             "Make /etc/docker writable, mount it without `noexec`, and run `systemctl restart swarmer`.".to_owned()
         }
         Obstacle::Unknown => "Read `journalctl -u swarmer` on the node.".to_owned(),
