@@ -4,12 +4,12 @@
 use std::convert::Infallible;
 use std::error::Error;
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, getuid, kill_process};
 use serde_json::{Value, json};
 use swarmer_cluster::store::report::Report;
 use swarmer_core::config::{decode, encode_like};
@@ -101,14 +101,8 @@ impl RuntimeLoop {
 
     /// `info` is the engine's response to `docker info`, which alone decides whether the guard is installed.
     async fn install(&self, info: &Value, containers: &ContainerFiles<'_>) -> Result<(), Problem> {
-        let obstacle = if is_guarded(info) {
-            Obstacle::ScriptBroken
-        } else {
-            Obstacle::ScriptUnusable
-        };
         // An old engine gets the script too, because its containers or a configuration tool may refer to it.
-        self.write_wrapper(containers.root)
-            .map_err(Problem::of(obstacle))?;
+        let written = self.write_wrapper(containers.root);
         if !supports_guard(string(&info["ServerVersion"])) {
             return Err(match self.remove(info, containers).await {
                 Err(Problem { cause, .. }) if info["DefaultRuntime"] == RUNTIME => Problem {
@@ -122,14 +116,22 @@ impl RuntimeLoop {
             .dockerd()
             .await
             .map_err(Problem::of(Obstacle::NotReloaded))?;
+        if let Err(cause) = written {
+            if is_guarded(info) && check_executable().is_err() {
+                // No container would start. Without the entry, the runtime's name means runc again.
+                edit_settings(|file| Ok(file.without_runtime_entry()))?;
+                self.reload(pid, |info| !is_guarded(info)).await?;
+            }
+            return Err(Problem::of(Obstacle::ScriptUnusable)(cause));
+        }
         let arguments: Vec<&str> = command.split('\0').collect();
         edit_settings(|file| file.with_runtime(&arguments))?;
         if !is_guarded(info) {
             self.reload(pid, is_guarded).await?;
             tracing::info!("Docker now starts containers through {RUNTIME_WRAPPER}");
-        } else if info["RuncCommit"]["ID"] == "N/A" {
-            // The engine could not run the script. The agent's sandbox does not see a later remount with `noexec`.
-            return Err(Obstacle::ScriptBroken.into());
+        } else if !has_run_script(info) {
+            // The agent's sandbox does not see a later remount with `noexec`.
+            return Err(Obstacle::ScriptUnusable.into());
         }
         Ok(())
     }
@@ -202,11 +204,12 @@ impl RuntimeLoop {
             script = script.replace(placeholder, &format!("'{quoted}'"));
         }
         let path = Path::new(RUNTIME_WRAPPER);
-        if disk::read(path)?.as_deref() != Some(script.as_bytes()) {
+        let is_own = fs::symlink_metadata(path)
+            .is_ok_and(|file| file.is_file() && file.uid() == getuid().as_raw());
+        if !is_own || disk::read(path)?.as_deref() != Some(script.as_bytes()) {
             disk::replace(path, script.as_bytes(), SCRIPT_MODE)?;
         }
-        // No container would start from a file system that is mounted with `noexec`.
-        Ok(rustix::fs::access(path, rustix::fs::Access::EXEC_OK)?)
+        Ok(check_executable()?)
     }
 
     fn publish(&mut self, problem: Option<Problem>, containers: &ContainerFiles<'_>) {
@@ -252,6 +255,16 @@ impl RuntimeLoop {
 
 fn is_guarded(info: &Value) -> bool {
     info["DefaultRuntime"] == RUNTIME && info["Runtimes"][RUNTIME]["path"] == RUNTIME_WRAPPER
+}
+
+/// For `docker info`, the engine asks its default runtime for its version.
+fn has_run_script(info: &Value) -> bool {
+    info["RuncCommit"]["ID"] != "N/A"
+}
+
+/// This fails on a file system that is mounted with `noexec`.
+fn check_executable() -> rustix::io::Result<()> {
+    rustix::fs::access(RUNTIME_WRAPPER, rustix::fs::Access::EXEC_OK)
 }
 
 /// Replaces the text of daemon.json, keeps its encoding, and returns the new text.
@@ -302,13 +315,18 @@ impl Round for RuntimeLoop {
         };
         let root = PathBuf::from(string(&info["DockerRootDir"]));
         let containers = ContainerFiles { root: &root };
-        let problem = Box::pin(self.install(&info, &containers)).await.err();
-        // A guard that works is not missing, even if the file would not install it again.
-        let problem = problem.filter(|problem| {
-            !is_guarded(&info)
-                || problem.obstacle.is_harmful()
-                || problem.obstacle == Obstacle::OldEngine
-        });
+        let problem = match Box::pin(self.install(&info, &containers)).await {
+            Ok(()) => None,
+            Err(problem) => {
+                let obstacle = problem
+                    .obstacle
+                    .reported(is_guarded(&info), has_run_script(&info));
+                obstacle.map(|obstacle| Problem {
+                    obstacle,
+                    ..problem
+                })
+            }
+        };
         self.publish(problem, &containers);
         self.docker_root = Some(root);
         self.checked_settings = settings;

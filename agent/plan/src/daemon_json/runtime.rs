@@ -37,6 +37,17 @@ pub enum Obstacle {
 }
 
 impl Obstacle {
+    /// What to report for an engine that `is_guarded` or not, and that `has_run_script` for `docker info` or has failed
+    /// to. A guard that works is not missing, even if the agent could not install it again.
+    #[must_use]
+    pub fn reported(self, is_guarded: bool, has_run_script: bool) -> Option<Self> {
+        match self {
+            Self::OldEngine | Self::NotRemoved => Some(self),
+            _ if !is_guarded => Some(self),
+            _ => (self == Self::ScriptUnusable || !has_run_script).then_some(Self::ScriptBroken),
+        }
+    }
+
     /// Whether it also endangers containers that have no data.
     #[must_use]
     pub fn is_harmful(self) -> bool {
@@ -133,6 +144,16 @@ impl DaemonJson {
         })
     }
 
+    /// Like [`Self::without_runtime`], but `runtimes` stays, because a reload keeps the entries if the file lacks it.
+    #[must_use]
+    pub fn without_runtime_entry(&self) -> String {
+        let text = self.without_runtime().unwrap_or_else(|| self.text.clone());
+        match edited(&text) {
+            Ok(file) if file.get("runtimes").is_none() => file.with_setting("runtimes", "{}"),
+            _ => text,
+        }
+    }
+
     fn has_wrapper(&self) -> bool {
         self.runtime_path()
             .is_some_and(|path| path == RUNTIME_WRAPPER)
@@ -205,6 +226,31 @@ mod tests {
             );
             assert_eq!(parsed(file).without_runtime(), None);
         }
+    }
+
+    #[test]
+    fn v8_what_the_engine_reports_decides_whether_the_guard_is_missing() {
+        use Obstacle::{FileNotWritable, NotRemoved, ScriptBroken, ScriptUnusable};
+        for (obstacle, is_guarded, has_run_script, expected) in [
+            (FileNotWritable, false, true, Some(FileNotWritable)),
+            (FileNotWritable, true, true, None),
+            (FileNotWritable, true, false, Some(ScriptBroken)),
+            (ScriptUnusable, false, true, Some(ScriptUnusable)),
+            (ScriptUnusable, true, true, Some(ScriptBroken)),
+            (NotRemoved, true, true, Some(NotRemoved)),
+        ] {
+            assert_eq!(obstacle.reported(is_guarded, has_run_script), expected);
+        }
+    }
+
+    #[test]
+    fn a_reload_can_take_the_entry_of_a_script_that_cannot_run() {
+        let guarded = parsed(&parsed("").with_runtime(&[]).unwrap());
+        let settings = parsed(&guarded.without_runtime_entry()).settings;
+        assert_eq!(
+            Value::Object(settings),
+            serde_json::json!({ "runtimes": {} })
+        );
     }
 
     #[test]
