@@ -20,6 +20,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
             of_pins
                 .retain(|other| other.code != codes::VOLUME_REPLACED || other.subject != subject);
         }
+        findings.extend(replication::stuck(status, &volume, &subject));
         match unusable(status, &volume, &subject) {
             Some(finding) => findings.push(finding),
             None => {

@@ -1,16 +1,81 @@
-//! Findings about replicated volumes that would not survive their node, or that cannot grow.
+//! Findings about replicated volumes that hang, would not survive their node, or cannot grow.
 
-use swarmer_core::model::{ClusterStatus, Finding, duration, is_alive};
+use semver::Version;
+use swarmer_core::model::{ClusterStatus, Finding, duration, is_alive, list};
 
 use super::{is_unreachable, servers};
 use crate::codes;
 use crate::volumes::Summary;
-use crate::volumes::replication::promotion_cost;
+use crate::volumes::replication::{Replication, promotion_cost};
 
 /// A replica grows when it is 70% full, so one that is this full has failed to.
 const FILLING: u8 = 85;
 /// The failure of an operator's request is reported for this many milliseconds.
 const REPORTED: u64 = 3_600_000;
+/// The first major and minor version that turns barriers off.
+const WITHOUT_BARRIERS: (u64, u64) = (0, 7);
+
+/// A node that is unreachable may be in the middle of its reset.
+pub(super) fn stuck(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<Finding> {
+    let stuck = &volume.replication.as_ref()?.stuck;
+    let mut members = status.members.iter();
+    let member = members.find(|member| stuck.contains(&member.name) && !is_unreachable(member))?;
+    let node = &member.name;
+    let cost = if *node == volume.owner {
+        "Its services hang, although they may look healthy."
+    } else {
+        "The volume has no standby."
+    };
+    let finding = Finding::fails(codes::VOLUME_STUCK, subject, format!("is stuck on {node}"))
+        .evidence("A request to its replica has not ended for over 30 s.")
+        .cost(cost)
+        .next(format!("Reset {node} with its power switch or your provider's console, because a normal reboot would wait for the volume. Synced writes are not lost. If `journalctl -k` there shows a disk that does not answer, repair that instead."));
+    Some(finding)
+}
+
+/// The warnings about the software on the volume's nodes.
+fn hazards(
+    status: &ClusterStatus,
+    owner: &str,
+    replication: &Replication,
+    subject: &str,
+) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let member = status.members.iter().find(|member| member.name == owner);
+    let old = member
+        .and_then(|member| Version::parse(&member.version).ok())
+        .filter(|version| replication.mounted && (version.major, version.minor) < WITHOUT_BARRIERS)
+        .map(|version| format!("it runs version {version}: upgrade it"));
+    if let Some(why) = old.as_ref().or(replication.barriers.as_ref()) {
+        findings.push(
+            Finding::warns(
+                codes::VOLUME_MAY_HANG,
+                subject,
+                "can hang when it loses its standby",
+            )
+            .evidence(format!(
+                "{owner} still sends flushes to DRBD, because {why}."
+            ))
+            .cost(format!(
+                "A flush at that moment never ends, and {owner} then needs a reset."
+            )),
+        );
+    }
+    if !replication.drbd_9.is_empty() {
+        let nodes: Vec<&str> = replication.drbd_9.iter().map(String::as_str).collect();
+        findings.push(
+            Finding::warns(
+                codes::VOLUME_DRBD_UNTESTED,
+                subject,
+                format!("uses DRBD 9 on {}", list(&nodes)),
+            )
+            .evidence("Replication was tested only with DRBD 8.4.")
+            .cost("A failover may not work, or may lose writes.")
+            .next("Boot a kernel with DRBD 8.4 there, or turn replication off."),
+        );
+    }
+    findings
+}
 
 /// The findings about a volume that its services can use.
 pub(super) fn findings(status: &ClusterStatus, volume: &Summary, subject: &str) -> Vec<Finding> {
@@ -23,7 +88,7 @@ pub(super) fn findings(status: &ClusterStatus, volume: &Summary, subject: &str) 
         .iter()
         .chain(failure.map(|failure| &failure.why));
     let causes: String = causes.map(|cause| format!(" {cause}.")).collect();
-    let mut findings = Vec::new();
+    let mut findings = hazards(status, &volume.owner, replication, subject);
     if replication.enabled
         && let Some(risk) = replication.risk.as_ref()
     {
@@ -89,4 +154,87 @@ pub(super) fn promotion(status: &ClusterStatus, volume: &Summary) -> Option<Stri
         "To start from the replica on {node} instead of waiting, run `swarmer volume promote {} {node}`. {cost}",
         volume.name
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmer_core::model::{NodeId, Severity, facts};
+
+    use super::super::tests::{report, whole};
+    use super::*;
+    use crate::volumes::replication::{Pair, PairState, Replica};
+    use crate::volumes::{Owner, Volume, Volumes};
+
+    /// The findings about a volume that is on w1 and in sync on w2, after `change`.
+    fn found(change: impl FnOnce(&mut Pair, &mut ClusterStatus)) -> Vec<Finding> {
+        let node = NodeId::from_u128(1);
+        let mut status = whole();
+        status.members[3].id = node;
+        let mut pair = Pair {
+            owner: Replica::blank(node, "w1", 1),
+            standby: Replica::blank(NodeId::from_u128(2), "w2", 2),
+            is_active: true,
+            state: PairState::InSync,
+            ..Pair::default()
+        };
+        pair.owner.report.is_mounted = true;
+        change(&mut pair, &mut status);
+        let volume = Volume {
+            owner: Some(Owner {
+                node,
+                name: "w1".into(),
+                mark: 0,
+            }),
+            pair: Some(pair),
+            replicate: true,
+            ..Volume::default()
+        };
+        let all = Volumes {
+            volumes: [("db".to_owned(), volume)].into(),
+        };
+        report(
+            &mut status.members[0],
+            facts::VOLUMES_PINNED,
+            &all.to_fact(),
+        );
+        super::super::findings(&status)
+    }
+
+    fn with_code(findings: Vec<Finding>, code: &str) -> Option<Finding> {
+        findings.into_iter().find(|finding| finding.code == code)
+    }
+
+    #[test]
+    fn f11_a_stuck_replica_is_a_failure_that_names_the_reset() {
+        let stuck = |findings| with_code(findings, codes::VOLUME_STUCK);
+        assert_eq!(stuck(found(|_, _| {})), None);
+        let of_owner = stuck(found(|pair, _| pair.owner.report.is_stuck = true)).unwrap();
+        assert_eq!(of_owner.severity, Severity::Fails);
+        assert!(of_owner.next.starts_with("Reset w1 "));
+        let of_standby = stuck(found(|pair, _| pair.standby.report.is_stuck = true)).unwrap();
+        assert!(of_standby.next.starts_with("Reset w2 "));
+        let during_reset = found(|pair, status| {
+            pair.owner.report.is_stuck = true;
+            status.members[3].status = "failed".into();
+        });
+        assert_eq!(stuck(during_reset), None);
+    }
+
+    #[test]
+    fn f9_an_owner_with_barriers_is_a_warning() {
+        let evidence = |findings| Some(with_code(findings, codes::VOLUME_MAY_HANG)?.evidence);
+        let of_version =
+            |version: &str| found(|_, status| status.members[3].version = version.into());
+        assert_eq!(evidence(of_version("0.7.0-rc.1")), None);
+        assert!(evidence(of_version("0.6.0")).unwrap().contains("0.6.0"));
+        let reported = found(|pair, _| pair.owner.report.barriers = Some("it is old".into()));
+        assert!(evidence(reported).unwrap().ends_with("because it is old."));
+    }
+
+    #[test]
+    fn drbd_9_is_a_warning_also_on_the_standby() {
+        let findings = found(|pair, _| pair.standby.report.has_drbd_9 = true);
+        let finding = with_code(findings, codes::VOLUME_DRBD_UNTESTED).unwrap();
+        assert_eq!(finding.problem, "uses DRBD 9 on w2");
+    }
 }

@@ -69,8 +69,9 @@ impl Comparison {
             Some(100) if self.counter("oos") == Some(0) => self.end(),
             Some(100) => {
                 self.set(COMPARED)?;
-                // The next connection copies the blocks that differ.
-                self.0.disconnect().await
+                // The replica becomes outdated, and the next connection copies the blocks that differ.
+                self.0.renew_attachment()?;
+                self.0.release().await
             }
             Some(_) => {
                 self.set(

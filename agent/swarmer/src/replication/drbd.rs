@@ -8,8 +8,8 @@ use swarmer_node::volumes::replica_paths::RUN_DIRECTORY;
 use swarmer_plan::volumes::replication::{Assignment, Connection, Device, Disk};
 use swarmer_runtime::pki::random;
 
-use super::mount;
 use super::program::{Result, remove, run};
+use super::{mount, stall};
 
 /// The kernel freezes a primary that loses its peer, and detaches a disk that fails.
 /// `c-min-rate` limits a resync or verification while the application writes (docs/reference/benchmarks.md).
@@ -17,7 +17,7 @@ const DISK_OPTIONS: &str = "--fencing=resource-and-stonith --on-io-error=detach 
 /// A write is complete when both disks have it. A peer counts as lost after 3 s.
 const NET_OPTIONS: &str = "--protocol=C --timeout=30 --ping-int=1 --ping-timeout=20 --connect-int=2 --ko-count=7 --max-buffers=8000 --cram-hmac-alg=sha256 --verify-alg=sha256";
 /// The major number of DRBD's block devices.
-const MAJOR: u32 = 147;
+pub(super) const MAJOR: u32 = 147;
 
 /// The device with this minor number.
 #[derive(Clone, Copy)]
@@ -26,6 +26,10 @@ pub(super) struct Drbd(pub(super) u32);
 /// The text of `/proc/drbd`, which is empty without the module.
 pub(super) fn status() -> String {
     fs::read_to_string("/proc/drbd").unwrap_or_default()
+}
+
+pub(super) fn is_version_9() -> bool {
+    Device::is_from_version_9(&status())
 }
 
 /// The arguments of a connection. Only the two replicas that the record names have its secret.
@@ -97,22 +101,23 @@ impl Drbd {
         sectors.trim().parse::<u64>().unwrap_or(0) * 512
     }
 
+    /// Runs `drbdsetup`, unless the device is stuck (F11).
+    async fn setup(self, arguments: &str) -> Result {
+        stall::check(self).await?;
+        run(&format!("drbdsetup {arguments}"), &[]).await.map(drop)
+    }
+
     /// Runs `drbdsetup VERB MINOR OPTIONS`.
     pub(super) async fn set(self, verb: &str, options: &str) -> Result {
-        run(&format!("drbdsetup {verb} {} {options}", self.0), &[])
-            .await
-            .map(drop)
+        self.setup(&format!("{verb} {} {options}", self.0)).await
     }
 
     pub(super) async fn attach(self, disk: &str, metadata: &str) -> Result {
         let minor = self.0;
         self.renew_attachment()?;
-        run(&format!("drbdsetup new-resource swarmer-{minor}"), &[]).await?;
-        run(
-            &format!("drbdsetup new-minor swarmer-{minor} {minor} 0"),
-            &[],
-        )
-        .await?;
+        self.setup(&format!("new-resource swarmer-{minor}")).await?;
+        self.setup(&format!("new-minor swarmer-{minor} {minor} 0"))
+            .await?;
         run(
             &format!("drbdmeta {minor} v08 {metadata} flex-external apply-al"),
             &[],
@@ -134,26 +139,35 @@ impl Drbd {
         // A device that has given up connecting keeps its addresses.
         self.disconnect().await?;
         fs::write(self.file("connection"), arguments)?;
-        run(
-            &format!(
-                "drbdsetup connect swarmer-{} {arguments} {NET_OPTIONS}",
-                self.0
-            ),
-            &[],
-        )
-        .await
-        .map(drop)
+        let line = format!("connect swarmer-{} {arguments} {NET_OPTIONS}", self.0);
+        self.setup(&line).await
     }
 
+    /// Drops the connection. An owner freezes unless its peer is inconsistent.
     pub(super) async fn disconnect(self) -> Result {
+        self.end_connection("--force").await
+    }
+
+    /// Disconnects without freezing the owner, by marking the standby as outdated (F10). That needs the peer's answer,
+    /// for which DRBD waits without a limit, so a connection that is still being set up or resynced is dropped.
+    pub(super) async fn release(self) -> Result {
+        match self.listed().unwrap_or_default().connection {
+            Connection::Connected => self.end_connection("").await,
+            _ => self.disconnect().await,
+        }
+    }
+
+    async fn end_connection(self, option: &str) -> Result {
         let arguments = self.connected_with();
         let [own, peer, ..] = arguments.split(' ').collect::<Vec<_>>()[..] else {
             return Ok(());
         };
-        let done = run(&format!("drbdsetup disconnect {own} {peer} --force"), &[]).await;
+        let done = self
+            .setup(&format!("disconnect {own} {peer} {option}"))
+            .await;
         match self.listed().unwrap_or_default().connection {
             Connection::Off => Ok(()),
-            _ => done.map(drop),
+            _ => done,
         }
     }
 
@@ -173,7 +187,7 @@ impl Drbd {
     /// The device must be a secondary.
     pub(super) async fn remove(self) -> Result {
         if self.listed().is_some() {
-            run(&format!("drbdsetup down swarmer-{}", self.0), &[]).await?;
+            self.setup(&format!("down swarmer-{}", self.0)).await?;
         }
         remove(&self.file("attachment")).and(remove(&self.file("connection")))
     }

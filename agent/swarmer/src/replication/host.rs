@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 
 use swarmer_node::volumes::replica_paths::{RUN_DIRECTORY, ReplicaPaths};
-use swarmer_plan::volumes::replication::{Device, TUNNEL_INTERFACE, TUNNEL_PORT};
+use swarmer_plan::volumes::replication::{Device, FILE_SYSTEMS, TUNNEL_INTERFACE, TUNNEL_PORT};
 use swarmer_runtime::disk;
 
 use super::program::{Result, run, run_with_input};
@@ -23,8 +23,6 @@ const PROGRAMS: [(&str, &str); 5] = [
     ("losetup", "mount"),
     ("modprobe", "kmod"),
 ];
-/// The magic numbers of ext4 and XFS. Others, such as Btrfs and ZFS, do not keep space reserved for a file.
-const FILE_SYSTEMS: [u64; 2] = [0xEF53, 0x5846_5342];
 
 pub(super) struct Host {
     /// This node's public key. It is empty if the host has a problem.
@@ -65,7 +63,7 @@ async fn load_modules() -> Result {
     }
     let status = fs::read_to_string("/proc/drbd")?;
     if !status.starts_with("version: 8.4.") {
-        return Err("the loaded DRBD is not the kernel's own version 8.4: remove the package drbd-dkms, and reboot".into());
+        return Err("the loaded DRBD is not version 8.4: remove the package drbd-dkms if it is installed, or else install a kernel with DRBD 8.4, and reboot".into());
     }
     let resources = fs::read_dir("/etc/drbd.d").into_iter().flatten().flatten();
     let is_configured = resources

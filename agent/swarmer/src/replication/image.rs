@@ -68,7 +68,7 @@ async fn open_loop(file: &Path) -> Result<String> {
 }
 
 impl Image<'_> {
-    fn disk(&self) -> PathBuf {
+    pub(super) fn disk(&self) -> PathBuf {
         self.0.files().join("disk.img")
     }
 

@@ -2,15 +2,18 @@
 //! that have one, and reaches the cluster through the agent. Neither process is in the path of the data, so both can
 //! restart while the volumes are in use.
 
+mod barriers;
 mod cluster;
 mod comparison;
 mod drbd;
+mod growth;
 mod host;
 mod image;
 mod mount;
 mod mounted;
 mod program;
 mod replica;
+mod stall;
 mod upkeep;
 
 use std::collections::BTreeMap;
@@ -50,9 +53,15 @@ pub(crate) struct Arguments {
     /// Unmount and detach all replicas, and exit. This kills the containers that use them
     #[arg(long)]
     stop: bool,
+    /// Grow the replica that is mounted here to the size of its device, and exit
+    #[arg(long, value_name = "DIRECTORY", hide = true, conflicts_with = "stop")]
+    grow: Option<PathBuf>,
 }
 
 pub(crate) fn main(arguments: &Arguments) -> ExitCode {
+    if let Some(mount_point) = &arguments.grow {
+        return growth::main(mount_point);
+    }
     service::run(async {
         if arguments.stop {
             stop(&arguments.data_dir).await
@@ -103,6 +112,7 @@ async fn serve(data_dir: &Path) -> Result {
     };
     let cluster = Cluster::new(data_dir);
     let (mut host, mut is_reported) = check_host(data_dir, &root).await?;
+    let _watch = task::spawn("stuck replicas", stall::watch()).abort_on_drop();
     let mut running = BTreeMap::<String, AbortOnDrop>::new();
     let mut needed = clock::now();
     let mut checked = clock::now();

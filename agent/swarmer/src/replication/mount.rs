@@ -12,6 +12,7 @@ use swarmer_runtime::disk;
 use super::drbd::Drbd;
 use super::program::{Result, remove, run};
 
+pub(super) const BLOCK_SIZE: u64 = 4096;
 const POLL: Duration = Duration::from_millis(20);
 
 /// The processes that are spared although they write to a replica. They only copy files, and acknowledge nothing.
@@ -40,8 +41,24 @@ pub(super) fn has_errors(device: Drbd) -> bool {
     count.is_ok_and(|count| count.trim() != "0")
 }
 
-/// Makes the repairs that need no decision.
+/// `None`: the file system is mounted nowhere.
+pub(super) fn has_barriers(device: Drbd) -> Option<bool> {
+    let options = fs::read_to_string(format!("/proc/fs/ext4/drbd{}/options", device.0)).ok()?;
+    Some(!options.lines().any(|option| option == "nobarrier"))
+}
+
+fn barrier_option(has_barriers: bool) -> &'static str {
+    if has_barriers { "barrier" } else { "nobarrier" }
+}
+
+pub(super) async fn remount(paths: &ReplicaPaths, has_barriers: bool) -> Result {
+    let line = format!("mount -o remount,{}", barrier_option(has_barriers));
+    run(&line, &[&paths.mount_point()]).await.map(drop)
+}
+
+/// Makes the repairs that need no decision. `e2fsck` sends flushes, and only a device without a peer cannot freeze.
 pub(super) async fn repair(device: Drbd) -> Result {
+    device.release().await?;
     let path = device.path();
     let repaired = run(&format!("e2fsck -f -p {path}"), &[]).await;
     repaired.map(drop).map_err(|error| {
@@ -78,19 +95,26 @@ pub(super) fn is_mounted(device: Drbd) -> Result<bool> {
 
 /// One inode for each block keeps small files from running out of inodes.
 pub(super) async fn format(device: Drbd) -> Result {
-    let options = "-q -b 4096 -i 4096 -m 0 -E nodiscard,lazy_itable_init=1,lazy_journal_init=1";
+    // `mkfs` sends flushes too. No later round would format the device, so a failure here must not prevent that.
+    if let Err(error) = device.release().await {
+        tracing::warn!(%error, "cannot disconnect a new replica");
+    }
+    let options = format!(
+        "-q -b {BLOCK_SIZE} -i {BLOCK_SIZE} -m 0 -E nodiscard,lazy_itable_init=1,lazy_journal_init=1"
+    );
     run(&format!("mkfs.ext4 {options} {}", device.path()), &[])
         .await
         .map(drop)
 }
 
 /// No container can use the replica until the agent has linked its volume again.
-pub(super) async fn mount(device: Drbd, paths: &ReplicaPaths) -> Result {
+pub(super) async fn mount(device: Drbd, paths: &ReplicaPaths, has_barriers: bool) -> Result {
     paths.unlink()?;
     disk::make_directory(&paths.mount_point())?;
     // The disk images begin as zeros, so the inode tables need no writes.
     let line = format!(
-        "mount -t ext4 -o noatime,noinit_itable,errors=remount-ro {}",
+        "mount -t ext4 -o noatime,noinit_itable,errors=remount-ro,{} {}",
+        barrier_option(has_barriers),
         device.path()
     );
     run(&line, &[&paths.mount_point()]).await.map(drop)

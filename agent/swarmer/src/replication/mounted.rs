@@ -14,7 +14,7 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::unix::pipe::Receiver;
 use tokio::process::Command;
 
-use super::program::{Result, run};
+use super::program::{LONG_TIMEOUT, Result, run};
 
 /// The kernel would keep a write without fsync in its cache for half a minute, and a failover loses that cache.
 const FLUSH_EVERY: Duration = Duration::from_secs(3);
@@ -39,14 +39,18 @@ async fn flush(paths: &ReplicaPaths) {
     loop {
         let next = tokio::time::sleep(FLUSH_EVERY);
         if paths.mark().exists() {
-            // There is no timeout, so that flushes do not pile up. The replica's loop reports a failing disk.
+            // The replica's loop reports a failing disk.
             let mut sync = Command::new("sync");
-            let _ = sync
-                .arg("-f")
-                .arg(paths.content())
-                .stderr(Stdio::null())
-                .status()
-                .await;
+            sync.arg("-f").arg(paths.content()).stderr(Stdio::null());
+            if let Ok(mut sync) = sync.spawn()
+                && tokio::time::timeout(LONG_TIMEOUT, sync.wait())
+                    .await
+                    .is_err()
+            {
+                tracing::warn!(volume = paths.volume, "the periodic flush does not end");
+                // This waits until the kernel lets the process go, so that flushes do not pile up.
+                let _ = sync.kill().await;
+            }
         }
         next.await;
     }

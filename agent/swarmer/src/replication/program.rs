@@ -8,10 +8,12 @@ use tokio::process::Command;
 /// The errors of this service are only shown, so they need no type of their own.
 pub(super) type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
-const TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(20);
 /// For the programs whose time depends on the size of a volume.
-const LONG_TIMEOUT: Duration = Duration::from_mins(10);
-const LONG_RUNNING: [&str; 5] = ["e2fsck", "fallocate", "mkfs.ext4", "mount", "resize2fs"];
+pub(super) const LONG_TIMEOUT: Duration = Duration::from_mins(10);
+const LONG_RUNNING: [&str; 5] = ["e2fsck", "fallocate", "mkfs.ext4", "mount", OWN_PROGRAM];
+/// This path works also after an upgrade has replaced the program's file.
+pub(super) const OWN_PROGRAM: &str = "/proc/self/exe";
 
 /// Runs a command that has `paths` after the words of `line`, and returns its output. The program keeps running if
 /// the caller stops waiting, because a frozen device holds it until the caller has thawed the device.

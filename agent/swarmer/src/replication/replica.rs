@@ -12,14 +12,15 @@ use swarmer_plan::volumes::replication::{
 use swarmer_runtime::task;
 use swarmer_runtime::task::clock;
 
+use super::barriers::Barriers;
 use super::cluster::Cluster;
 use super::comparison::Comparison;
-use super::drbd::Drbd;
+use super::drbd::{self, Drbd};
 use super::host::Host;
 use super::image::Image;
 use super::program::Result;
 use super::upkeep::Upkeep;
-use super::{mount, mounted};
+use super::{mount, mounted, stall};
 
 /// How often the record is read while the device does not change.
 const TICK: Duration = Duration::from_secs(1);
@@ -44,6 +45,7 @@ pub(super) struct LocalReplica {
     /// When the device was last seen thawed, or the agent last answered.
     attended: Instant,
     upkeep: Upkeep,
+    barriers: Barriers,
 }
 
 async fn demote(device: Drbd, paths: &ReplicaPaths) -> Result {
@@ -53,7 +55,8 @@ async fn demote(device: Drbd, paths: &ReplicaPaths) -> Result {
         if !device.listed().is_some_and(|status| status.is_primary) {
             return Ok(());
         }
-        demoted = unless_frozen(device, device.set("secondary", "")).await;
+        stall::check(device).await?;
+        demoted = unless_held(device, device.set("secondary", "")).await;
         tokio::time::sleep(POLL).await;
     }
     demoted.map_err(|error| format!("a program on the host still uses the replica, such as a shell in its directory ({error})").into())
@@ -66,16 +69,22 @@ pub(super) async fn take_down(device: Drbd, paths: &ReplicaPaths) -> Result {
     Image(paths).close().await
 }
 
-/// Stops waiting for `work` when the device freezes, because only a later round can thaw it.
-pub(super) async fn unless_frozen(device: Drbd, work: impl Future<Output = Result>) -> Result {
-    let frozen = async {
-        while !device.listed().is_some_and(|status| status.is_frozen) {
+/// Stops waiting for `work` when the device is frozen or stuck, because only a later round can thaw or report it.
+pub(super) async fn unless_held(device: Drbd, work: impl Future<Output = Result>) -> Result {
+    let held = async {
+        while !stall::is_stuck(device) {
+            if device.listed().is_some_and(|status| status.is_frozen) {
+                return "the volume has frozen";
+            }
             tokio::time::sleep(POLL).await;
         }
+        stall::STUCK
     };
     tokio::select! {
+        // A program must not start on such a device, because each round would leave another one behind.
+        biased;
+        why = held => Err(why.into()),
         done = work => done,
-        () = frozen => Err("the volume has frozen".into()),
     }
 }
 
@@ -91,6 +100,7 @@ impl LocalReplica {
             is_blank: false,
             attended: clock::now(),
             upkeep: Upkeep::default(),
+            barriers: Barriers::default(),
         }
     }
 
@@ -133,6 +143,9 @@ impl LocalReplica {
                 self.problem = problem.clone();
             }
             logged = problem;
+            if let Some(drbd) = self.device() {
+                self.barriers.adjust(drbd, &self.paths).await;
+            }
             loop {
                 tokio::time::sleep(POLL).await;
                 if matches!(outcome, Ok(true)) || listed(&self) != before || begun.elapsed() >= TICK
@@ -180,6 +193,11 @@ impl LocalReplica {
             compared: self.device().and_then(|drbd| Comparison(drbd).progress()),
             compared_since: self.device().and_then(|drbd| Comparison(drbd).since()),
             problem: self.host.problem.clone().or_else(|| self.problem.clone()),
+            is_stuck: self.device().is_some_and(stall::is_stuck),
+            barriers: self
+                .device()
+                .and_then(|drbd| self.barriers.reason(drbd, &self.paths)),
+            has_drbd_9: drbd::is_version_9(),
         };
         let volume = self.paths.volume.clone();
         let saved = self.saved;
@@ -306,11 +324,12 @@ impl LocalReplica {
             ReplicaStep::Attach => self.attach(drbd).await,
             ReplicaStep::Demote => demote(drbd, &self.paths).await,
             ReplicaStep::Disconnect => drbd.disconnect().await,
+            ReplicaStep::Release => drbd.release().await,
             ReplicaStep::Connect(_) => self.upkeep.connect(drbd, &self.paths, assignment).await,
             ReplicaStep::Format => {
                 drbd.set("new-current-uuid", "--clear-bitmap").await?;
                 drbd.set("primary", "").await?;
-                unless_frozen(drbd, mount::format(drbd)).await
+                unless_held(drbd, mount::format(drbd)).await
             }
             ReplicaStep::Serve => {
                 if !device.is_primary {
@@ -320,7 +339,7 @@ impl LocalReplica {
                     drbd.set("resume-io", "").await?;
                 }
                 if !device.is_mounted {
-                    unless_frozen(drbd, self.upkeep.mount(drbd, &self.paths)).await?;
+                    unless_held(drbd, self.upkeep.mount(drbd, &self.paths)).await?;
                 }
                 self.publish(assignment)
             }

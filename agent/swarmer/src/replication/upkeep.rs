@@ -7,12 +7,13 @@ use swarmer_node::volumes::replica_paths::ReplicaPaths;
 use swarmer_plan::volumes::replication::{Assignment, Connection, Device, Disk, PairState};
 use swarmer_runtime::task::clock;
 
+use super::barriers::Barriers;
 use super::drbd::{self, Drbd};
 use super::host::{self, tunnel_address};
 use super::image::Image;
-use super::mount;
-use super::program::{Result, run};
-use super::replica::unless_frozen;
+use super::program::Result;
+use super::replica::unless_held;
+use super::{growth, mount};
 
 /// A restart of the host's network may have removed the route to a peer that is not connected.
 const ROUTE_AGAIN: Duration = Duration::from_secs(10);
@@ -74,7 +75,8 @@ impl Upkeep {
         }
         self.is_damaged = false;
         self.filled = 0;
-        let mounted = mount::mount(drbd, paths).await;
+        let has_barriers = Barriers::are_needed(drbd, paths).await;
+        let mounted = mount::mount(drbd, paths, has_barriers).await;
         self.is_damaged = mounted.is_err();
         mounted
     }
@@ -111,11 +113,11 @@ impl Upkeep {
         }
         let is_outdated = device.connection == Connection::Waiting
             && self.route(assignment).await? != drbd.connected_with();
-        if is_outdated || !device.is_primary && self.has_stalled(drbd, device) {
+        if is_outdated || self.has_stalled(drbd, device) {
             self.resync = None;
             return drbd.disconnect().await;
         }
-        unless_frozen(drbd, self.grow(drbd, Image(paths), assignment, device)).await
+        unless_held(drbd, self.grow(drbd, Image(paths), assignment, device)).await
     }
 
     /// A disk without room for the wanted size does not keep the volume from using what both nodes have.
@@ -155,7 +157,7 @@ impl Upkeep {
         let size = drbd.size();
         if self.filled != size {
             if device.is_mounted {
-                run(&format!("resize2fs {}", drbd.path()), &[]).await?;
+                growth::grow(&image.0.mount_point()).await?;
             }
             // This also completes a growth during which the service was killed.
             image.grow(0).await?;

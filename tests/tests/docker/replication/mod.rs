@@ -10,7 +10,7 @@ use harness::wait;
 use site::{FILES, Site};
 
 #[test]
-fn f1_f5_f8_a_database_survives_its_node_and_loses_no_write() -> Result<()> {
+fn f1_f5_f8_f9_a_database_survives_its_node_and_loses_no_write() -> Result<()> {
     let phases = Phases::of("three machines run PostgreSQL");
     let Some(site) = Site::start()? else {
         return Ok(());
@@ -50,7 +50,11 @@ fn f1_f5_f8_a_database_survives_its_node_and_loses_no_write() -> Result<()> {
         phases.phase("the former owner returns as the standby");
         site.lab.heal_all()?;
         ensure!(site.heals()? == (standby.clone(), owner.clone()));
-        site.guest(&owner).sh(&format!("! {host_writer}"))?;
+        let has_flag = format!("lsattr -l {FILES}/replica/disk.img | grep Synchronous");
+        site.guest(&owner)
+            .sh(&format!("! {{ {host_writer} || {has_flag}; }}"))?;
+        site.guest(&standby)
+            .sh(&format!("{has_flag}; grep drbd0.*nobarrier /proc/mounts"))?;
 
         phases.phase("the standby's disk is rolled back");
         site.guest(&owner).sh(&format!(

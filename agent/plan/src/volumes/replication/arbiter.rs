@@ -111,7 +111,12 @@ impl Arbiter<'_> {
         if report.key.is_empty() {
             own.report.key = key;
         }
-        for text in own.report.problem.iter_mut().chain([&mut own.report.key]) {
+        let texts = own
+            .report
+            .problem
+            .iter_mut()
+            .chain(&mut own.report.barriers);
+        for text in texts.chain([&mut own.report.key]) {
             text.truncate(text.floor_char_boundary(LONGEST_PROBLEM));
         }
         if own.id != saved.id {

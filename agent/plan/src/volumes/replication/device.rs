@@ -92,7 +92,13 @@ impl Device {
         all
     }
 
-    /// One of the device's counters, in kibibytes: `oos` is out of sync, and `dr` was read from the disk.
+    /// Whether the text is from DRBD 9, which imitates version 8.4 and names its own version as `core`.
+    #[must_use]
+    pub fn is_from_version_9(text: &str) -> bool {
+        text.contains("core:")
+    }
+
+    /// One of the device's counters. `oos` is out of sync, and `dr` was read from the disk, both in kibibytes.
     #[must_use]
     pub fn counter(text: &str, minor: u32, name: &str) -> Option<u64> {
         let header = format!("{minor}: cs:");

@@ -4,12 +4,14 @@
 //! Each node decides its [`next_step`] from its [`Device`], and asks the [`Arbiter`] on a server for permission.
 
 mod arbiter;
+mod barriers;
 mod coverage;
 mod device;
 mod messages;
 mod pair;
 mod protection;
 mod scheduler;
+mod stall;
 mod steps;
 mod waiting;
 
@@ -19,6 +21,7 @@ mod test_model;
 mod tests;
 
 pub use arbiter::Arbiter;
+pub use barriers::{Backing, BarrierState, BarrierStep, FILE_SYSTEMS};
 pub use coverage::{plan_notes, unreplicated};
 pub use device::{Connection, Device, Disk};
 pub use messages::{
@@ -30,6 +33,7 @@ pub use pair::{
 pub use protection::{Replication, promotion_cost, unprotected};
 pub(super) use scheduler::{before_first_start, maintenance, requested, unavailable};
 pub use scheduler::{is_failing_over, review_pairs};
+pub use stall::{Requests, Stall};
 pub use steps::{ReplicaStep, next_step};
 
 /// The first version that keeps a [`Pair`] when it rewrites the record of volumes.

@@ -101,6 +101,14 @@ pub struct ReplicaReport {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub compared_since: Option<u64>,
     pub problem: Option<String>,
+    /// The device's requests do not end although it is not frozen (F11).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_stuck: bool,
+    /// Why the mounted file system has barriers, with which a freeze can strand a flush (F9).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub barriers: Option<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_drbd_9: bool,
 }
 
 /// The size of new replicas for this much data.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::duration;
 
-use super::pair::{Pair, PairState};
+use super::pair::{Pair, PairState, ReplicaReport};
 use crate::volumes::records::{Failure, Volume, VolumeJobKind, VolumeRequest, Volumes};
 use crate::volumes::summary::Summary;
 
@@ -40,6 +40,15 @@ pub struct Replication {
     pub usable: BTreeSet<String>,
     /// What the two nodes report, such as a full disk.
     pub problems: Vec<String>,
+    /// The nodes on which the replica's I/O is stuck.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub stuck: Vec<String>,
+    /// Why the owner keeps barriers, with which the loss of the standby can hang the volume.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub barriers: Option<String>,
+    /// The nodes whose kernels have DRBD 9.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub drbd_9: Vec<String>,
     /// A job is creating or removing replicas.
     pub changing: bool,
     /// The failure of the last such job.
@@ -89,6 +98,12 @@ impl Pair {
             }
             [None, None] => None,
         }
+    }
+
+    fn nodes_that_report(&self, holds: impl Fn(&ReplicaReport) -> bool) -> Vec<String> {
+        let replicas = [&self.owner, &self.standby].into_iter();
+        let found = replicas.filter(|replica| holds(&replica.report));
+        found.map(|replica| replica.name.clone()).collect()
     }
 
     #[must_use]
@@ -186,7 +201,12 @@ impl Volumes {
                 .into_iter()
                 .filter(|replica| pair.is_usable(replica));
             found.usable = usable.map(|replica| replica.name.clone()).collect();
-            found.risk = pair.deletion(name).or(found.risk);
+            found.stuck = pair.nodes_that_report(|report| report.is_stuck);
+            found.drbd_9 = pair.nodes_that_report(|report| report.has_drbd_9);
+            found.barriers.clone_from(&pair.owner.report.barriers);
+            let stuck = found.stuck.first();
+            let stuck = stuck.map(|node| format!("its I/O is stuck on {node}"));
+            found.risk = stuck.or(pair.deletion(name)).or(found.risk);
             found.standby.clone_from(&pair.standby.name);
             found.size = pair.owner.report.size;
             found.used_percent = pair.owner.report.used;

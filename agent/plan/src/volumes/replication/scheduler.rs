@@ -144,7 +144,10 @@ fn needs_standby(view: &VolumesInput<'_>, pair: &Pair) -> bool {
         return true;
     };
     let has_lasted = |since: u64| view.now.abs_diff(since) >= STANDBY_REPLACED_AFTER;
-    let is_stuck = pair.state != PairState::InSync && pair.owner.report.resync.is_none();
+    // Another standby does not help an owner whose own I/O is stuck.
+    let is_stuck = pair.state != PairState::InSync
+        && pair.owner.report.resync.is_none()
+        && !pair.owner.report.is_stuck;
     node.holdings.as_ref().is_some_and(|all| all.leaving)
         || pair.has_lost_standby() && pair.owner.report.is_mounted
         || is_stuck && has_lasted(pair.progressed)

@@ -13,7 +13,10 @@ pub enum ReplicaStep {
     Format,
     /// Kills all users of the device, and only then thaws it and makes it a secondary (F5).
     Demote,
+    /// Drops the connection without the peer's consent, which freezes a connected owner (F4).
     Disconnect,
+    /// Disconnects if the owner may write alone. The standby becomes outdated, and the owner does not freeze (F10).
+    Release,
     /// Connects if the request is granted.
     Connect(PairRequest),
     /// Promotes, thaws and mounts the device if the owner may write alone.
@@ -27,7 +30,7 @@ impl ReplicaStep {
     pub fn request(self) -> Option<PairRequest> {
         match self {
             Self::Connect(request) | Self::Ask(request) => Some(request),
-            Self::Serve => Some(PairRequest::WriteAlone),
+            Self::Serve | Self::Release => Some(PairRequest::WriteAlone),
             _ => None,
         }
     }
@@ -76,7 +79,7 @@ fn of_primary(assignment: &Assignment, device: &Device) -> ReplicaStep {
         Connection::Off if gives_up => ReplicaStep::Ask(PairRequest::StayAlone),
         Connection::Off if pair.attachment != 0 => ReplicaStep::Connect(PairRequest::Link),
         Connection::Off => ReplicaStep::Wait,
-        _ if gives_up || is_alone => ReplicaStep::Disconnect,
+        _ if gives_up || is_alone => ReplicaStep::Release,
         _ if device.has_current_peer() && !is_recorded => ReplicaStep::Ask(PairRequest::InSync),
         _ => ReplicaStep::Wait,
     }

@@ -168,6 +168,8 @@ fn the_kernel_s_status_is_read() {
         [Some(5), None]
     );
     assert_eq!(Device::parse_all("x: cs:\n sync'ed: many"), []);
+    let imitation = text.replace("srcversion:", "core: 9.3.0\nsrcversion:");
+    assert!(Device::is_from_version_9(&imitation) && !Device::is_from_version_9(text));
 }
 
 #[test]
@@ -247,6 +249,30 @@ fn a_standby_is_replaced_only_when_the_owner_has_disconnected() {
     cluster.dead = Some(1);
     cluster.ask(3, "db", None);
     assert!(cluster.promote(3).unwrap_err().contains("incomplete"));
+}
+
+#[test]
+fn f10_an_owner_releases_a_connected_standby_after_it_may_write_alone() {
+    let mut cluster = Cluster::new();
+    cluster.pair().replacement = Some(Replica::blank(node(3), "s3", 3));
+    let device = Device {
+        is_primary: true,
+        is_mounted: true,
+        connection: Connection::Connected,
+        disk: Disk::UpToDate,
+        peer_disk: Disk::UpToDate,
+        ..Device::default()
+    };
+    let assignment = Assignment {
+        pair: cluster.pair().clone(),
+        is_owner: true,
+        is_peer_alive: true,
+        ..Assignment::default()
+    };
+    let step = next_step(&assignment, &device);
+    assert_eq!(step, ReplicaStep::Release);
+    assert!(cluster.ask(1, "db", step.request()));
+    assert_eq!(cluster.pair().state, PairState::Linked);
 }
 
 #[test]

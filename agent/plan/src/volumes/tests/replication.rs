@@ -59,6 +59,9 @@ fn a_standby_that_stays_away_or_leaves_is_replaced() {
     world.replicates_to(&[S1], true);
     world.nodes[2].holdings = Some(Holdings::default());
     world.replicates_to(&[S1, W2], true);
+    world.pair().owner.report.is_stuck = true;
+    assert_eq!(world.next(), Next::Nothing, "the standby is not at fault");
+    world.pair().owner.report.is_stuck = false;
     world.pair().owner.report.resync = Some(5);
     assert_eq!(world.next(), Next::Nothing, "a long resync is left alone");
 }

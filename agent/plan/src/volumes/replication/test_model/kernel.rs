@@ -73,6 +73,22 @@ impl Kernel {
         self.0[node].device.connection = Connection::Off;
     }
 
+    /// A primary does not freeze if its peer has agreed to be outdated.
+    pub(super) fn release(&mut self, node: usize) {
+        let is_agreed = |replica: &Replica| {
+            replica.device.connection == Connection::Connected
+                && replica.device.disk == Disk::UpToDate
+        };
+        let primary = self.0.iter().position(|replica| replica.device.is_primary);
+        let primary = primary.filter(|_| self.0.iter().all(is_agreed));
+        self.disconnect(node);
+        if let Some(primary) = primary {
+            let (own, other) = self.both(primary);
+            own.device.is_frozen = false;
+            other.device.disk = Disk::Outdated;
+        }
+    }
+
     /// Flushes do not wait for the peer, so a secondary loses writes that the primary will send again.
     pub(super) fn reboot(&mut self, node: usize) {
         let was_connected = self.is_connected();

@@ -245,6 +245,7 @@ impl World {
             }
             ReplicaStep::Demote => self.kernel.demote(node),
             ReplicaStep::Disconnect => self.kernel.disconnect(node),
+            ReplicaStep::Release => self.kernel.release(node),
             ReplicaStep::Connect(_) => {
                 let own = &mut self.kernel.0[node];
                 own.device.connection = Connection::Waiting;
@@ -277,6 +278,13 @@ impl World {
             pair.hand_over(0);
             world.record.handover = pair.handover.filter(|_| world.record.handover.is_none());
         });
+        let standby = 1 - self.record.owner;
+        if self.processes[standby] == Process::Idle && self.kernel.is_connected() {
+            add("a verification finds differences", standby, &|world| {
+                world.new_attachment(standby);
+                world.kernel.release(standby);
+            });
+        }
         if let Some((node, request)) = self.delayed {
             add("a delayed request arrives", node, &|world| {
                 world.delayed = None;
