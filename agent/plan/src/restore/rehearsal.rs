@@ -68,12 +68,7 @@ pub fn stop_service(spec: &mut Value) -> Option<StoppedService> {
         stop_by_constraint(spec, &name)
     } else {
         stopped::stop(spec, replicas);
-        let verb = if is_template(spec) {
-            "job resume"
-        } else {
-            "start"
-        };
-        format!("swarmer {verb} {name}")
+        format!("swarmer start {name}")
     };
     let reasons = vec!["this is a rehearsal".to_owned()];
     Some(StoppedService {

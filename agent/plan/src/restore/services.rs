@@ -76,10 +76,10 @@ pub fn prepare_service(spec: &mut Value, restored: &BTreeSet<String>) -> Option<
 
 /// Marks a service that has no tasks now, so that it does not start later without a question. A scheduled job is paused.
 fn keep_stopped(spec: &mut Value, name: &str, reasons: Vec<String>) -> StoppedService {
-    let start = if is_template(spec) {
+    if is_template(spec) {
         stopped::stop(spec, 0);
-        format!("swarmer job resume {name}")
-    } else if stopped::is_stopped(spec) {
+    }
+    let start = if stopped::is_stopped(spec) {
         format!("swarmer start {name}")
     } else {
         format!("swarmer scale {name}=1")

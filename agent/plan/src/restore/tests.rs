@@ -383,7 +383,7 @@ fn e4_a_rehearsal_stops_every_kind_of_service() {
         (
             json!({ "Replicated": { "Replicas": 0 } }),
             json!({ "swarmer.cron": "0 3 * * *" }),
-            "swarmer job resume",
+            "swarmer start",
         ),
         (
             json!({ "ReplicatedJob": {} }),
