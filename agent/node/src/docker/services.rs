@@ -112,8 +112,9 @@ impl LocalEngine {
         let (tasks, run_tasks): (Vec<_>, Vec<_>) =
             tasks.partition(|task| service["ID"] == task.service_id);
         let is_reachable = |id: &str| {
-            let is_ready = |node: &Value| node["ID"] == id && NodeView(node).is_ready();
-            nodes.iter().any(is_ready) && members.get(id).is_none_or(|node| !node.unreachable)
+            let is_alive = members.get(id).map(|member| !member.unreachable);
+            let mut same = nodes.iter().filter(|node| node["ID"] == id);
+            same.any(|node| NodeView(node).is_reachable(is_alive))
         };
         let mut check = ServiceState {
             service: &service,

@@ -54,6 +54,13 @@ impl<'n> NodeView<'n> {
         self.state_name() == "unknown"
     }
 
+    /// `is_alive` is the state of the node's agent, if it has one. It decides alone while the Swarm awaits the node.
+    pub fn is_reachable(self, is_alive: Option<bool>) -> bool {
+        is_alive.map_or(self.is_ready(), |is_alive| {
+            is_alive && (self.is_ready() || self.is_awaited())
+        })
+    }
+
     pub fn has_availability(self, availability: Availability) -> bool {
         self.0["Spec"]["Availability"] == availability.name()
     }
@@ -73,5 +80,26 @@ impl<'n> NodeView<'n> {
     /// Whether Swarm may schedule tasks on this node.
     pub fn is_schedulable(self) -> bool {
         self.is_ready() && self.is_active()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_agent_vouches_for_a_node_after_an_election() {
+        for (state, is_alive, expected) in [
+            ("ready", None, true),
+            ("ready", Some(false), false),
+            ("unknown", Some(true), true),
+            ("unknown", Some(false), false),
+            ("unknown", None, false),
+            ("down", Some(true), false),
+        ] {
+            let node = serde_json::json!({ "Status": { "State": state } });
+            let found = NodeView(&node).is_reachable(is_alive);
+            assert_eq!(found, expected, "{state}, {is_alive:?}");
+        }
     }
 }
