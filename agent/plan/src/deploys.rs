@@ -114,6 +114,14 @@ pub struct DeploySummary {
     pub report: Report,
 }
 
+impl DeploySummary {
+    /// Whether the deploy can be the default target of a rollback.
+    #[must_use]
+    pub fn has_succeeded(&self) -> bool {
+        self.state == "running" || self.report.result == Some(verdict::DeployResult::Succeeded)
+    }
+}
+
 /// All that can be read, by the names of their stacks.
 pub fn histories(state: &State) -> impl Iterator<Item = (String, History)> {
     let entries = DEPLOYS.entries(state);

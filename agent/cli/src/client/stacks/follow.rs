@@ -214,7 +214,7 @@ impl StackClient {
             (Some(DeployResult::Succeeded), _) => {
                 Ok(Poll::Done(Reached::Succeeded(report.failing_urls.clone())))
             }
-            (Some(DeployResult::Failed), _) => Err(self.failed(deploy)),
+            (Some(DeployResult::Failed), _) => Err(self.failed(deploy, all)),
             (Some(DeployResult::RolledBack), _) => {
                 let rollback = all
                     .iter()
@@ -256,7 +256,7 @@ impl StackClient {
         }
     }
 
-    fn failed(&self, deploy: &DeploySummary) -> Failure {
+    fn failed(&self, deploy: &DeploySummary, all: &[DeploySummary]) -> Failure {
         let name = &self.stack.name;
         let report = &deploy.report;
         let mut found = format!(
@@ -268,7 +268,8 @@ impl StackClient {
             "Run `swarmer ps {name}` to see what runs now. Fix the cause and deploy again, or roll back with \
              `swarmer stack rollback {name}`."
         );
-        if deploy.number == 1 {
+        let mut earlier = all.iter().filter(|other| other.number < deploy.number);
+        if !earlier.any(DeploySummary::has_succeeded) {
             next = format!(
                 "Run `swarmer ps {name}` to see what runs now. Fix the cause and deploy again."
             );
