@@ -152,12 +152,7 @@ impl VolumeDetails {
             "Everything written since then is set aside, and is no longer in: {}.",
             restored.join(", ")
         )];
-        if !services.is_empty() {
-            lines.push(format!(
-                "These services are restarted: {}.",
-                Vec::from_iter(services).join(", ")
-            ));
-        }
+        lines.extend(RestoreChoice::restarts(services));
         lines.extend(notes);
         lines
     }

@@ -69,6 +69,17 @@ impl RestoreChoice {
         format!("{volume} has no backup from that time, and stays as it is.")
     }
 
+    /// Says what a restore or its undo does to the services that use the volumes.
+    #[must_use]
+    pub fn restarts(services: BTreeSet<&str>) -> Option<String> {
+        let names = Vec::from_iter(services).join(", ");
+        (!names.is_empty()).then(|| {
+            format!(
+                "These services restart if they are running, and otherwise stay stopped: {names}."
+            )
+        })
+    }
+
     /// Chooses the newest backup of each service's volumes, which loses the least data.
     #[must_use]
     pub fn of_groups(all: &Volumes, complete: &CompleteBackups) -> Self {

@@ -98,7 +98,7 @@ export async function restore(page) {
   await page.getByText("shop_data_restored is on s1").waitFor();
   await page.getByRole("button", { name: "Restore…" }).first().click();
   await dialog.getByText("Everything written since then is set aside, and is no longer in: shop_data.").waitFor();
-  await dialog.getByText("These services are restarted: shop_db.").waitFor();
+  await dialog.getByText("These services restart if they are running, and otherwise stay stopped: shop_db.").waitFor();
   await dialog.getByRole("button", { name: "Restore shop_data" }).click();
   await page.getByText(/Restored shop_data on s1.*--undo/).waitFor();
 }

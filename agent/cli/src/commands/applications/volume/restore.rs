@@ -9,7 +9,7 @@ use swarmer_core::model::duration;
 use swarmer_plan::deploys::project::Command;
 use swarmer_plan::stacks::stack_changes::name_in_file;
 use swarmer_plan::volumes::{
-    RestoreProgress, SeparateRestore, Summary, UndoPoint, UndoState, VolumeJobKind,
+    RestoreChoice, RestoreProgress, SeparateRestore, Summary, UndoPoint, UndoState, VolumeJobKind,
 };
 use swarmer_runtime::http_client::{AgentClient, Request, escape};
 use swarmer_runtime::task::clock;
@@ -238,13 +238,10 @@ pub(super) fn undo_effects(point: &UndoPoint, group: &[Summary]) -> Vec<String> 
             ));
         }
     }
-    let services: BTreeSet<&String> = group.iter().flat_map(|volume| &volume.services).collect();
-    if !services.is_empty() {
-        lines.push(format!(
-            "These services are restarted: {}.",
-            names(services)
-        ));
-    }
+    let services = group.iter().flat_map(|volume| &volume.services);
+    lines.extend(RestoreChoice::restarts(
+        services.map(String::as_str).collect(),
+    ));
     lines.extend(others.iter().map(|volume| {
         format!(
             "{} has no data from before that restore, and stays as it is.",
