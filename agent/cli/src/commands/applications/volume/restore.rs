@@ -16,7 +16,7 @@ use swarmer_runtime::task::clock;
 
 use super::backups::{self, companions, names};
 use crate::client::poll::{self, Poll};
-use crate::client::volumes::{path, wait_for_job};
+use crate::client::volumes::{VOLUMES, path, wait_for_job};
 use crate::client::{connect, projects};
 use crate::failure::Failure;
 use crate::terminal::{consent, output};
@@ -61,7 +61,7 @@ pub(super) async fn run(
     if arguments.undo {
         return undo(client, &details.summary, *yes, json).await;
     }
-    let time = backup_time(&details, arguments.backup.as_deref())?;
+    let time = backup_time(client, &details, arguments.backup.as_deref()).await?;
     let node = escape(arguments.node.as_deref().unwrap_or_default());
     let query = format!("?to={node}&time={time}");
     if let Some(new) = &arguments.new_name {
@@ -99,19 +99,49 @@ pub(super) fn when(time: u64) -> String {
 }
 
 /// The time of the backup with this ID, or of the newest complete one.
-fn backup_time(details: &VolumeDetails, id: Option<&str>) -> Result<u64, Failure> {
+async fn backup_time(
+    client: &AgentClient,
+    details: &VolumeDetails,
+    id: Option<&str>,
+) -> Result<u64, Failure> {
     let volume = &details.summary.name;
-    let mut backups = details.backups.iter();
     let found = match id {
-        None => details.default_backup(),
-        Some(id) => backups
-            .rfind(|backup| backup.snapshot.starts_with(id))
-            .ok_or_else(|| format!("{volume} has no backup {id}")),
+        None => details.default_backup().map(|backup| backup.time),
+        Some(id) => match time_in_stack(client, details, id).await? {
+            Some(time) if details.backups.iter().any(|backup| backup.time == time) => Ok(time),
+            Some(_) => Err(format!(
+                "{volume} has no backup from the moment of backup {id}"
+            )),
+            None => Err(format!("{volume} has no backup {id}")),
+        },
     };
     let next = format!("Run `swarmer volume ls {volume}` to list its backups.");
-    found
-        .map(|backup| backup.time)
-        .map_err(|why| Failure::not(why, next))
+    found.map_err(|why| Failure::not(why, next))
+}
+
+/// Also looks among the backups of the stack's other volumes, because the stack's history has one ID for all of them.
+async fn time_in_stack(
+    client: &AgentClient,
+    details: &VolumeDetails,
+    id: &str,
+) -> Result<Option<u64>, Failure> {
+    let find = |details: &VolumeDetails| {
+        let mut backups = details.backups.iter();
+        let found = backups.rfind(|backup| backup.snapshot.starts_with(id));
+        found.map(|backup| backup.time)
+    };
+    let stack = &details.summary.stack;
+    let own = find(details);
+    if own.is_some() || stack.is_none() {
+        return Ok(own);
+    }
+    let all: Vec<Summary> = connect::read(client, VOLUMES).await?;
+    for other in all.iter().filter(|other| other.stack == *stack) {
+        if let Some(time) = find(&connect::read(client, &path("", &other.name)).await?) {
+            return Ok(Some(time));
+        }
+    }
+    Ok(None)
 }
 
 async fn print_nodes(client: &AgentClient, done: &Summary) -> Result<(), Failure> {
