@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use swarmer_core::model::NodeId;
 use swarmer_plan::spec::image_copy::original;
-use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::json::{replica_count, string};
 use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::spec::pins::ServiceVolumes;
 use swarmer_plan::spec::task::{TaskState, TaskView};
@@ -161,6 +161,9 @@ impl Work {
                     Err(_) if waited < LONGEST_START => TaskStart::Waiting,
                     Err(error) => TaskStart::Failed(error.to_string()),
                 };
+                if start != TaskStart::Running && self.is_stopped(name).await {
+                    continue;
+                }
                 if let TaskStart::Failed(why) = start {
                     return Some(format!(
                         "service {name} did not start on {}: {why}",
@@ -176,6 +179,12 @@ impl Work {
             tokio::time::sleep(POLL).await;
         }
         None
+    }
+
+    /// Whether an operator has stopped the service, or scaled it to 0, during the move.
+    async fn is_stopped(&self, name: &str) -> bool {
+        let spec = self.context.engine.inspect_service_spec(name).await;
+        spec.is_ok_and(|spec| replica_count(&spec) == Some(0))
     }
 
     /// Returns the volumes to their `previous` owner, which still has its directories. Returns false, and leaves
