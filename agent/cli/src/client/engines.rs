@@ -167,12 +167,23 @@ impl Engines {
         reachable
             .and_then(|member| self.engine(member))
             .ok_or_else(|| {
+                if is_outside(&status, id) {
+                    return Failure::not(
+                        format!("the Swarm node {id} is not a member of the cluster"),
+                        "Run `swarmer members` to list the nodes.",
+                    );
+                }
                 let name = member.map_or(id, |member| &member.name);
                 Failure::not(
                     format!("node {name} is unreachable"),
                     "Run `swarmer status` to see why.",
                 )
             })
+    }
+
+    /// Whether the Swarm node with this ID belongs to no member, as after it has left the cluster.
+    pub(crate) fn is_outside(&self, id: &str) -> bool {
+        is_outside(&self.status.lock(), id)
     }
 
     pub(crate) fn node_name(&self, id: &str) -> String {
@@ -216,6 +227,12 @@ impl Engines {
 fn member<'s>(status: &'s ClusterStatus, swarm_id: &str) -> Option<&'s MemberSummary> {
     let mut members = status.members.iter();
     members.find(|member| !swarm_id.is_empty() && member.reported(facts::SWARM_NODE) == swarm_id)
+}
+
+/// A member without a report could be any node of the Swarm.
+fn is_outside(status: &ClusterStatus, swarm_id: &str) -> bool {
+    let mut members = status.members.iter();
+    member(status, swarm_id).is_none() && members.all(|member| !member.report.is_empty())
 }
 
 /// Root on a server gets an operator's certificate from its agent. The key never leaves this process.

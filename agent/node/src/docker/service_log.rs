@@ -78,6 +78,7 @@ impl LocalEngine {
         let (lost, tasks): (Vec<Value>, Vec<Value>) = tasks
             .await?
             .into_iter()
+            .filter(|task| !is_on_removed_node(task, &nodes))
             .partition(|task| is_down(task, &nodes, members));
         for node in lost.iter().filter_map(|task| task["NodeID"].as_str()) {
             let node = names.get(node).copied().unwrap_or(node);
@@ -180,6 +181,11 @@ fn why_unplaced(task: &Value) -> Option<String> {
         "a task has no log, because no node has started it: {}",
         why.unwrap_or_default()
     ))
+}
+
+/// The logs of a node that has left the Swarm are gone with it.
+fn is_on_removed_node(task: &Value, nodes: &[Value]) -> bool {
+    !task["NodeID"].is_null() && nodes.iter().all(|node| node["ID"] != task["NodeID"])
 }
 
 /// The cluster knows of a dead node long before the Swarm does.

@@ -163,6 +163,10 @@ async fn sources(
         .collect();
     let mut tasks = services.tasks(&ids).await?;
     tasks.retain(|task| !task.container.is_empty() && index.is_none_or(|index| task.slot == index));
+    // The logs of a node that has left the cluster are gone with it.
+    tasks.retain(|task| {
+        task.is_wanted && !task.has_ended() || !services.engines.is_outside(&task.node)
+    });
     let sources = tasks.into_iter().filter_map(|task| {
         let service = selected
             .iter()
