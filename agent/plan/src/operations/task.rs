@@ -61,6 +61,14 @@ impl Task {
         TaskState::parse(&self.state).is_started() && !self.container.is_empty()
     }
 
+    /// A manager rejects or orphans a task without waiting for its container. All other ends are reported by its node.
+    #[must_use]
+    pub fn may_have_running_container(&self) -> bool {
+        use TaskState::{Complete, Failed, Shutdown};
+        let has_exited = matches!(TaskState::parse(&self.state), Complete | Failed | Shutdown);
+        !has_exited && !self.container.is_empty()
+    }
+
     #[must_use]
     pub fn has_ended(&self) -> bool {
         TaskState::parse(&self.state).is_final()

@@ -24,7 +24,7 @@ use swarmer_plan::spec::stopped::is_stopped;
 use swarmer_runtime::http_client::{Request, escape_path};
 use swarmer_runtime::task::clock;
 
-use super::services::Services;
+use super::services::{ContainersLeft, Services};
 use super::signals::{Signals, ended_by};
 use crate::client::connect::{self, Connect};
 use crate::client::poll::{self, Poll};
@@ -33,6 +33,8 @@ use crate::failure::Failure;
 use crate::terminal::{consent, output};
 
 const SERVICES: &str = "/v1/swarmer/swarm/services/";
+/// How long a failed inspection of a stopping container is repeated.
+const INSPECTS_FOR: Duration = Duration::from_secs(20);
 const CHANGE_CHECK: &str = "/v1/swarmer/swarm/change-check/";
 /// A scale-down that has not reached all tasks after this time is repeated.
 const SCALES_DOWN_WITHIN: Duration = Duration::from_secs(3);
@@ -388,6 +390,7 @@ async fn wait(services: &Services, change: &Change<'_>, timeout: Duration) -> Re
         "Run `swarmer ps {name}` to see its tasks, and `swarmer logs {name}` to see their output."
     );
     let mut sent = clock::now();
+    let mut failing_since = None;
     let poll = async || {
         let tasks = services.tasks(&[name]).await?;
         let remaining = tasks.iter().filter(|task| {
@@ -425,13 +428,23 @@ async fn wait(services: &Services, change: &Change<'_>, timeout: Duration) -> Re
             return Ok(Poll::Waiting(format!("{name}: its tasks are stopping")));
         }
         if change.until == Until::Stopped {
-            if services.has_running_container(&change.previous).await {
-                return Ok(Poll::Waiting(format!("{name}: a container is stopping")));
-            }
-            if tasks.iter().any(Task::is_running) {
-                output::note(&format!(
+            match services.containers_left(&change.previous, &tasks).await {
+                ContainersLeft::Running => {
+                    failing_since = None;
+                    return Ok(Poll::Waiting(format!("{name}: a container is stopping")));
+                }
+                ContainersLeft::Unknown(why) => {
+                    let why =
+                        format!("cannot check whether a container of {name} has stopped: {why}");
+                    if failing_since.get_or_insert_with(clock::now).elapsed() < INSPECTS_FOR {
+                        return Ok(Poll::Waiting(why));
+                    }
+                    output::note(&format!("warning: {why}"));
+                }
+                ContainersLeft::None if !tasks.iter().any(Task::is_running) => {}
+                ContainersLeft::None | ContainersLeft::Unreachable => output::note(&format!(
                     "warning: a container of {name} is on an unreachable node, and may run until that node returns."
-                ));
+                )),
             }
         }
         let health = match (change.until, health) {

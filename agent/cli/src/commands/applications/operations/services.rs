@@ -96,20 +96,29 @@ impl Services {
         self.engines.node(node).is_ok()
     }
 
-    /// Asks the nodes whether a container of these tasks still runs. Swarm reports a task as rejected as soon as its
+    /// Asks the nodes about the containers of the `previous` tasks. Swarm reports a task as rejected as soon as its
     /// node no longer meets its constraints, although its container may need the whole grace period to stop.
-    pub(super) async fn has_running_container(&self, tasks: &[Task]) -> bool {
-        for task in tasks.iter().filter(|task| !task.container.is_empty()) {
+    pub(super) async fn containers_left(&self, previous: &[Task], now: &[Task]) -> ContainersLeft {
+        let mut left = ContainersLeft::None;
+        for task in previous {
+            let latest = now.iter().find(|latest| latest.id == task.id);
+            if !latest.unwrap_or(task).may_have_running_container() {
+                continue;
+            }
             let Ok(container) = self.container(task) else {
+                if !self.engines.is_outside(&task.node) {
+                    left = left.max(ContainersLeft::Unreachable);
+                }
                 continue;
             };
             let path = container.path("/json");
-            let inspected = container.engine.call(Request::get(&path)).await;
-            if inspected.is_ok_and(|found| found["State"]["Running"] == true) {
-                return true;
-            }
+            left = left.max(match container.engine.call(Request::get(&path)).await {
+                Ok(found) if found["State"]["Running"] == true => ContainersLeft::Running,
+                Ok(_) | Err(Failure::Refused { status: 404, .. }) => ContainersLeft::None,
+                Err(failure) => ContainersLeft::Unknown(failure.to_string()),
+            });
         }
-        false
+        left
     }
 
     /// The container of a running replica of the service with this full name.
@@ -130,6 +139,16 @@ impl Services {
             id: task.container.clone(),
         })
     }
+}
+
+/// What is left of a stopped service. Of several containers, the greatest value counts.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum ContainersLeft {
+    None,
+    Unreachable,
+    /// An inspection has failed with this error.
+    Unknown(String),
+    Running,
 }
 
 #[derive(Clone)]
