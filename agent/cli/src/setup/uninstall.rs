@@ -236,9 +236,7 @@ async fn undo(host: &Host, departure: &Departure) -> Result<(), Failure> {
 async fn leave(host: &Host, force: bool, limit: Duration) -> Result<(), Failure> {
     let status = host.status().await?;
     let loss = removal::impact(&status, &status.node, &[], Removal::Leaves).loses;
-    let accepted = loss
-        .filter(|_| force)
-        .map(|loss| format!(" --force {loss}"));
+    let accepted = force.then(|| format!(" --force {}", loss.as_deref().unwrap_or("images")));
     host.swarmer(&format!("leave --yes{}", accepted.unwrap_or_default()))
         .await?;
     // The agent deletes the node's credentials as the last step of leaving.

@@ -16,12 +16,16 @@ pub(crate) struct Consent {
     /// Do not ask for confirmation. Required when there is no terminal
     #[arg(long)]
     yes: bool,
-    /// Proceed even though the cluster, its quorum or its Swarm will be lost. LOSS is cluster, quorum or swarm
+    /// Proceed even though the cluster, its quorum or its Swarm will be lost. LOSS is cluster, quorum or swarm. `swarmer leave` also accepts images
     #[arg(long, value_name = "LOSS")]
     force: Option<String>,
 }
 
 impl Consent {
+    pub(crate) fn force(&self) -> Option<&str> {
+        self.force.as_deref()
+    }
+
     /// Shows what `act` costs and asks; returns the query that accepts the price.
     pub(crate) fn to(&self, act: &str, impact: &Impact, json: bool) -> Result<String, Failure> {
         let Some(loss) = &impact.loses else {

@@ -1,7 +1,6 @@
 //! How a node leaves its cluster for good: on an operator's request, or because its machine will be
 //! terminated.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use swarmer_api::credentials;
@@ -32,16 +31,27 @@ pub enum LeaveReason {
     Termination(Duration),
 }
 
+/// What an operator gives up so that a node leaves. Each level includes the ones before it.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Force {
+    #[default]
+    Nothing,
+    /// The images and volume backups that no other server could store.
+    Images,
+    /// The quorum, and the volumes that cannot be moved.
+    Everything,
+}
+
 /// An operator's request that this node leaves.
 #[derive(Default)]
 pub struct LeaveRequest {
     asked: Notify,
-    force: AtomicBool,
+    force: watch::Sender<Force>,
 }
 
 impl LeaveRequest {
-    pub fn ask(&self, force: bool) {
-        self.force.store(force, Ordering::SeqCst);
+    pub fn ask(&self, force: Force) {
+        self.force.send_replace(force);
         self.asked.notify_one();
     }
 
@@ -49,8 +59,20 @@ impl LeaveRequest {
     pub async fn asked(&self) -> LeaveReason {
         self.asked.notified().await;
         LeaveReason::OperatorRequest {
-            force: self.force.load(Ordering::SeqCst),
+            force: self.accepts(Force::Everything),
         }
+    }
+
+    /// Whether the latest request accepts this loss. That request may have arrived while the node was leaving.
+    #[must_use]
+    pub fn accepts(&self, loss: Force) -> bool {
+        *self.force.borrow() >= loss
+    }
+
+    /// Returns once a request accepts this loss.
+    pub async fn accepted(&self, loss: Force) {
+        let mut force = self.force.subscribe();
+        let _ = force.wait_for(|force| *force >= loss).await;
     }
 }
 

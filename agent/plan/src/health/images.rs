@@ -40,7 +40,7 @@ fn refused_leave(server: &MemberSummary) -> Option<Finding> {
         "has not left, because it may have the only copy of an image or a volume backup",
     )
     .evidence(format!("The other servers could not store a copy: {why}."))
-    .next(format!("Fix that, and run `swarmer leave {name}` again."));
+    .next(format!("Fix that, and run `swarmer leave {name}` again. To accept the loss instead, add --force images."));
     Some(finding)
 }
 

@@ -12,6 +12,7 @@ use swarmer_core::model::Impact;
 use swarmer_runtime::http_client::Request;
 
 const PATH: &str = "/v1/swarmer/leave";
+const LOSSES: [&str; 4] = ["cluster", "quorum", "swarm", "images"];
 
 #[derive(Args)]
 pub struct Arguments {
@@ -23,6 +24,13 @@ pub struct Arguments {
 }
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
+    let force = arguments.consent.force();
+    if let Some(unknown) = force.filter(|loss| !LOSSES.contains(loss)) {
+        return Err(Failure::usage(
+            format!("--force does not know the loss {unknown:?}"),
+            format!("use one of {}", LOSSES.join(", ")),
+        ));
+    }
     let client = match (&arguments.node, connect.is_from_outside()) {
         (Some(node), true) => cluster_status::connect_to(node, connect).await?,
         (None, true) => {
@@ -54,7 +62,12 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     }
     let act = format!("Make {name} leave the cluster permanently");
     let accepted = arguments.consent.to(&act, &impact, connect.json())?;
-    connect::ask(&client, Request::put(&format!("{PATH}{accepted}"), "")).await?;
+    // A graver loss than the real one must not make the node abandon its volumes or images.
+    let query = match (force, &impact.loses) {
+        (Some("images"), None) => "?force=images",
+        _ => &accepted,
+    };
+    connect::ask(&client, Request::put(&format!("{PATH}{query}"), "")).await?;
     if connect.json() {
         output::json(&json!({"leaving": name}))
     } else {

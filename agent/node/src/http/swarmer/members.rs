@@ -4,6 +4,7 @@ use super::impact;
 use super::swarm_services::record_event;
 use crate::http::Api;
 use crate::swarm::{self, AdoptError};
+use swarmer_cluster::membership::leave::Force;
 use swarmer_core::config::MAX_EXPECT;
 use swarmer_core::model::{Impact, MemberStatus, NodeId, Op, RemovalReason, Resource, Subject};
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
@@ -105,7 +106,12 @@ pub(crate) async fn leave(api: Api, request: Request) -> Outcome {
         return Ok(Reply::json(request.pretty(), &impact));
     }
     impact::check_accepted(&impact, &request)?;
-    api.parts().leave.ask(request.query.has("force"));
+    let force = match request.query.some("force") {
+        Some("images") => Force::Images,
+        _ if request.query.has("force") => Force::Everything,
+        _ => Force::Nothing,
+    };
+    api.parts().leave.ask(force);
     Ok(Reply::empty())
 }
 
