@@ -13,7 +13,7 @@ pub struct SwarmNode {
     /// In bytes.
     pub memory: u64,
     pub tasks: Vec<NodeTask>,
-    /// A container with data is still within its long grace period.
+    /// A container is stopping. Versions before 0.7.0 count only those with data and a long grace period.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_slow_stop: bool,
 }

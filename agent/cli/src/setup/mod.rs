@@ -7,6 +7,7 @@ pub(crate) mod add;
 mod encryption;
 mod host;
 pub(crate) mod init;
+mod last_containers;
 mod network;
 mod operator;
 mod options;

@@ -1,10 +1,11 @@
 //! `swarmer uninstall`.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use clap::Args;
 use futures_util::future::join_all;
-use swarmer_core::model::ClusterStatus;
+use swarmer_core::model::{ClusterStatus, facts};
 use swarmer_plan::health;
 use swarmer_plan::membership::removal::{self, Removal};
 
@@ -12,7 +13,7 @@ use super::host::{self, Host};
 use super::operator::Operator;
 use super::program::{self, INSTALLED};
 use super::ssh::SshOptions;
-use super::{report, wait};
+use super::{last_containers, report, wait};
 use crate::client::poll;
 use crate::failure::Failure;
 use crate::hosts::candidate::Candidate;
@@ -33,10 +34,10 @@ pub struct Arguments {
     /// The hosts, as for ssh: USER@HOST, USER@HOST:PORT or a name from ~/.ssh/config (default: this machine)
     #[arg(value_name = "HOST")]
     hosts: Vec<String>,
-    /// Continue even if a node cannot leave in order, or if the remaining nodes lose their quorum
+    /// Continue even if a node cannot leave in order, or if the remaining nodes lose their quorum. Do not wait for stopping containers
     #[arg(long)]
     force: bool,
-    /// How long a node may take to move its volumes and leave, such as 90s or 2h
+    /// How long a node may take to move its volumes and leave, such as 90s or 2h. The wait for stopping containers does not count
     #[arg(long, default_value = "10m")]
     timeout: String,
     /// Show the changes, but do not make them
@@ -205,6 +206,13 @@ async fn remove(
             .run("systemctl stop swarmer.path swarmer.service", b"")
     });
     report::all(join_all(stops).await)?;
+    if plan.ends_cluster && !force {
+        let dissolved = all().filter(|(_, departure)| **departure == LEAVES_SWARM);
+        let hosts: Vec<&Host> = dissolved
+            .map(|(installation, _)| &installation.host)
+            .collect();
+        Box::pin(last_containers::stop(&hosts)).await?;
+    }
     // Undoing the DNS setting restarts Docker, so the hosts of a Swarm that is kept take turns.
     let (kept, others): (Vec<_>, Vec<_>) = all().partition(|(installation, departure)| {
         installation.candidate.swarm().is_some()
@@ -239,17 +247,28 @@ async fn leave(host: &Host, force: bool, limit: Duration) -> Result<(), Failure>
     let accepted = force.then(|| format!(" --force {}", loss.as_deref().unwrap_or("images")));
     host.swarmer(&format!("leave --yes{}", accepted.unwrap_or_default()))
         .await?;
+    // The agent limits its wait for containers by their grace periods.
+    let is_paused = Cell::new(false);
     // The agent deletes the node's credentials as the last step of leaving.
     let missing = async || {
+        is_paused.set(false);
         if !Box::pin(host.inspect()).await?.facts.has_node_data {
             return Ok(None);
         }
-        Ok(Some(health::summary(
-            &Box::pin(host.status()).await?.findings,
-        )))
+        let status = Box::pin(host.status()).await?;
+        let mut members = status.members.iter();
+        let own = members.find(|member| member.name == status.node);
+        let waiting = own
+            .map(|member| member.reported(facts::STOPPING_CONTAINERS))
+            .filter(|waiting| !waiting.is_empty());
+        is_paused.set(waiting.is_some());
+        Ok(waiting.or_else(|| Some(health::summary(&status.findings))))
     };
     let goal = format!("{} has left the cluster", status.node);
-    wait::until(&goal, limit, std::slice::from_ref(host), missing).await
+    wait::until(&goal, limit, std::slice::from_ref(host), missing, || {
+        is_paused.get()
+    })
+    .await
 }
 
 /// A login to a cluster that no longer exists would get in the way of the next one.

@@ -17,16 +17,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Calls `missing` until it returns `None`. A failed call is repeated, unless a host's connection is lost.
-/// `goal` completes the sentence "Waiting until".
+/// `goal` completes the sentence "Waiting until". The time in which `is_paused` holds does not count against `limit`.
 pub(super) async fn until(
     goal: &str,
     limit: Duration,
     hosts: &[Host],
     mut missing: impl AsyncFnMut() -> Result<Option<String>, Failure>,
+    is_paused: impl Fn() -> bool,
 ) -> Result<(), Failure> {
     output::line(&format!("Waiting until {goal}"))?;
-    let begun = clock::now();
-    let mut reported = (begun, String::new());
+    let mut polled = clock::now();
+    let mut spent = Duration::ZERO;
+    let mut reported = (polled, String::new());
     loop {
         let text = match missing().await {
             Ok(None) => return Ok(()),
@@ -38,7 +40,11 @@ pub(super) async fn until(
             .try_for_each(|host| host.shell.check_connection())?;
         let now = clock::now();
         let text = table::clean(&text);
-        if now - begun >= limit {
+        if !is_paused() {
+            spent += now - polled;
+        }
+        polled = now;
+        if spent >= limit {
             return Err(Failure::not(
                 format!(
                     "timed out after {} waiting until {goal}: {text}",
@@ -57,7 +63,14 @@ pub(super) async fn until(
 
 pub(super) async fn joined(plan: &Plan, observer: &Host) -> Result<(), Failure> {
     let missing = async || Ok(not_joined(plan, &Box::pin(observer.status()).await?));
-    until("all nodes have joined", LIMIT, &plan.survey.hosts, missing).await
+    until(
+        "all nodes have joined",
+        LIMIT,
+        &plan.survey.hosts,
+        missing,
+        || false,
+    )
+    .await
 }
 
 /// Waits until no finding that `counts` is left.
@@ -78,7 +91,14 @@ pub(super) async fn healthy(
         let is_confirmed = std::mem::replace(&mut was_healthy, missing.is_none());
         Ok(missing.or((!is_confirmed).then(|| "almost done".to_owned())))
     };
-    until("the cluster is healthy", LIMIT, &plan.survey.hosts, missing).await
+    until(
+        "the cluster is healthy",
+        LIMIT,
+        &plan.survey.hosts,
+        missing,
+        || false,
+    )
+    .await
 }
 
 /// With three managers, an engine that the Swarm lists at a former address joins again, which restarts its containers.

@@ -16,7 +16,7 @@ pub(crate) struct Consent {
     /// Do not ask for confirmation. Required when there is no terminal
     #[arg(long)]
     yes: bool,
-    /// Proceed even though the cluster, its quorum or its Swarm will be lost. LOSS is cluster, quorum or swarm. `swarmer leave` also accepts images
+    /// Proceed even though the cluster, its quorum or its Swarm will be lost. LOSS is cluster, quorum or swarm. `swarmer leave` also accepts images and containers, and with any LOSS does not wait for stopping containers
     #[arg(long, value_name = "LOSS")]
     force: Option<String>,
 }

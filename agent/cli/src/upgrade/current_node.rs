@@ -4,6 +4,7 @@ use std::process::{ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
+use swarmer_plan::spec::grace::StoppingContainer;
 use swarmer_plan::upgrade::rolling::Watcher;
 use swarmer_plan::upgrade::rolling::in_place::{CommandState, HostState, Progress};
 use swarmer_runtime::task::clock;
@@ -23,6 +24,10 @@ pub(super) struct CurrentNode {
     pub(super) asked: Option<Instant>,
     /// When the upgrade began to wait for the node's jobs.
     pub(super) waits_for_runs: Option<Instant>,
+    /// When the upgrade began to wait for the node's containers.
+    pub(super) waits_for_containers: Option<Instant>,
+    /// The containers that were last seen stopping.
+    pub(super) stopping: Vec<StoppingContainer>,
     /// The volume that was last asked to move.
     pub(super) moving: Option<String>,
     /// When this process resumed an upgrade that was replacing the machine.

@@ -188,11 +188,18 @@ impl<'a> NodeActions<'a> {
                     set(&server, &name, "drain").await?;
                 }
                 self.give_back(&server, machine).await?;
-                // A reboot would cut the grace period short. Docker kills the container when that period ends.
-                return Ok(!self.swarm_node(member).await?.has_slow_stop);
+                return Ok(true);
             }
         }
         Ok(false)
+    }
+
+    pub(super) async fn drain(&self, member: &MemberSummary) -> Result<(), Failure> {
+        if self.swarm_node(member).await?.availability == "drain" {
+            return Ok(());
+        }
+        let (server, name) = self.server(member)?;
+        set(&server, &name, "drain").await
     }
 
     /// Removes the extra replicas that the drain has added.

@@ -1,5 +1,6 @@
 //! Runs a rolling upgrade: reads the cluster's status, takes one step, and saves the state before the next step.
 
+mod containers;
 mod demotion;
 mod ending;
 mod in_place;
@@ -318,6 +319,12 @@ impl<'c> Orchestrator<'c> {
     ) -> Result<StepOutcome, Failure> {
         let took = Duration::from_millis(clock::unix_millis().saturating_sub(machine.since));
         let member = status.members.iter().find(|member| member.id == machine.id);
+        let hand = self.node_progress.get(&machine.id);
+        if let Some(member) = member
+            && hand.is_some_and(|hand| hand.waits_for_containers.is_some())
+        {
+            return Ok(self.wait_for_containers(member, status).await);
+        }
         if let (UpgradeStep::Empties, Some(member)) = (&machine.step, member)
             && let Some(outcome) = self.wait_for_runs(member, status).await
         {
@@ -344,8 +351,7 @@ impl<'c> Orchestrator<'c> {
             (UpgradeStep::Empties, Some(member)) => {
                 let late = took >= self.options.drain;
                 match acts.empty(&mut self.roll, member, late).await {
-                    Ok(true) if self.roll.in_place => Ok(StepOutcome::To(UpgradeStep::Updates)),
-                    Ok(true) => Ok(StepOutcome::To(UpgradeStep::Leaves)),
+                    Ok(true) => Ok(self.wait_for_containers(member, status).await),
                     Ok(false) => {
                         self.keep(status).await?;
                         Ok(StepOutcome::Waits("draining".to_owned()))

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use serde::Deserialize;
 use serde_json::Value;
 use swarmer_api::swarm::SwarmServiceStatus;
-use swarmer_core::model::ClusterStatus;
+use swarmer_core::model::{ClusterStatus, MemberSummary};
 use swarmer_plan::upgrade::rolling::RollingUpgrade;
 use swarmer_plan::upgrade::settings::Settings;
 use swarmer_plan::upgrade::spread::may_spread;
-use swarmer_runtime::http_client::Request;
+use swarmer_runtime::http_client::{AgentClient, Request};
 use swarmer_runtime::task::clock;
 
 use super::node_actions::{self, NodeActions};
@@ -51,18 +51,24 @@ impl NodeActions<'_> {
         if !Self::is_in_swarm(manager) {
             return Ok(None);
         }
-        let address = manager.address_of(|ports| ports.docker);
+        connect::read(&self.docker(manager)?, "/services")
+            .await
+            .map(Some)
+    }
+
+    /// A client for the node's Docker Engine.
+    pub(super) fn docker(&self, member: &MemberSummary) -> Result<AgentClient, Failure> {
+        let address = member.address_of(|ports| ports.docker);
         let address = address.ok_or_else(|| {
             Failure::not(
                 format!(
                     "cannot connect to node {}: its Docker port is disabled",
-                    manager.name
+                    member.name
                 ),
                 "",
             )
         })?;
-        let engine = self.connect.client_at(address)?;
-        connect::read(&engine, "/services").await.map(Some)
+        self.connect.client_at(address)
     }
 
     /// Has an older engine that leads the Swarm hand over, if its agent says that this is safe.

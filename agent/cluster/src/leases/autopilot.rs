@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use swarmer_core::model::{Genesis, Member, MemberStatus, NodeId, Op, Topic};
+use swarmer_core::model::{Genesis, Member, MemberStatus, NodeId, Op, Topic, facts};
 use swarmer_plan::leases::autopilot::{AutopilotInput, Step, keeps_vote, plan};
 use swarmer_plan::spec::swarm::EngineRole;
 use swarmer_plan::swarm::records::is_swarm_node;
@@ -16,6 +16,8 @@ use crate::raft::types::Peer;
 use crate::store::Watch;
 
 const TICK: Duration = Duration::from_millis(500);
+/// A leaving server that has not renewed its lease for this long no longer waits for its containers.
+const SILENT_AFTER: Duration = Duration::from_secs(30);
 /// The timeout for a membership change. After a timeout, the next round decides again.
 const CHANGE: Duration = Duration::from_secs(10);
 
@@ -108,7 +110,13 @@ impl Autopilot {
         let waiting = leaving.filter(|member| {
             let lease = leases.iter().find(|lease| lease.node == member.id);
             let engine = lease.and_then(|lease| EngineRole::reported(&lease.report));
-            keeps_vote(member, engine, is_swarm_node(&state, member.id), now)
+            // Its stopping containers still need its DNS, and so its copy of the state.
+            let awaits_containers = lease.is_some_and(|lease| {
+                let waiting = lease.report.get(facts::STOPPING_CONTAINERS);
+                Duration::from_millis(lease.age) < SILENT_AFTER
+                    && waiting.is_some_and(|text| !text.is_empty())
+            });
+            awaits_containers || keeps_vote(member, engine, is_swarm_node(&state, member.id), now)
         });
         waiting.map(|member| member.id).collect()
     }

@@ -36,6 +36,8 @@ pub enum LeaveReason {
 pub enum Force {
     #[default]
     Nothing,
+    /// The rest of the containers' grace periods.
+    Containers,
     /// The images and volume backups that no other server could store.
     Images,
     /// The quorum, and the volumes that cannot be moved.
@@ -85,8 +87,15 @@ pub enum LeaveResult {
     HasData,
 }
 
-/// Closes the proxy, and leaves DNS, the Swarm, Raft and the membership, in this order. After that the data
-/// directory belongs to a new node.
+/// The steps that end what the node runs for applications.
+pub struct Workload<P, C> {
+    pub close_proxy: P,
+    /// Awaited once the cluster knows that the node leaves, which makes the Swarm's leader drain it.
+    pub await_containers: C,
+}
+
+/// Closes the proxy, leaves DNS, waits for the containers, and leaves the Swarm, Raft and the membership, in this
+/// order. After that the data directory belongs to a new node.
 pub async fn leave(
     node: &LocalNode,
     disk: &DataDir,
@@ -94,7 +103,10 @@ pub async fn leave(
     raft: Option<&Raft>,
     swarm: Option<watch::Receiver<SwarmStatus>>,
     reason: LeaveReason,
-    close_proxy: impl Future<Output = ()>,
+    Workload {
+        close_proxy,
+        await_containers,
+    }: Workload<impl Future<Output = ()>, impl Future<Output = ()>>,
 ) -> Result<LeaveResult, DiskError> {
     let forced = reason == LeaveReason::OperatorRequest { force: true };
     if raft.is_some() && !forced && !other_servers(store, node.id) {
@@ -106,7 +118,6 @@ pub async fn leave(
     tracing::info!("leaving the cluster");
     let begun = clock::now();
     close_proxy.await;
-    let closing = clock::now().saturating_duration_since(begun);
     let leaving = Op::Lease {
         node: node.id,
         boot: node.boot,
@@ -118,6 +129,8 @@ pub async fn leave(
             tracing::warn!(%error, "cannot notify the cluster that this node is leaving; leaving anyway")
         }
     }
+    await_containers.await;
+    let closing = clock::now().saturating_duration_since(begun);
     if let Some(status) = swarm {
         leave_swarm(status).await;
     }
@@ -161,13 +174,7 @@ pub async fn leave(
 
 /// Waits until this node's engine has left the Swarm. Until then, the leader keeps this server as a voter.
 async fn leave_swarm(mut status: watch::Receiver<SwarmStatus>) {
-    let settled = |status: &SwarmStatus| {
-        matches!(
-            status,
-            SwarmStatus::Off(_) | SwarmStatus::Known(Status::Left | Status::Blocked(_))
-        )
-    };
-    let end = tokio::time::timeout(STEP, status.wait_for(settled)).await;
+    let end = tokio::time::timeout(STEP, status.wait_for(SwarmStatus::is_settled)).await;
     match end.map(|status| status.map(|status| status.clone())) {
         Ok(Ok(SwarmStatus::Known(Status::Left))) => {
             tracing::info!("this node's Docker Engine has left the Swarm");

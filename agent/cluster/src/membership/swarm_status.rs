@@ -21,6 +21,15 @@ impl SwarmStatus {
     pub fn is_ready(&self) -> bool {
         matches!(self, Self::Known(status) if status.is_ready())
     }
+
+    /// Whether the engine of a leaving node has left the Swarm, or is not going to.
+    #[must_use]
+    pub fn is_settled(&self) -> bool {
+        matches!(
+            self,
+            Self::Off(_) | Self::Known(Status::Left | Status::Blocked(_))
+        )
+    }
 }
 
 impl fmt::Display for SwarmStatus {

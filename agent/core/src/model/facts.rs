@@ -93,6 +93,8 @@ pub const SWARM_PAUSED: &str = "swarm_paused";
 pub const SWARM_SINGLE: &str = "swarm_single";
 /// The Swarm's services that have a running task on this node, as `shop_db,shop_web`.
 pub const SWARM_TASKS: &str = "swarm_tasks";
+/// The containers that a leaving node waits for, as a phrase for people. Empty if it waits for none.
+pub const STOPPING_CONTAINERS: &str = "stopping_containers";
 /// Why the node's Docker Engine has no start guard, as JSON of `plan::daemon_json::MissingGuard`. Empty if it has one.
 pub const START_GUARD_MISSING: &str = "start_guard_missing";
 /// The digest of the server's newest backup of the Swarm's state.

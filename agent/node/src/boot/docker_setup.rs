@@ -245,7 +245,7 @@ pub(super) fn inventory(joined: &Joined<'_>) -> Result<(), AgentError> {
     Ok(())
 }
 
-fn join_info(joined: &Joined<'_>) -> Arc<dyn JoinInfo> {
+pub(super) fn join_info(joined: &Joined<'_>) -> Arc<dyn JoinInfo> {
     let node = &joined.agent.node;
     let store = Arc::clone(&joined.agent.store);
     match node.role {

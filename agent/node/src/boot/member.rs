@@ -8,7 +8,7 @@ use rustls::pki_types::CertificateDer;
 use swarmer_api::credentials::NodeCredentials;
 use swarmer_cluster::leases::machine_facts;
 use swarmer_cluster::membership::certificate::Certificates;
-use swarmer_cluster::membership::leave::{self, LeaveReason, LeaveResult};
+use swarmer_cluster::membership::leave::{self, LeaveReason, LeaveResult, Workload};
 use swarmer_cluster::membership::swarm_status::SwarmStatus;
 use swarmer_cluster::peers::connections::Peers;
 use swarmer_cluster::peers::leader_client::LeaderClient;
@@ -27,7 +27,7 @@ use super::run::{self, End};
 use super::termination::{self, TerminationWatcher};
 use super::{
     alert_setup, disk_setup, docker_setup, first_server, offsite_setup, recovery_setup,
-    registry_setup, stats_setup, volume_setup,
+    registry_setup, stats_setup, stopping_containers, volume_setup,
 };
 use crate::node_checks::{NodeChecks, OverlayProbes};
 use crate::proxy::ProxyLeave;
@@ -215,8 +215,11 @@ impl Joined<'_> {
         let node = &agent.node;
         let disk = &agent.disk;
         let store = &agent.store;
-        let close_proxy = self.proxy_leave.close(limit);
-        Ok(leave::leave(node, disk, store, raft, swarm, reason, close_proxy).await?)
+        let workload = Workload {
+            close_proxy: self.proxy_leave.close(limit),
+            await_containers: stopping_containers::wait(self, swarm.clone(), limit),
+        };
+        Ok(leave::leave(node, disk, store, raft, swarm, reason, workload).await?)
     }
 }
 

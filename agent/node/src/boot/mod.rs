@@ -26,6 +26,7 @@ mod recovery_setup;
 mod registry_setup;
 pub mod run;
 mod stats_setup;
+mod stopping_containers;
 mod termination;
 mod volume_setup;
 

@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 use swarmer_api::swarm::{NodeTask, SwarmNode};
+use swarmer_plan::spec::grace::is_stopped_by_swarm;
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::image_copy::original;
 use swarmer_plan::spec::node::NodeView;
-use swarmer_plan::spec::slow_stop::stop_time;
 use swarmer_plan::spec::task::{TaskState, TaskView};
 use swarmer_plan::swarm::Availability;
 use swarmer_plan::swarm::node_settings::NodeSettings;
@@ -26,9 +26,8 @@ impl LocalEngine {
         let mut tasks = self.list_tasks(filter).await?;
         let has_slow_stop = !NodeView(&node).is_down()
             && tasks.iter().map(TaskView::of).any(|task| {
-                let is_stopping = task.state().is_started()
-                    && (!task.is_wanted() || NodeView(&node).is_drained());
-                is_stopping && stop_time(&task.json["Spec"]["ContainerSpec"]).is_some()
+                task.state().is_started()
+                    && is_stopped_by_swarm(task.json, NodeView(&node).is_drained())
             });
         tasks.retain(|task| TaskView::of(task).desired_state() == TaskState::Running);
         let services = self.list_services(Filter::ALL).await?;

@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use bollard::models::{ContainerSummary, VolumeListResponse};
 use serde_json::Value;
-use swarmer_plan::spec::json::items;
-use swarmer_runtime::http_client::Request;
+use swarmer_plan::spec::json::{items, string};
+use swarmer_runtime::http_client::{Request, escape};
+use swarmer_runtime::task::clock;
 
 use super::error::EngineError;
 use super::lists::parse_list;
@@ -37,15 +38,36 @@ impl LocalEngine {
             containers,
         })
     }
+
+    /// The IDs of the containers that were sent a signal. The engine remembers only its latest 256 events.
+    pub async fn signalled_containers(&self) -> Result<BTreeSet<String>, EngineError> {
+        let filters = escape(r#"{"type":["container"],"event":["kill"]}"#);
+        let until = clock::unix_millis() / 1000;
+        let path = format!("/events?since=1&until={until}&filters={filters}");
+        let body = self.send("events", Request::get(&path)).await?;
+        let events = serde_json::Deserializer::from_slice(&body).into_iter::<Value>();
+        let events = events.map_while(Result::ok);
+        Ok(events
+            .map(|event| string(&event["Actor"]["ID"]).to_owned())
+            .collect())
+    }
 }
 
 impl Inventory {
     /// The names of the Swarm services that have a running task on this node.
     #[must_use]
     pub fn services(&self) -> BTreeSet<String> {
-        let names =
-            items(&self.containers).filter_map(|container| container["Labels"][SERVICE].as_str());
-        names.map(str::to_owned).collect()
+        self.tasks().map(|(_, name)| name.to_owned()).collect()
+    }
+
+    /// The container ID and the service's name of each running task.
+    pub fn tasks(&self) -> impl Iterator<Item = (&str, &str)> {
+        items(&self.containers).filter_map(|container| {
+            Some((
+                string(&container["Id"]),
+                container["Labels"][SERVICE].as_str()?,
+            ))
+        })
     }
 
     /// The named volumes on this machine's disk, and the mounts of tasks that are in no such volume.

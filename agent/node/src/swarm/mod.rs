@@ -162,7 +162,11 @@ impl SwarmLoop {
             self.failover.observe(engine, &self.store, own, swarm).await;
         }
         let (mut next, mut records) = self.decide(&observed)?;
-        if !next.steps.is_empty() && self.role == Role::Server {
+        // A server may lose its vote while it waits for its containers, and its state is no longer updated then.
+        let has_resigned = self.leaving_since.is_some()
+            && self.report.awaits_containers().is_some()
+            && !observed.engine.manager;
+        if !next.steps.is_empty() && self.role == Role::Server && !has_resigned {
             // Some steps can't be undone, so don't base them on an outdated copy of the state.
             self.store.linearize().await?;
             (next, records) = self.decide(&observed)?;
@@ -345,6 +349,7 @@ impl SwarmLoop {
             unlisted: self.unlisted_since.map(since).unwrap_or_default(),
             stopping: self.stopping_since.map(|(_, then)| since(then)),
             leaving: self.leaving_since.map(since),
+            awaits_containers: self.report.awaits_containers() == Some(true),
             outlook: observed.outlook.as_ref(),
             silence: self.silence.so_far(records.generation()),
             fenced: observed.fenced,

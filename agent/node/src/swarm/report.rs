@@ -63,6 +63,12 @@ impl Report {
         }
     }
 
+    /// Whether this node waits for its containers to stop. `None`: this process has not begun to leave the cluster.
+    pub(super) fn awaits_containers(&self) -> Option<bool> {
+        let waiting = self.node.all().remove(facts::STOPPING_CONTAINERS)?;
+        Some(!waiting.is_empty())
+    }
+
     /// Why this node does not revive the Swarm, if that has lost its managers.
     pub(super) fn not_revived(&self, why: Option<Refusal>) {
         let why = why.map_or_else(String::new, |why| why.to_string());

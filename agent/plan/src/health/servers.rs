@@ -190,10 +190,16 @@ fn missing_voters(status: &ClusterStatus) -> Option<Finding> {
 /// A node that answers, but is not in DNS yet or any more.
 fn not_serving(member: &MemberSummary) -> Option<Finding> {
     if member.status == "leaving" {
-        return Some(
-            Finding::warns(codes::NODE_LEAVING, &member.name, "is leaving the cluster")
-                .since(member.since),
-        );
+        let name = &member.name;
+        let finding =
+            Finding::warns(codes::NODE_LEAVING, name, "is leaving the cluster").since(member.since);
+        let waiting = member.reported(facts::STOPPING_CONTAINERS);
+        if waiting.is_empty() {
+            return Some(finding);
+        }
+        return Some(finding.evidence(format!("It is {waiting}.")).next(format!(
+            "Keep its machine running. To end the wait, run `swarmer leave {name} --force containers`."
+        )));
     }
     if member.status == "alive" && member.restarting {
         let finding = Finding::fails(

@@ -59,7 +59,7 @@ use crate::spec::swarm::host;
 const JOIN_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long a node's record must be missing before the node counts as removed from the Swarm.
 const REMOVED_AFTER: Duration = Duration::from_secs(60);
-/// How long a leaving worker waits for its containers to stop.
+/// How long a leaving worker waits at least while any container runs.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[must_use]
@@ -416,7 +416,7 @@ fn leaving(view: &SwarmInput<'_>) -> Plan {
     let engine = view.engine;
     let Some(swarm) = view.swarm.filter(|_| engine.manager) else {
         let waited = view.leaving.unwrap_or_default();
-        return if engine.running == 0 || waited >= DRAIN_TIMEOUT {
+        return if engine.running == 0 || waited >= DRAIN_TIMEOUT && !view.awaits_containers {
             leave(false)
         } else {
             Plan::waiting(Waiting::Drain)

@@ -52,6 +52,8 @@ pub struct SwarmInput<'a> {
     pub stopping: Option<Duration>,
     /// For how long this node has been leaving the cluster; `None`: it is not.
     pub leaving: Option<Duration>,
+    /// Whether containers of this leaving node are within their grace periods. Leaving the Swarm would kill them.
+    pub awaits_containers: bool,
 }
 
 /// Carried out in order. After the first failure, plan again.

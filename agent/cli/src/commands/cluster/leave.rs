@@ -12,7 +12,7 @@ use swarmer_core::model::Impact;
 use swarmer_runtime::http_client::Request;
 
 const PATH: &str = "/v1/swarmer/leave";
-const LOSSES: [&str; 4] = ["cluster", "quorum", "swarm", "images"];
+const LOSSES: [&str; 5] = ["cluster", "quorum", "swarm", "images", "containers"];
 
 #[derive(Args)]
 pub struct Arguments {
@@ -65,6 +65,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     // A graver loss than the real one must not make the node abandon its volumes or images.
     let query = match (force, &impact.loses) {
         (Some("images"), None) => "?force=images",
+        (Some(_), None) => "?no_wait",
         _ => &accepted,
     };
     connect::ask(&client, Request::put(&format!("{PATH}{query}"), "")).await?;
@@ -72,7 +73,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         output::json(&json!({"leaving": name}))
     } else {
         output::line(&format!(
-            "{name} is leaving: its services are removed first, then it gives up its Raft vote if it has one, and then it is removed from the cluster. Run `swarmer members` on another machine to follow the progress"
+            "{name} is leaving: its services are removed first, and its containers get their grace periods. Then it gives up its Raft vote if it has one, and then it is removed from the cluster. Run `swarmer status` on another machine to see what it waits for"
         ))
     }
 }

@@ -77,7 +77,7 @@ impl Orchestrator<'_> {
         status: &ClusterStatus,
     ) -> Result<StepOutcome, Failure> {
         if !in_place::can_drain(status, member.id) {
-            return Ok(StepOutcome::To(UpgradeStep::Updates));
+            return Ok(self.wait_for_containers(member, status).await);
         }
         let acts = NodeActions::of(self.connect, status, &self.roll);
         let current = acts.swarm_node(member).await?.availability;

@@ -8,6 +8,13 @@ use crate::http::swarmer::{
     upgrades,
 };
 
+const FORCE_LEAVE: &[(&str, &str)] = &[
+    FORCE[0],
+    (
+        "no_wait",
+        "Do not wait for stopping containers, which `force` also implies",
+    ),
+];
 const FORCE: &[(&str, &str)] = &[(
     "force",
     "Name of a loss that you accept, such as `quorum`, so that the request is not refused because of it; a GET request to the same path reports what would be lost",
@@ -64,7 +71,7 @@ pub(super) fn members_and_machines() -> Vec<Endpoint> {
             .on("PUT", members::expect).description("Sets the number of voting servers").query(FORCE),
         operator("/v1/swarmer/leave")
             .on("GET", members::leave).description("Reports what the cluster would lose, such as its quorum, if this node left")
-            .on("PUT", members::leave).description("Makes this node leave the cluster permanently").query(FORCE),
+            .on("PUT", members::leave).description("Makes this node leave the cluster permanently").query(FORCE_LEAVE),
         operator("/v1/swarmer/recover")
             .on("GET", recover::recover).description("Reports how a cluster without a quorum would be recovered, and which servers would be removed")
             .on("PUT", recover::recover).description("Recovers a cluster without a quorum; the body confirms the IDs of the lost servers").body(r#"["ID", "ID"]"#),

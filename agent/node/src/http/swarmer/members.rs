@@ -109,6 +109,7 @@ pub(crate) async fn leave(api: Api, request: Request) -> Outcome {
     let force = match request.query.some("force") {
         Some("images") => Force::Images,
         _ if request.query.has("force") => Force::Everything,
+        _ if request.query.has("no_wait") => Force::Containers,
         _ => Force::Nothing,
     };
     api.parts().leave.ask(force);

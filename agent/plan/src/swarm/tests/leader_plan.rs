@@ -322,6 +322,10 @@ fn a_leaving_node_is_drained_demoted_and_removed() {
     leaver.leaving = Some(Duration::ZERO);
     leaver.engine.running = 2;
     assert_eq!(leaver.plan().status, Status::Waiting(Waiting::Drain));
+    leaver.leaving = Some(LONG);
+    assert_eq!(leaver.plan().status, Status::Waiting(Waiting::Leaving));
+    leaver.awaits_containers = true;
+    assert_eq!(leaver.plan().status, Status::Waiting(Waiting::Drain));
     leaver.engine.running = 0;
     assert_eq!(
         leaver.steps(),
