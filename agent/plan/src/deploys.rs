@@ -15,6 +15,7 @@ pub mod migrations;
 mod policy_fields;
 pub mod project;
 mod readiness;
+pub mod releases;
 pub mod restarts;
 pub mod rollout;
 pub mod sites;
@@ -258,23 +259,6 @@ impl History {
         let newest = self.deploys.last();
         self.removed.is_none() && newest.is_some_and(|newest| newest.content == deploy.content)
     }
-
-    /// The default target of a rollback: the last successful deploy before the version that the Swarm has now.
-    /// A second rollback goes back further.
-    #[must_use]
-    pub fn previous(&self) -> Option<&Deploy> {
-        let mut now = self.deploys.last()?;
-        if self.removed.is_some() || !now.ran {
-            // Repeating a rollback that has not succeeded must not bring back the version that it was leaving.
-            let target = now.back_to.and_then(|number| self.find(number));
-            let target = target.filter(|target| target.ran && self.removed.is_none());
-            return target.or_else(|| self.ran_before(u64::MAX));
-        }
-        while let Some(older) = now.back_to.and_then(|number| self.find(number)) {
-            now = older;
-        }
-        self.ran_before(now.back_to.unwrap_or(now.number))
-    }
 }
 
 #[cfg(test)]
@@ -313,7 +297,7 @@ mod tests {
             history.add(deploy(number, Progress::Failed("no".into())));
         }
         assert_eq!(history.deploys.len(), REMEMBERED);
-        assert_eq!(history.previous().unwrap().number, 1);
+        assert_eq!(history.ran_before(u64::MAX).unwrap().number, 1);
         history.add(deploy(50, Progress::Wanted));
         history.add(deploy(51, Progress::Wanted));
         assert_eq!(history.find(50).unwrap().progress, Progress::Replaced);
@@ -340,26 +324,5 @@ mod tests {
         history.shorten(|_| true);
         let numbers = history.deploys.iter().map(|deploy| deploy.number);
         assert!(numbers.eq([2, 6, 7, 8, 9]), "the last good one stays");
-    }
-
-    #[test]
-    fn going_back_twice_goes_back_further() {
-        let mut history = History::default();
-        assert_eq!(history.previous(), None);
-        for number in 1..=3 {
-            history.add(deploy(number, Progress::Done));
-        }
-        let previous = |history: &History| history.previous().map(|deploy| deploy.number);
-        assert_eq!(previous(&history), Some(2));
-        let back = |number, to| Deploy {
-            back_to: Some(to),
-            ..deploy(number, Progress::Done)
-        };
-        history.add(back(4, 2));
-        assert_eq!(previous(&history), Some(1));
-        history.add(back(5, 4));
-        assert_eq!(previous(&history), Some(1), "it is the second one's twin");
-        history.removed = Some(0);
-        assert_eq!(previous(&history), Some(5), "the last that it was");
     }
 }

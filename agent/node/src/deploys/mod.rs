@@ -78,7 +78,7 @@ pub enum DeployError {
     #[error("stack {0} has no deploy {1}: list its deploys with `swarmer stack history {0}`")]
     Missing(String, u64),
     #[error(
-        "stack {0} has no earlier deploy that is known to have run successfully: choose one from `swarmer \
+        "stack {0} has no earlier deploy that is known to have run successfully and was not rolled back: choose one from `swarmer \
          stack history {0}` and run `swarmer stack rollback {0} NUMBER`"
     )]
     NoneRan(String),

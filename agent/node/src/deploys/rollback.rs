@@ -2,6 +2,7 @@
 
 use swarmer_core::model::duration;
 use swarmer_plan::deploys::project::{Command, PROJECTS};
+use swarmer_plan::deploys::releases::Releases;
 use swarmer_plan::deploys::undo::{self, Undo};
 use swarmer_plan::deploys::verdict::{Verdict, Verdicts, rollback_timeout, verdict_of};
 use swarmer_plan::deploys::{Deploy, History, Progress};
@@ -109,22 +110,22 @@ impl Deploys {
         history: &'h History,
         stored: &Variables,
     ) -> Result<Option<&'h Deploy>, DeployError> {
-        let mut target = history.previous();
+        let verdicts = Verdicts::read(&self.store.state(), history);
+        let targets = Vec::from_iter(Releases::of(history, &verdicts).rollback_targets());
         let running = history.deploys.last();
         let Some(running) = running.filter(|deploy| deploy.ran && history.removed.is_none()) else {
-            return Ok(target);
+            return Ok(targets.first().copied());
         };
         let mut now = self.content(running).await?.into_whole().stack;
         // A definition that cannot be rendered is reported if it is the target.
         let _ = render_earlier(&mut now, &Stack::default(), stored);
-        while let Some(deploy) = target {
+        for deploy in targets {
             let mut then = self.content(deploy).await?.into_whole().stack;
             if render_earlier(&mut then, &now, stored).is_err() || !is_same_version(&then, &now) {
-                break;
+                return Ok(Some(deploy));
             }
-            target = history.ran_before(deploy.number);
         }
-        Ok(target)
+        Ok(None)
     }
 
     /// The number of the newest deploy, if that has changed only variables, and has completed no other deploy.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use super::releases::Releases;
 use super::verdict::Verdicts;
 use super::{Changed, Deploy, History, Progress};
 use crate::spec::job_labels::is_template;
@@ -15,7 +16,7 @@ use crate::stacks::stack_changes::{Act, StackPlan};
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct Undo {
-    /// The number of the last deploy that succeeded.
+    /// The number of the last deploy that succeeded, and was not rolled back.
     pub target: u64,
     /// The services that the failed deploy, or an earlier attempt at it, created.
     pub created: BTreeSet<String>,
@@ -30,7 +31,9 @@ pub fn plan(
     failed: &Deploy,
     stack: &Stack,
 ) -> Result<Undo, String> {
-    let target = history.ran_before(failed.number);
+    let target = Releases::of(history, verdicts)
+        .good_before(failed.number)
+        .next();
     let target = target.ok_or("no earlier deploy has succeeded")?.number;
     // The user may have repeated the deploy, so all attempts since the target count.
     let attempts = history

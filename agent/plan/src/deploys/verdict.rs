@@ -348,6 +348,7 @@ fn successor(history: &History, deploy: &Deploy) -> String {
 mod tests {
     use DeployResult::{Failed, InProgress, RolledBack, Succeeded, Superseded};
 
+    use super::super::releases::Releases;
     use super::super::tests::deploy;
     use super::*;
 
@@ -435,7 +436,8 @@ mod tests {
         ] {
             let (mut history, verdicts) = stack(script);
             verdicts.copy_to(&mut history);
-            assert_eq!(history.previous().map(|one| one.number), target, "{script}");
+            let found = Releases::of(&history, &verdicts).rollback_targets().next();
+            assert_eq!(found.map(|deploy| deploy.number), target, "{script}");
         }
     }
 

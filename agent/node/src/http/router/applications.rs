@@ -108,7 +108,7 @@ pub(super) fn swarm_and_images() -> Vec<Endpoint> {
                 ("compatible_migrations", "With `rollback_on_failure`, also roll back after a job, and leave databases as they are"),
                 ("show_values", "Do not mask values from the environment or an env file, and credentials"),
                 ("request_id", "Any text of up to 64 bytes; a repeated request with the same ID starts no second deploy"),
-                ("back", "Roll back to the deploy with this number instead of deploying a file; if empty, to the last earlier deploy that succeeded"),
+                ("back", "Roll back to the deploy with this number instead of deploying a file; if empty, to the last earlier release that succeeded and was not rolled back"),
                 ("jobs", "In a rollback (`back`), run jobs again"),
                 ("secrets", "In a rollback (`back`), also roll back secrets"),
             ])
