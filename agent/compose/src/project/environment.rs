@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
-use swarmer_core::config::yaml::Node;
+use swarmer_core::config::yaml::{self, Node};
 use swarmer_plan::spec::environment::{EnvironmentTemplate, Override, Variables};
 use swarmer_plan::spec::json::{container_spec, items, string};
 use swarmer_plan::spec::stack::Stack;
@@ -23,7 +23,10 @@ pub struct VariableUses {
     pub of_env_files: BTreeSet<String>,
     /// What a service gets from the local `.env` although `--env-file` names another file.
     pub of_replaced_file: Variables,
-    pub(super) other: BTreeSet<String>,
+    /// The variables that are used outside the environments, by the number of the node that uses them.
+    other: BTreeMap<u32, BTreeSet<String>>,
+    /// The same variables, by the names of the services that they affect.
+    other_by_service: BTreeMap<String, BTreeSet<String>>,
     /// By the names of the services in the Compose file.
     services: BTreeMap<String, EnvironmentTemplate>,
     /// By the number of a value's node and its key: the template, and the variables that it has read.
@@ -51,7 +54,46 @@ impl VariableUses {
         };
         match pair {
             Some((key, template)) => self.add_value(number, key, Some(template), read),
-            None => self.other.extend(read.into_keys()),
+            None => self.add_other(number, read.into_keys()),
+        }
+    }
+
+    pub(super) fn add_other(&mut self, number: u32, names: impl IntoIterator<Item = String>) {
+        let names = names.into_iter().filter(|name| name != NAME);
+        self.other.entry(number).or_default().extend(names);
+    }
+
+    /// The variables of `other` that a node or its descendants use.
+    fn other_in(&self, node: &Node) -> BTreeSet<String> {
+        let mut names = self.other.get(&node.number).cloned().unwrap_or_default();
+        let mut children: Vec<&Node> = tree::entries(node).map(|(_, child)| child).collect();
+        if let yaml::Value::List(items) = &node.value {
+            children.extend(items);
+        }
+        names.extend(children.into_iter().flat_map(|child| self.other_in(child)));
+        names
+    }
+
+    /// Finds the services that each variable affects. One that is in no service, config or secret affects all.
+    pub(super) fn find_users(&mut self, root: &Node) {
+        let mut shared: BTreeSet<String> = self.other.values().flatten().cloned().collect();
+        for (name, service) in tree::section(root, "services") {
+            let mut names = self.other_in(service);
+            for kind in ["configs", "secrets"] {
+                for reference in tree::get(service, kind).into_iter().flat_map(tree::items) {
+                    let source = tree::get_text(reference, "source").or(tree::scalar(reference));
+                    let file = source.and_then(|source| tree::get(tree::get(root, kind)?, &source));
+                    names.extend(file.into_iter().flat_map(|file| self.other_in(file)));
+                }
+            }
+            shared = &shared - &names;
+            self.other_by_service.insert(name.to_owned(), names);
+        }
+        for (_, object) in tree::section(root, "networks").chain(tree::section(root, "volumes")) {
+            shared.extend(self.other_in(object));
+        }
+        for names in self.other_by_service.values_mut() {
+            names.extend(shared.clone());
         }
     }
 
@@ -109,10 +151,13 @@ impl VariableUses {
         stack.environments = services
             .map(|(name, template)| (format!("{}_{name}", stack.name), template.clone()))
             .collect();
-        let others = self.other.iter().filter(|name| *name != NAME);
-        stack.other_variables = others
-            .map(|name| (name.clone(), self.base.get(name).cloned()))
-            .collect();
+        let with_value = |name: &String| (name.clone(), self.base.get(name).cloned());
+        stack.other_variables = self.other.values().flatten().map(with_value).collect();
+        for (service, names) in &self.other_by_service {
+            let service = format!("{}_{service}", stack.name);
+            let values = names.iter().map(with_value).collect();
+            stack.variables_by_service.insert(service, values);
+        }
     }
 }
 

@@ -144,7 +144,7 @@ impl<'p> Loader<'p> {
                         [(name.to_owned(), value.clone())].into(),
                     )
                 } else {
-                    uses.other.extend([name.to_owned()])
+                    uses.add_other(node.number, [name.to_owned()])
                 }
                 if let Some(value) = value {
                     node.value = Value::Text(value);

@@ -95,10 +95,14 @@ impl Project<'_> {
         services::drop_unused(&mut root);
         let mut uses = loader.uses.take();
         let files = tree::section(&root, "configs").chain(tree::section(&root, "secrets"));
-        uses.other
-            .extend(files.filter_map(|(_, file)| tree::get_text(file, "environment")));
-        uses.other
-            .extend(["COMPOSE_FILE", "COMPOSE_PROFILES"].map(str::to_owned));
+        for (_, file) in files {
+            uses.add_other(file.number, tree::get_text(file, "environment"));
+        }
+        uses.add_other(
+            root.number,
+            ["COMPOSE_FILE", "COMPOSE_PROFILES"].map(str::to_owned),
+        );
+        uses.find_users(&root);
         let shown = |path: &String| paths::shown(self.working_directory, path);
         let mut warnings = selection.warnings.clone();
         for warning in loader.warnings() {

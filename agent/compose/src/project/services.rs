@@ -130,7 +130,7 @@ pub(super) fn read_env_files(
                 };
                 let names_read = read.take();
                 if !is_default {
-                    loader.uses.get_mut().other.extend(names_read);
+                    loader.uses.get_mut().add_other(service.number, names_read);
                 }
                 if source == "env_file" {
                     describe_env_file(

@@ -85,7 +85,9 @@ pub fn end_overrides(stack: &mut Stack, names: &BTreeSet<String>) {
 /// The variables that have changed, and that only `swarmer up` can apply everywhere.
 #[must_use]
 pub fn outdated(stack: &Stack, stored: &Variables) -> BTreeSet<String> {
-    let others = stack.other_variables.iter();
+    let services = stack.services.keys();
+    let of_services = services.filter_map(|service| stack.variables_by_service.get(service));
+    let others = stack.other_variables.iter().chain(of_services.flatten());
     let changed = others.filter(|(name, value)| stored.get(*name) != value.as_ref());
     changed.map(|(name, _)| name.clone()).collect()
 }

@@ -149,7 +149,12 @@ impl Deploys {
             }
         }
         let mut templates = stack.environments.iter();
+        let has_other_values = |name: &String| {
+            let recorded = old.variables_by_service.get(name);
+            recorded.is_some() && recorded != stack.variables_by_service.get(name)
+        };
         old.other_variables != stack.other_variables
+            || stack.services.keys().any(has_other_values)
             || templates.any(|(name, template)| old.environments.get(name) != Some(template))
     }
 }

@@ -55,6 +55,8 @@ const _: fn(Stack) = |stack| {
         // See `policy/templates.rs`. A protected service never gets a value from `other_variables`.
         environments: _,
         other_variables: _,
+        // Its values only become `other_variables` of a stack that keeps the deployer as its author.
+        variables_by_service: _,
         // The server replaces the client's value.
         template_author: _,
         // It decides which of the deploy's own values are masked.

@@ -63,6 +63,10 @@ pub struct Stack {
     /// The project's variables that are used outside the environments, such as in an image's tag, with their values.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub other_variables: BTreeMap<String, Option<String>>,
+    /// By service, those of `other_variables` that it uses, with the values from which it was made. `swarmer up
+    /// SERVICE` also lists the services that it leaves out. Versions before 0.7.0 record none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub variables_by_service: BTreeMap<String, BTreeMap<String, Option<String>>>,
     /// Who has written `environments` and `other_variables`. Only servers set this.
     #[serde(default, skip_serializing_if = "TemplateAuthor::is_unknown")]
     pub template_author: TemplateAuthor,
@@ -126,6 +130,25 @@ impl Stack {
             .retain(|name, _| has_file("Secrets", "SecretName", name));
     }
 
+    /// For `swarmer up SERVICE`: records that the `untouched` services still have their earlier values.
+    pub fn keep_variables_of(&mut self, untouched: &Self) {
+        let current = self.other_variables.clone();
+        for service in untouched.services.keys() {
+            let recorded = untouched.variables_by_service.get(service);
+            let values = recorded.cloned().unwrap_or_else(|| {
+                // An older version has deployed the service. If the client is old too, it may use any variable.
+                let used = self.variables_by_service.get(service);
+                let mut values = untouched.other_variables.clone();
+                values.retain(|name, _| used.is_none_or(|used| used.contains_key(name)));
+                values
+            });
+            let mut outdated = values.clone();
+            outdated.retain(|name, value| current.get(name) != Some(value));
+            self.other_variables.extend(outdated);
+            self.variables_by_service.insert(service.clone(), values);
+        }
+    }
+
     /// Adds the objects of `other` that this stack lacks.
     pub fn complete_with(&mut self, mut other: Self) {
         fn add<V>(own: &mut BTreeMap<String, V>, mut other: BTreeMap<String, V>) {
@@ -143,6 +166,10 @@ impl Stack {
         {
             self.template_author = self.template_author.min(other.template_author);
         }
+        other
+            .variables_by_service
+            .retain(|name, _| !self.services.contains_key(name));
+        self.variables_by_service.extend(other.variables_by_service);
         add(&mut self.environments, other.environments);
         add(&mut self.services, other.services);
         add(&mut self.networks, other.networks);

@@ -73,6 +73,8 @@ pub(super) fn check_values_in_use(cluster: &Cluster) -> Result<()> {
     })?;
     has(&project, "web", "$ALL", "123 old")?;
     project.prints("env ls", "C\nKEY\nPASSWORD (not deployed)")?;
+    project.run("up web")?;
+    project.prints("env ls", "PASSWORD (not deployed)")?;
     super::until(cluster, "status names the variable", || {
         project.prints("status", "inuse does not use the stored values of PASSWORD")
     })?;

@@ -202,3 +202,45 @@ fn a_service_behind_the_proxy_starts_first_if_it_has_only_uploads() {
         assert_eq!(spec["UpdateConfig"]["Order"] == "start-first", is_first);
     }
 }
+
+const WAITING: &str = "
+services:
+  web: {image: 'web:${TAG}', command: 'serve ${BOTH}'}
+  cache: {image: cache, command: 'serve ${PASSWORD} ${BOTH}', secrets: [key]}
+  child: {extends: web}
+secrets:
+  key: {environment: KEY}
+";
+
+#[test]
+fn a_partial_deploy_leaves_the_variables_of_the_other_services_waiting() {
+    let translate = |stored: &str| {
+        let mut case = Case::new(WAITING);
+        case.stored = Some(variables(stored));
+        case.done().stack
+    };
+    let new = "TAG=2 BOTH=2 PASSWORD=2 KEY=2";
+    for is_recorded in [true, false] {
+        for (deploys, waiting) in [
+            (&["web"][..], "TAG BOTH PASSWORD KEY"),
+            (&["web child"], "BOTH PASSWORD KEY"),
+            (&["cache"], "TAG BOTH"),
+            (&["web", "cache"], "TAG BOTH"),
+            (&["web", "cache", "child"], ""),
+        ] {
+            let mut running = translate("TAG=1 BOTH=1 PASSWORD=1 KEY=1");
+            running.variables_by_service.retain(|_, _| is_recorded);
+            for selected in deploys {
+                let is_selected = |name: &str| selected.contains(name.trim_start_matches("shop_"));
+                let mut part = translate(new);
+                part.retain(is_selected);
+                running.retain(|name| !is_selected(name));
+                part.keep_variables_of(&running);
+                part.complete_with(running);
+                running = part;
+            }
+            let found = undeployed(&running, &variables(new));
+            assert_eq!(found, names(waiting), "{deploys:?} {is_recorded}");
+        }
+    }
+}

@@ -135,6 +135,9 @@ pub(crate) async fn up(api: Api, request: Request) -> Outcome {
         others = Box::pin(other_services(&api, &input)).await?;
     }
     let (others, skipped) = others.unzip();
+    if let Some(others) = &others {
+        input.stack.keep_variables_of(others);
+    }
     let removed = input.orphans.iter().filter(|_| input.remove_orphans);
     let options = StackOptions {
         command: Command::Up,
