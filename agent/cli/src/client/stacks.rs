@@ -30,6 +30,8 @@ use crate::terminal::{consent, output, progress};
 const RETRY_FOR: Duration = Duration::from_secs(45);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const BROKEN_CONNECTIONS: u32 = 3;
+/// A plan is always requested with this, and a deploy only after [`StackClient::confirm_starts`].
+const ACCEPT_MISSING_DATA: &str = "accept_missing_data";
 const OLD_SERVER: &str = "the server that planned this deploy runs Swarmer 0.2.0. It ignores depends_on, does not \
     run a failed job again, and may report a failed job as completed. --timeout and --rollback-on-failure work only \
     while this command runs";
@@ -111,6 +113,21 @@ impl StackClient {
         consent::confirm(&act, &costs, yes, self.json)
     }
 
+    /// Asks before a service starts without its data, and adds the answer to the query. The plan has been shown.
+    pub(crate) fn confirm_starts(
+        &self,
+        plan: &StackPlan,
+        query: &str,
+        yes: bool,
+    ) -> Result<String, Failure> {
+        let mut codes = plan.problems.iter().map(|problem| &problem.code);
+        if !codes.any(|code| code == StackProblem::DATA_MISSING) {
+            return Ok(query.to_owned());
+        }
+        consent::confirm("Start a service without its data", &[], yes, self.json)?;
+        Ok(format!("{query}&{ACCEPT_MISSING_DATA}"))
+    }
+
     /// `has_answered`: the agent has answered before, so if it is unreachable now, it is probably restarting.
     async fn put(
         &self,
@@ -169,7 +186,7 @@ impl StackClient {
     /// Returns what the deploy would change. Adds this user's logins to the body if registries require them.
     pub(crate) async fn plan(&self, query: &str, body: &mut Value) -> Result<StackPlan, Failure> {
         progress::set("Planning the changes");
-        let query = format!("dry_run&{query}");
+        let query = format!("dry_run&{ACCEPT_MISSING_DATA}&{query}");
         let plan = self.put(&query, body, false).await?;
         let logins = docker_logins::of(&plan.want_login)?;
         if logins.is_empty() {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use swarmer_plan::operations::stop::second_writer;
+use swarmer_plan::operations::start_check::{self, StartRisk};
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::spec::stack::Stack;
@@ -41,20 +41,19 @@ impl Deploys {
         Ok(())
     }
 
-    /// Refuses to start a stopped service while a run or its own previous container writes to its data.
+    /// Adds the risks of the services that the deploy starts.
     pub(super) async fn check_starts(
         &self,
         stack: &Stack,
+        options: &StackOptions,
         present: &Observation,
         plan: &mut StackPlan,
     ) -> Result<(), DeployError> {
         for (name, spec) in &stack.services {
-            let was_stopped = present
-                .service(name)
-                .is_some_and(|service| is_stopped(&service["Spec"]));
-            if !was_stopped || spec["Mode"]["Replicated"]["Replicas"] == 0 || is_stopped(spec) {
+            let before = present.service(name).map(|service| &service["Spec"]);
+            let Some(before) = before.filter(|before| start_check::starts(before, spec)) else {
                 continue;
-            }
+            };
             let planned = plan
                 .services
                 .iter_mut()
@@ -66,14 +65,34 @@ impl Deploys {
             }
             let can_wait = can_await_stops(&self.store.state());
             let mut writers = self.engine.running_writers(spec, can_wait).await?;
+            // Services that share a volume do so because their files say it.
             writers.retain(|other| other["Name"] == *name || is_run(string(&other["Name"])));
-            plan.problems.extend(writers.iter().map(|other| {
-                let what = format!(
-                    "{} Deploy again when it has ended, or accept the risk with `swarmer start {name}`.",
-                    second_writer(spec, other)
-                );
-                StackProblem::failure("volume_second_writer", what)
-            }));
+            let start = if is_stopped(before) {
+                format!("swarmer start {name}")
+            } else {
+                format!("swarmer scale {name}=1")
+            };
+            let refusal = |code: &str, what: String, remedy: &str| {
+                let what = format!("{what} {remedy}, or accept the risk with `{start}`.");
+                StackProblem::failure(code, what)
+            };
+            for risk in start_check::risks(before, spec, &writers) {
+                plan.problems.push(match risk {
+                    StartRisk::MissingData(what) if options.context.accepts_missing_data => {
+                        StackProblem::warning(StackProblem::DATA_MISSING, what)
+                    }
+                    StartRisk::MissingData(what) => refusal(
+                        StackProblem::DATA_MISSING,
+                        what,
+                        "Leave it out of the deploy",
+                    ),
+                    StartRisk::SecondWriter(what) => refusal(
+                        "volume_second_writer",
+                        what,
+                        "Deploy again when it has ended",
+                    ),
+                });
+            }
         }
         Ok(())
     }

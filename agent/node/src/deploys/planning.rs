@@ -9,6 +9,7 @@ use swarmer_plan::deploys::restarts::{Restarts, left_over};
 use swarmer_plan::deploys::rollout::Goal;
 use swarmer_plan::deploys::verdict::verdict_of;
 use swarmer_plan::deploys::{finished, migrations};
+use swarmer_plan::operations::start_check::keep_missing_data_labels;
 use swarmer_plan::policy::{knows_route_tags, limit_route_tags, limit_service_names};
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::observation::Observation;
@@ -54,6 +55,7 @@ impl Deploys {
             });
         finished::before_plan(stack, &options.may_finish, &observation);
         retired_jobs::before_plan(stack, &observation);
+        keep_missing_data_labels(stack, &observation);
         let (record, _) = PROJECTS
             .named(&stack.name)
             .read_or_default(&self.store.state())?;
@@ -77,7 +79,7 @@ impl Deploys {
         retired_jobs::after_plan(stack, &plan);
         pins.after_plan(stack, &mut plan);
         Box::pin(self.review_logins(stack, options, &observation, &mut plan)).await?;
-        Box::pin(self.check_starts(stack, &observation, &mut plan)).await?;
+        Box::pin(self.check_starts(stack, options, &observation, &mut plan)).await?;
         limit_service_names(stack, &plan, &observation.services, options.by_deployer);
         self.limit_routes(stack, &mut plan, &observation, options.by_deployer);
         let written = plan.services.iter().filter(|service| service.is_written());

@@ -10,7 +10,7 @@ use bollard::models::{Node, Service};
 use serde_json::{Value, json};
 use swarmer_api::swarm::{SwarmServiceStatus, TaskError};
 use swarmer_plan::operations::change_check::{ChangeCheck, ServiceChange, ServiceState};
-use swarmer_plan::operations::stop::{contested_data, second_writer};
+use swarmer_plan::operations::stop::contested_data;
 use swarmer_plan::operations::{selection, task};
 use swarmer_plan::spec::image_copy::original;
 use swarmer_plan::spec::job_labels::is_template;
@@ -115,22 +115,18 @@ impl LocalEngine {
             let is_ready = |node: &Value| node["ID"] == id && NodeView(node).is_ready();
             nodes.iter().any(is_ready) && members.get(id).is_none_or(|node| !node.unreachable)
         };
-        let mut check = ServiceState {
+        let writers = match change.started_spec(&service) {
+            Some(spec) => self.running_writers(spec, can_wait).await?,
+            None => Vec::new(),
+        };
+        let state = ServiceState {
             service: &service,
             tasks: &tasks,
             run_tasks: &run_tasks,
             nodes: &nodes,
             is_reachable: &is_reachable,
-        }
-        .check(change);
-        if *change == ServiceChange::Start {
-            let spec = &service["Spec"];
-            let writers = self.running_writers(spec, can_wait).await?;
-            check
-                .risks
-                .extend(writers.iter().map(|other| second_writer(spec, other)));
-        }
-        Ok(check)
+        };
+        Ok(state.check_beside(change, writers))
     }
 
     /// The specifications of the running services that write to the data of this stopped one. `can_wait`: all servers

@@ -8,16 +8,17 @@ use serde_json::Value;
 
 use super::Obstacle;
 use super::selection::name;
+use super::start_check::{self, StartRisk};
 use super::task::{Task, written_data};
 use crate::deploys::finished::is_finished;
 use crate::spec::job_labels::is_template;
-use crate::spec::json::{replica_count, string};
+use crate::spec::json::string;
 use crate::spec::node::NodeView;
-use crate::spec::one_off::is_run;
+use crate::spec::one_off::{is_run, is_run_of};
 use crate::spec::pins::ServiceVolumes;
 use crate::spec::replicas::Replicas;
 use crate::spec::slow_stop;
-use crate::spec::stopped::{MISSING_DATA_LABEL, is_stopped};
+use crate::spec::stopped::is_stopped;
 
 /// A change of one service, outside a deploy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +35,19 @@ pub enum ServiceChange {
 }
 
 impl ServiceChange {
+    /// The specification with which this change starts a service that has no tasks, apart from its replica count.
+    #[must_use]
+    pub fn started_spec<'s>(&self, service: &'s Value) -> Option<&'s Value> {
+        let spec = &service["Spec"];
+        let previous = &service["PreviousSpec"];
+        match self {
+            Self::Start => Some(spec),
+            Self::Replicas(1..) => start_check::is_idle(spec).then_some(spec),
+            Self::RollBack => start_check::starts(spec, previous).then_some(previous),
+            _ => None,
+        }
+    }
+
     /// See [`slow_stop::warning`].
     #[must_use]
     pub fn warnings(&self, spec: &Value, can_wait: bool) -> Vec<String> {
@@ -73,6 +87,12 @@ pub struct ServiceState<'a> {
 impl ServiceState<'_> {
     #[must_use]
     pub fn check(&self, change: &ServiceChange) -> ChangeCheck {
+        self.check_beside(change, Vec::new())
+    }
+
+    /// `writers` has the running services that write to the data of [`ServiceChange::started_spec`].
+    #[must_use]
+    pub fn check_beside(&self, change: &ServiceChange, mut writers: Vec<Value>) -> ChangeCheck {
         let spec = &self.service["Spec"];
         let checked = match change {
             ServiceChange::Replicas(count) => self.scale(*count),
@@ -80,16 +100,21 @@ impl ServiceState<'_> {
             ServiceChange::Image(_) => Ok(self.replace_tasks(spec, "UpdateConfig")),
             ServiceChange::RollBack => Ok(self.roll_back()),
             ServiceChange::Stop => self.stop(),
-            // The server adds the writers that `stop::contested_data` finds among the other services.
-            ServiceChange::Start => Ok(ChangeCheck {
-                risks: Vec::from_iter(self.missing_data()),
-                ..ChangeCheck::default()
-            }),
+            ServiceChange::Start => Ok(ChangeCheck::default()),
         };
-        checked.unwrap_or_else(|obstacle| ChangeCheck {
+        let mut check = checked.unwrap_or_else(|obstacle| ChangeCheck {
             refusal: Some(obstacle),
             ..ChangeCheck::default()
-        })
+        });
+        if let Some(wanted) = change.started_spec(self.service) {
+            if *change != ServiceChange::Start {
+                // `second_writer` has reported the runs.
+                writers.retain(|other| !is_run_of(string(&other["Name"]), name(self.service)));
+            }
+            let risks = start_check::risks(spec, wanted, &writers).into_iter();
+            check.risks.extend(risks.map(StartRisk::into_text));
+        }
+        check
     }
 
     fn scale(&self, replicas: u64) -> Result<ChangeCheck, Obstacle> {
@@ -122,26 +147,9 @@ impl ServiceState<'_> {
                 format!("To run it once more, use `swarmer run {name}`."),
             ));
         }
-        let missing = self.missing_data().filter(|_| replicas > 0);
         Ok(ChangeCheck {
-            risks: missing
-                .into_iter()
-                .chain(self.second_writer(spec, replicas))
-                .collect(),
+            risks: Vec::from_iter(self.second_writer(spec, replicas)),
             ..ChangeCheck::default()
-        })
-    }
-
-    /// The risk of starting a service whose data a restore has not brought back.
-    fn missing_data(&self) -> Option<String> {
-        let spec = &self.service["Spec"];
-        let reasons = spec["Labels"][MISSING_DATA_LABEL].as_str()?;
-        let has_no_tasks = is_stopped(spec) || replica_count(spec) == Some(0);
-        has_no_tasks.then(|| {
-            format!(
-                "{} may start without its data, which the restore has not brought back: {reasons}.",
-                name(self.service)
-            )
         })
     }
 

@@ -6,6 +6,7 @@ pub mod logs;
 pub mod restart;
 pub mod run;
 pub mod selection;
+pub mod start_check;
 pub mod stop;
 pub mod stream;
 pub mod task;

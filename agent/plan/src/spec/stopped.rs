@@ -10,7 +10,7 @@ use super::replicas::TEMPORARY_REPLICAS;
 
 /// The number of replicas before the stop. On a scheduled job, the label pauses the schedule.
 pub const STOPPED_LABEL: &str = "swarmer:stopped";
-/// A restore has found the stopped service without its data. The value has the reasons, which `swarmer start` shows.
+/// A restore has found the stopped service without its data. The value has the reasons, which each start shows.
 pub const MISSING_DATA_LABEL: &str = "swarmer:stopped.missing-data";
 pub(crate) const NO_NODE: &str = "node.id == swarmer-stopped";
 

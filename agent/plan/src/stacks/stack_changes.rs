@@ -132,6 +132,8 @@ impl StackProblem {
     pub const VOLUME_OF_OTHER_STACK: &str = "volume_of_other_stack";
     /// An older service has a host name of the stack. `swarmer up` asks before it deploys a service without its site.
     pub const HOST_TAKEN: &str = "host_taken";
+    /// A service would start without its data. That fails the deploy, unless the request has `accept_missing_data`.
+    pub const DATA_MISSING: &str = "data_missing";
     pub const PLACEMENT_UNMET: &str = "placement_unmet";
     /// A remark about the Compose file, which stays true until the file changes.
     pub const NOTE: &str = "stack_note";

@@ -107,6 +107,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         };
     }
     stack.confirm_conversion(&plan, Command::Deploy, arguments.yes)?;
+    let query = stack.confirm_starts(&plan, &query, arguments.yes)?;
     let removed = plan
         .services
         .iter()

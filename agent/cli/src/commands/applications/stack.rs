@@ -313,6 +313,7 @@ async fn roll_back(rollback: &Rollback, connect: &Connect<'_>) -> Result<(), Fai
             Ok(())
         };
     }
+    let query = stack.confirm_starts(&plan, &query, rollback.yes)?;
     consent::confirm("Roll back", &[], rollback.yes, connect.json())?;
     // Somebody may have deployed in the meantime.
     let number = plan.back_to.unwrap_or_default();

@@ -2,11 +2,12 @@
 
 use serde_json::{Value, json};
 use swarmer_plan::operations::change_check::{ServiceChange, unstoppable};
+use swarmer_plan::operations::start_check::is_idle;
 use swarmer_plan::spec::job_labels::is_template;
 use swarmer_plan::spec::json::container_spec;
 use swarmer_plan::spec::replicas::Replicas;
 use swarmer_plan::spec::slow_stop::{Writers, differ_in_tasks};
-use swarmer_plan::spec::stopped;
+use swarmer_plan::spec::stopped::{self, MISSING_DATA_LABEL};
 use swarmer_plan::stacks::retired_jobs;
 
 use crate::docker::{Edit, EngineError, LocalEngine};
@@ -84,7 +85,11 @@ fn apply(
         }
         ServiceChange::Start => stopped::start(spec),
         ServiceChange::Replicas(count) => {
+            let missing_data = spec["Labels"].get(MISSING_DATA_LABEL).cloned();
             stopped::start(spec);
+            if let Some(reasons) = missing_data.filter(|_| *count == 0 && is_idle(&found["Spec"])) {
+                spec["Labels"][MISSING_DATA_LABEL] = reasons;
+            }
             let replicated = spec["Mode"].get_mut("Replicated");
             let replicated = replicated.ok_or_else(|| {
                 EngineError::refused(

@@ -75,6 +75,8 @@ pub struct DeployContext {
     /// For a rollback: those of `logins` that come from an earlier deploy, and not from the user.
     pub inherited_logins: BTreeSet<String>,
     pub login_plan: LoginPlan,
+    /// The deploy may start services whose data a restore has not brought back.
+    pub accepts_missing_data: bool,
     /// The services with data that have not been edited since version 0.3.0 deployed them.
     pub unedited: BTreeSet<String>,
     /// What the policy has found out about a deployer's stack.

@@ -102,6 +102,7 @@ pub(super) fn swarm_and_images() -> Vec<Endpoint> {
                 ("dry_run", "Only report what would change, or what is wrong with the file"),
                 ("prune", "Remove services that are no longer in the file"),
                 ("convert", "Deploy the file even though `swarmer up` has made the stack"),
+                ("accept_missing_data", "Also start the services whose data a restore has not brought back"),
                 ("detach", "Respond as soon as two servers have stored the deploy, without waiting until it is applied to the Swarm"),
                 ("timeout", "The deploy fails unless it has succeeded within this time (default: 10m)"),
                 ("rollback_on_failure", "If the deploy fails, roll back to the last successful one, unless a job has run or a changed service has a volume"),
@@ -140,6 +141,7 @@ pub(super) fn compose_projects() -> Vec<Endpoint> {
             .on("PUT", projects::up).needs_docker().deployers().description("Deploys a stack that `swarmer up` has translated from a Compose project").query(&[
                 ("dry_run", "Only report what would change"),
                 ("convert", "Deploy the stack even though `swarmer deploy` has made it"),
+                ("accept_missing_data", "Also start the services whose data a restore has not brought back"),
                 ("detach", "Respond as soon as two servers have stored the deploy"),
                 ("timeout", "The deploy fails unless it has succeeded within this time (default: 10m)"),
                 ("rollback_on_failure", "If the deploy fails, roll back to the last successful one, unless a job has run or a changed service has a volume"),

@@ -208,6 +208,7 @@ async fn submit(
     content.options.prune =
         query.has("prune") && matches!(source, Source::File | Source::Rollback(_));
     content.options.by_deployer = request.caller.deployer_stack().is_some();
+    content.options.context.accepts_missing_data = query.has("accept_missing_data");
     let server = server(api)?;
     let plan = Box::pin(server.admit(DeployRequest {
         content,

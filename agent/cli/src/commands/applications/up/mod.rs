@@ -69,7 +69,7 @@ pub struct Arguments {
     /// Show the whole plan with all notes, as --dry-run does, and each step of the deploy
     #[arg(short, long)]
     verbose: bool,
-    /// Ask no questions, and confirm --convert, replaced volumes and missing inputs. Pipelines are safer without it. Ports are still published only with --publish
+    /// Ask no questions, and confirm --convert, replaced volumes, missing data and missing inputs. Pipelines are safer without it. Ports are still published only with --publish
     #[arg(short, long)]
     yes: bool,
     /// Refuse a likely mistake instead of asking or warning, such as an outdated checkout or a dropped host name
@@ -187,6 +187,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     }
     images.require_known()?;
     stack.confirm_conversion(&plan, Command::Up, arguments.yes)?;
+    let query = stack.confirm_starts(&plan, query, arguments.yes)?;
     let consent = (arguments.yes, connect.json());
     input_checks::confirm(&session, &translation, &plan, &mistakes, consent)?;
     if is_operator {
@@ -194,7 +195,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     }
     request.settings.shown_warnings = report.warning_ids();
     body["settings"] = json!(request.settings);
-    let plan = stack.begin(query, &body).await?;
+    let plan = stack.begin(&query, &body).await?;
     let success = success(&session.project.name, &plan, arguments.detach);
     stack.finish(&plan, &success).await
 }

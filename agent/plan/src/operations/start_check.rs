@@ -1,0 +1,125 @@
+//! Decides whether a service without tasks may start. `start`, `scale`, deploys and rollbacks all use this check.
+
+use serde_json::Value;
+
+use super::stop::second_writer;
+use crate::deploys::finished::is_finished;
+use crate::spec::job_labels::is_template;
+use crate::spec::json::{replica_count, string};
+use crate::spec::stack::Stack;
+use crate::spec::stopped::{MISSING_DATA_LABEL, is_stopped};
+use crate::stacks::observation::Observation;
+
+/// Each risk has a sentence for the operator.
+#[derive(Debug, PartialEq, Eq)]
+pub enum StartRisk {
+    /// A restore has not brought back the service's data.
+    MissingData(String),
+    SecondWriter(String),
+}
+
+impl StartRisk {
+    #[must_use]
+    pub fn into_text(self) -> String {
+        let (Self::MissingData(text) | Self::SecondWriter(text)) = self;
+        text
+    }
+}
+
+/// Whether the service is stopped or scaled to 0. Scheduled jobs and finished commands always have 0 replicas.
+#[must_use]
+pub fn is_idle(spec: &Value) -> bool {
+    is_stopped(spec) || replica_count(spec) == Some(0) && !is_template(spec) && !is_finished(spec)
+}
+
+/// Whether replacing the `present` specification with the `wanted` one starts the service.
+#[must_use]
+pub fn starts(present: &Value, wanted: &Value) -> bool {
+    is_idle(present) && wanted.is_object() && !is_idle(wanted)
+}
+
+/// The risks of a start. `writers` has the specifications of the running services that write to the same data.
+#[must_use]
+pub fn risks(present: &Value, wanted: &Value, writers: &[Value]) -> Vec<StartRisk> {
+    let reasons = present["Labels"][MISSING_DATA_LABEL].as_str();
+    let missing = reasons.filter(|_| is_idle(present)).map(|reasons| {
+        StartRisk::MissingData(format!(
+            "{} may start without its data, which the restore has not brought back: {reasons}.",
+            string(&present["Name"])
+        ))
+    });
+    let writers = writers
+        .iter()
+        .map(|other| StartRisk::SecondWriter(second_writer(wanted, other)));
+    missing.into_iter().chain(writers).collect()
+}
+
+/// Keeps the restore's label on the services that a deploy does not start, so that their start is checked later.
+pub fn keep_missing_data_labels(stack: &mut Stack, present: &Observation) {
+    for (name, spec) in stack.services.iter_mut().filter(|(_, spec)| is_idle(spec)) {
+        if let Some(service) = present.service(name)
+            && let Some(reasons) = service["Spec"]["Labels"].get(MISSING_DATA_LABEL)
+            && is_idle(&service["Spec"])
+        {
+            spec["Labels"][MISSING_DATA_LABEL] = reasons.clone();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::spec::stopped::stop;
+
+    fn replicated(count: u64) -> Value {
+        json!({ "Name": "db", "Mode": { "Replicated": { "Replicas": count } } })
+    }
+
+    fn marked(mut spec: Value) -> Value {
+        spec["Labels"][MISSING_DATA_LABEL] = json!("its volume has no backup");
+        spec
+    }
+
+    #[test]
+    fn every_start_of_a_service_without_its_data_is_a_risk() {
+        let stopped = |spec: &Value| {
+            let mut spec = spec.clone();
+            stop(&mut spec, 1);
+            spec
+        };
+        let global = json!({ "Name": "db", "Mode": { "Global": {} } });
+        let mut job = replicated(0);
+        job["Labels"] = json!({ "swarmer.cron": "@daily" });
+        for (present, wanted, expected) in [
+            (stopped(&replicated(1)), replicated(1), true),
+            (replicated(0), replicated(1), true),
+            (stopped(&global), global.clone(), true),
+            (stopped(&job), job.clone(), true),
+            (stopped(&job), stopped(&job), false),
+            (stopped(&replicated(1)), replicated(0), false),
+            // Plain Docker has started the service, and has left the label.
+            (replicated(1), replicated(2), false),
+        ] {
+            assert_eq!(risks(&present, &wanted, &[]), []);
+            let present = marked(present);
+            let is_risk = starts(&present, &wanted) && risks(&present, &wanted, &[]).len() == 1;
+            assert_eq!(is_risk, expected, "{present} to {wanted}");
+        }
+    }
+
+    #[test]
+    fn only_a_deploy_that_starts_the_service_removes_the_label() {
+        let present = Observation {
+            services: vec![json!({ "Spec": marked(replicated(0)) })],
+            ..Observation::default()
+        };
+        for (count, expected) in [(0, marked(replicated(0))), (1, replicated(1))] {
+            let mut stack = Stack::default();
+            stack.services.insert("db".into(), replicated(count));
+            keep_missing_data_labels(&mut stack, &present);
+            assert_eq!(stack.services["db"], expected);
+        }
+    }
+}
