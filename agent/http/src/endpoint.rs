@@ -384,7 +384,7 @@ fn refusal(caller: &Caller) -> Problem {
     let why = match (caller.via, caller.role) {
         _ if caller.grant == Some(Grant::Viewer) => "this request requires operator access; a viewer token can only read the status, services, history and logs".into(),
         _ if caller.grant.is_some() => format!("a deployer token cannot make this request; it can only deploy, roll back and read the stack {}", caller.deployer_stack().unwrap_or_default()),
-        (Via::Container(ContainerAccess::Off), _) => "this container may not use the API; to allow reads, give its service the label `swarmer.api: read`, or set `http: {containers: read}` for all of this node's containers".into(),
+        (Via::Container(ContainerAccess::Off), _) => "this container may not use the API; to allow reads, give its service the label `swarmer.api: read`, or set `http: {containers: read}` for all of this node's containers. While any service has that label, a container that the agent cannot identify is refused too".into(),
         (Via::Container(ContainerAccess::Read), _) => "this container has read-only access; to let it register services and write keys, give its service the label `swarmer.api: full`, or set `http: {containers: full}` for all of this node's containers".into(),
         (Via::Elsewhere, _) => "this port only serves this host and its containers; use the TLS port from other machines".into(),
         (Via::Host | Via::Container(ContainerAccess::Full), _) => "this request requires an operator's certificate or token on the TLS port, or root on a server's Unix socket".into(),

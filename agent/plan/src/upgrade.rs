@@ -142,6 +142,14 @@ impl Readers {
     }
 }
 
+/// Whether every server would list the labels `swarmer.api` for a worker.
+#[must_use]
+pub fn can_list_api_labels(state: &State) -> bool {
+    state
+        .members()
+        .all(|member| member.role != Role::Server || version_of(member) >= Version::new(0, 7, 0))
+}
+
 /// Whether every server would end the wait for a container that stops slowly (V5).
 #[must_use]
 pub fn can_await_stops(state: &State) -> bool {

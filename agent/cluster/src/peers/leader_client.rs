@@ -304,7 +304,9 @@ impl LeaderClient {
             Question::SwarmServices => Answer::SwarmServices(Vec::new()),
             Question::WorkerToken(..) => Answer::WorkerToken(false),
             Question::Audit(_) => return Err(Miss::Nothing("only workers send entries".into())),
-            Question::ImageUses(_) => return Err(Miss::Nothing("only workers ask this".into())),
+            Question::ImageUses(_) | Question::ApiLabels => {
+                return Err(Miss::Nothing("only workers ask this".into()));
+            }
             Question::Proxy(_) => Answer::Proxy(String::new()),
             Question::Leaving(_) | Question::Directories(_) | Question::Replicas(_) => {
                 Answer::Volumes(String::new())

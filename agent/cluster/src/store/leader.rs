@@ -60,6 +60,8 @@ pub enum Question {
     /// A [`ReplicaRequest`](swarmer_plan::volumes::replication::ReplicaRequest) of the calling node, in JSON. Any
     /// server newer than 0.3.0 answers.
     Replicas(String),
+    /// The labels `swarmer.api` as the Swarm has them now. Any server newer than 0.6.0 answers.
+    ApiLabels,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -85,6 +87,8 @@ pub enum Answer {
     Audit,
     /// To [`Question::ImageUses`]: [`ImageUses`](swarmer_plan::disks::ImageUses) in JSON.
     ImageUses(String),
+    /// To [`Question::ApiLabels`]: the values by service ID.
+    ApiLabels(BTreeMap<String, String>),
 }
 
 /// The leader's view of the cluster. Times are milliseconds.

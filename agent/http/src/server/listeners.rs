@@ -102,9 +102,7 @@ pub fn serve_plain(
             let containers = Arc::clone(&containers);
             async move {
                 let origin = Origin::of(&stream);
-                let caller = |request: &Request<Incoming>| {
-                    containers.caller(origin, request.method().is_safe())
-                };
+                let caller = |_: &Request<Incoming>| containers.caller(origin);
                 connection(stream, &server, caller, &memory, &stop).await;
                 drop::<Place>(place);
             }

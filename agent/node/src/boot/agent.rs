@@ -37,6 +37,7 @@ use crate::machine::stop::MachineStop;
 use crate::machine::systemd::{self, Manager};
 use crate::proxy::ProxyMetrics;
 use crate::rpc_server::RpcServer;
+use crate::services::api_labels::LabelSource;
 
 /// On this socket root is an operator.
 pub(crate) const SOCKET: &str = "swarmer.sock";
@@ -118,7 +119,12 @@ impl Agent {
         tasks.spawn("audit log", audit.run(tasks.shutdown().clone()));
         let http = api.server();
         let has_registrator = config.docker.enabled && config.docker.registrator.enabled;
-        let container_policy = ContainerPolicy::new(config.http.containers, has_registrator);
+        let labels = LabelSource {
+            store: Arc::clone(&store),
+            engine: Arc::clone(&engine),
+        };
+        let look_up = has_registrator.then(|| labels.into_lookup());
+        let container_policy = ContainerPolicy::new(config.http.containers, look_up);
         serve_http(&http, listeners.http, &container_policy, &disk, &tasks)?;
 
         let agent = Self {

@@ -31,6 +31,7 @@ use swarmer_runtime::task::PeerLog;
 
 use crate::disks::answer_image_uses;
 use crate::proxy::ProxyConfigServer;
+use crate::services::api_labels;
 use crate::swarm::copies::{StoredCopies, transfer};
 use crate::volumes;
 
@@ -388,6 +389,10 @@ impl Services {
                 let answer = answer_image_uses(&self.store, &self.engine, &references);
                 let answer = Box::pin(answer).await;
                 answer.map_err(|error| CallError::Failed(error.to_string()))?
+            }
+            Question::ApiLabels => {
+                let labels = Box::pin(api_labels::list(&self.engine)).await;
+                Answer::ApiLabels(labels.map_err(|error| CallError::Failed(error.to_string()))?)
             }
             Question::Leaving(begin) => {
                 let answer = volumes::answer_leaving(&self.store, caller.node, begin).await;

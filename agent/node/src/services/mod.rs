@@ -2,6 +2,7 @@
 //! containers ([`registrator`]), the runs of its checks, and the synchronization with the catalog.
 
 mod alias;
+pub(crate) mod api_labels;
 pub mod checks;
 pub mod cloud_machine;
 pub mod failures;

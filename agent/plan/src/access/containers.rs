@@ -5,12 +5,16 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use jiff::Timestamp;
 use serde_json::{Value, json};
 use swarmer_core::config::ContainerAccess;
 
 use crate::spec::container::Container;
 use crate::spec::labels::API_LABEL;
 use crate::spec::swarm::SwarmService;
+
+/// After this many milliseconds, the leader's record and the registrator have the label of a new service.
+const RECORD_LAG: u64 = 10_000;
 
 /// `None`: the value is invalid. YAML 1.1 turns an unquoted `off` into `false`.
 #[must_use]
@@ -49,9 +53,41 @@ pub fn inherit_access(run: &mut Value, original: &Value) {
     }
 }
 
-/// The addresses of a node's running containers, each with the access that its service's label gives it.
+/// The values of the label `swarmer.api`, by service ID.
+pub type ApiLabels = BTreeMap<String, String>;
+
+#[must_use]
+pub fn api_labels(services: &[SwarmService]) -> ApiLabels {
+    let label =
+        |service: &SwarmService| Some((service.id.clone(), service.labels.get(API_LABEL)?.clone()));
+    services.iter().filter_map(label).collect()
+}
+
+/// The labels as they were looked up after a request had arrived.
+pub struct LabelLookup {
+    pub labels: ApiLabels,
+    /// A manager has listed them. Otherwise they come from the leader's record, which may lack a new service.
+    pub is_current: bool,
+}
+
+/// A running container, as the registrator knows it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Client {
+    container: String,
+    /// In Unix milliseconds.
+    started: u64,
+    /// The ID of its service, if it is a task.
+    service: Option<String>,
+    /// The service's label, which may be outdated.
+    label: Option<String>,
+}
+
+/// A node's running containers by address, and the labels of all services.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ContainerAddresses(BTreeMap<IpAddr, Option<ContainerAccess>>);
+pub struct ContainerAddresses {
+    clients: BTreeMap<IpAddr, Client>,
+    labels: ApiLabels,
+}
 
 impl ContainerAddresses {
     /// `gateway` has the addresses on `docker_gwbridge` by container ID, which a container's inspection omits.
@@ -61,48 +97,78 @@ impl ContainerAddresses {
         gateway: &BTreeMap<String, IpAddr>,
         services: &[SwarmService],
     ) -> Self {
-        let mut all = BTreeMap::new();
+        let labels = api_labels(services);
+        let mut clients = BTreeMap::new();
         for container in containers.values() {
-            let service = container.task_of();
-            let service = service.and_then(|(id, _)| services.iter().find(|known| known.id == id));
-            let label = service.and_then(|service| service.labels.get(API_LABEL));
-            // An invalid value may be meant to restrict the service.
-            let access = label.map(|value| parse_access(value).unwrap_or(ContainerAccess::Off));
+            let service = container.task_of().map(|(id, _)| id);
+            let started: Timestamp = container.started.parse().unwrap_or_default();
+            let client = Client {
+                container: container.id.clone(),
+                started: u64::try_from(started.as_millisecond()).unwrap_or(0),
+                service: service.map(str::to_owned),
+                label: service.and_then(|id| labels.get(id)).cloned(),
+            };
             let addresses = container
                 .networks
                 .values()
                 .chain(gateway.get(&container.id));
-            all.extend(addresses.map(|address| (*address, access)));
+            clients.extend(addresses.map(|address| (*address, client.clone())));
         }
-        Self(all)
+        Self { clients, labels }
     }
 
     #[must_use]
-    pub fn contains(&self, address: IpAddr) -> bool {
-        self.0.contains_key(&address)
+    pub fn client(&self, address: IpAddr) -> Option<&Client> {
+        self.clients.get(&address)
     }
 
     #[must_use]
-    pub fn denies_reads(&self) -> bool {
-        self.0
-            .values()
-            .any(|access| *access == Some(ContainerAccess::Off))
+    pub fn has_labels(&self) -> bool {
+        !self.labels.is_empty()
     }
 
-    /// `default` is the node's setting. An unknown address may belong to a restricted service, if there is one.
+    /// The access of an address, or `None` while it is unknown. `default` is the node's setting.
     #[must_use]
-    pub fn access(&self, address: IpAddr, default: ContainerAccess) -> ContainerAccess {
-        let is_restricted = |access: &ContainerAccess| *access != ContainerAccess::Full;
-        match self.0.get(&address) {
-            Some(access) => access.unwrap_or(default),
-            None if default == ContainerAccess::Full
-                && self.0.values().flatten().any(is_restricted) =>
-            {
-                ContainerAccess::Read
-            }
-            None => default,
+    pub fn access(
+        &self,
+        address: IpAddr,
+        default: ContainerAccess,
+        lookup: Option<&LabelLookup>,
+        now: u64,
+    ) -> Option<ContainerAccess> {
+        let labels = lookup.map_or(&self.labels, |lookup| &lookup.labels);
+        let is_current = lookup.is_some_and(|lookup| lookup.is_current);
+        if labels.is_empty() && (is_current || !self.has_labels()) {
+            return Some(default);
+        }
+        let client = self.client(address)?;
+        let Some(service) = &client.service else {
+            return Some(default);
+        };
+        let known = client.label.as_ref().filter(|_| !is_current);
+        match known.or(labels.get(service)) {
+            Some(label) => Some(access_of(label)),
+            None => (is_current || now >= client.started + RECORD_LAG).then_some(default),
         }
     }
+}
+
+impl Client {
+    /// Whether the registrator's label gives this access, so that the registrator will notice when it changes.
+    #[must_use]
+    pub fn has_access(&self, access: ContainerAccess, default: ContainerAccess) -> bool {
+        self.label.as_deref().map_or(default, access_of) == access
+    }
+
+    #[must_use]
+    pub fn is_task(&self) -> bool {
+        self.service.is_some()
+    }
+}
+
+/// An invalid value may be meant to restrict the service.
+fn access_of(label: &str) -> ContainerAccess {
+    parse_access(label).unwrap_or(ContainerAccess::Off)
 }
 
 #[cfg(test)]
@@ -111,9 +177,21 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn t6_only_the_label_of_its_service_overrides_the_node_s_setting_for_a_container() {
-        let address = IpAddr::from([172, 18, 0, 3]);
+    const TASK: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(172, 18, 0, 3));
+
+    /// `text` has words such as `s=off`.
+    fn services(text: &str) -> Vec<SwarmService> {
+        let pairs = text.split(' ').filter_map(|word| word.split_once('='));
+        let services = pairs.map(|(id, label)| SwarmService {
+            id: id.into(),
+            labels: [(API_LABEL.into(), label.into())].into(),
+            ..SwarmService::default()
+        });
+        services.collect()
+    }
+
+    /// A node with one task of the service `s`.
+    fn node(known: &str) -> ContainerAddresses {
         let labels = [
             ("com.docker.swarm.service.id", "s"),
             ("com.docker.swarm.service.name", "pg"),
@@ -126,30 +204,51 @@ mod tests {
             ..Container::default()
         };
         let containers = [("c".into(), container)].into();
-        for (label, default, own, unknown) in [
-            (None, Read, Read, Read),
-            (None, Full, Full, Full),
-            (Some("full"), Read, Full, Read),
-            (Some("full"), Off, Full, Off),
-            (Some("read"), Full, Read, Read),
-            (Some("ful"), Full, Off, Read),
+        ContainerAddresses::of(&containers, &[("c".into(), TASK)].into(), &services(known))
+    }
+
+    fn lookup(text: &str, is_current: bool) -> LabelLookup {
+        LabelLookup {
+            labels: api_labels(&services(text)),
+            is_current,
+        }
+    }
+
+    #[test]
+    fn t6_only_the_label_of_its_service_overrides_the_node_s_setting_for_a_container() {
+        for (known, current, default, own, unknown) in [
+            ("", "", Read, Read, Some(Read)),
+            ("", "", Full, Full, Some(Full)),
+            ("s=full", "s=full", Off, Full, None),
+            ("s=read", "s=read", Full, Read, None),
+            ("s=ful", "s=ful", Full, Off, None),
+            // The registrator's labels are outdated.
+            ("", "s=off", Read, Off, None),
+            ("", "other=off", Read, Read, None),
+            ("s=full", "other=off", Read, Read, None),
+            ("s=full", "", Read, Read, Some(Read)),
         ] {
-            let service = SwarmService {
-                id: "s".into(),
-                labels: label
-                    .iter()
-                    .map(|value| (API_LABEL.into(), (*value).into()))
-                    .collect(),
-                ..SwarmService::default()
-            };
-            let known =
-                ContainerAddresses::of(&containers, &[("c".into(), address)].into(), &[service]);
-            assert_eq!(known.access(address, default), own, "{label:?}");
-            assert_eq!(
-                known.access([172, 18, 0, 9].into(), default),
-                unknown,
-                "{label:?}"
-            );
+            let lookup = lookup(current, true);
+            let access = |address| node(known).access(address, default, Some(&lookup), 0);
+            let found = (access(TASK), access([172, 18, 0, 9].into()));
+            assert_eq!(found, (Some(own), unknown), "{known} and {current}");
+        }
+    }
+
+    #[test]
+    fn t6_without_a_manager_a_new_task_is_unknown_until_the_record_must_have_its_label() {
+        for (known, recorded, young, old) in [
+            ("", None, Some(Read), Read),
+            ("", Some(""), Some(Read), Read),
+            ("", Some("s=off"), Some(Off), Off),
+            ("s=off", Some(""), Some(Off), Off),
+            ("", Some("other=off"), None, Read),
+            ("other=off", None, None, Read),
+        ] {
+            let lookup = recorded.map(|text| lookup(text, false));
+            let access = |age| node(known).access(TASK, Read, lookup.as_ref(), age);
+            let found = (access(0), access(RECORD_LAG));
+            assert_eq!(found, (young, Some(old)), "{known} and {recorded:?}");
         }
     }
 }

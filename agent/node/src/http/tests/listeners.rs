@@ -21,7 +21,7 @@ async fn plain(agent: &TestAgent) -> (std::net::SocketAddr, Shutdown) {
         "http",
         serve_plain(
             listener,
-            ContainerPolicy::new(ContainerAccess::Off, false),
+            ContainerPolicy::new(ContainerAccess::Off, None),
             Arc::clone(&agent.server),
             shutdown.clone(),
         ),
@@ -182,7 +182,7 @@ async fn a_shutdown_ends_the_listener_and_its_blocking_queries() {
         "http",
         serve_plain(
             listener,
-            ContainerPolicy::new(ContainerAccess::Off, false),
+            ContainerPolicy::new(ContainerAccess::Off, None),
             Arc::clone(&agent.server),
             shutdown.clone(),
         ),

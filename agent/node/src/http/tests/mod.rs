@@ -159,6 +159,7 @@ impl Leader for MemoryLeader {
                 Question::Leaving(_) | Question::Directories(_) | Question::Replicas(_) => {
                     Answer::Volumes(String::new())
                 }
+                Question::ApiLabels => Answer::ApiLabels(BTreeMap::new()),
                 Question::Audit(_) => Answer::Audit,
                 Question::ImageUses(_) => Answer::ImageUses(String::new()),
                 Question::WorkerToken(..) => Answer::WorkerToken(false),
