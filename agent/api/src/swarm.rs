@@ -111,6 +111,20 @@ pub struct ServiceOverview {
     pub reason: Option<String>,
     /// The cron expression of a scheduled job.
     pub schedule: Option<String>,
+    /// Servers before 0.7.0 send none.
+    pub ports: Vec<PublishedPort>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PublishedPort {
+    /// `None` if Docker chooses a port for each task.
+    pub published: Option<u64>,
+    pub target: u64,
+    pub protocol: String,
+    /// The port is open only on the nodes of the tasks, instead of in the routing mesh.
+    #[serde(rename = "host_mode")]
+    pub is_host_mode: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -7,7 +7,7 @@ use clap::Args;
 use serde::Serialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
-use swarmer_api::swarm::{ServiceOverview, TaskOverview};
+use swarmer_api::swarm::{PublishedPort, ServiceOverview, TaskOverview};
 use swarmer_core::model::duration::age;
 use swarmer_plan::health::service_health::{Health, Mode};
 use swarmer_plan::spec::image::ImageRef;
@@ -175,7 +175,7 @@ fn short_list(items: &[String], separator: &str) -> String {
 
 fn render(listed: &[Listed], now: u64) -> String {
     let headings = [
-        "SERVICE", "REPLICAS", "HEALTH", "RESTARTS", "IMAGE", "NODES", "URL",
+        "SERVICE", "REPLICAS", "HEALTH", "RESTARTS", "IMAGE", "NODES", "URL", "PORTS",
     ];
     let mut table = Table::new(&headings).with_style(|column, cell| match (column, cell) {
         (2, "healthy" | "completed" | "scheduled") => GOOD,
@@ -187,6 +187,7 @@ fn render(listed: &[Listed], now: u64) -> String {
     for Listed { service, .. } in listed {
         let name = &service.status.name;
         let restarts = service.restarts;
+        let ports: Vec<String> = service.ports.iter().map(port).collect();
         table.row([
             name.clone(),
             replicas(service),
@@ -195,6 +196,7 @@ fn render(listed: &[Listed], now: u64) -> String {
             ImageRef(&service.status.image).short().to_owned(),
             short_list(&service.nodes, ","),
             short_list(&service.urls, ","),
+            short_list(&ports, ","),
         ]);
         if let Some(reason) = &service.reason {
             let line = format!("{name} is {}: {reason}", health(service));
@@ -207,6 +209,14 @@ fn render(listed: &[Listed], now: u64) -> String {
     parts.extend(tasks.map(|tasks| task_table(tasks, now).render()));
     parts.retain(|part| !part.is_empty());
     parts.join("\n")
+}
+
+/// `*:80->8080/tcp` in the routing mesh, as in `docker service ls`, and `host:80->8080/tcp` in host mode.
+fn port(port: &PublishedPort) -> String {
+    let place = if port.is_host_mode { "host" } else { "*" };
+    let published = port.published.map(|number| number.to_string());
+    let published = published.as_deref().unwrap_or("any");
+    format!("{place}:{published}->{}/{}", port.target, port.protocol)
 }
 
 fn replicas(service: &ServiceOverview) -> String {
@@ -315,6 +325,10 @@ mod tests {
             "name": "shop_web", "image": "shop:2@sha256:ab", "running": 2, "desired": 2, "available": 1,
             "mode": "replicated", "health": "failing", "restarts": 3, "nodes": ["w1"],
             "urls": ["https://shop.example.com"], "reason": "exit (1)\u{1b}[2J",
+            "ports": [
+                { "published": 53, "target": 5353, "protocol": "udp" },
+                { "published": 25, "target": 25, "protocol": "tcp", "host_mode": true },
+            ],
         });
         let tasks = json!([{
             "id": "abcdefghijklmnop", "slot": 1, "node": "w1", "state": "running", "current": true,
@@ -325,8 +339,8 @@ mod tests {
             tasks: serde_json::from_value(tasks).unwrap(),
         };
         let expected = "\
-SERVICE   REPLICAS  HEALTH   RESTARTS  IMAGE   NODES  URL
-shop_web  1/2       failing  3         shop:2  w1     https://shop.example.com
+SERVICE   REPLICAS  HEALTH   RESTARTS  IMAGE   NODES  URL                       PORTS
+shop_web  1/2       failing  3         shop:2  w1     https://shop.example.com  *:53->5353/udp,host:25->25/tcp
 
 shop_web is failing: exit (1) [2J
 
@@ -351,8 +365,8 @@ abcdefghijkl  1     w1    running  9 s  12.5%  3 MB    shop@sha256:ab  -
         assert_eq!(service.stack.as_deref(), Some("shop_two"));
         let tasks = None;
         let expected = "\
-SERVICE       REPLICAS  HEALTH   RESTARTS  IMAGE   NODES  URL
-shop_two_web  1/2       failing  -         shop:2  -      https://a.example.com
+SERVICE       REPLICAS  HEALTH   RESTARTS  IMAGE   NODES  URL                    PORTS
+shop_two_web  1/2       failing  -         shop:2  -      https://a.example.com  -
 
 shop_two_web is failing: exit (1) (on w1)
 ";

@@ -4,6 +4,7 @@ mod accept;
 mod adopt;
 mod backups;
 pub(crate) mod pins;
+mod ports;
 mod replicate;
 mod restore;
 mod several;
@@ -172,6 +173,7 @@ fn in_project(volume: &str) -> Option<String> {
 
 pub(crate) async fn run(mut command: VolumeCommand, connect: &Connect<'_>) -> Result<(), Failure> {
     let client = connect.operator()?;
+    ports::announce(&command, &client).await;
     if let Some(done) = Box::pin(several::run(&command, &client, connect.json())).await {
         return done;
     }

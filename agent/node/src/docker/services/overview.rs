@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use serde_json::{Value, json};
-use swarmer_api::swarm::{ServiceOverview, TaskOverview, Usage};
+use swarmer_api::swarm::{PublishedPort, ServiceOverview, TaskOverview, Usage};
 use swarmer_core::model::Finding;
 use swarmer_core::state::State;
 use swarmer_plan::deploys::finished::is_finished;
@@ -230,9 +230,21 @@ fn overviews(
             health: Some(verdict.health),
             reason: verdict.reason,
             schedule: schedule.map(str::to_owned),
+            ports: published_ports(found),
         })
     });
     Ok(overviews.collect())
+}
+
+/// Unlike the specification, the endpoint has the numbers that Swarm has chosen.
+fn published_ports(service: &Value) -> Vec<PublishedPort> {
+    let ports = items(&service["Endpoint"]["Ports"]).map(|port| PublishedPort {
+        published: port["PublishedPort"].as_u64(),
+        target: port["TargetPort"].as_u64().unwrap_or_default(),
+        protocol: string(&port["Protocol"]).to_owned(),
+        is_host_mode: port["PublishMode"] == "host",
+    });
+    ports.collect()
 }
 
 /// The name, state and description of each node, by its ID in the Swarm.

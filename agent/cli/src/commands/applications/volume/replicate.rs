@@ -47,7 +47,7 @@ pub struct PromoteArguments {
     /// The name of the volume
     pub(super) volume: String,
     /// The node whose replica is used
-    node: String,
+    pub(super) node: String,
     /// Do not ask for confirmation. Required when there is no terminal
     #[arg(long)]
     yes: bool,

@@ -42,7 +42,7 @@ pub struct RestoreArguments {
     pub(super) backup: Option<String>,
     /// Restore into a new Docker volume with this name. The pinned volume and its services are not touched
     #[arg(long = "as", value_name = "NEW")]
-    new_name: Option<String>,
+    pub(super) new_name: Option<String>,
     /// Bring back the data from just before the latest restore. The current data is set aside
     #[arg(long, conflicts_with_all = ["node", "backup", "new_name"])]
     pub(super) undo: bool,
