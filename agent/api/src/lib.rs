@@ -4,6 +4,7 @@
 //! * [`join_messages`] and [`join_client`]: the join and login protocol.
 //! * [`credentials`]: the files that record which cluster a node belongs to.
 //! * [`archive`]: the snapshot archive.
+//! * [`support`]: a host's part of a bug report.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 pub mod archive;
@@ -13,4 +14,5 @@ pub mod join_client;
 pub mod join_messages;
 pub mod reach;
 pub mod responses;
+pub mod support;
 pub mod swarm;

@@ -37,6 +37,7 @@ pub mod services;
 pub mod spec;
 pub mod stacks;
 pub mod stats;
+pub mod support;
 pub mod swarm;
 pub mod upgrade;
 pub mod volumes;

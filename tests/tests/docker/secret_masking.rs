@@ -1,12 +1,14 @@
-//! A stack's secrets reach no other container, no viewer and no alert receiver.
+//! A stack's secrets reach no other container, no viewer, no alert receiver and no bug report.
 
 use std::fs;
 
 use anyhow::{Result, ensure};
-use harness::alert_receivers::{Kind, Receiver};
+use harness::Cluster;
+use harness::alert_receivers::{self, Kind, Receiver};
 use harness::needs::Need;
+use harness::process::run;
 
-use super::volumes::{is_possible, is_refused, sh, start, status_says, swarmer, until};
+use super::volumes::{is_possible, is_refused, sh, start, status_says, swarmer, until, words};
 use crate::docker::releases::server::machine;
 
 /// `api` passes its check only with the real token, and then prints its whole environment.
@@ -53,7 +55,7 @@ const PATHS: &str = "metrics v1/swarmer/status v1/swarmer/events v1/swarmer/serv
     v1/health/state/any v1/catalog/node/s1";
 
 #[test]
-fn t16_secrets_stay_in_their_stack() -> Result<()> {
+fn t16_t18_secrets_stay_in_their_stack() -> Result<()> {
     if !is_possible(&[Need::Program("curl")]) {
         return Ok(());
     }
@@ -119,6 +121,43 @@ fn t16_secrets_stay_in_their_stack() -> Result<()> {
                 "{part} in {text}"
             );
         }
+    }
+    support_archive_has_no_secret(&cluster, token.trim())
+}
+
+fn support_archive_has_no_secret(cluster: &Cluster, token: &str) -> Result<()> {
+    let s1 = cluster.node("s1");
+    swarmer(
+        cluster,
+        "env set GREETING=planted-stored --name other --no-deploy",
+    )?;
+    swarmer(cluster, "kv put greeting planted-key")?;
+    sh(
+        cluster,
+        "s1",
+        "echo planted-secret | docker secret create pin -",
+    )?;
+    let bucket = "volume backup shop_data --every off --to s3:http://127.0.0.1:7070/copies/data --env AWS_SECRET_ACCESS_KEY";
+    let mut command = s1.swarmer_as_root(&words(bucket))?;
+    run(command.env("AWS_SECRET_ACCESS_KEY", "planted-bucket"))?;
+
+    let archive = cluster.folder().join("support.tar.gz");
+    let archive = archive.display();
+    swarmer(cluster, &format!("support --output {archive}"))?;
+    let text = sh(cluster, "s1", &format!("tar -xzOf {archive}"))?;
+    for part in [
+        "as seen by s1",
+        "shop_db",
+        "ServerVersion",
+        "admin_network",
+        " INFO",
+    ] {
+        ensure!(text.contains(part), "the archive lacks {part}: {text}");
+    }
+    let join_token = s1.settings().token;
+    for secret in ["planted", alert_receivers::SECRET, token, &join_token] {
+        let line = text.lines().find(|line| line.contains(secret));
+        ensure!(line.is_none(), "the archive has a secret: {line:?}");
     }
     Ok(())
 }

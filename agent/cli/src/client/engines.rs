@@ -219,7 +219,7 @@ fn member<'s>(status: &'s ClusterStatus, swarm_id: &str) -> Option<&'s MemberSum
 }
 
 /// Root on a server gets an operator's certificate from its agent. The key never leaves this process.
-async fn temporary_login(agent: &AgentClient) -> Result<Arc<ClientConfig>, Failure> {
+pub(crate) async fn temporary_login(agent: &AgentClient) -> Result<Arc<ClientConfig>, Failure> {
     let key = NodeKey::generate()?;
     let request = Request::put(
         "/v1/swarmer/operator-certificate",

@@ -10,7 +10,7 @@ pub(crate) mod engines;
 pub(crate) mod kv;
 pub(crate) mod login;
 pub(crate) mod operator_files;
-mod other_servers;
+pub(crate) mod other_servers;
 pub mod poll;
 pub(crate) mod project;
 pub(crate) mod projects;

@@ -13,7 +13,7 @@ use super::connect::HTTPS_PORT;
 
 /// A client with the certificate of the server whose agent has this socket. It may use only the routes that are
 /// open to servers. Returns `None` unless the socket is in the data directory of a server that has peers.
-pub(super) fn beside(socket: &Path) -> Option<AgentClient> {
+pub(crate) fn beside(socket: &Path) -> Option<AgentClient> {
     let read = |name| fs::read(socket.with_file_name(name)).ok();
     let mut file: Value = serde_json::from_slice(&read(CREDENTIALS)?).ok()?;
     let credentials: NodeCredentials = serde_json::from_value(file.get_mut("body")?.take()).ok()?;

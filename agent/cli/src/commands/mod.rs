@@ -14,7 +14,7 @@ use self::applications::{
 };
 use self::cluster::{
     alert, audit, backup, ca, cloud_init, leave, limits, login, members, recover, snapshot, status,
-    swarm, token, use_cluster, why,
+    support, swarm, token, use_cluster, why,
 };
 use self::discovery::{catalog, dns, event, kv, lock, services, watch};
 use self::node::{config, log_level, trust, version};
@@ -33,6 +33,8 @@ pub enum Command {
     Why(why::Arguments),
     /// Show who has changed what in the cluster
     Audit(audit::Arguments),
+    /// Collect the facts for a bug report in one archive, without secrets
+    Support(support::Arguments),
     /// Create a cluster on this machine, or on hosts over SSH
     Init(Box<setup::init::Arguments>),
     /// Add this machine to an existing cluster
@@ -165,6 +167,7 @@ async fn run(command: Command, connect: &Connect<'_>) -> Result<(), Failure> {
         Command::Status(arguments) => status::run(&arguments, connect).await,
         Command::Audit(arguments) => audit::run(&arguments, connect).await,
         Command::Why(arguments) => why::run(&arguments, connect).await,
+        Command::Support(arguments) => Box::pin(support::run(&arguments, connect)).await,
         Command::Init(arguments) => Box::pin(setup::init::run(&arguments)).await,
         Command::Join(arguments) => Box::pin(setup::add::join(&arguments, connect)).await,
         Command::Uninstall(arguments) => Box::pin(setup::uninstall::run(&arguments)).await,

@@ -10,7 +10,7 @@ use swarmer_cluster::membership::authority::Authority;
 use swarmer_cluster::membership::leave::LeaveRequest;
 use swarmer_cluster::recovery::Recoveries;
 use swarmer_cluster::store::{Answer, Question, Store};
-use swarmer_core::config::Firewall;
+use swarmer_core::config::{Config, Firewall};
 use swarmer_core::model::{Role, TokenId};
 use swarmer_http::base::api::Features;
 use swarmer_http::base::reply::Problem;
@@ -58,6 +58,8 @@ pub struct Parts {
     pub(crate) stats: OnceLock<Collector>,
     /// Set if this node's members-only firewall is enabled.
     pub(crate) firewall: OnceLock<Firewall>,
+    /// The configuration with which the agent has started.
+    pub(crate) config: OnceLock<Config>,
     /// Only servers have it.
     pub(crate) public_dns: OnceLock<swarmer_dns::PublicDns>,
     /// Docker's last list of the Swarm's services, and when the engine last answered or failed.
@@ -87,6 +89,7 @@ impl Parts {
             recoveries: OnceLock::new(),
             stats: OnceLock::new(),
             firewall: OnceLock::new(),
+            config: OnceLock::new(),
             known_services: Mutex::default(),
         }
     }

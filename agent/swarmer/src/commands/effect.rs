@@ -80,7 +80,7 @@ mod tests {
         catalog services,catalog nodes,catalog datacenters,ps,stats,job ls,job history,job logs,stack ls,stack history,volume ls,volume key,registry ls,\
         registry tags,registry inspect,registry policy,proxy,proxy serve,proxy zone,certificate list,ui,docker,discover,dns serve,\
         dns snippet,dns explain,token new,token derive,token list,login,use,upgrade status,cloud-init,config check,\
-        config schema,snapshot save,snapshot save-swarm,snapshot inspect,ca show,trust,log-level,swarm encryption,console,version,\
+        config schema,snapshot save,snapshot save-swarm,snapshot inspect,ca show,trust,log-level,swarm encryption,console,version,support,\
         init,join,uninstall,logs,port-forward,restore,alert ls,alert test,backup ls,backup verify,backup key,backup retention,env ls,env export,env history,env get,completions,engine-starting,engine-stopping,task-starting,agent-whole,replication,\
         host inspect,host listen,host probe,host esp,host apply,host undo,host resolv-conf,host registry-hosts,\
         host overlay,host check,host backup,host restore,host restored";

@@ -12,7 +12,7 @@ const GROUPS: [(&str, &str); 4] = [
     ),
     (
         "Cluster",
-        "init status why audit alert ui login use members join upgrade leave uninstall backup recover restore token snapshot ca limits swarm cloud-init demo",
+        "init status why audit support alert ui login use members join upgrade leave uninstall backup recover restore token snapshot ca limits swarm cloud-init demo",
     ),
     (
         "Service discovery and keys",

@@ -14,6 +14,7 @@ pub(crate) mod recover;
 pub(crate) mod recovery_losses;
 pub(crate) mod snapshot;
 pub(crate) mod status;
+pub(crate) mod support;
 pub(crate) mod swarm;
 pub(crate) mod token;
 pub(crate) mod use_cluster;

@@ -99,6 +99,8 @@ pub(super) fn members_and_machines() -> Vec<Endpoint> {
             .on("PUT", this_agent::task_starting).description("Returns whether a task on this node must wait for its predecessor, or records that it waits; called by Docker's runtime wrapper").body(r#"{"check": {"task": "ID", "others": ["ID"]}}"#),
         operator("/v1/swarmer/agent-log/{node}")
             .on("GET", this_agent::last_lines).description("Returns this agent's most recent log lines; the node in the path must be the node that receives the request"),
+        operator("/v1/swarmer/support")
+            .on("GET", this_agent::support).description("Returns this node's settings, Docker's information and recent logs for `swarmer support`, which masks them"),
         operator("/v1/swarmer/log-level")
             .on("GET", this_agent::log_level).description("Returns this agent's log level")
             .on("PUT", this_agent::log_level).description("Sets this agent's log level").body(r#"{"Level": "debug"}"#),

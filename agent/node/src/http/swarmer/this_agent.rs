@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use futures_util::StreamExt as _;
+use swarmer_api::support::HostReport;
 use swarmer_http::base::{Object, Outcome, Problem, Reply, Request};
 
 use super::log_lines::{self, Wanted};
@@ -94,6 +95,13 @@ pub(crate) async fn last_lines(api: Api, request: Request) -> Outcome {
     let lines = lines.iter().filter_map(|(_, line)| log_lines::parse(line));
     let answer = serde_json::json!({ "lines": lines.collect::<Vec<_>>() });
     Ok(Reply::json(request.pretty(), &answer))
+}
+
+/// This host's part of the archive of `swarmer support`.
+pub(crate) async fn support(api: Api, request: Request) -> Outcome {
+    let config = api.parts().config.get().ok_or(Problem::Starting)?;
+    let report = Box::pin(HostReport::collect(Ok(config))).await;
+    Ok(Reply::json(request.pretty(), &report))
 }
 
 /// There is nothing that a running agent reads again.
