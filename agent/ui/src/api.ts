@@ -12,6 +12,8 @@ export interface Finding {
   evidence?: string;
   cost?: string;
   next?: string;
+  /** The parts of `next` in their order, if it has several. */
+  steps?: string[];
   /** The subject and problem of the finding of which this one is only a consequence. */
   cause?: string;
 }

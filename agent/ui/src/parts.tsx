@@ -44,9 +44,9 @@ export function Text({ children }: { children: string }) {
 const sentence = (text: string) => (/[.!?:`…]$/.test(text.trim()) ? text : `${text}.`);
 
 export function Found({ finding }: { finding: Finding }) {
-  const { subject, problem, since, evidence, cost, next } = finding;
+  const { subject, problem, since, evidence, cost, next, steps = [] } = finding;
   const consequences = status.value?.findings.filter(({ cause }) => cause === `${subject} ${problem}`) ?? [];
-  const more = [evidence, cost, next].filter((text) => text !== undefined && text !== "");
+  const more = [evidence, cost, steps.length ? "" : next].filter((text) => text !== undefined && text !== "");
   return (
     <li class="finding">
       <Mark state={finding.severity === "fails" ? "bad" : "warn"} />
@@ -63,6 +63,7 @@ export function Found({ finding }: { finding: Finding }) {
             <ul>{consequences.map((one) => <Found key={one.subject + one.problem} finding={one} />)}</ul>
           </details>
         )}
+        {steps.length > 0 && <ol class="advice" aria-label="What to do">{steps.map((step) => <li key={step}><Text>{step}</Text></li>)}</ol>}
       </div>
     </li>
   );

@@ -55,7 +55,7 @@ pub(crate) fn render(status: &ClusterStatus, answering: Option<&[bool]>) -> Stri
     text
 }
 
-/// Each cause, with its consequences indented below it.
+/// Each cause, with its consequences indented below it, and then its steps.
 pub(crate) fn describe_all(text: &mut String, findings: &[Finding]) {
     for (cause, consequences) in health::by_cause(findings) {
         describe(text, cause);
@@ -65,7 +65,12 @@ pub(crate) fn describe_all(text: &mut String, findings: &[Finding]) {
         for finding in consequences {
             let _ = writeln!(text, "{:<10}- {}", "", clean(&finding.to_string()));
             details(text, finding, 12);
+            steps(text, finding, 12);
         }
+        if !cause.steps.is_empty() {
+            let _ = writeln!(text, "{:<10}What to do:", "");
+        }
+        steps(text, cause, 10);
     }
 }
 
@@ -86,10 +91,20 @@ fn describe(text: &mut String, finding: &Finding) {
 }
 
 fn details(text: &mut String, finding: &Finding, indent: usize) {
-    for more in [&finding.evidence, &finding.cost, &finding.next] {
+    let only_step = finding.steps.is_empty().then_some(&finding.next);
+    for more in [&finding.evidence, &finding.cost]
+        .into_iter()
+        .chain(only_step)
+    {
         if !more.is_empty() {
             let _ = writeln!(text, "{:<indent$}{}", "", clean(more));
         }
+    }
+}
+
+fn steps(text: &mut String, finding: &Finding, indent: usize) {
+    for (number, step) in (1..).zip(&finding.steps) {
+        let _ = writeln!(text, "{:<indent$}{number}. {}", "", clean(step));
     }
 }
 
@@ -228,6 +243,23 @@ mod tests {
     use swarmer_core::model::MemberSummary;
 
     use super::*;
+
+    #[test]
+    fn the_steps_follow_what_is_affected() {
+        let node = Finding::fails("", "w1", "is unreachable").steps(["Restart.", "Remove."]);
+        let service = Finding::fails("", "db", "is down").caused_by(&node);
+        let mut text = String::new();
+        describe_all(&mut text, &[node, service]);
+        let lines: Vec<&str> = text.lines().skip(2).map(str::trim).collect();
+        let expected = [
+            "Consequences:",
+            "- db is down",
+            "What to do:",
+            "1. Restart.",
+            "2. Remove.",
+        ];
+        assert_eq!(lines, expected);
+    }
 
     fn member(name: &str, leader: bool) -> MemberSummary {
         MemberSummary {

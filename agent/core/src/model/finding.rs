@@ -25,6 +25,9 @@ pub struct Finding {
     pub cost: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub next: String,
+    /// The parts of `next` in their order, if it has several. Nodes before 0.7.0 send none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub steps: Vec<String>,
     /// The problem is unrelated to nodes joining or leaving, so `--wait-healthy` prints it but does not wait for it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub apart: bool,
@@ -54,6 +57,7 @@ impl Finding {
             evidence: String::new(),
             cost: String::new(),
             next: String::new(),
+            steps: Vec::new(),
             apart: false,
             cause: None,
         }
@@ -109,8 +113,33 @@ impl Finding {
     pub fn next(self, next: impl Into<String>) -> Self {
         Self {
             next: next.into(),
+            steps: Vec::new(),
             ..self
         }
+    }
+
+    /// Sets the advice to these steps, of which each is one or more sentences.
+    #[must_use]
+    pub fn steps(self, steps: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        let mut steps: Vec<String> = steps.into_iter().map(Into::into).collect();
+        let next = steps.join(" ");
+        if steps.len() == 1 {
+            steps.clear();
+        }
+        Self {
+            next,
+            steps,
+            ..self
+        }
+    }
+
+    /// The steps of the advice, however many there are.
+    #[must_use]
+    pub fn advice(&self) -> Vec<String> {
+        if self.steps.is_empty() && !self.next.is_empty() {
+            return vec![self.next.clone()];
+        }
+        self.steps.clone()
     }
 }
 

@@ -35,9 +35,10 @@ fn damage(name: &str, health: &BackupHealth, now: u64) -> Option<Finding> {
         let finding = Finding::fails(codes::REPOSITORY_DAMAGED, repository(name), "is damaged")
             .set_apart(true)
             .cost("Its backups may not restore, including new ones.")
-            .next(format!(
-                "The agent tries to repair it, and `swarmer volume backup {name}` tries again now. If the damage remains, start a new repository with `swarmer volume backup {name} --to URL`."
-            ));
+            .steps([
+                format!("The agent tries to repair it, and `swarmer volume backup {name}` tries again now."),
+                format!("If the damage remains, start a new repository with `swarmer volume backup {name} --to URL`."),
+            ]);
         return Some(with_cause(finding, damage, now));
     }
     let finding = Finding::warns(
@@ -124,9 +125,11 @@ fn shrinkage(held: &Shrinkage, now: u64) -> Finding {
             amount(held.before),
             amount(held.after)
         ))
-        .next(format!(
-            "If data was lost, find the held backup with `swarmer volume ls {name}`, and run `swarmer volume restore {name} --backup ID`. When you no longer need it, run `swarmer volume release {name}`."
-        ))
+        .steps([
+            format!("If data was lost, find the held backup with `swarmer volume ls {name}`."),
+            format!("Restore it with `swarmer volume restore {name} --backup ID`."),
+            format!("When you no longer need it, run `swarmer volume release {name}`."),
+        ])
 }
 
 #[cfg(test)]

@@ -148,10 +148,10 @@ fn unlimited_logs(nodes: &[&str]) -> Option<Finding> {
         let problem = format!("has no size limit for container logs on {}", list(nodes));
         Finding::warns(codes::LOGS_UNLIMITED, "Docker", problem)
             .cost("A service that logs a lot fills the disk.")
-            .next(format!(
-                "On one node at a time, add `\"log-opts\": {LOG_OPTIONS}` to /etc/docker/daemon.json, \
-                 and run `systemctl restart docker`, which restarts that node's containers."
-            ))
+            .steps([
+                format!("On one node at a time, add `\"log-opts\": {LOG_OPTIONS}` to /etc/docker/daemon.json."),
+                "Run `systemctl restart docker`, which restarts that node's containers.".to_owned(),
+            ])
     })
 }
 

@@ -23,7 +23,12 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
             Finding::fails(codes::OLD_SERVERS_RUNNING, "the cluster", format!("was recovered without {names}, whose old agents still run"))
                 .evidence("They answer with the cluster's state from before the recovery.")
                 .cost("If they have a quorum, they accept writes that this cluster never sees, and they may run your services a second time.")
-                .next("Save what you need from them, then reboot them: each sets its old state aside and joins as a new server. Upgrade a server of version 0.2.0 or older first. If `swarmer recover` was run on both sides, replace the machines of the side that you do not keep."),
+                .steps([
+                    "Save what you need from them.",
+                    "Upgrade a server of version 0.2.0 or older first.",
+                    "Reboot them: each sets its old state aside and joins as a new server.",
+                    "If `swarmer recover` was run on both sides, replace the machines of the side that you do not keep.",
+                ]),
         );
     }
     let reported = status.members.iter();
@@ -32,7 +37,10 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
         findings.push(
             Finding::fails(codes::CLUSTER_RECOVERED_ELSEWHERE, "the cluster", format!("was recovered on {by} without these servers"))
                 .cost("The workers follow the recovered cluster. Writes to these servers do not reach it.")
-                .next("Save what you need with `swarmer snapshot save`, then reboot these servers: each sets its state aside and joins the recovered cluster."),
+                .steps([
+                    "Save what you need with `swarmer snapshot save`.",
+                    "Reboot these servers: each sets its state aside and joins the recovered cluster.",
+                ]),
         );
     }
     findings

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use swarmer_core::model::{ClusterStatus, Finding, duration, list};
 
-use super::{is_unreachable, replication};
+use super::{is_unreachable, replication, servers};
 use crate::codes;
 use crate::stacks::stack_changes::name_in_file;
 use crate::volumes::{Summary, pinned};
@@ -79,22 +79,23 @@ pub fn explain_lost_volumes(
                 &format!("This affects {} until the data is back.", list(&urls)),
             );
         }
+        let mut steps = finding.advice();
+        let removal = steps.pop_if(|step| *step == servers::removal_step(&finding.subject));
         let mut restorable = Vec::new();
         for volume in lost {
             match replication::promotion(status, volume) {
                 Some(_) if finding.code == codes::VOLUME_NODE_LEFT => {}
-                Some(promotion) => append(&mut finding.next, &promotion),
+                Some(promotion) => steps.push(promotion),
                 None => restorable.extend(volume.newest.as_ref().map(|_| volume)),
             }
         }
         for node in BTreeSet::from_iter(restorable.iter().map(|volume| &volume.owner)) {
-            append(
-                &mut finding.next,
-                &format!(
-                    "If {node} cannot return with its disk, first run `swarmer volume restore --from-node {node}`, which restores all its volumes on other nodes and loses what was written since their backups."
-                ),
-            );
+            steps.push(format!(
+                "If {node} cannot return with its disk, run `swarmer volume restore --from-node {node}`, which restores all its volumes on other nodes and loses what was written since their backups."
+            ));
         }
+        steps.extend(removal);
+        *finding = finding.clone().steps(steps);
     }
     status.findings = findings;
 }
@@ -190,6 +191,12 @@ mod tests {
             "The data of shop_db and shop_files is unavailable, and was last backed up 20 s to 40 s ago. \
              The data of shop_new is unavailable, and has no backup. This affects https://shop_web until the data is back."
         );
+        let commands = ["Restart", "volume restore", "members remove w1"];
+        assert_eq!(dead.steps.len(), commands.len());
+        for (step, command) in dead.steps.iter().zip(commands) {
+            assert!(step.contains(command), "{step}");
+        }
+        assert_eq!(dead.next, dead.steps.join(" "));
         let removed = explained(codes::VOLUME_NODE_LEFT, |status| {
             drop(status.members.remove(3))
         });

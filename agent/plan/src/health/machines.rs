@@ -69,7 +69,11 @@ fn authority(status: &ClusterStatus) -> Option<Finding> {
         Finding::warns(codes::CA_NOT_VALID_YET, "the cluster's CA", problem)
             .evidence("The clock of the machine that created the CA was ahead.")
             .cost("Until then, programs that check the CA's validity period reject the cluster's certificates. The agents are not affected.")
-            .next("Wait until the CA becomes valid. Or, to get a new CA, run `swarmer snapshot save`, create the cluster again with correct clocks, and run `swarmer snapshot restore`.")
+            .steps([
+                "Wait until the CA becomes valid. Or, to get a new CA, run `swarmer snapshot save`.",
+                "Create the cluster again with correct clocks.",
+                "Run `swarmer snapshot restore`.",
+            ])
     })
 }
 

@@ -114,12 +114,17 @@ fn container_dns(name: &str, found: EngineDns, agent: IpAddr) -> Finding {
             " To keep your own DNS servers for other names, list them as `dns.container_recursors` in swarmer.yaml."
         }
     };
-    Finding::warns(codes::NODE_CONTAINER_DNS_WRONG, name, "does not give its containers the cluster's DNS")
-        .evidence(evidence)
-        .cost(NO_CLUSTER_NAMES)
-        .next(format!(
-            "On {name}, {change}. Then run `systemctl restart docker`, which restarts the node's containers.{former}"
-        ))
+    Finding::warns(
+        codes::NODE_CONTAINER_DNS_WRONG,
+        name,
+        "does not give its containers the cluster's DNS",
+    )
+    .evidence(evidence)
+    .cost(NO_CLUSTER_NAMES)
+    .steps([
+        format!("On {name}, {change}.{former}"),
+        "Run `systemctl restart docker`, which restarts the node's containers.".to_owned(),
+    ])
 }
 
 fn blocked_bridges(node: &MemberSummary, problems: &[Problem]) -> Option<Finding> {

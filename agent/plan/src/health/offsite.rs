@@ -96,7 +96,10 @@ fn findings_of(offsite: &Summary, is_locked: bool, now: u64) -> Vec<Finding> {
             "cannot include the Swarm, which is autolocked",
         )
         .cost("A restore would not bring back services, networks and secrets.")
-        .next("Run `docker swarm update --autolock=false`, then `swarmer backup now`.");
+        .steps([
+            "Run `docker swarm update --autolock=false`.",
+            "Run `swarmer backup now`.",
+        ]);
         findings.push(finding);
     }
     if !health.gaps.is_empty() {
@@ -107,7 +110,10 @@ fn findings_of(offsite: &Summary, is_locked: bool, now: u64) -> Vec<Finding> {
     if let Some(damage) = &health.damage {
         let finding = warn(codes::OFFSITE_DAMAGED, "is damaged", damage)
             .cost("Its backups may not restore, including new ones.")
-            .next("`swarmer backup now` tries to repair it. If the damage remains, run `swarmer backup to URL` with a new address.");
+            .steps([
+                "`swarmer backup now` tries to repair it.",
+                "If the damage remains, run `swarmer backup to URL` with a new address.",
+            ]);
         findings.push(finding);
     } else if let Some(repaired) =
         repaired.filter(|repair| now.abs_diff(repair.time) < REPORTED_FOR)

@@ -196,7 +196,7 @@ fn too_large(nodes: &[Node<'_>], smallest: u32, node: &str) -> Option<Finding> {
         Finding::warns(codes::OVERLAY_MTU_TOO_LARGE, SUBJECT, "has a larger MTU than the nodes")
             .evidence(format!("{node} has the MTU {smallest}, but these networks were created for a larger one: {all}."))
             .cost("Large requests and responses between containers on different nodes may hang.")
-            .next(next.join(" "))
+            .steps(next)
     })
 }
 

@@ -152,10 +152,14 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
 _ if is_blocked && volume.replication.as_ref().is_some_and(|replication| replication.has_files) => {
 finding.next(format!("The replica is still on {owner}, and the services start when the cause is fixed. `journalctl -u swarmer-replication` there has details."))
 }
-        (_, Some(_)) => finding.next(format!("If possible, start node {owner} again with its original disk. {loss}")),
-        (_, None) => finding.next(format!(
-            "Start node {owner} again with its original disk. {loss} To abandon the data, run `swarmer volume forget {name}`."
-        )),
+        (_, Some(_)) => finding.steps([
+            format!("If possible, start node {owner} again with its original disk."),
+            loss,
+        ]),
+        (_, None) => finding.steps([
+            format!("Start node {owner} again with its original disk. {loss}"),
+            format!("To abandon the data, run `swarmer volume forget {name}`."),
+        ]),
     })
 }
 

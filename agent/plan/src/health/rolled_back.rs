@@ -13,15 +13,24 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
 }
 
 fn finding(status: &ClusterStatus, name: &str, rollback: &ServerRollback) -> Finding {
-    let by_hand = format!(
-        "stop the agent and Docker on {name}, move `raft` out of the agent's data directory and `swarm` out of Docker's, list the other servers under `join` and set `expect: 3` in its configuration, and start both"
-    );
+    let by_hand = |first: String, condition: &str| {
+        vec![
+            first,
+            format!("{condition}, stop the agent and Docker on {name}."),
+            "Move `raft` out of the agent's data directory, and `swarm` out of Docker's."
+                .to_owned(),
+            "List the other servers under `join` and set `expect: 3` in its configuration."
+                .to_owned(),
+            "Start the agent and Docker.".to_owned(),
+        ]
+    };
     if rollback.has_diverged {
         return Finding::fails(codes::SERVER_DIVERGED, name, "has writes that the other servers have lost")
             .evidence("The other servers were rolled back to an earlier state, and have continued from there.")
             .cost("The server does not vote. Nothing has been discarded.")
-            .next(format!(
-                "To continue from the state of {name}, shut the other servers down, run `swarmer recover` as root on {name}, and start them again. To keep their state instead, {by_hand}."
+            .steps(by_hand(
+                format!("To continue from the state of {name}, shut the other servers down, run `swarmer recover` as root on {name}, and start them again. Skip the other steps."),
+                "To keep their state instead",
             ));
     }
     let mut intact = status
@@ -32,14 +41,17 @@ fn finding(status: &ClusterStatus, name: &str, rollback: &ServerRollback) -> Fin
         .clone()
         .find(|member| member.name == status.node)
         .or_else(|| intact.next());
-    let next = match &rollback.obstacle {
-        _ if status.leader.is_none() => format!(
-            "The server rejoins by itself if the others have a quorum. Otherwise, start the servers that are down. If there is still no leader, run `swarmer recover` as root on {}.",
-            survivor.map_or(name, |one| &one.name)
-        ),
-        Some(why) => format!("The server cannot rejoin: {why}. Put a token from `swarmer token create server` into its configuration, and restart its agent."),
-        None if rollback.is_suspended => "The server rejoins by itself as soon as the other Swarm managers have a quorum, and no other server is rejoining.".to_owned(),
-        None => format!("A server with Swarmer 0.5.0 or later rejoins by itself. Otherwise, {by_hand}."),
+    let steps = match &rollback.obstacle {
+        _ if status.leader.is_none() => vec![
+            "The server rejoins by itself if the others have a quorum. Otherwise, start the servers that are down.".to_owned(),
+            format!("If there is still no leader, run `swarmer recover` as root on {}.", survivor.map_or(name, |one| &one.name)),
+        ],
+        Some(why) => vec![
+            format!("The server cannot rejoin: {why}. Put a token from `swarmer token create server` into its configuration."),
+            "Restart its agent.".to_owned(),
+        ],
+        None if rollback.is_suspended => vec!["The server rejoins by itself as soon as the other Swarm managers have a quorum, and no other server is rejoining.".to_owned()],
+        None => by_hand("A server with Swarmer 0.5.0 or later rejoins by itself.".to_owned(), "Otherwise"),
     };
     Finding::fails(
         codes::SERVER_ROLLED_BACK,
@@ -48,5 +60,5 @@ fn finding(status: &ClusterStatus, name: &str, rollback: &ServerRollback) -> Fin
     )
     .evidence("Its Raft log lacks entries that it had acknowledged.")
     .cost("The server does not count toward the quorum. Nothing has been discarded.")
-    .next(next)
+    .steps(steps)
 }

@@ -17,9 +17,17 @@ pub(super) fn no_leader(status: &ClusterStatus) -> Option<Finding> {
             &status.node,
             "was removed from the cluster",
         );
-        return Some(finding.evidence(reason).cost("The cluster works without this node.").next(
-            "To add the node again, stop its agent, run `docker swarm leave --force`, move the contents of the agent's data directory elsewhere, and start the agent with a valid token. Docker's volumes stay intact.",
-        ));
+        return Some(
+            finding
+                .evidence(reason)
+                .cost("The cluster works without this node.")
+                .steps([
+                    "To add the node again, stop its agent.",
+                    "Run `docker swarm leave --force`. Docker's volumes stay intact.",
+                    "Move the contents of the agent's data directory elsewhere.",
+                    "Start the agent with a valid token.",
+                ]),
+        );
     }
     if status.cluster.is_none() {
         let waiting = status.waiting.clone().unwrap_or_default();
@@ -50,10 +58,10 @@ pub(super) fn no_leader(status: &ClusterStatus) -> Option<Finding> {
     Some(
         finding
             .evidence(status.problem.clone().unwrap_or_default())
-            .next(format!(
-                "Start the servers that are down, or restore the network between them. Electing a leader needs a quorum of {needed}. \
-                 As a last resort, if most servers are lost for good, run `swarmer recover` as root on a surviving server. Do not empty its data directory."
-            )),
+            .steps([
+                format!("Start the servers that are down, or restore the network between them. Electing a leader needs a quorum of {needed}."),
+                "As a last resort, if most servers are lost for good, run `swarmer recover` as root on a surviving server. Do not empty its data directory.".to_owned(),
+            ]),
     )
 }
 
@@ -97,11 +105,18 @@ fn silent(member: &MemberSummary) -> Finding {
     let finding = Finding::fails(codes::NODE_UNREACHABLE, &member.name, "is unreachable")
         .since(member.since)
         .evidence(evidence)
-        .next(format!(
-            "Restart the machine. If it will not come back, run `swarmer members remove {}`, which first names the data that only this node has.",
-            member.name
-        ));
+        .steps([
+            "Restart the machine.".to_owned(),
+            removal_step(&member.name),
+        ]);
     super::disks::explain_outage(finding, member)
+}
+
+/// The last step for an unreachable node.
+pub(super) fn removal_step(node: &str) -> String {
+    format!(
+        "If {node} will not come back, run `swarmer members remove {node}`, which first names the data that only this node has."
+    )
 }
 
 fn silent_workers(status: &ClusterStatus) -> Vec<Finding> {

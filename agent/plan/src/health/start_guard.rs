@@ -32,7 +32,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
         Finding::warns(codes::NODE_START_GUARD_MISSING, "Docker", problem)
             .evidence(cause(obstacle))
             .cost("After a pause of the host or an update with plain `docker`, an old and a new container can write to one volume at once.")
-            .next(remedy(obstacle))
+            .steps(remedy(obstacle).lines())
     };
     by_obstacle.into_iter().map(finding).collect()
 }
@@ -59,25 +59,26 @@ fn cause(obstacle: Obstacle) -> String {
     }
 }
 
+/// Each line is a step.
 fn remedy(obstacle: Obstacle) -> String {
     match obstacle {
         Obstacle::OldEngine => {
             "Upgrade Docker on one node at a time. Debian 13 and Docker's own repository have newer versions.".to_owned()
         }
         Obstacle::Flag => format!(
-            "Move those settings from `systemctl cat docker` to {PATH}. Then run `systemctl daemon-reload` and `systemctl restart docker`, which restarts the node's containers."
+            "Move those settings from `systemctl cat docker` to {PATH}.\nRun `systemctl daemon-reload` and `systemctl restart docker`, which restarts the node's containers."
         ),
         Obstacle::OtherRuntime => format!(
             "Remove \"default-runtime\" and any runtime named {RUNTIME} from that file, unless your services need them. The agent then installs the guard."
         ),
         Obstacle::InvalidFile | Obstacle::NotReloaded => {
-            "Correct the error that `dockerd --validate` or `journalctl -u docker` shows on the node. Then run `systemctl reload docker`.".to_owned()
+            "Correct the error that `dockerd --validate` or `journalctl -u docker` shows on the node.\nRun `systemctl reload docker`.".to_owned()
         }
         Obstacle::FileNotWritable => format!(
-            "Add `\"default-runtime\": \"{RUNTIME}\", \"runtimes\": {{\"{RUNTIME}\": {{\"path\": \"{RUNTIME_WRAPPER}\"}}}}` to that file, and run `systemctl reload docker`."
+            "Add `\"default-runtime\": \"{RUNTIME}\", \"runtimes\": {{\"{RUNTIME}\": {{\"path\": \"{RUNTIME_WRAPPER}\"}}}}` to that file.\nRun `systemctl reload docker`."
         ),
         Obstacle::ScriptUnusable => {
-            "Make /etc/docker writable, mount it without `noexec`, and run `systemctl restart swarmer`.".to_owned()
+            "Make /etc/docker writable, and mount it without `noexec`.\nRun `systemctl restart swarmer`.".to_owned()
         }
         Obstacle::Unknown => "Read `journalctl -u swarmer` on the node.".to_owned(),
     }

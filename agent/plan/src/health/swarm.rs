@@ -213,10 +213,11 @@ fn has_unknown_swarm(member: &MemberSummary) -> bool {
 fn unknown_swarm(name: &str) -> Finding {
     Finding::fails(codes::ENGINE_IN_OLD_SWARM, name, "has an engine that waits for the quorum of an earlier Swarm")
         .evidence("The engine is a manager of a Swarm that this agent did not create or join, and too few of that Swarm's managers are running.")
-        .next(format!(
-            "Start that Swarm's other managers. If they are lost and you need its services and secrets, run `docker swarm init --force-new-cluster` on {name}, \
-             and then `swarmer swarm adopt {name}` if the cluster has another Swarm. To delete them instead, run `docker swarm leave --force` on {name}."
-        ))
+        .steps([
+            "Start that Swarm's other managers.".to_owned(),
+            format!("If they are lost and you need its services and secrets, run `docker swarm init --force-new-cluster` on {name}. To delete them instead, run `docker swarm leave --force` on {name}."),
+            format!("If you have kept them and the cluster has another Swarm, run `swarmer swarm adopt {name}`."),
+        ])
 }
 
 /// The role that a node reports. A node that has not reported one yet is starting.

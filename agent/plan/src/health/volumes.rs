@@ -115,10 +115,10 @@ fn in_anonymous_volumes(status: &ClusterStatus) -> Option<Finding> {
         finding
             .evidence(format!("{}.", paths.collect::<Vec<_>>().join("; ")))
             .cost("That data is not backed up, and the next task starts without it.")
-            .next(format!(
-                "Save the data with `docker cp` first. Then mount a named volume at exactly that path in the Compose file, as in `volumes: [NAME:{}]`, or a tmpfs if the data is temporary.",
-                first.target
-            )),
+            .steps([
+                "Save the data with `docker cp` first.".to_owned(),
+                format!("Mount a named volume at exactly that path in the Compose file, as in `volumes: [NAME:{}]`, or a tmpfs if the data is temporary.", first.target),
+            ]),
     )
 }
 

@@ -60,9 +60,11 @@ fn problem(name: &str, job: &Job) -> Option<(Finding, Option<u64>)> {
                 job.local_time(active.due)
             ))
             .cost("No new run starts until that run has ended.")
-            .next(format!(
-                "Run `swarmer job logs {name}` to see the output. If the run hangs, stop it with `swarmer job stop {name}`, and limit later runs with the label {TIMEOUT_LABEL}."
-            ));
+            .steps([
+                format!("Run `swarmer job logs {name}` to see the output."),
+                format!("If the run hangs, stop it with `swarmer job stop {name}`."),
+                format!("Limit later runs with the label {TIMEOUT_LABEL}."),
+            ]);
         (finding, active.started)
     };
     // A job's failure says nothing about the nodes, so it holds up neither an upgrade nor `--wait-healthy`.

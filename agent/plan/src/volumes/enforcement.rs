@@ -259,7 +259,10 @@ impl Pin<'_> {
                     ),
                 })
                 .cost("What the task wrote there is not in the volume.")
-                .next(format!("Copy what you need, then run `swarmer volume pin {name}` to clear this finding.")));
+                .steps([
+                    "Copy what you need.".to_owned(),
+                    format!("Run `swarmer volume pin {name}` to clear this finding."),
+                ]));
         }
         found.extend(self.owner_findings(state, owner));
         let group = BTreeSet::from([name.to_owned()]);
