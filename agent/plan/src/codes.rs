@@ -40,6 +40,7 @@ pub const NODE_IMAGES_MISSING: &str = "node_images_missing";
 pub const NODE_KEEPS_IMAGES: &str = "node_keeps_images";
 pub const NODE_LEAVING: &str = "node_leaving";
 pub const NODE_LEFT_DRAINED: &str = "node_left_drained";
+pub const NODE_LOSES_PACKETS: &str = "node_loses_packets";
 pub const NODE_NOT_IN_SWARM_YET: &str = "node_not_in_swarm_yet";
 pub const NODE_NOT_MANAGER_YET: &str = "node_not_manager_yet";
 pub const NODE_NOT_MEMBER: &str = "node_not_member";

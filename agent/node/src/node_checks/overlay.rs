@@ -15,6 +15,7 @@ use swarmer_cluster::store::report::Report;
 use swarmer_core::config::{Config, SwarmMode};
 use swarmer_core::model::{NodeId, facts};
 use swarmer_plan::network::encryption::{ENCRYPTION, is_encrypted};
+use swarmer_plan::network::packet_loss::{self, Arrivals, IN_TRANSIT};
 use swarmer_plan::network::probes::{self, INTERVAL, Probe, ProbeReport, TABLE, WINDOW};
 use swarmer_plan::spec::json::{items, string};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
@@ -35,6 +36,7 @@ pub(crate) struct OverlayProbes {
     report: Arc<Report>,
     found: ProbeReport,
     engine_asked: Option<Instant>,
+    bursts_sent: usize,
     /// The neighbours in the loaded table, and since when they get the same probes.
     exchange: Option<(BTreeMap<NodeId, IpAddr>, Instant)>,
 }
@@ -60,6 +62,7 @@ impl OverlayProbes {
                 ..ProbeReport::default()
             },
             engine_asked: None,
+            bursts_sent: 0,
             exchange: None,
         })
     }
@@ -106,6 +109,20 @@ impl OverlayProbes {
         all
     }
 
+    /// Each neighbour gets a socket of its own, whose buffer holds a whole burst.
+    fn send_bursts(&mut self, neighbours: &BTreeMap<NodeId, IpAddr>) {
+        self.bursts_sent += 1;
+        for to in neighbours.values() {
+            let Ok(socket) = socket_for(Probe::Vxlan(probes::SMALL), self.node.address) else {
+                continue;
+            };
+            let address = SocketAddr::new(*to, self.found.data_port).into();
+            for payload in packet_loss::burst(self.bursts_sent, *to) {
+                let _ = socket.send_to(&payload, &address);
+            }
+        }
+    }
+
     /// Starts anew if anything has changed, or if another program has removed the table.
     async fn exchange(&mut self) {
         let neighbours = {
@@ -114,10 +131,12 @@ impl OverlayProbes {
         };
         let nft = Nft::default();
         let sent = self.send(&neighbours);
+        self.send_bursts(&neighbours);
         let is_same = |(known, _): &(_, Instant)| *known == neighbours && sent == self.found.sent;
         let since = self.exchange.take().filter(is_same).map(|(_, since)| since);
         self.found.sent = sent;
         self.found.heard = BTreeMap::new();
+        self.found.loss = BTreeMap::new();
         if since.is_some() && neighbours.is_empty() {
             self.exchange = since.map(|since| (neighbours, since));
         } else if let Some(since) = since
@@ -127,6 +146,7 @@ impl OverlayProbes {
             let settled = neighbours.iter().filter(|_| clock::now() - since >= WINDOW);
             let heard = settled.map(|(id, address)| (*id, probes::heard(&listing, *address)));
             self.found.heard = heard.collect();
+            self.found.loss = read_loss(&nft, &listing, &neighbours).await;
             self.exchange = Some((neighbours, since));
         } else {
             let table = probes::table(&neighbours.values().copied().collect());
@@ -141,6 +161,22 @@ impl OverlayProbes {
         let text = serde_json::to_string(&self.found).unwrap_or_default();
         self.report.set(facts::OVERLAY_PROBES, text);
     }
+}
+
+async fn read_loss(
+    nft: &Nft,
+    listing: &str,
+    neighbours: &BTreeMap<NodeId, IpAddr>,
+) -> BTreeMap<NodeId, usize> {
+    let mut arrivals = Arrivals::read(listing);
+    if !arrivals.is_complete() {
+        tokio::time::sleep(IN_TRANSIT).await;
+        arrivals.confirm(&Arrivals::read(&nft.list(TABLE).await.unwrap_or_default()));
+    }
+    neighbours
+        .iter()
+        .filter_map(|(id, address)| Some((*id, arrivals.loss_from(*address)?)))
+        .collect()
 }
 
 fn socket_for(probe: Probe, own: IpAddr) -> io::Result<Socket> {

@@ -16,6 +16,7 @@ mod machines;
 mod node_checks;
 mod offsite;
 mod overlay;
+mod packet_loss;
 mod pinned;
 mod proxy;
 mod replication;
@@ -66,6 +67,7 @@ pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
     findings.extend(swarm::findings(status));
     findings.extend(node_checks::findings(status));
     findings.extend(overlay::findings(status));
+    findings.extend(packet_loss::findings(status));
     findings.extend(images::findings(status));
     let mut symptoms = swarm::missing_tasks(status);
     symptoms.extend(exits::findings(status, &symptoms));

@@ -222,6 +222,7 @@ mod tests {
                 .map(|id| (NodeId::from_u128(id), sent.clone()))
                 .collect(),
             sent: sent.clone(),
+            loss: BTreeMap::new(),
         };
         let mut reports: Vec<ProbeReport> = (0..4).map(one).collect();
         edit(&mut reports);

@@ -4,6 +4,7 @@
 pub mod encryption;
 pub mod esp;
 pub mod firewall;
+pub mod packet_loss;
 pub mod probes;
 
 use std::collections::BTreeSet;

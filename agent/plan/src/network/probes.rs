@@ -79,6 +79,9 @@ pub struct ProbeReport {
     /// The probes that have arrived from each neighbour. A neighbour is listed only when the node has sent to it, and
     /// listened for it, for a whole [`WINDOW`].
     pub heard: BTreeMap<NodeId, BTreeSet<Probe>>,
+    /// The percentage of each neighbour's packets that were [lost](super::packet_loss).
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub loss: BTreeMap<NodeId, usize>,
 }
 
 impl ProbeReport {
@@ -144,13 +147,17 @@ pub fn table(senders: &BTreeSet<IpAddr>) -> String {
     let seconds = WINDOW.as_secs();
     let key = format!("{ip} saddr . meta l4proto . meta length");
     let record = format!("{ip} saddr {{ {senders} }} update @heard {{ {key} }} drop");
+    let burst_seconds = super::packet_loss::WINDOW.as_secs();
+    let burst_key = format!("{ip} saddr . meta length");
     format!(
         "table inet {TABLE} {{
   set heard {{ typeof {key}; size 256; flags dynamic,timeout; timeout {seconds}s; }}
+  set bursts {{ typeof {burst_key}; size 1024; flags dynamic,timeout; timeout {burst_seconds}s; }}
   chain input {{
     type filter hook input priority 500
     meta l4proto 17 @th,96,64 0x00000f0073777270 {record}
     meta l4proto 50 @th,0,32 0x73777270 {record}
+    meta l4proto 17 @th,96,64 0x00000f007377726c {ip} saddr {{ {senders} }} update @bursts {{ {burst_key} }} drop
   }}
 }}
 "
