@@ -19,6 +19,8 @@ export interface DeployEntry {
   reason?: string | null;
   /** The last log lines of the failing container. */
   log?: string[];
+  /** What its failed health check has printed. */
+  health_output?: string[];
   /** What a deploy in progress waits for. */
   waiting?: string[];
   /** A sentence about the automatic rollback. */
@@ -66,7 +68,7 @@ export function LastDeploy({ deploy }: { deploy: DeployEntry }): JSX.Element {
 
 /** What a deploy waits for, or why it failed and what became of its rollback. `history` has the stack's deploys. */
 export function ResultDetails({ deploy, history }: { deploy: DeployEntry; history: DeployEntry[] }): JSX.Element | null {
-  const { waiting = [], log = [], rollback } = deploy;
+  const { waiting = [], log = [], health_output: check = [], rollback } = deploy;
   const reason = deploy.reason ?? deploy.error;
   const rollbackDeploy = history.find(({ number }) => number === deploy.rollback_deploy);
   if (!reason && !waiting.length && !log.length && !rollback && !rollbackDeploy) return null;
@@ -74,6 +76,7 @@ export function ResultDetails({ deploy, history }: { deploy: DeployEntry; histor
     <div class="result">
       {reason && <p class={labelOf(deploy).mark === "bad" ? "bad" : ""}>{reason}</p>}
       {waiting.length > 0 && <ul class="pre" aria-label="Waiting for">{waiting.map((what) => <li key={what}><Mark state="busy" word="waiting" /><span>{what}</span></li>)}</ul>}
+      {check.length > 0 && <><p>The health check's last output:</p><pre class="log lines" tabIndex={0} aria-label="Last output of the health check">{check.join("\n")}</pre></>}
       {log.length > 0 && <pre class="log lines" tabIndex={0} aria-label="Last log lines of the failing container">{log.join("\n")}</pre>}
       {rollback && <p><Text>{rollback}</Text></p>}
       {rollbackDeploy && <p><ResultMark deploy={rollbackDeploy} /> The rollback (deploy {rollbackDeploy.number}) {labelOf(rollbackDeploy).text}.</p>}

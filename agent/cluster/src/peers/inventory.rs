@@ -117,6 +117,16 @@ pub async fn unconfirmed(store: &Store, member: &Member, containers: Vec<String>
     })
 }
 
+/// Returns what the container's last failed health check has printed. `None` if the member does not answer, or is
+/// older than version 0.7.0.
+pub async fn health_output(store: &Store, member: &Member, container: String) -> Option<String> {
+    let tls = super::epoch::stating(store.member_tls()?, store);
+    let answer = request_within(member, tls, Open::HealthOutput(container), TIMEOUT).await;
+    answer
+        .inspect_err(|error| tracing::debug!(node = %member.name, %error, "cannot ask a node about a health check"))
+        .ok()
+}
+
 /// Waits until the member's engine has the image. The member continues to pull after the `timeout`.
 pub async fn pull(
     store: &Store,

@@ -204,6 +204,9 @@ pub enum Open {
     /// Asks any member whether these containers run. Servers only. One item back, in JSON: the IDs of those that its
     /// engine does not report as running. Versions before 0.4.0 close the stream.
     Confirm(Vec<String>),
+    /// Asks any member what a container's failed health check has printed. Servers only. One item back, in JSON: the
+    /// masked text. Versions before 0.7.0 close the stream.
+    HealthOutput(String),
 }
 
 pub type AppendAnswer = Result<AppendReply, String>;

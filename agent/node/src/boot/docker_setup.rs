@@ -1,6 +1,7 @@
 //! What a member does with Docker: the Swarm, checks in containers, the registrator, the engine's
 //! port for operators.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -209,6 +210,7 @@ pub(super) fn deploys(joined: &Joined<'_>, server: &RaftServer) {
             engine: Arc::clone(&engine),
             report: Arc::clone(&joined.report),
             deploys,
+            asked: BTreeSet::new(),
             settled: None,
             activity: SwarmActivity::default(),
         };

@@ -8,6 +8,7 @@ mod backups;
 mod confirmation;
 mod content;
 mod executor;
+mod health_output;
 mod image_copies;
 mod job_images;
 mod logins;

@@ -42,10 +42,13 @@ impl Deploys {
                 summary.report.warnings.extend(backup.warning.clone());
             }
             let outcome = verdicts.0.get(&deploy.number);
-            if let Some(Outcome::Failed { log: Some(log), .. }) =
-                outcome.and_then(|verdict| verdict.outcome.as_ref())
+            if let Some(Outcome::Failed {
+                log, health_output, ..
+            }) = outcome.and_then(|verdict| verdict.outcome.as_ref())
             {
-                summary.report.log = self.open_value(log).unwrap_or_default();
+                let open = |sealed: &Option<String>| self.open_value(sealed.as_ref()?);
+                summary.report.log = open(log).unwrap_or_default();
+                summary.report.health_output = open(health_output).unwrap_or_default();
             }
             summary
         })
@@ -127,10 +130,11 @@ impl Deploys {
     /// The reason and the log end up in the output of CI jobs, so the stack's secret values are masked in both.
     async fn failed(&self, deploy: &Deploy, failure: &Failure) -> Outcome {
         let mut reason = failure.reason.clone();
-        let mut lines = match &failure.task {
-            Some(task) => self.last_lines(task).await.unwrap_or_default(),
-            None => Vec::new(),
+        let (lines, health_output) = match &failure.task {
+            Some(task) => tokio::join!(self.last_lines(task), self.sealed_health_output(task)),
+            None => (None, None),
         };
+        let mut lines = lines.unwrap_or_default();
         match self.content(deploy).await {
             Ok(content) => mask_texts(&content.stack, lines.iter_mut().chain([&mut reason])),
             Err(_) => lines.clear(),
@@ -140,6 +144,7 @@ impl Deploys {
             reason,
             timed_out: failure.timed_out,
             log: self.seal_value(&lines),
+            health_output,
         }
     }
 

@@ -49,7 +49,9 @@ pub fn stream(role: Role, open: &Open) -> Result<(), CallError> {
         (Role::Worker, Open::Inventory(_)) => Err(denied(role, "ask for a node's images")),
         (Role::Worker, Open::Pull { .. }) => Err(denied(role, "make a node pull an image")),
         (Role::Worker, Open::Push { .. }) => Err(denied(role, "make a node push an image")),
-        (Role::Worker, Open::Confirm(_)) => Err(denied(role, "ask about a node's containers")),
+        (Role::Worker, Open::Confirm(_) | Open::HealthOutput(_)) => {
+            Err(denied(role, "ask about a node's containers"))
+        }
         (Role::Operator, _) => Err(denied(role, "connect to the RPC port: use the HTTPS API")),
     }
 }
@@ -97,6 +99,7 @@ mod tests {
             Open::Pull { image, login },
             push,
             Open::Confirm(Vec::new()),
+            Open::HealthOutput(String::new()),
         ] {
             assert!(stream(Role::Server, &open).is_ok());
             assert!(stream(Role::Worker, &open).is_err());

@@ -7,13 +7,14 @@ use futures_util::future::join_all;
 use swarmer_cluster::membership::certificate::Certificates;
 use swarmer_cluster::peers::inventory::{CONFIRM_TIMEOUT, Inventory};
 use swarmer_cluster::peers::messages::Open;
+use swarmer_plan::spec::health_output;
 use swarmer_plan::spec::image_copy::repository_of_copy;
 use swarmer_runtime::rpc::{Incoming, Peer};
 
 use super::{authorization, identify};
 use crate::docker::LocalEngine;
 
-/// Serves [`Open::Inventory`], [`Open::Pull`], [`Open::Push`] and [`Open::Confirm`], on servers and on workers.
+/// Serves the requests about a member's images and containers, such as [`Open::Inventory`], on servers and on workers.
 pub struct InventoryServer {
     pub certificates: Certificates,
     pub engine: Arc<LocalEngine>,
@@ -45,6 +46,10 @@ impl InventoryServer {
                 serde_json::to_vec(&pushed.err())
             }
             Open::Confirm(containers) => serde_json::to_vec(&self.unconfirmed(containers).await),
+            Open::HealthOutput(container) => {
+                let found = self.engine.inspect_container(&container).await;
+                serde_json::to_vec(&health_output::last_failure(&found.unwrap_or_default()))
+            }
             _ => return Ok(()),
         };
         let answer = answer.map_err(|error| error.to_string())?;

@@ -160,7 +160,11 @@ impl Handler for RpcServer {
 impl RpcServer {
     async fn serve_member(&self, peer: Peer, incoming: Incoming) {
         if let Some(Ok(
-            open @ (Open::Inventory(_) | Open::Pull { .. } | Open::Push { .. } | Open::Confirm(_)),
+            open @ (Open::Inventory(_)
+            | Open::Pull { .. }
+            | Open::Push { .. }
+            | Open::Confirm(_)
+            | Open::HealthOutput(_)),
         )) = incoming.opening().map(postcard::from_bytes)
         {
             self.serve_inventory(&peer, open, incoming).await;
@@ -260,7 +264,8 @@ impl Services {
             | Open::Inventory(_)
             | Open::Pull { .. }
             | Open::Push { .. }
-            | Open::Confirm(_) => return,
+            | Open::Confirm(_)
+            | Open::HealthOutput(_) => return,
             Open::Follow => follow::serve(&self.store, stream).await,
             Open::SwarmCopy(digest) => transfer::serve(&self.sealed, &digest, stream).await,
         };

@@ -1,13 +1,36 @@
 //! Records the first crash of each series, as `plan::health::crashes` decides.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use swarmer_cluster::store::{Answer, Question, Store};
 use swarmer_core::model::{NewEvent, Requester, facts};
 use swarmer_plan::deploys::exit_causes::EXIT_CAUSES;
 use swarmer_plan::health::crashes::{CRASHES, Crash, Crashes, KILLED, MemoryKill};
+use swarmer_plan::spec::health_output::is_unhealthy;
 
 use crate::deploys::{DeployError, Deploys};
+
+/// Removes the exits with code 0, except a service's newest one if it follows failed health checks. `asked` has the
+/// tasks of the last round, whose nodes are not asked again.
+pub(super) async fn drop_clean_exits(
+    deploys: &Deploys,
+    services: &mut BTreeMap<String, (String, Vec<Crash>)>,
+    asked: &mut BTreeSet<String>,
+) {
+    let earlier = std::mem::take(asked);
+    for (_, found) in services.values_mut() {
+        let clean = found.extract_if(.., |crash| crash.is_clean_exit());
+        let Some(newest) = clean.max_by_key(|crash| crash.time) else {
+            continue;
+        };
+        asked.insert(newest.task.clone());
+        if !earlier.contains(&newest.task)
+            && deploys.sealed_health_output(&newest.task).await.is_some()
+        {
+            found.push(newest);
+        }
+    }
+}
 
 /// `services` has every service of the Swarm by its name, with its ID and its recent crashes.
 pub(super) async fn record(
@@ -59,7 +82,16 @@ pub(super) async fn record(
             series: Vec::new(),
         });
         let was_killed = found.iter().any(|crash| crash.exit_code == KILLED);
+        let recorded_until = crashes.series.last().map_or(0, |series| series.last);
+        let unhealthy = found.iter().filter(|crash| is_unhealthy(&crash.error));
+        let unhealthy = unhealthy.max_by_key(|crash| crash.time).cloned();
         let begun = crashes.add(found);
+        if let Some(crash) = unhealthy.filter(|crash| crash.time > recorded_until)
+            && let Some(series) = crashes.series_at(crash.time)
+            && let Some(output) = deploys.sealed_health_output(&crash.task).await
+        {
+            series.sealed_health_output = output;
+        }
         let mut events = Vec::<NewEvent>::new();
         let older = crashes.series.len() - begun;
         for series in crashes.series.iter_mut().skip(older) {

@@ -2,6 +2,7 @@
 
 mod crashes;
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +29,8 @@ pub(crate) struct FailureReporter {
     /// See [`LocalEngine::service_problems`].
     pub(crate) settled: Option<u64>,
     pub(crate) activity: SwarmActivity,
+    /// See [`crashes::drop_clean_exits`].
+    pub(crate) asked: BTreeSet<String>,
 }
 
 impl FailureReporter {
@@ -53,7 +56,7 @@ impl FailureReporter {
         if self.activity.is_unchanged(&self.engine).await && self.settled.is_some() {
             return Ok(());
         }
-        let Some(problems) = self
+        let Some(mut problems) = self
             .engine
             .service_problems(&members, &mut self.settled)
             .await?
@@ -61,6 +64,7 @@ impl FailureReporter {
             return Ok(());
         };
         self.publish(&problems);
+        crashes::drop_clean_exits(&self.deploys, &mut problems.crashes, &mut self.asked).await;
         crashes::record(&self.store, &self.deploys, problems.crashes).await
     }
 

@@ -13,9 +13,9 @@ use crate::spec::one_off::RUN_STACK_LABEL;
 
 /// Fields of responses whose text comes from containers, checks or Docker, and may quote a secret.
 const FREE_TEXT_FIELDS: &str = "Output Notes What output evidence problem cause seen what decided error reason \
-    message why blocked misuse text log unread waiting warnings rollback";
+    message why blocked misuse text log unread waiting warnings rollback health_output";
 /// The free text that is hidden completely while the services' secrets are unknown.
-const OUTPUT_FIELDS: &str = "Output output evidence seen text log";
+const OUTPUT_FIELDS: &str = "Output output evidence seen text log health_output";
 /// Fields of responses that are never shown: check definitions, metadata (which comes from `SERVICE_*`
 /// variables), a backup's hook, and the ACME account.
 const HIDDEN_FIELDS: &str = "Definition Meta ServiceMeta before EabKeyId";

@@ -363,6 +363,7 @@ fn a_deploy_is_quiet_while_it_runs_and_is_sent_once_if_it_fails() {
             reason: reason.to_owned(),
             timed_out: false,
             log: None,
+            health_output: None,
         });
         let verdict = Verdict {
             outcome,

@@ -251,6 +251,7 @@ mod tests {
                 reason: "no".into(),
                 timed_out: false,
                 log: None,
+                health_output: None,
             }),
             ..Verdict::default()
         };

@@ -86,6 +86,9 @@ pub enum Outcome {
         timed_out: bool,
         /// The failing container's last lines, encrypted and in base64, because logs can contain secrets.
         log: Option<String>,
+        /// What its failed health check has printed, encrypted in the same way.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        health_output: Option<String>,
     },
 }
 
@@ -110,6 +113,9 @@ pub struct Report {
     pub timed_out: bool,
     /// The failing container's last log lines.
     pub log: Vec<String>,
+    /// What its failed health check has printed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub health_output: Vec<String>,
     /// What a deploy in progress waits for.
     pub waiting: Vec<String>,
     /// What became of the automatic rollback, as a sentence.
@@ -371,6 +377,7 @@ mod tests {
                 reason: format!("error {number}"),
                 timed_out: false,
                 log: None,
+                health_output: None,
             };
             let verdict = Verdict {
                 outcome: match letter {

@@ -10,6 +10,7 @@ use swarmer_core::state::Record;
 use crate::codes;
 use crate::deploys::exit_causes::{ExitCause, ExitCauses};
 use crate::spec::checksum::checksum;
+use crate::spec::health_output::is_unhealthy;
 use crate::spec::json::{string, unix_millis};
 use crate::spec::task::{TaskState, TaskView, masked_error};
 
@@ -24,6 +25,8 @@ const LONGEST_WRITE_PAUSE: u64 = 300_000;
 const KILL_MARGIN: u64 = 5000;
 /// Begins the error of a task whose container a restart of Docker has removed.
 pub(super) const CONTAINER_LOST: &str = "No such container";
+/// The error of a task that Swarm calls complete. It holds only if the task's node reports failed health checks.
+const UNHEALTHY_EXIT: &str = "exit code 0 after Docker stopped the unhealthy container";
 /// The exit code after SIGKILL.
 pub const KILLED: i64 = 137;
 
@@ -59,6 +62,12 @@ pub struct Series {
     pub sealed_log: String,
     /// The same lines in the API.
     pub log: Vec<String>,
+    /// What the last failed health check of the series has printed, encrypted like the log.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub sealed_health_output: String,
+    /// The same output in the API.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub health_output: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,13 +94,14 @@ pub struct MemoryKill {
 }
 
 impl Crash {
-    /// Reads a task as Docker lists it. `None` if the task has not crashed within [`QUIET`].
+    /// Reads a task as Docker lists it. `None` if the task has not ended within [`QUIET`], or was shut down.
     #[must_use]
     pub fn read(task: &Value, node: &str, now: u64) -> Option<Self> {
         let status = &task["Status"];
         let container = &task["Status"]["ContainerStatus"];
         let time = unix_millis(&status["Timestamp"]);
-        let has_crashed = TaskView::of(task).state() == TaskState::Failed
+        let state = TaskView::of(task).state();
+        let has_crashed = matches!(state, TaskState::Failed | TaskState::Complete)
             && !string(&container["ContainerID"]).is_empty()
             && !string(&status["Err"]).starts_with(CONTAINER_LOST);
         (has_crashed && now.saturating_sub(time) < QUIET).then(|| Self {
@@ -99,17 +109,27 @@ impl Crash {
             node: node.to_owned(),
             time,
             exit_code: container["ExitCode"].as_i64().unwrap_or(0),
-            error: masked_error(task),
+            error: if state == TaskState::Complete {
+                UNHEALTHY_EXIT.to_owned()
+            } else {
+                masked_error(task)
+            },
             version: u32::try_from(checksum(task["Spec"].to_string()) >> 32).unwrap_or(0),
             container: string(&container["ContainerID"]).to_owned(),
         })
+    }
+
+    /// Whether this is a crash only if the container has failed its health check.
+    #[must_use]
+    pub fn is_clean_exit(&self) -> bool {
+        self.error == UNHEALTHY_EXIT
     }
 
     /// Whether Docker may have caused the exit. It reports 255 for a container that it finds dead after a reboot, and
     /// 137 or 143 for one that it has stopped. A stop after a failed health check is the service's own failure.
     #[must_use]
     pub fn is_doubtful(&self) -> bool {
-        [KILLED, 143, 255].contains(&self.exit_code) && !self.error.contains("unhealthy")
+        [KILLED, 143, 255].contains(&self.exit_code) && !is_unhealthy(&self.error)
     }
 
     /// Whether a node has seen the container exit without a signal from Docker. `causes` has each node's fact
@@ -174,6 +194,12 @@ impl Crashes {
         self.series
             .drain(..self.series.len().saturating_sub(SERIES_KEPT));
         begun.min(SERIES_KEPT)
+    }
+
+    /// The series that has recorded the crash at this time.
+    pub fn series_at(&mut self, time: u64) -> Option<&mut Series> {
+        let mut all = self.series.iter_mut();
+        all.rfind(|series| (series.first.time..=series.last).contains(&time))
     }
 
     /// Adds the first kill of the newest series, and returns it.

@@ -167,6 +167,7 @@ impl NewCluster<'_> {
                     reason: format!("the deploy was cancelled, because {CANCELLED}"),
                     timed_out: false,
                     log: None,
+                    health_output: None,
                 });
                 if verdict.wants_rollback() {
                     verdict.declined = Some(CANCELLED.to_owned());

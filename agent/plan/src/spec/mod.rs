@@ -6,6 +6,7 @@ pub mod choices;
 pub mod container;
 pub mod credentials;
 pub mod environment;
+pub mod health_output;
 pub mod image;
 pub mod image_copy;
 pub mod job_labels;

@@ -106,7 +106,7 @@ pub(super) fn check_front_server(cluster: &Cluster) -> Result<()> {
 
 pub(super) fn check_unhealthy_release(cluster: &Cluster) -> Result<()> {
     let project = Project::new(cluster, "sick")?;
-    let check = json!({ "test": ["CMD", "$CHECK"], "interval": "1s", "retries": 3 });
+    let check = json!({ "test": ["CMD-SHELL", "echo queue is stuck; $CHECK"], "interval": "1s", "retries": 3 });
     project.compose(json!({ "services": { "api": { "healthcheck": check } } }))?;
     project.write(".env", "CHECK=true")?;
     project.run("up")?;
@@ -116,5 +116,6 @@ pub(super) fn check_unhealthy_release(cluster: &Cluster) -> Result<()> {
         "used up the tries of its health check",
     )?;
     ensure!(text.contains("rolled back to deploy 1"), "{text}");
+    ensure!(text.contains("last output:\n  | queue is stuck"), "{text}");
     project.inside("api", "true").map(drop)
 }

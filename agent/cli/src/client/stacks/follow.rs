@@ -330,11 +330,16 @@ pub(crate) fn backup_advice(stack: &str, deploy: &DeploySummary) -> Option<Strin
 pub(crate) fn explain(deploy: &DeploySummary) -> String {
     let report = &deploy.report;
     let mut text = clean(report.reason.as_deref().unwrap_or_default());
-    if !report.log.is_empty() {
-        text.push_str("\nThe container's last log lines:");
-    }
-    for line in &report.log {
-        text.push_str(&format!("\n  | {}", clean(line)));
+    for (heading, lines) in [
+        ("\nThe health check's last output:", &report.health_output),
+        ("\nThe container's last log lines:", &report.log),
+    ] {
+        if !lines.is_empty() {
+            text.push_str(heading);
+        }
+        for line in lines {
+            text.push_str(&format!("\n  | {}", clean(line)));
+        }
     }
     text
 }

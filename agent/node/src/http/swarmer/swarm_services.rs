@@ -220,6 +220,9 @@ pub(crate) async fn crashes(api: Api, request: Request) -> Outcome {
         series.log = (api.parts().deploys()?)
             .open_value(&std::mem::take(&mut series.sealed_log))
             .unwrap_or_default();
+        series.health_output = (api.parts().deploys()?)
+            .open_value(&std::mem::take(&mut series.sealed_health_output))
+            .unwrap_or_default();
         // The largest container may belong to another stack.
         if let Some(kill) = series.memory_kill.as_mut()
             && is_deployer

@@ -48,6 +48,12 @@ fn render(text: &mut String, name: &str, series: &Series) {
             clean(&kill.circumstances())
         );
     }
+    if !series.health_output.is_empty() {
+        text.push_str("  Its health check's last output:\n");
+    }
+    for line in &series.health_output {
+        let _ = writeln!(text, "    {}", clean(line));
+    }
     text.push_str(if series.log.is_empty() {
         "  No log lines were recorded.\n"
     } else {

@@ -1,0 +1,89 @@
+//! The output of a container's failed health check, which only the container's own engine has.
+
+use serde_json::Value;
+
+use super::json::{items, string, unix_millis};
+use super::mask::Secrets;
+use super::task::{TaskState, TaskView};
+
+/// Docker cuts the output at 4,096 bytes, possibly within a secret, so only the beginning is kept.
+const MOST_BYTES: usize = 1000;
+const DEFAULT_RETRIES: u64 = 3;
+
+/// Whether Docker's error for a task says that its container was stopped after failed health checks.
+#[must_use]
+pub fn is_unhealthy(error: &str) -> bool {
+    error.contains("unhealthy")
+}
+
+/// Whether a task may have failed its health check, or has yet to pass it. Swarm reports no error if an unhealthy
+/// container obeys its stop signal with exit code 0.
+#[must_use]
+pub fn explains(task: &Value) -> bool {
+    is_unhealthy(string(&task["Status"]["Err"]))
+        || matches!(
+            TaskView::of(task).state(),
+            TaskState::Starting | TaskState::Complete
+        )
+}
+
+/// The masked output of the last failed check in `docker inspect`. Checks continue while the container is being
+/// stopped, so those that ended after it are left out. After exit code 0, there is none unless the container was
+/// unhealthy.
+#[must_use]
+pub fn last_failure(container: &Value) -> String {
+    let state = &container["State"];
+    let retries = container["Config"]["Healthcheck"]["Retries"].as_u64();
+    let retries = retries
+        .filter(|retries| *retries > 0)
+        .unwrap_or(DEFAULT_RETRIES);
+    let streak = state["Health"]["FailingStreak"].as_u64().unwrap_or(0);
+    if state["Running"] == false && state["ExitCode"] == 0 && streak < retries {
+        return String::new();
+    }
+    let is_in_time = |check: &Value| {
+        state["Running"] == true || unix_millis(&check["End"]) <= unix_millis(&state["FinishedAt"])
+    };
+    let failed =
+        items(&state["Health"]["Log"]).filter(|check| check["ExitCode"] != 0 && is_in_time(check));
+    let outputs = failed.map(|check| string(&check["Output"]).trim());
+    let last = outputs.filter(|output| !output.is_empty()).last();
+    Secrets::of_container(container).mask(last.unwrap_or_default())
+}
+
+/// The lines that are stored of an output whose secrets are masked.
+#[must_use]
+pub fn lines(output: &str) -> Vec<String> {
+    let kept = &output[..output.floor_char_boundary(MOST_BYTES)];
+    kept.lines().map(str::to_owned).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_last_failure_of_the_running_container_is_shown_without_secrets() {
+        let check = |second: u8, code: i8, output: &str| json!({ "End": format!("2027-01-01T00:00:0{second}Z"), "ExitCode": code, "Output": output });
+        let log = [
+            check(1, 1, "earlier"),
+            check(2, 1, "hunter2-secret was refused\n"),
+            check(3, 0, "well"),
+            check(4, 1, ""),
+            check(6, -1, "container is not running"),
+        ];
+        let mut container = json!({
+            "Config": { "Env": ["DB_PASSWORD=hunter2-secret"] },
+            "State": { "Running": false, "FinishedAt": "2027-01-01T00:00:05Z", "Health": { "Log": log } },
+        });
+        assert_eq!(last_failure(&container), "(hidden) was refused");
+        assert_eq!(last_failure(&Value::Null), "");
+        container["State"]["ExitCode"] = 0.into();
+        for (streak, is_shown) in [(2, false), (3, true)] {
+            container["State"]["Health"]["FailingStreak"] = streak.into();
+            assert_eq!(!last_failure(&container).is_empty(), is_shown);
+        }
+    }
+}
