@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::FutureExt as _;
 
 use super::member::Joined;
-use crate::alerts::{Context, Monitor, QuorumWatch};
+use crate::alerts::{Context, Monitor, QuorumWatch, Recorder};
 use crate::http;
 
 pub(super) fn start(joined: &Joined<'_>) {
@@ -26,6 +26,8 @@ pub(super) fn start(joined: &Joined<'_>) {
     };
     let quorum = QuorumWatch::run(context.clone(), agent.disk.clone());
     agent.tasks.critical("quorum alert", quorum);
+    let recorder = Recorder::run(context.clone(), agent.disk.clone());
+    agent.tasks.critical("timeline", Box::pin(recorder));
     let monitor = Monitor::run(
         context,
         Arc::clone(&joined.report),

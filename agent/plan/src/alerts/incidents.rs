@@ -10,7 +10,6 @@ use swarmer_core::model::{Finding, duration};
 use super::deliveries::subject_of_target;
 use super::message::{Kind, Message, incident_id};
 use super::observation::Observation;
-use super::outbox::Outbox;
 use super::problems::{AVAILABILITY, JOB, Key, Level, Problem, WORKERS};
 
 /// A problem is reported when it has lasted this long.
@@ -29,6 +28,15 @@ const FLAPPING_RECOVERY: u64 = 10 * 60_000;
 /// 40 seconds to give up the tasks of a dead node that was its leader.
 const CONSEQUENCE_WINDOW: u64 = 45_000;
 const MOST_INCIDENTS: usize = 1000;
+/// The timeline wakes nobody, so it records shorter problems, and the first few that return. Events are kept for
+/// long, so each further return doubles [`FLAPPING_RECOVERY`], up to about [`TIMELINE_MEMORY`].
+const TIMELINE_WAIT: u64 = 10_000;
+const TIMELINE_RETURNS: u32 = 3;
+const TIMELINE_DOUBLINGS: u32 = 5;
+const TIMELINE_MEMORY: u64 = 6 * 3_600_000;
+
+/// Takes a message and the names of its targets.
+pub(super) type Sink<'s> = dyn FnMut(Message, BTreeSet<String>) + 's;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -40,6 +48,9 @@ pub(super) struct Incident {
     episodes: u32,
     /// The problem was reported and resolved a short time ago.
     was_resolved: bool,
+    /// How often the timeline has recorded the problem's end.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    resolutions: Option<u32>,
     /// The message about another problem includes this one.
     is_covered: bool,
     report: Option<Report>,
@@ -60,7 +71,7 @@ struct Report {
 
 pub(super) type Incidents = BTreeMap<String, Incident>;
 
-pub(super) fn update(incidents: &mut Incidents, outbox: &mut Outbox, seen: &Observation) {
+pub(super) fn update(incidents: &mut Incidents, send: &mut Sink<'_>, seen: &Observation) {
     let wants_warnings = seen.targets.values().any(|warnings| *warnings);
     for key in seen.problems.keys() {
         let is_wanted = wants_warnings || key.level > Level::Warning;
@@ -69,7 +80,7 @@ pub(super) fn update(incidents: &mut Incidents, outbox: &mut Outbox, seen: &Obse
         }
     }
     incidents.retain(|key, incident| {
-        Key::parse(key).is_some_and(|key| incident.track(&key, seen, outbox))
+        Key::parse(key).is_some_and(|key| incident.track(&key, seen, send))
     });
     for (key, problem) in &seen.problems {
         let cover = cover(incidents, key, problem, seen);
@@ -82,8 +93,8 @@ pub(super) fn update(incidents: &mut Incidents, outbox: &mut Outbox, seen: &Obse
             incident.episodes = 1;
         }
         incident.is_covered = cover == Cover::Reported;
-        if cover == Cover::None && !seen.is_muted && incident.is_due(key, seen.now) {
-            incident.fire(key, problem, seen, outbox);
+        if cover == Cover::None && !seen.is_muted && incident.is_due(key, seen) {
+            incident.fire(key, problem, seen, send);
         }
     }
 }
@@ -127,7 +138,7 @@ fn cover(incidents: &Incidents, key: &Key, problem: &Problem, seen: &Observation
 
 impl Incident {
     /// Records whether the problem exists, and resolves it. Returns whether the incident is still needed.
-    fn track(&mut self, key: &Key, seen: &Observation, outbox: &mut Outbox) -> bool {
+    fn track(&mut self, key: &Key, seen: &Observation, send: &mut Sink<'_>) -> bool {
         let now = seen.now;
         // The clock was set back, or the previous leader's clock was ahead.
         self.began = self.began.min(now);
@@ -159,8 +170,8 @@ impl Incident {
         }
         let cleared = *self.cleared.get_or_insert(now);
         let limit = match (&self.report, self.was_resolved) {
-            (Some(_), _) if self.is_flapping() => FLAPPING_RECOVERY,
-            (Some(_), _) => RECOVERY,
+            (Some(_), _) => self.flapping_recovery(seen).unwrap_or(RECOVERY),
+            (None, true) if seen.is_for_timeline => TIMELINE_MEMORY,
             (None, true) => RESOLVED_MEMORY,
             (None, false) => PENDING_MEMORY,
         };
@@ -173,22 +184,43 @@ impl Incident {
         let Some(report) = self.report.take() else {
             return false;
         };
+        let mut message = report.resolution(key, cleared, seen);
+        if seen.is_for_timeline {
+            *self.resolutions.get_or_insert_default() += 1;
+            message.time = cleared;
+            if self.episodes > 1 {
+                message.cost = format!("It began {} times.", self.episodes);
+            }
+        }
         self.was_resolved = true;
         self.episodes = 0;
-        outbox.push(report.resolution(key, cleared, seen), report.targets);
+        send(message, report.targets);
         true
     }
 
-    fn is_flapping(&self) -> bool {
-        self.was_resolved || self.episodes >= REPEATS
+    /// If the problem is flapping, how long it must be absent to count as resolved.
+    fn flapping_recovery(&self, seen: &Observation) -> Option<u64> {
+        let doublings = if seen.is_for_timeline {
+            self.resolutions
+                .and_then(|count| count.checked_sub(TIMELINE_RETURNS))
+        } else {
+            self.was_resolved.then_some(0)
+        };
+        let doublings = doublings.or((self.episodes >= REPEATS).then_some(0))?;
+        Some(FLAPPING_RECOVERY << doublings.min(TIMELINE_DOUBLINGS))
     }
 
-    fn is_due(&self, key: &Key, now: u64) -> bool {
-        now - self.began >= WAIT || self.episodes >= REPEATS || key.topic == JOB
+    fn is_due(&self, key: &Key, seen: &Observation) -> bool {
+        let wait = if seen.is_for_timeline {
+            TIMELINE_WAIT
+        } else {
+            WAIT
+        };
+        seen.now - self.began >= wait || self.episodes >= REPEATS || key.topic == JOB
     }
 
     /// Sends the incident to the targets that do not know of it yet.
-    fn fire(&mut self, key: &Key, problem: &Problem, seen: &Observation, outbox: &mut Outbox) {
+    fn fire(&mut self, key: &Key, problem: &Problem, seen: &Observation, send: &mut Sink<'_>) {
         let is_informed = |name: &str| {
             let report = self.report.as_ref();
             report.is_some_and(|report| report.targets.contains(name))
@@ -205,10 +237,10 @@ impl Incident {
         let mut finding = problem.finding.clone();
         finding.severity = key.severity();
         finding.since = finding.since.max(Some(seen.now - self.began));
-        if self.is_flapping() {
+        if let Some(recovery) = self.flapping_recovery(seen) {
             let note = format!(
                 "The problem keeps returning, so it counts as resolved only after {} without it.",
-                duration::age(FLAPPING_RECOVERY)
+                duration::age(recovery)
             );
             finding.cost = format!("{} {note}", finding.cost).trim().to_owned();
         }
@@ -226,7 +258,7 @@ impl Incident {
             targets: BTreeSet::new(),
         });
         report.targets.extend(targets.iter().cloned());
-        outbox.push(message.with_consequences(&problem.consequences), targets);
+        send(message.with_consequences(&problem.consequences), targets);
     }
 }
 

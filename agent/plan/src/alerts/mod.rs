@@ -5,6 +5,7 @@
 
 pub mod formats;
 pub mod targets;
+pub mod timeline;
 
 mod deliveries;
 mod incidents;
@@ -26,6 +27,8 @@ mod simulation;
 mod test_cluster;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod timeline_tests;
 
 pub use deliveries::{DeliveryStatus, HEARTBEAT_NAME};
 pub use message::{Kind, Message};

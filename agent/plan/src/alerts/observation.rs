@@ -24,15 +24,22 @@ const SINCE: Version = Version::new(0, 3, 0);
 /// The server that decides and sends alerts: the leader or, if its version has no alerts, the first server that has.
 #[must_use]
 pub fn responsible_server(state: &State, leader: NodeId) -> Option<NodeId> {
-    let has_alerts = |member: &Member| Version::parse(&member.version).is_ok_and(|is| is >= SINCE);
-    if state
-        .member(leader)
-        .is_some_and(|member| has_alerts(member))
-    {
+    first_server_since(&SINCE, state, leader)
+}
+
+/// The leader or, if it is older than this version, the first server that is not.
+pub(super) fn first_server_since(
+    version: &Version,
+    state: &State,
+    leader: NodeId,
+) -> Option<NodeId> {
+    let is_recent =
+        |member: &Member| Version::parse(&member.version).is_ok_and(|is| is >= *version);
+    if state.member(leader).is_some_and(|member| is_recent(member)) {
         return Some(leader);
     }
     let servers = state.members().filter(|member| {
-        member.role == Role::Server && member.status == MemberStatus::Alive && has_alerts(member)
+        member.role == Role::Server && member.status == MemberStatus::Alive && is_recent(member)
     });
     servers.map(|server| server.id).min()
 }
@@ -55,6 +62,8 @@ pub struct Observation {
     pub(super) targets: BTreeMap<String, bool>,
     pub(super) has_heartbeat: bool,
     pub(super) is_muted: bool,
+    /// The messages become events instead of alerts.
+    pub(super) is_for_timeline: bool,
     pub(super) problems: BTreeMap<Key, Problem>,
     pub(super) maintenance: Maintenance,
     pub(super) deploys: BTreeMap<String, EndedDeploys>,
@@ -126,6 +135,7 @@ impl Observation {
             targets: BTreeMap::new(),
             has_heartbeat: false,
             is_muted: false,
+            is_for_timeline: false,
             problems: problems::group(&status.findings),
             maintenance: Maintenance::default(),
             deploys: BTreeMap::new(),

@@ -33,7 +33,8 @@ impl Alerts {
         if seen.targets.is_empty() {
             self.incidents.clear();
         } else {
-            incidents::update(&mut self.incidents, &mut self.outbox, seen);
+            let mut send = |message, targets| self.outbox.push(message, targets);
+            incidents::update(&mut self.incidents, &mut send, seen);
         }
         if !seen.is_muted {
             for (begun, finding) in seen.deploys.values().flat_map(|ended| &ended.failed) {

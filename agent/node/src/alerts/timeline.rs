@@ -1,0 +1,152 @@
+//! The loop that records the beginning and the end of failures, as `plan::alerts::timeline` decides.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarmer_core::model::{JsonVersion, Op};
+use swarmer_plan::alerts::timeline::{
+    LEADERLESS_WAIT, Leaderless, TIMELINE, Timeline, recording_server, unrecorded,
+};
+use swarmer_runtime::disk::DataDir;
+use swarmer_runtime::task::{Looper, Next, Round, clock};
+
+use super::context::{AlertError, Context};
+
+const TICK: Duration = Duration::from_secs(3);
+/// The round after a write adds the events that the write has made due.
+const WRITE_PAUSE: Duration = Duration::from_millis(200);
+/// A recovery restarts the agent, so the time without a leader is kept on disk.
+const FILE: &str = "leaderless.json";
+
+pub(crate) struct Recorder {
+    context: Context,
+    disk: DataDir,
+    /// The record as it was last read or written.
+    stored: Timeline,
+    /// The same with what was observed since, which stays out of Raft so that a flapping failure causes no writes.
+    current: Timeline,
+    leaderless_since: Option<u64>,
+    leaderless: Option<Leaderless>,
+}
+
+impl Recorder {
+    pub(crate) async fn run(context: Context, disk: DataDir) {
+        let looper = Looper::new("timeline", TICK, &context.shutdown);
+        let this = Self {
+            leaderless: disk
+                .read_versioned(FILE, JsonVersion::FIRST)
+                .unwrap_or_default(),
+            context,
+            disk,
+            stored: Timeline::default(),
+            current: Timeline::default(),
+            leaderless_since: None,
+        };
+        looper.run_cancellable(this).await;
+    }
+
+    /// Notes when a time without a leader begins and ends.
+    fn follow_leader(&mut self, has_leader: bool) {
+        let now = clock::unix_millis();
+        let before = self.leaderless;
+        if has_leader {
+            self.leaderless_since = None;
+            if let Some(time) = &mut self.leaderless {
+                time.ended.get_or_insert(now);
+            }
+        } else {
+            let began = *self.leaderless_since.get_or_insert(now);
+            if now.saturating_sub(began) >= LEADERLESS_WAIT * u64::from(clock::multiplier()) {
+                let time = self.leaderless.get_or_insert(Leaderless {
+                    began,
+                    ended: None,
+                    losses: 1,
+                });
+                time.losses += u32::from(time.ended.take().is_some());
+            }
+        }
+        if let Some(time) = self.leaderless.filter(|_| self.leaderless != before)
+            && let Err(error) = self.disk.write_versioned(FILE, JsonVersion::FIRST, &time)
+        {
+            tracing::warn!(%error, "cannot store since when this server has had no leader");
+        }
+    }
+
+    async fn record_leaderless(&mut self) -> Result<(), AlertError> {
+        let Some(time) = self.leaderless else {
+            return Ok(());
+        };
+        let store = &self.context.store;
+        store.linearize().await?;
+        let state = store.state();
+        let events = state.events().iter().map(Arc::as_ref);
+        if !time.was_cut_off(&state.name_of(self.context.node), events) {
+            let (timeline, _) = TIMELINE.read_or_default(&state)?;
+            if timeline.postpones(&time, clock::unix_millis()) {
+                return Ok(());
+            }
+            let add = |timeline: &mut Timeline| {
+                timeline.add_leaderless(&time, clock::utc);
+                Ok::<(), AlertError>(())
+            };
+            store.update(TIMELINE, add).await?;
+        }
+        self.leaderless = None;
+        Ok(self.disk.remove(FILE)?)
+    }
+
+    async fn record_failures(&mut self) -> Result<Next, AlertError> {
+        let store = &self.context.store;
+        let (stored, index) = TIMELINE.read_or_default(&store.state())?;
+        if stored != self.stored {
+            self.current.clone_from(&stored);
+            self.stored = stored;
+        }
+        let mut next = self.current.clone();
+        if next.due.is_empty() {
+            let status = (self.context.status)().await;
+            if status.leader.is_some() && status.problem.is_none() {
+                next.observe(&status, clock::utc);
+            }
+            if next.due.is_empty() {
+                self.current = next;
+                return Ok(Next::OnTick);
+            }
+        } else {
+            store.linearize().await?;
+            for due in std::mem::take(&mut next.due) {
+                let event = unrecorded(&due, store.state().events().iter().map(Arc::as_ref));
+                if let Some(event) = event {
+                    store.write(Op::Event(event.into())).await?;
+                    store.linearize().await?;
+                }
+            }
+        }
+        store
+            .compare_and_set(TIMELINE.put(Some(&next), Some(index))?)
+            .await?;
+        Ok(Next::After(WRITE_PAUSE))
+    }
+}
+
+impl Round for Recorder {
+    type Error = AlertError;
+
+    async fn round(&mut self) -> Result<Next, AlertError> {
+        let store = Arc::clone(&self.context.store);
+        if store.state().cluster().is_none() {
+            return Ok(Next::OnTick);
+        }
+        let leader = store.contact().leader;
+        self.follow_leader(leader.is_some());
+        let Some(leader) = leader else {
+            return Ok(Next::OnTick);
+        };
+        self.record_leaderless().await?;
+        if recording_server(&store.state(), leader) == Some(self.context.node) {
+            return self.record_failures().await;
+        }
+        self.current.clone_from(&self.stored);
+        Ok(Next::OnTick)
+    }
+}

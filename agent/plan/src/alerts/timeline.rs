@@ -1,0 +1,209 @@
+//! Turns the beginning and the end of each failure into events.
+//!
+//! The incidents are those of alerts, but in a record of their own: they need no target, ignore mutes and
+//! maintenance, and versions before 0.7.0 would delete them.
+
+use semver::Version;
+use serde::{Deserialize, Serialize};
+use swarmer_core::model::{
+    Change, ClusterStatus, Event, Finding, NewEvent, NodeId, Severity, Subject, duration,
+};
+use swarmer_core::state::{Record, State};
+
+use super::incidents::{self, Incidents};
+use super::message::{Kind, Message};
+use super::observation::{Observation, first_server_since};
+use super::problems::{self, Key, SERVICE};
+use crate::codes;
+
+pub const TIMELINE: Record<Timeline> = Record::new("alerts/timeline");
+
+const SINCE: Version = Version::new(0, 7, 0);
+/// The stored texts of the events begin with these.
+const BEGAN: &str = "failure began: ";
+const ENDED: &str = "failure ended: ";
+/// A time without a leader is recorded if it has lasted this many milliseconds.
+pub const LEADERLESS_WAIT: u64 = 10_000;
+/// A server notices a new leader within this time.
+const LEADER_NOTICED: u64 = 5000;
+/// If the leader is lost again within this time, the losses are recorded as one when it has stayed for as long.
+const LEADER_SETTLED: u64 = 30 * 60_000;
+const SINGLE_LOSSES: u32 = 3;
+
+/// Formats Unix milliseconds.
+pub type Utc = fn(u64) -> String;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Timeline {
+    incidents: Incidents,
+    /// The events that are due. They are stored with their incidents first, so that a new leader loses none.
+    pub due: Vec<NewEvent>,
+    /// When the last recorded time without a leader ended, and how many followed each other closely until then.
+    leader_returned: u64,
+    leader_losses: u32,
+}
+
+/// A time in which one server had no leader, in Unix milliseconds. It keeps this on its disk until it can be recorded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Leaderless {
+    pub began: u64,
+    pub ended: Option<u64>,
+    /// How often the leader was lost in this time.
+    pub losses: u32,
+}
+
+/// The server that records failures.
+#[must_use]
+pub fn recording_server(state: &State, leader: NodeId) -> Option<NodeId> {
+    first_server_since(&SINCE, state, leader)
+}
+
+impl Timeline {
+    /// Updates the incidents. The result needs to be stored only if events are due. `status` must come from a leader.
+    pub fn observe(&mut self, status: &ClusterStatus, utc: Utc) {
+        let mut failures = status.findings.clone();
+        failures.retain(|finding| finding.severity == Severity::Fails);
+        for finding in &mut failures {
+            // A consequence gets events of its own.
+            finding.cause = None;
+            finding.cost.clear();
+            // Everybody may read events, and other evidence can quote a container long after its secrets are gone.
+            let is_node = status
+                .members
+                .iter()
+                .any(|member| member.name == finding.subject);
+            if !is_node && finding.code != codes::OVERLAY_BLOCKED {
+                finding.evidence.clear();
+            }
+        }
+        let mut seen = Observation::of_status(status);
+        seen.is_for_timeline = true;
+        seen.problems = problems::group(&failures);
+        seen.targets.insert(String::new(), true);
+        let mut add = |message: Message, _| self.due.push(event(&message, &seen, utc));
+        incidents::update(&mut self.incidents, &mut add, &seen);
+    }
+
+    /// Whether it is too early to record the time, because the leader keeps getting lost.
+    #[must_use]
+    pub fn postpones(&self, time: &Leaderless, now: u64) -> bool {
+        self.leader_losses >= SINGLE_LOSSES
+            && time.began < self.leader_returned + LEADER_SETTLED
+            && time.ended.is_none_or(|ended| now < ended + LEADER_SETTLED)
+    }
+
+    /// Adds the events about a time without a leader, unless another server has done so.
+    pub fn add_leaderless(&mut self, time: &Leaderless, utc: Utc) {
+        let Some(ended) = time.ended.filter(|_| time.began >= self.leader_returned) else {
+            return;
+        };
+        if time.began >= self.leader_returned + LEADER_SETTLED {
+            self.leader_losses = 0;
+        }
+        self.leader_losses += 1;
+        self.leader_returned = ended;
+        let began = format!(
+            "At {} UTC. Without a quorum, this could be recorded only afterwards",
+            utc(time.began)
+        );
+        let lasted = duration::age(ended.saturating_sub(time.began));
+        let repeats = (time.losses > 1).then(|| format!(". It began {} times", time.losses));
+        let ended = format!(
+            "At {} UTC. The problem lasted {lasted}{}",
+            utc(ended),
+            repeats.unwrap_or_default()
+        );
+        self.due.extend(
+            [(BEGAN, began), (ENDED, ended)].map(|(phase, seen)| NewEvent {
+                subject: Subject::Cluster,
+                what: format!("{phase}the cluster has no leader"),
+                seen,
+                cause: None,
+            }),
+        );
+    }
+}
+
+impl Leaderless {
+    /// Whether only this server had no leader: the others had one, which found the server unreachable.
+    pub fn was_cut_off<'e>(
+        &self,
+        server: &str,
+        events: impl DoubleEndedIterator<Item = &'e Event>,
+    ) -> bool {
+        let until = self
+            .ended
+            .unwrap_or(u64::MAX)
+            .saturating_sub(LEADER_NOTICED);
+        let subject = Subject::Node(server.to_owned());
+        let mut own = events.filter(|event| {
+            event.subject == subject
+                && event.time < until
+                && !matches!(event.change, Change::Reported { .. })
+        });
+        own.next_back().is_some_and(|event| {
+            matches!(
+                event.change,
+                Change::Silent | Change::SessionsEnded(_) | Change::Failed
+            )
+        })
+    }
+}
+
+fn event(message: &Message, seen: &Observation, utc: Utc) -> NewEvent {
+    let name = &message.subject;
+    let finding = Finding::fails(&message.code, name, &message.problem);
+    let subject = if seen.members.contains(name) {
+        Subject::Node(name.clone())
+    } else if let Some(job) = name.strip_prefix("job ") {
+        Subject::Service(job.to_owned())
+    } else if Key::of(&finding).topic == SERVICE {
+        Subject::Service(name.clone())
+    } else {
+        Subject::Cluster
+    };
+    let (phase, time) = match message.kind {
+        Kind::Firing => (BEGAN, message.began),
+        _ => (ENDED, message.time),
+    };
+    let time = format!("At {} UTC.", utc(time));
+    let parts = [&time, &message.cost, &message.evidence];
+    let parts = parts
+        .map(String::as_str)
+        .into_iter()
+        .filter(|part| !part.is_empty());
+    NewEvent {
+        subject,
+        what: format!("{phase}{finding}"),
+        seen: Vec::from_iter(parts)
+            .join(" ")
+            .trim_end_matches('.')
+            .to_owned(),
+        cause: None,
+    }
+}
+
+/// Links a due end to its beginning. Returns `None` if the event is stored already, possibly shortened.
+pub fn unrecorded<'e>(
+    due: &NewEvent,
+    events: impl DoubleEndedIterator<Item = &'e Event>,
+) -> Option<NewEvent> {
+    let failure = due.what.strip_prefix(ENDED);
+    let mut cause = None;
+    for event in events.rev() {
+        let Change::Reported { what, seen } = &event.change else {
+            continue;
+        };
+        if due.what.starts_with(what) && due.seen.starts_with(seen) && !seen.is_empty() {
+            return None;
+        }
+        if failure.is_some() && what.strip_prefix(BEGAN) == failure {
+            cause.get_or_insert(event.index);
+        }
+    }
+    Some(NewEvent {
+        cause,
+        ..due.clone()
+    })
+}

@@ -1,0 +1,100 @@
+use swarmer_core::model::{Author, Change, Event, Subject};
+
+use super::test_cluster::{START, TestCluster};
+use super::timeline::{Leaderless, Timeline, unrecorded};
+use crate::health;
+
+fn second(time: u64) -> String {
+    ((time - START) / 1000).to_string()
+}
+
+/// Observes the cluster every two seconds while these tasks are missing.
+fn run(cluster: &mut TestCluster, timeline: &mut Timeline, tasks: &str, seconds: u64) {
+    cluster.lacks(tasks);
+    cluster.status.findings = health::findings(&cluster.status);
+    for _ in 0..seconds / 2 {
+        timeline.observe(&cluster.status, second);
+        cluster.status.time += 2000;
+    }
+}
+
+fn stored(time: u64, subject: Subject, change: Change) -> Event {
+    Event {
+        index: 7,
+        time,
+        subject,
+        change,
+        by: Author::Leader,
+        cause: None,
+    }
+}
+
+#[test]
+fn a_failure_has_one_beginning_and_one_end_although_the_leader_changes() {
+    let mut cluster = TestCluster::new();
+    let mut timeline = Timeline::default();
+    run(&mut cluster, &mut timeline, "web=0/2", 20);
+    let mut timeline: Timeline = serde_json::from_value(serde_json::json!(timeline)).unwrap();
+    run(&mut cluster, &mut timeline, "web=0/2", 20);
+    run(&mut cluster, &mut timeline, "", 20);
+    let [began, ended] = &timeline.due[..] else {
+        panic!("{timeline:?}");
+    };
+    assert_eq!(began.subject, Subject::Service("web".into()));
+    assert_eq!(began.what, "failure began: web has 0 of 2 tasks running");
+    assert_eq!(began.seen, "At 0 UTC");
+    assert_eq!(ended.seen, "At 40 UTC. The problem lasted 40 s");
+
+    let what = began.what.clone();
+    let seen = began.seen.clone();
+    let events = [stored(
+        START,
+        began.subject.clone(),
+        Change::Reported { what, seen },
+    )];
+    assert_eq!(unrecorded(began, events.iter()), None);
+    assert_eq!(unrecorded(ended, events.iter()).unwrap().cause, Some(7));
+}
+
+#[test]
+fn a_failure_that_flaps_for_a_day_adds_few_events() {
+    for (failing, healthy) in [(4, 4), (4, 20), (30, 30), (60, 700), (60, 3600)] {
+        let mut cluster = TestCluster::new();
+        let mut timeline = Timeline::default();
+        for _ in 0..(86_400 / (failing + healthy)).min(200) {
+            run(&mut cluster, &mut timeline, "web=0/2", failing);
+            run(&mut cluster, &mut timeline, "", healthy);
+        }
+        let count = timeline.due.len();
+        assert!((1..15).contains(&count), "{failing} {healthy}: {count}");
+    }
+}
+
+#[test]
+fn a_lost_quorum_is_recorded_once_and_not_for_a_server_that_was_cut_off() {
+    let time = |began: u64| Leaderless {
+        began: START + began,
+        ended: Some(START + began + 60_000),
+        losses: 1,
+    };
+    let mut timeline = Timeline::default();
+    timeline.add_leaderless(&time(0), second);
+    timeline.add_leaderless(&time(2000), second);
+    assert_eq!(timeline.due.len(), 2);
+    for began in [100_000, 200_000] {
+        assert!(!timeline.postpones(&time(began), START + began + 60_000));
+        timeline.add_leaderless(&time(began), second);
+    }
+    assert!(timeline.postpones(&time(300_000), START + 400_000));
+    assert!(!timeline.postpones(&time(300_000), START + 4_000_000));
+
+    for (after, expected) in [(3000, true), (59_000, false)] {
+        let events = [stored(
+            START + after,
+            Subject::Node("s2".into()),
+            Change::Silent,
+        )];
+        assert_eq!(time(0).was_cut_off("s2", events.iter()), expected);
+        assert!(!time(0).was_cut_off("s1", events.iter()));
+    }
+}
