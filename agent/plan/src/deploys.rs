@@ -157,6 +157,21 @@ impl Changed {
 }
 
 impl Deploy {
+    /// What the event about a changed service says besides [`Changed::text`].
+    #[must_use]
+    pub fn evidence(&self, changed: &Changed) -> String {
+        let rollback = self
+            .back_to
+            .map(|number| format!(", a rollback to {number}"));
+        let text = format!(
+            "deploy {}{}: {}",
+            self.number,
+            rollback.unwrap_or_default(),
+            changed.keys
+        );
+        text.trim_end_matches([':', ' ']).to_owned()
+    }
+
     #[must_use]
     pub fn summary(&self) -> DeploySummary {
         let (state, error) = match &self.progress {

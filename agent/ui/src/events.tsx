@@ -21,7 +21,7 @@ const day = (time: number) => new Date(time).toLocaleDateString(undefined, { wee
 const clock = (time: number) => new Date(time).toLocaleTimeString(undefined, { hour: "2-digit", minute: "2-digit", hourCycle: "h23" });
 const exact = (time: number) => new Date(time).toISOString().slice(11, 23);
 /** Names stay as they are. */
-const capital = (text: string) => text.replace(/^(the|a|an|it|its|no) /, (word) => word.charAt(0).toUpperCase() + word.slice(1));
+const capital = (text: string) => text.replace(/^(the|a|an|it|its|no|failure) /, (word) => word.charAt(0).toUpperCase() + word.slice(1));
 
 export function Happened({ event, chosen }: { event: Event; chosen?: boolean }) {
   return (
@@ -39,16 +39,54 @@ function roots(events: Event[]): Map<number, number> {
   return found;
 }
 
+interface CrashSeries {
+  first: { time: number; node: string; error: string };
+  log: string[];
+  health_output?: string[];
+}
+
+function CrashLogs({ service }: { service: string }) {
+  const { answer, refused } = useAnswer<CrashSeries[]>(`swarmer/swarm/crashes/${encodeURIComponent(service)}`);
+  if (!answer.value) return <p class="dim">{refused.value || "Loading…"}</p>;
+  if (!answer.value.length) return <p class="dim">No crash is recorded.</p>;
+  return (
+    <>
+      {answer.value.map(({ first, log, health_output: check = [] }) => (
+        <div key={first.time} class="result">
+          <p>{day(first.time)} at {clock(first.time)} on {first.node}: {first.error}</p>
+          {check.length > 0 && <pre class="log lines" tabIndex={0}>{["The health check's last output:", ...check].join("\n")}</pre>}
+          {log.length > 0 && <pre class="log lines" tabIndex={0}>{log.join("\n")}</pre>}
+        </div>
+      ))}
+    </>
+  );
+}
+
+/** The logs are read only when somebody unfolds them. */
+function Crashes({ service }: { service: string }) {
+  const open = useSignal(false);
+  return (
+    <details onToggle={(event) => (open.value = event.currentTarget.open)}>
+      <summary>Output of recent crashes</summary>
+      {open.value && <CrashLogs service={service} />}
+    </details>
+  );
+}
+
+/** In hours. */
+const PERIODS = { "All events": Infinity, "Last hour": 1, "Last 24 hours": 24, "Last 7 days": 168 };
+
 export function Events({ at }: { at: string }) {
   const { answer, refused } = useAnswer<Event[]>("swarmer/events?limit=1000");
   // A name is searched for; a number is an event.
   const wanted = useSignal(/^\d*$/.test(at) ? "" : at);
+  const hours = useSignal(Infinity);
   const events = answer.value;
   if (refused.value && !events) return <Empty title="Cannot load the events">{refused.value}</Empty>;
   if (!events) return <p class="dim">Loading events…</p>;
   if (!events.length) return <Empty title="No events yet">Node joins and departures, deploys and operator actions appear here.</Empty>;
   const fits = ({ what, by, subject }: Event) => `${subject} ${what} ${by}`.toLowerCase().includes(wanted.value.toLowerCase());
-  const found = events.filter(fits);
+  const found = events.filter((event) => fits(event) && Date.now() - event.time <= hours.value * 3_600_000);
   const chosen = events.find(({ index }) => String(index) === at) ?? found[0] ?? events[0];
   if (!chosen) return null;
   const first = roots(events);
@@ -57,8 +95,11 @@ export function Events({ at }: { at: string }) {
     <div class="ev">
       <section>
         <input type="search" aria-label="Search the events" value={wanted.value} placeholder="Search the events" onInput={(event) => (wanted.value = event.currentTarget.value)} />
+        <select aria-label="Period" onChange={(event) => (hours.value = Number(event.currentTarget.value))}>
+          {Object.entries(PERIODS).map(([name, value]) => <option key={name} value={value}>{name}</option>)}
+        </select>
         <ol class="list">
-          {found.slice(0, 200).map((event, position) => {
+          {found.slice(0, hours.value === Infinity ? 200 : undefined).map((event, position) => {
             const before = found[position - 1];
             return (
               <li key={event.index}>
@@ -88,6 +129,7 @@ export function Events({ at }: { at: string }) {
             </li>
           ))}
         </ol>
+        {chosen.kind === "service" && <Crashes key={chosen.subject} service={chosen.subject} />}
         <p class="dim">To see this in a terminal, run <Copy text={`swarmer why ${chosen.subject}`.trim()} /></p>
       </article>
     </div>

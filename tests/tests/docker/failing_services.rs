@@ -111,6 +111,11 @@ fn a_service_that_fails_is_told_everywhere() -> Result<()> {
         printed(&waited)
     );
     ensure!(printed(&waited).contains(down), "{}", printed(&waited));
+    cluster.wait("the failure is an event", SOON, || {
+        let why = run(&mut cluster.swarmer("s1", &["why", "checkout", "--since", "1h"])?)?;
+        ensure!(why.contains("failure began: checkout is down"), "{why}");
+        Ok(())
+    })?;
     says(cluster.node("s1"), "passing")?;
     let waited = wait("60s")?;
     ensure!(waited.status.success(), "{}", printed(&waited));

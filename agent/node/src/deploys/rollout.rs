@@ -425,7 +425,7 @@ impl Deploys {
                 let event = NewEvent {
                     subject: Subject::Service(changed.service.clone()),
                     what: changed.text(),
-                    seen: changed.keys.clone(),
+                    seen: deploy.evidence(changed),
                     cause: None,
                 };
                 let by = Requester::Operator(deploy.operator);

@@ -76,7 +76,7 @@ impl Server<'_> {
             }
             let origin = deploys.origin(request.by, id, request.undoes.into_iter().collect());
             revision = deploys
-                .store_variables(&name, &request.change, &origin)
+                .store_variables(&name, &request.change, &origin, request.by)
                 .await?;
         }
         let variables = request.verdict.variables.get_or_insert_default();
@@ -96,7 +96,9 @@ impl Server<'_> {
                 let (change, origin) = deploys
                     .reversal(&name, request.by, [revision].into())
                     .await?;
-                deploys.store_variables(&name, &change, &origin).await?;
+                deploys
+                    .store_variables(&name, &change, &origin, request.by)
+                    .await?;
                 Err(error)
             }
             (Err(error), _) => Err(error),
@@ -285,7 +287,8 @@ impl Deploys {
         {
             return Ok(Some(why));
         }
-        self.store_variables(name, &change, &origin).await?;
+        self.store_variables(name, &change, &origin, failed.operator)
+            .await?;
         let stored = self.variables(name, None)?;
         // After another change, the executor's next turn plans this again.
         if stored.values == wanted.values {

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use swarmer_core::model::{Operator, Requester};
 use swarmer_core::state::{RecordError, State};
 use swarmer_plan::deploys::variable_history::{
-    ChangeOrigin, SealedHistory, VARIABLE_HISTORY, VariableHistory,
+    ChangeOrigin, SealedHistory, VARIABLE_HISTORY, VariableHistory, change_event,
 };
 use swarmer_plan::deploys::variables::{
     SealedVariables, StoredVariables, VARIABLES, VariableChange, pattern_of,
@@ -143,6 +144,7 @@ impl Deploys {
         name: &str,
         change: &VariableChange,
         origin: &ChangeOrigin,
+        by: Operator,
     ) -> Result<Option<u64>, DeployError> {
         let unknown = ChangeOrigin::default();
         let mut is_stored = false;
@@ -170,6 +172,10 @@ impl Deploys {
             let record = (!after.is_empty()).then_some(&record);
             let put = VARIABLES.named(name).put(record, Some(snapshot.index))?;
             is_stored = self.store.compare_and_set(put).await?;
+            if is_stored {
+                let event = change_event(name, &snapshot.values, &after);
+                self.store.add_event(Requester::Operator(by), event).await;
+            }
         }
     }
 

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use swarmer_core::model::{Change, Event, NewEvent, Subject};
 use swarmer_core::state::Record;
 
 use super::variables::VariableChange;
@@ -76,6 +77,37 @@ pub struct RevisionSummary {
     /// The variables whose earlier values were deleted from the history.
     pub forgotten: BTreeSet<String>,
     pub undoes: BTreeSet<u64>,
+}
+
+/// The text of the event about a change, around the name of the stack or pattern. It is stored.
+const EVENT: [&str; 2] = ["the variables of ", " were changed"];
+
+/// The event about a change, which has only the names of the variables.
+#[must_use]
+pub fn change_event(stack: &str, before: &Variables, after: &Variables) -> NewEvent {
+    let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
+    let changes = names
+        .into_iter()
+        .filter_map(|name| match (before.get(name), after.get(name)) {
+            (None, _) => Some(format!("added {name}")),
+            (_, None) => Some(format!("removed {name}")),
+            (old, new) => (old != new).then(|| format!("changed {name}")),
+        });
+    NewEvent {
+        subject: Subject::Cluster,
+        what: EVENT.join(stack),
+        seen: Vec::from_iter(changes).join(", "),
+        cause: None,
+    }
+}
+
+/// The stack or pattern whose variables an event is about.
+#[must_use]
+pub fn stack_of_change(event: &Event) -> Option<&str> {
+    let Change::Reported { what, .. } = &event.change else {
+        return None;
+    };
+    what.strip_prefix(EVENT[0])?.strip_suffix(EVENT[1])
 }
 
 impl RevisionSummary {
@@ -244,6 +276,17 @@ impl Revision {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_event_about_a_change_has_names_and_no_values() {
+        let of = |pairs: [(&str, &str); 3]| {
+            Variables::from(pairs.map(|(name, value)| (name.into(), value.into())))
+        };
+        let before = of([("A", "1"), ("B", "1"), ("C", "1")]);
+        let event = change_event("shop", &before, &of([("A", "1"), ("B", "2"), ("D", "2")]));
+        assert_eq!(event.what, "the variables of shop were changed");
+        assert_eq!(event.seen, "changed B, removed C, added D");
+    }
 
     fn variables(text: &str) -> Variables {
         let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));

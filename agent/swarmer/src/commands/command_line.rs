@@ -15,7 +15,8 @@ const SYNONYMS: [&[&str]; 2] = [&["ls", "list"], &["rm", "remove", "delete"]];
 const LISTING: [&str; 5] = ["members", "proxy", "policy", "limits", "use"];
 
 /// Words that people try as commands, each with the command that they are looking for.
-const HINTS: [(&str, &str); 6] = [
+const HINTS: [(&str, &str); 7] = [
+    ("events", "why"),
     ("rollback", "stack rollback"),
     ("history", "stack history"),
     ("ls", "stack ls"),
@@ -312,6 +313,7 @@ mod tests {
             "{}",
             error("memebrs")
         );
+        assert!(error("events").contains("'why'"), "{}", error("events"));
         assert!(error("entri").contains("'proxy'"), "{}", error("entri"));
         let hidden = error("engine-startin");
         assert!(!hidden.contains("engine-starting"), "{hidden}");

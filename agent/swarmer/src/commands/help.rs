@@ -159,6 +159,7 @@ const EXAMPLES: &[(&str, &[(&str, &str)])] = &[
     ]),
     ("why", &[
         ("Show the cluster's recent events", "why"),
+        ("Show what has happened since yesterday", "why --since 24h"),
         ("Show the events of one node", "why worker-1"),
     ]),
     ("alert", &[

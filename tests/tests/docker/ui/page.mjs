@@ -504,6 +504,7 @@ const acts = {
     await page.getByRole("button", { name: "Activate w1" }).click();
     await page.getByText("This node accepts new tasks.").waitFor();
     await page.getByRole("link", { name: "Events", exact: true }).last().click();
+    await page.getByRole("link", { name: /w1 takes tasks again/ }).first().click();
     await page.getByRole("heading", { name: "w1 takes tasks again", level: 1 }).waitFor();
   },
   // What the README shows, in both colour schemes and on a phone.

@@ -7,11 +7,13 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use clap::Args;
+use clap::builder::ArgPredicate;
 use swarmer_core::model::grant::RestrictedRole;
 
 use crate::client::cluster_status;
 use crate::client::connect::{self, Connect};
 use crate::client::project::full_name;
+use crate::commands::applications::operations::logs;
 use crate::commands::discovery::services::Node;
 use crate::failure::Failure;
 use crate::terminal::table::clean;
@@ -21,14 +23,32 @@ use swarmer_core::model::{EventSummary, Finding};
 use swarmer_runtime::http_client::{AgentClient, escape_path};
 use swarmer_runtime::task::clock;
 
+/// Without `--details`, the evidence of an event is cut after this many bytes.
+const FOLDED_BYTES: usize = 240;
+
 #[derive(Args)]
 pub struct Arguments {
     /// Show only the events of this node, service or stack, and the events that caused them. In a project's directory, the service's name in the Compose file is enough. If omitted, all events are shown
     #[arg(value_name = "NODE|SERVICE|STACK")]
     subject: Option<String>,
-    /// Maximum number of recent events to show
-    #[arg(long, default_value_t = 50)]
+    /// Maximum number of recent events to show. With --since, the default is all of them
+    #[arg(
+        long,
+        default_value_t = 50,
+        default_value_if("since", ArgPredicate::IsPresent, "5000")
+    )]
     limit: u32,
+    /// Show only what has happened since this time: an age such as 24h, or a time such as 2026-01-02T13:00:00Z
+    #[arg(long, value_name = "TIME", value_parser = since)]
+    since: Option<u64>,
+    /// Show long texts in full, and the logs of all crashes
+    #[arg(long)]
+    details: bool,
+}
+
+/// In Unix milliseconds.
+fn since(text: &str) -> Result<u64, &'static str> {
+    logs::time(text).map(|nanos| u64::try_from(nanos / 1_000_000).unwrap_or(0))
 }
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
@@ -49,11 +69,14 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         subjects.dedup();
         events = read_events(&client, &subjects, arguments.limit, is_deployer).await?;
     }
+    is_unknown &= events.is_empty();
+    let since = arguments.since.unwrap_or(0);
+    events.retain(|event| event.time >= since);
     if connect.json() {
         return output::json(&events);
     }
     let (_, status) = cluster_status::fetch_from(&client).await?;
-    let mut now = crashes::describe(connect, &subjects).await;
+    let mut now = crashes::describe(connect, &subjects, since, arguments.details).await;
     status_text::describe_all(&mut now, &about(status.findings, &subjects));
     if events.is_empty() && !now.is_empty() {
         return output::raw(now.trim_start().as_bytes());
@@ -74,11 +97,14 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
                 "{about} has no findings that this token can see, and a deployer token cannot read events"
             ));
         }
-        return output::line(&format!("no events have been recorded for {about} yet"));
+        let when = arguments.since.map_or("yet".to_owned(), |time| {
+            format!("since {} UTC", clock::utc(time))
+        });
+        return output::line(&format!("no events have been recorded for {about} {when}"));
     }
     // As in a log, the newest is the nearest to the prompt.
     events.reverse();
-    output::raw((render(&events) + &now).as_bytes())
+    output::raw((render(&events, arguments.details) + &now).as_bytes())
 }
 
 /// The newest events about any of the subjects, newest first. Without a subject, all events count.
@@ -175,7 +201,7 @@ async fn exists(client: &AgentClient, name: &str) -> Result<bool, Failure> {
     Ok(names.any(|known| known.eq_ignore_ascii_case(name)))
 }
 
-fn render(events: &[EventSummary]) -> String {
+fn render(events: &[EventSummary], details: bool) -> String {
     let mut text = String::new();
     for event in events {
         let more = [&event.seen, &event.decided].into_iter();
@@ -185,7 +211,12 @@ fn render(events: &[EventSummary]) -> String {
             .collect();
         let _ = writeln!(text, "{}  {}", clock::utc(event.time), clean(&event.what));
         if !more.is_empty() {
-            let _ = writeln!(text, "{:21}{}", "", clean(&more.join("; ")));
+            let mut more = clean(&more.join("; "));
+            if !details && more.len() > FOLDED_BYTES {
+                more.truncate(more.floor_char_boundary(FOLDED_BYTES));
+                more.push_str("... (more with --details)");
+            }
+            let _ = writeln!(text, "{:21}{more}", "");
         }
         let after = event
             .cause
@@ -231,6 +262,6 @@ mod tests {
                      its lease expired
                      by the leader, Raft index 12, caused by the event at index 9
 ";
-        assert_eq!(render(&[event]), expected);
+        assert_eq!(render(&[event], false), expected);
     }
 }

@@ -1,13 +1,14 @@
 //! What the cluster tells about itself: `/v1/swarmer/status`, `services`, `events` and `ca`.
 
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use serde::Serialize;
 use swarmer_api::responses::Ca;
 use swarmer_cluster::store::{Answer, NO_LEADER, Question, StatusReport};
 use swarmer_core::model::{
-    CheckStatus, ClusterStatus, Finding, Member, MemberStatus, MemberSummary, NodeId, SlowServers,
-    Topic, duration, facts, is_reserved,
+    CheckStatus, ClusterStatus, Event, Finding, Member, MemberStatus, MemberSummary, NodeId,
+    SlowServers, Topic, duration, facts, is_reserved,
 };
 use swarmer_core::state::State;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint, read};
@@ -15,8 +16,10 @@ use swarmer_http::consul::status::lease_check;
 use swarmer_plan::access::visibility::limit_status;
 use swarmer_plan::access::{has_deployer_token, join_tokens};
 use swarmer_plan::deploys::DEPLOYS;
+use swarmer_plan::deploys::variable_history::stack_of_change;
 use swarmer_plan::health;
 use swarmer_plan::services::failures;
+use swarmer_plan::stacks::stack_changes::name_in_file;
 use swarmer_plan::upgrade::rolling::in_place::IN_PLACE;
 use swarmer_plan::volumes::{VOLUMES, refresh_pinned};
 use swarmer_runtime::pki::Validity;
@@ -168,7 +171,7 @@ pub(crate) async fn events(api: Api, request: Request) -> Outcome {
     let limit = usize::try_from(limit.unwrap_or(EVENTS)).unwrap_or(usize::MAX);
     let render = |state: &State| {
         let events = match request.query.some("subject") {
-            Some(name) => state.events().about(name),
+            Some(name) => events_about(state, name),
             None => state.events().iter().collect(),
         };
         let newest = events.iter().rev().take(limit);
@@ -177,6 +180,19 @@ pub(crate) async fn events(api: Api, request: Request) -> Outcome {
     };
     let index = |state: &State| state.events().index();
     read(&api, &request, vec![Topic::Events], index, render).await
+}
+
+/// The events of a node or service, and the changes of the variables of a known service's stack. Oldest first.
+fn events_about<'s>(state: &'s State, name: &str) -> Vec<&'s Arc<Event>> {
+    let mut events = state.events().about(name);
+    if !events.is_empty() {
+        events.extend(state.events().iter().filter(|event| {
+            stack_of_change(event).is_some_and(|stack| name_in_file(name, stack).is_some())
+        }));
+        events.sort_by_key(|event| event.index);
+        events.dedup_by_key(|event| event.index);
+    }
+    events
 }
 
 /// The CA's certificate, which clients need for the TLS ports. It is no secret.

@@ -9,20 +9,36 @@ use swarmer_runtime::task::clock;
 use crate::client::connect::{self, Connect};
 use crate::terminal::table::clean;
 
+/// Without `--details`, a service's newest series shows this many lines of each output, and the others one.
+const FOLDED_LINES: usize = 3;
+
 /// The text is empty for a node, for a caller who may not read logs, and on servers before 0.4.0.
-pub(super) async fn describe(connect: &Connect<'_>, services: &[String]) -> String {
+pub(super) async fn describe(
+    connect: &Connect<'_>,
+    services: &[String],
+    since: u64,
+    details: bool,
+) -> String {
     let mut text = String::new();
     for name in services {
         let path = format!("/v1/swarmer/swarm/crashes/{}", escape_path(name));
         let read = async { connect::read::<Vec<Series>>(&connect.operator()?, &path).await };
-        for series in Box::pin(read).await.unwrap_or_default() {
-            render(&mut text, name, &series);
+        let all = Box::pin(read).await.unwrap_or_default();
+        for series in all.iter().filter(|series| series.last >= since) {
+            let most_lines = if details {
+                usize::MAX
+            } else if all.last() == Some(series) {
+                FOLDED_LINES
+            } else {
+                1
+            };
+            render(&mut text, name, series, most_lines);
         }
     }
     text
 }
 
-fn render(text: &mut String, name: &str, series: &Series) {
+fn render(text: &mut String, name: &str, series: &Series, most_lines: usize) {
     let first = &series.first;
     let _ = writeln!(
         text,
@@ -48,18 +64,44 @@ fn render(text: &mut String, name: &str, series: &Series) {
             clean(&kill.circumstances())
         );
     }
-    if !series.health_output.is_empty() {
-        text.push_str("  Its health check's last output:\n");
+    for (heading, lines) in [
+        ("Its health check's last output", &series.health_output),
+        ("Its last log lines", &series.log),
+    ] {
+        if lines.is_empty() {
+            continue;
+        }
+        let _ = writeln!(text, "  {heading}:");
+        let folded = lines.len().saturating_sub(most_lines);
+        if folded > 0 {
+            let _ = writeln!(text, "    ... ({folded} more with --details)");
+        }
+        for line in lines.iter().skip(folded) {
+            let _ = writeln!(text, "    {}", clean(line));
+        }
     }
-    for line in &series.health_output {
-        let _ = writeln!(text, "    {}", clean(line));
+    if series.log.is_empty() {
+        text.push_str("  No log lines were recorded.\n");
     }
-    text.push_str(if series.log.is_empty() {
-        "  No log lines were recorded.\n"
-    } else {
-        "  Its last log lines:\n"
-    });
-    for line in &series.log {
-        let _ = writeln!(text, "    {}", clean(line));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stack_trace_is_folded_to_its_last_lines() {
+        let series = Series {
+            log: ["frame 1", "frame 2", "KeyError"].map(str::to_owned).into(),
+            health_output: vec!["queue is stuck".to_owned()],
+            ..Series::default()
+        };
+        let mut text = String::new();
+        render(&mut text, "web", &series, 1);
+        assert!(text.contains("    queue is stuck\n"), "{text}");
+        assert!(
+            text.ends_with("(2 more with --details)\n    KeyError\n"),
+            "{text}"
+        );
     }
 }
