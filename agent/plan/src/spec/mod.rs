@@ -7,6 +7,7 @@ pub mod container;
 pub mod credentials;
 pub mod environment;
 pub mod grace;
+pub mod health_output;
 pub mod image;
 pub mod image_copy;
 pub mod job_labels;
