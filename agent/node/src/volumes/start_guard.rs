@@ -171,7 +171,8 @@ impl StartGuard {
                 self.bundles.signal(predecessor, Signal::TERM);
             }
             Some(Termination::Kill) => {
-                if self.bundles.signal(predecessor, Signal::KILL) {
+                let is_killed = self.bundles.signal(predecessor, Signal::KILL);
+                if is_killed {
                     self.report(predecessor, GuardAction::Killed).await;
                 }
             }
