@@ -1,12 +1,12 @@
 //! `/v1/swarmer/variables/NAME` and its history, for `swarmer env`. The name is that of a stack, or a pattern.
 
 use swarmer_cluster::upgrade;
+use swarmer_core::model::Requester;
 use swarmer_core::model::grant::StackName;
-use swarmer_core::model::{Requester, Subject};
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::deploys::variables::{INTRODUCED, StoredVariables, VariableChange};
 
-use super::{await_written, parsed, record_event, server, verdict};
+use super::{await_written, parsed, server, verdict};
 use crate::deploys::ChangeRequest;
 use crate::http::Api;
 
@@ -101,10 +101,6 @@ async fn submit_change(
         is_store_only,
     };
     let plan = Box::pin(server(api)?.change_variables(change)).await?;
-    if !is_dry_run {
-        let what = format!("the variables of {name} were changed");
-        record_event(api, request, Subject::Cluster, what, String::new()).await;
-    }
     await_written(api, request, name, &plan).await?;
     Ok(Reply::json(request.pretty(), &plan))
 }
