@@ -1,6 +1,7 @@
 //! Decodes container logs into lines with their times, and selects the lines that `swarmer logs` shows.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use swarmer_core::model::duration;
 use time::OffsetDateTime;
@@ -120,7 +121,9 @@ pub fn parse_time(text: &str, now_millis: u64) -> Option<i128> {
     if let Ok(seconds) = text.parse::<u32>() {
         return Some(i128::from(seconds) * SECOND);
     }
-    if let Ok(age) = duration::parse(text) {
+    let days = text.strip_suffix('d').and_then(|days| days.parse().ok());
+    let days = days.map(|days: u32| Duration::from_hours(24) * days);
+    if let Some(age) = days.or_else(|| duration::parse(text).ok()) {
         let age = i128::try_from(age.as_nanos()).ok()?;
         return Some((i128::from(now_millis) * 1_000_000 - age).max(0));
     }
@@ -196,6 +199,7 @@ mod tests {
     fn times_are_relative_or_absolute() {
         for (text, expected) in [
             ("10m", Some("400.000000000")),
+            ("1d", Some("0.000000000")),
             ("2h", Some("0.000000000")),
             ("77", Some("77.000000000")),
             ("1970-01-02", Some("86400.000000000")),

@@ -99,7 +99,7 @@ fn tail(text: &str) -> Result<Tail, &'static str> {
 
 pub(crate) fn time(text: &str) -> Result<i128, &'static str> {
     parse_time(text, clock::unix_millis())
-        .ok_or("expected an age such as 10m, or a time such as 2026-01-02T13:00:00Z")
+        .ok_or("expected an age such as 10m, 24h or 7d, or a time such as 2026-01-02T13:00:00Z")
 }
 
 /// The time of the newest line that has been read, by task ID.
