@@ -43,7 +43,9 @@ impl Deploys {
         let stack = string(&task["Spec"]["ContainerSpec"]["Labels"][STACK_LABEL]);
         let (history, _) = self.history(stack).ok()?;
         if let Some(deploy) = history.deploys.last() {
-            mask_texts(&self.content(deploy).await.ok()?.stack, [&mut output]);
+            let stack = self.content(deploy).await.ok()?.stack;
+            output = health_output::without_secret_files(&output, &stack);
+            mask_texts(&stack, [&mut output]);
         }
         Some(output)
     }

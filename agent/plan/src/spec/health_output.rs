@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::json::{items, string, unix_millis};
 use super::mask::Secrets;
+use super::stack::Stack;
 use super::task::{TaskState, TaskView};
 
 /// Docker cuts the output at 4,096 bytes, possibly within a secret, so only the beginning is kept.
@@ -51,6 +52,16 @@ pub fn last_failure(container: &Value) -> String {
     Secrets::of_container(container).mask(last.unwrap_or_default())
 }
 
+/// Masks the content of the stack's secrets, which a container reads from files.
+#[must_use]
+pub fn without_secret_files(output: &str, stack: &Stack) -> String {
+    let contents = stack
+        .secrets
+        .values()
+        .filter_map(|file| str::from_utf8(&file.content).ok());
+    Secrets::of_values(contents).mask(output)
+}
+
 /// The lines that are stored of an output whose secrets are masked.
 #[must_use]
 pub fn lines(output: &str) -> Vec<String> {
@@ -63,6 +74,32 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::spec::stack::StackFile;
+
+    #[test]
+    fn t16_a_check_that_prints_a_secret_file_or_a_bucket_s_key_does_not_reveal_it() {
+        let mut stack = Stack::default();
+        let file = StackFile {
+            spec: Value::Null,
+            content: b"hunter2\r\n".to_vec(),
+            keeps: false,
+        };
+        stack.secrets.insert("shop_password".to_owned(), file);
+        assert_eq!(
+            without_secret_files("hunter2 is wrong", &stack),
+            "(hidden) is wrong"
+        );
+        let variables = [
+            ("AWS_ACCESS_KEY_ID", "a1b2c3d4"),
+            ("AWS_DEFAULT_REGION", "eu-west-1"),
+        ];
+        let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let secrets = Secrets::of_variables(variables.iter().map(|(name, value)| (name, value)));
+        assert_eq!(
+            secrets.mask("no key a1b2c3d4 in eu-west-1"),
+            "no key (hidden) in eu-west-1"
+        );
+    }
 
     #[test]
     fn the_last_failure_of_the_running_container_is_shown_without_secrets() {

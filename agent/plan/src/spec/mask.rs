@@ -64,6 +64,21 @@ impl Secrets {
         secrets
     }
 
+    /// Values that are known to be secret. Each line counts by itself.
+    #[must_use]
+    pub fn of_values<'v>(values: impl Iterator<Item = &'v str>) -> Self {
+        let mut secrets = Self::default();
+        secrets.extend(values.flat_map(str::lines).map(str::trim));
+        secrets
+    }
+
+    /// The values of those variables that look like credentials.
+    #[must_use]
+    pub fn of_variables<'v>(variables: impl Iterator<Item = (&'v String, &'v String)>) -> Self {
+        let credentials = variables.filter(|(name, value)| is_credential(name, value));
+        Self::of_values(credentials.map(|(_, value)| value.as_str()))
+    }
+
     /// `owner` has a `Name` and `Labels`, and `container` has an `Image`, `Env` and `Labels`.
     pub(crate) fn add(&mut self, owner: &Value, container: &Value) {
         let assigned = variables(container).filter(|(_, value)| !value.is_empty());

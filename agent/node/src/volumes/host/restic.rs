@@ -22,6 +22,7 @@ use swarmer_api::credentials;
 use swarmer_copier::DATA;
 use swarmer_plan::disk_limits::repository_low;
 use swarmer_plan::restore::rehearsal;
+use swarmer_plan::spec::mask::Secrets;
 use tokio::process::Command;
 
 use super::Host;
@@ -315,9 +316,15 @@ impl<'h> Restic<'h> {
         command
     }
 
+    /// A storage service may quote the access key in its error.
+    fn masked(&self, stderr: &str) -> String {
+        let variables = self.environment.iter().filter(|(name, _)| *name != ADDRESS);
+        Secrets::of_variables(variables).mask(stderr)
+    }
+
     /// Returns the output of a command that has succeeded, or else restic's reason.
     fn stdout(&self, command: &str, finished: Finished) -> Result<String> {
-        let reason = || output::reason(&finished.stderr, self.address());
+        let reason = || output::reason(&self.masked(&finished.stderr), self.address());
         let what = match (finished.code, &finished.stopped) {
             (Some(0), None) => return Ok(finished.stdout),
             (Some(127), _) => {

@@ -79,7 +79,7 @@ impl Restic<'_> {
             slice.map(|slice| format!("--read-data-subset={}/{}", slice.number, slice.count));
         let words: Vec<&str> = ["check"].into_iter().chain(subset.as_deref()).collect();
         let finished = self.execute_locking(&words).await?;
-        match output::damage(&finished.stderr, self.address()) {
+        match output::damage(&self.masked(&finished.stderr), self.address()) {
             Some(mut damage) if finished.code != Some(0) && finished.stopped.is_none() => {
                 let is_remote = self.own.is_none() && self.local_path().is_none();
                 if is_remote && !self.is_at_least(REMOVES_PACKS).await? {
