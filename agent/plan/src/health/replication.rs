@@ -90,6 +90,7 @@ pub(super) fn findings(status: &ClusterStatus, volume: &Summary, subject: &str) 
     let causes: String = causes.map(|cause| format!(" {cause}.")).collect();
     let mut findings = hazards(status, &volume.owner, replication, subject);
     if replication.enabled
+        && !replication.stuck.contains(&volume.owner)
         && let Some(risk) = replication.risk.as_ref()
     {
         let problem = format!("would not survive the loss of {}", volume.owner);
@@ -211,6 +212,8 @@ mod tests {
         let of_owner = stuck(found(|pair, _| pair.owner.report.is_stuck = true)).unwrap();
         assert_eq!(of_owner.severity, Severity::Fails);
         assert!(of_owner.next.starts_with("Reset w1 "));
+        let beside = found(|pair, _| pair.owner.report.is_stuck = true);
+        assert_eq!(with_code(beside, codes::VOLUME_NOT_REDUNDANT), None);
         let of_standby = stuck(found(|pair, _| pair.standby.report.is_stuck = true)).unwrap();
         assert!(of_standby.next.starts_with("Reset w2 "));
         let during_reset = found(|pair, status| {

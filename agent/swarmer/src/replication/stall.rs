@@ -11,7 +11,7 @@ use swarmer_runtime::task::clock;
 use super::drbd::{self, Drbd};
 use super::program::{Result, remove};
 
-/// This file exists while the device is stuck, so that a restart of the service does not forget that.
+/// This file exists while the device is stuck, so that a freeze or a restart of the service does not hide that.
 const FILE: &str = "stuck";
 pub(super) const STUCK: &str =
     "the replica's I/O is stuck: reset that host, unless its disk is only slow";
@@ -44,7 +44,7 @@ pub(super) async fn watch() {
             // The next round repeats a change that has failed.
             if is_stuck {
                 let _ = fs::write(file, "");
-            } else if *was_stuck || !requests.are_open {
+            } else if !device.is_frozen && (*was_stuck || !requests.are_open) {
                 let _ = remove(&file);
             }
             *was_stuck = is_stuck;

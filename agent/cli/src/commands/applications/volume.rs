@@ -419,6 +419,7 @@ fn volumes(all: &[Summary]) -> String {
             (Some(kind), ..) => format!("being {}", kind.participle()),
             (_, Some(why), _) => why.clone(),
             (.., Some((kind, failure))) => format!("not {}: {}", kind.participle(), failure.why),
+            _ if replicate::is_stuck(volume) => "hangs".to_owned(),
             _ if volume.backup_health.damage.is_some() => "backups are damaged".to_owned(),
             _ if volume
                 .backup_health

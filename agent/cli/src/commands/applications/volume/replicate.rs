@@ -73,6 +73,11 @@ pub(super) fn state(volume: &Summary) -> String {
     }
 }
 
+pub(super) fn is_stuck(volume: &Summary) -> bool {
+    let replication = volume.replication.as_ref();
+    replication.is_some_and(|replication| replication.stuck.contains(&volume.owner))
+}
+
 fn has_replicas(volume: &Summary) -> bool {
     volume
         .replication
