@@ -48,11 +48,11 @@ async fn set_flag(image: &Path) -> Result {
 /// A loop device keeps writing to a file that was deleted or renamed, and not to the one that has taken its place.
 fn is_attached(drbd: Drbd, image: &Path) -> bool {
     let image = fs::canonicalize(image).unwrap_or_default();
-    let below = fs::read_dir(format!("/sys/block/drbd{}/slaves", drbd.0));
-    below.into_iter().flatten().flatten().any(|device| {
-        let setting = |name| fs::read_to_string(device.path().join(name)).unwrap_or_default();
-        Path::new(setting("loop/backing_file").trim_end()) == image && setting("loop/dio") == "1\n"
-    })
+    let mut devices = drbd
+        .loop_settings("backing_file")
+        .into_iter()
+        .zip(drbd.loop_settings("dio"));
+    devices.any(|(file, is_direct)| Path::new(&file) == image && is_direct == "1")
 }
 
 fn obstacle(drbd: Drbd, image: &Path) -> Option<String> {

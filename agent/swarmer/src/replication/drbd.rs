@@ -101,6 +101,24 @@ impl Drbd {
         sectors.trim().parse::<u64>().unwrap_or(0) * 512
     }
 
+    /// A setting of each loop device below this device, in the same order for all settings.
+    pub(super) fn loop_settings(self, name: &str) -> Vec<String> {
+        let below = fs::read_dir(format!("/sys/block/drbd{}/slaves", self.0));
+        let paths = below
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|device| device.path().join("loop").join(name));
+        paths
+            .map(|path| {
+                fs::read_to_string(path)
+                    .unwrap_or_default()
+                    .trim_end()
+                    .to_owned()
+            })
+            .collect()
+    }
+
     /// Runs `drbdsetup`, unless the device is stuck (F11).
     async fn setup(self, arguments: &str) -> Result {
         stall::check(self).await?;

@@ -1,6 +1,7 @@
 //! The files of a replica: its disk image, which is an ordinary ext4 file system, and DRBD's metadata.
 
 use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use swarmer_core::state::Record;
@@ -11,6 +12,7 @@ use swarmer_runtime::disk;
 use swarmer_runtime::task::clock;
 
 use super::drbd;
+use super::drbd::Drbd;
 use super::program::{Result, run};
 
 /// This file exists until a new replica is complete.
@@ -100,6 +102,17 @@ impl Image<'_> {
         files
             .iter()
             .any(|file| matches!(file.try_exists(), Ok(false)))
+    }
+
+    /// Whether the device writes to other files than those at the replica's paths, as after `cp` and `mv`. The next
+    /// reboot would bring back the copy, which lacks all later writes.
+    pub(super) fn is_replaced(&self, drbd: Drbd) -> bool {
+        let identity = |path: &Path| fs::metadata(path).map(|file| (file.dev(), file.ino())).ok();
+        let own = [identity(&self.disk()), identity(&self.metadata())];
+        drbd.loop_settings("backing_file").iter().any(|path| {
+            path.ends_with(" (deleted)")
+                || identity(Path::new(path)).is_some_and(|used| !own.contains(&Some(used)))
+        })
     }
 
     pub(super) fn size(&self) -> u64 {

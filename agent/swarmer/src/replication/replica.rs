@@ -177,12 +177,14 @@ impl LocalReplica {
             self.saved = Image(&self.paths).saved().ok().flatten();
         }
         let device = self.observe()?;
+        let image = Image(&self.paths);
+        let is_replaced = self.device().is_some_and(|drbd| image.is_replaced(drbd));
         let report = ReplicaReport {
             key: self.host.key.clone(),
             is_mounted: device.is_mounted,
             is_consistent: device.disk.is_consistent(),
-            is_deleted: self.saved.is_some() && Image(&self.paths).is_deleted(),
-            allocated: Image(&self.paths).size(),
+            is_deleted: self.saved.is_some() && (image.is_deleted() || is_replaced),
+            allocated: image.size(),
             used: if device.is_mounted {
                 mount::used_percent(&self.paths)
             } else {

@@ -84,7 +84,7 @@ pub struct ReplicaReport {
     pub is_mounted: bool,
     /// The replica is neither blank nor in the middle of a resync.
     pub is_consistent: bool,
-    /// Somebody has deleted the replica's files, so it works only until the node reboots.
+    /// Somebody has deleted or replaced the replica's files, so it works only until the node reboots.
     pub is_deleted: bool,
     /// The size of the replica's file, in bytes.
     pub allocated: u64,
