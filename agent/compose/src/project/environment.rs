@@ -11,6 +11,7 @@ use swarmer_plan::spec::stack::Stack;
 use super::interpolation::fill;
 use super::selection::NAME;
 use super::tree;
+use super::variable_changes::users_of;
 
 /// How a project uses its variables.
 #[derive(Debug, Default)]
@@ -158,6 +159,13 @@ impl VariableUses {
             let values = names.iter().map(with_value).collect();
             stack.variables_by_service.insert(service, values);
         }
+        // An environment keeps the value that it was deployed with, until `swarmer up` deploys its service again.
+        for (name, value) in stack.other_variables.clone() {
+            for service in users_of(stack, &[name.clone()].into(), &self.base) {
+                let values = stack.variables_by_service.entry(service).or_default();
+                values.insert(name.clone(), value.clone());
+            }
+        }
     }
 }
 
@@ -210,8 +218,17 @@ pub fn borrow_templates(stack: &mut Stack, newest: &Stack, stored: &Variables) {
 
 /// Fills the stored variables into the environments of a stack. Returns the services that have changed.
 pub fn render(stack: &mut Stack, stored: &Variables) -> Result<BTreeSet<String>, String> {
+    render_each(stack, |_| stored.clone())
+}
+
+/// Like [`render`], with the variables that `values_of` returns for each service.
+pub(super) fn render_each(
+    stack: &mut Stack,
+    values_of: impl Fn(&str) -> Variables,
+) -> Result<BTreeSet<String>, String> {
     let mut changed = BTreeSet::new();
     for (service, template) in &mut stack.environments {
+        let stored = &values_of(service);
         let Some(spec) = stack.services.get_mut(service) else {
             continue;
         };

@@ -7,7 +7,7 @@ use serde_json::Value;
 use swarmer_plan::spec::environment::{EnvironmentTemplate, Variables};
 use swarmer_plan::spec::stack::Stack;
 
-use super::environment::{entries, render};
+use super::environment::{entries, render, render_each};
 use super::interpolation::fill;
 use super::selection::NAME;
 
@@ -46,12 +46,21 @@ impl Change<'_> {
         end_overrides(stack, &(self.names - &held_variables));
         let wanted = rendered_in_full(stack, self.stored)?;
 
-        let mut values = self.stored.clone();
-        for (name, deployed) in &stack.other_variables {
-            values.remove(name);
-            values.extend(deployed.clone().map(|value| (name.clone(), value)));
-        }
-        let mut changed = render(stack, &values)?;
+        // After `swarmer up SERVICE`, the services may have been deployed with different values.
+        let values_of = |service: &str| {
+            let own = before
+                .variables_by_service
+                .get(service)
+                .into_iter()
+                .flatten();
+            let mut values = self.stored.clone();
+            for (name, deployed) in before.other_variables.iter().chain(own) {
+                values.remove(name);
+                values.extend(deployed.clone().map(|value| (name.clone(), value)));
+            }
+            values
+        };
+        let mut changed = render_each(stack, values_of)?;
         let mut held_services = BTreeSet::new();
         for (name, template) in &before.environments {
             let is_protected = template.is_frozen || self.protected.contains(name);

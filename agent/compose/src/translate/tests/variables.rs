@@ -244,3 +244,30 @@ fn a_partial_deploy_leaves_the_variables_of_the_other_services_waiting() {
         }
     }
 }
+
+#[test]
+fn a_change_of_another_variable_keeps_the_value_that_a_partial_deploy_has_given_a_service() {
+    let project = "
+services:
+  web: {image: web, environment: [MODE, 'URL=redis://${PASSWORD}@cache']}
+  cache: {image: cache, command: 'serve ${PASSWORD}'}
+";
+    let translate = |stored: &str| {
+        let mut case = Case::new(project);
+        case.stored = Some(variables(stored));
+        case.done().stack
+    };
+    let mut untouched = translate("MODE=a PASSWORD=leaked");
+    untouched.retain(|name| name == "shop_cache");
+    let mut running = translate("MODE=a PASSWORD=new");
+    running.retain(|name| name == "shop_web");
+    running.keep_variables_of(&untouched);
+    running.complete_with(untouched);
+    let applied = apply(&mut running, "MODE=b PASSWORD=newer", "MODE", "");
+    assert_eq!(applied.held_variables, names("PASSWORD"));
+    let web = running.services["shop_web"].to_string();
+    assert!(
+        web.contains("MODE=b") && web.contains("redis://new@cache"),
+        "{web}"
+    );
+}
