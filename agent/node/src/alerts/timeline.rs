@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use swarmer_core::model::{JsonVersion, Op};
 use swarmer_plan::alerts::timeline::{
-    LEADERLESS_WAIT, Leaderless, TIMELINE, Timeline, recording_server, unrecorded,
+    LEADERLESS_WAIT, Leaderless, TIMELINE, Timeline, deployed_services, recording_server,
+    unrecorded,
 };
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::task::{Looper, Next, Round, clock};
@@ -106,7 +107,7 @@ impl Recorder {
         if next.due.is_empty() {
             let status = (self.context.status)().await;
             if status.leader.is_some() && status.problem.is_none() {
-                next.observe(&status, clock::utc);
+                next.observe(&status, deployed_services(&store.state()), clock::utc);
             }
             if next.due.is_empty() {
                 self.current = next;

@@ -27,6 +27,13 @@ pub(super) struct Maintenance {
 }
 
 impl Maintenance {
+    pub(super) fn of_subjects(subjects: BTreeSet<String>) -> Self {
+        Self {
+            subjects,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn add_upgrade(&mut self, upgrade: &RollingUpgrade, status: &ClusterStatus) {
         let is_active = matches!(upgrade.state, UpgradeState::Running | UpgradeState::Paused)
             && status.time.abs_diff(upgrade.driver.heard) < INTERRUPTED_AFTER;

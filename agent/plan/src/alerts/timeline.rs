@@ -1,7 +1,9 @@
 //! Turns the beginning and the end of each failure into events.
 //!
 //! The incidents are those of alerts, but in a record of their own: they need no target, ignore mutes and
-//! maintenance, and versions before 0.7.0 would delete them.
+//! upgrades, and versions before 0.7.0 would delete them.
+
+use std::collections::BTreeSet;
 
 use semver::Version;
 use serde::{Deserialize, Serialize};
@@ -11,10 +13,13 @@ use swarmer_core::model::{
 use swarmer_core::state::{Record, State};
 
 use super::incidents::{self, Incidents};
+use super::maintenance::Maintenance;
 use super::message::{Kind, Message};
 use super::observation::{Observation, first_server_since};
 use super::problems::{self, Key, SERVICE};
 use crate::codes;
+use crate::deploys::histories;
+use crate::deploys::verdict::{DeployResult, Verdicts};
 
 pub const TIMELINE: Record<Timeline> = Record::new("alerts/timeline");
 
@@ -59,9 +64,26 @@ pub fn recording_server(state: &State, leader: NodeId) -> Option<NodeId> {
     first_server_since(&SINCE, state, leader)
 }
 
+/// The services that a running deploy changes.
+#[must_use]
+pub fn deployed_services(state: &State) -> BTreeSet<String> {
+    let mut services = BTreeSet::new();
+    for (_, history) in histories(state) {
+        let Some(deploy) = history.deploys.last() else {
+            continue;
+        };
+        let summary = Verdicts::read(state, &history).summary(&history, deploy);
+        if summary.report.result == Some(DeployResult::InProgress) {
+            services.extend(deploy.changes.iter().map(|change| change.service.clone()));
+        }
+    }
+    services
+}
+
 impl Timeline {
     /// Updates the incidents. The result needs to be stored only if events are due. `status` must come from a leader.
-    pub fn observe(&mut self, status: &ClusterStatus, utc: Utc) {
+    /// No failure begins for the services that are being `deployed`, because the deploy's own events cover them.
+    pub fn observe(&mut self, status: &ClusterStatus, deployed: BTreeSet<String>, utc: Utc) {
         let mut failures = status.findings.clone();
         failures.retain(|finding| finding.severity == Severity::Fails);
         for finding in &mut failures {
@@ -79,6 +101,7 @@ impl Timeline {
         }
         let mut seen = Observation::of_status(status);
         seen.is_for_timeline = true;
+        seen.maintenance = Maintenance::of_subjects(deployed);
         seen.problems = problems::group(&failures);
         seen.targets.insert(String::new(), true);
         let mut add = |message: Message, _| self.due.push(event(&message, &seen, utc));

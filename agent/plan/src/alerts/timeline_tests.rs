@@ -13,7 +13,7 @@ fn run(cluster: &mut TestCluster, timeline: &mut Timeline, tasks: &str, seconds:
     cluster.lacks(tasks);
     cluster.status.findings = health::findings(&cluster.status);
     for _ in 0..seconds / 2 {
-        timeline.observe(&cluster.status, second);
+        timeline.observe(&cluster.status, ["deployed".to_owned()].into(), second);
         cluster.status.time += 2000;
     }
 }
@@ -27,6 +27,13 @@ fn stored(time: u64, subject: Subject, change: Change) -> Event {
         by: Author::Leader,
         cause: None,
     }
+}
+
+#[test]
+fn a_service_that_is_being_deployed_has_no_failure() {
+    let mut timeline = Timeline::default();
+    run(&mut TestCluster::new(), &mut timeline, "deployed=0/1", 40);
+    assert_eq!(timeline.due, []);
 }
 
 #[test]
