@@ -11,8 +11,7 @@ use swarmer_plan::volumes::replication::{Device, SavedReplica};
 use swarmer_runtime::disk;
 use swarmer_runtime::task::clock;
 
-use super::drbd;
-use super::drbd::Drbd;
+use super::drbd::{self, Drbd};
 use super::program::{Result, run};
 
 /// This file exists until a new replica is complete.
