@@ -24,13 +24,11 @@ pub struct Arguments {
 }
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
-    let force = arguments.consent.force();
-    if let Some(unknown) = force.filter(|loss| !LOSSES.contains(loss)) {
-        return Err(Failure::usage(
-            format!("--force does not know the loss {unknown:?}"),
-            format!("use one of {}", LOSSES.join(", ")),
-        ));
-    }
+    // Any other value has no effect.
+    let force = arguments
+        .consent
+        .force()
+        .filter(|loss| LOSSES.contains(loss));
     let client = match (&arguments.node, connect.is_from_outside()) {
         (Some(node), true) => cluster_status::connect_to(node, connect).await?,
         (None, true) => {
