@@ -25,6 +25,7 @@ use swarmer_plan::spec::one_off::{RUN_LABEL, is_never_restarted, is_server};
 use swarmer_plan::spec::pins::pinned_by;
 use swarmer_plan::spec::replicas::Replicas;
 use swarmer_plan::spec::slow_stop;
+use swarmer_plan::spec::stopped::is_stopped;
 use swarmer_plan::spec::task::{TaskView, is_current, masked_error};
 use swarmer_plan::stacks::retired_jobs::retired_at;
 use swarmer_plan::swarm::{Records, crowded};
@@ -213,7 +214,11 @@ fn overviews(
         }
         let schedule = found["Spec"]["Labels"][CRON_LABEL].as_str();
         if schedule.is_some() {
-            verdict.health = Health::Scheduled;
+            verdict.health = if is_stopped(&found["Spec"]) {
+                Health::Stopped
+            } else {
+                Health::Scheduled
+            };
             verdict.reason = None;
         }
         let available = || service.tasks.iter().filter(|task| task.is_available());

@@ -279,11 +279,13 @@ async fn read_live_output(api: &Api, found: &mut RunOutput) -> Result<(), Proble
 /// Adds the result of its last run to each scheduled job in the list of services.
 pub(super) fn add_results(state: &State, services: &mut [ServiceOverview]) {
     let now = clock::unix_millis();
-    for (name, job) in jobs::all(state) {
+    for (name, mut job) in jobs::all(state) {
         let mut scheduled = services
             .iter_mut()
             .filter(|service| service.schedule.is_some());
         if let Some(service) = scheduled.find(|service| service.status.name == name) {
+            // The record learns of `swarmer stop` and `swarmer start` only in the scheduler's next round.
+            job.is_stopped = service.health == Some(Health::Stopped);
             let (health, reason) = verdict(&job, now);
             service.health = Some(health);
             service.reason = reason;
