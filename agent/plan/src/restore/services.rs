@@ -63,6 +63,7 @@ pub fn prepare_service(spec: &mut Value, restored: &BTreeSet<String>) -> Option<
     // replicas keep the previous specification.
     let start = if let Some(replicas) = service.replicas {
         spec["Mode"]["Replicated"]["Replicas"] = json!(0);
+        spec["Labels"][MISSING_DATA_LABEL] = json!(reasons.join(", and "));
         format!("docker service scale {name}={replicas}")
     } else {
         stop_by_constraint(spec, name)

@@ -66,6 +66,13 @@ fn a_service_stays_stopped_unless_the_backup_has_all_its_data() {
                 );
                 assert_eq!(spec["Mode"]["Replicated"]["Replicas"], 0);
                 assert_eq!(stopped.start, "docker service scale app=2");
+                let risks =
+                    |spec: &Value| crate::operations::start_check::risks(spec, &before, &[]).len();
+                assert_eq!(risks(&spec), 1);
+                // The advised command leaves the label, which must not cause a question after a later stop.
+                spec["Mode"] = before["Mode"].clone();
+                crate::spec::stopped::stop(&mut spec, 2);
+                assert_eq!(risks(&spec), 0);
             }
         }
     }

@@ -36,6 +36,10 @@ pub fn stop(spec: &mut Value, replicas: u64) {
     if is_stopped(spec) {
         return;
     }
+    if replica_count(spec) != Some(0) {
+        // Plain Docker has started the service after a restore, and left the label.
+        remove_label(spec, MISSING_DATA_LABEL);
+    }
     spec["Labels"][STOPPED_LABEL] = json!(replicas.to_string());
     // A Compose file may leave the count out.
     if spec["Mode"]["Replicated"].is_object() {
