@@ -33,7 +33,7 @@ pub enum Command {
     Why(why::Arguments),
     /// Show who has changed what in the cluster
     Audit(audit::Arguments),
-    /// Collect the facts for a bug report in one archive, without secrets
+    /// Collect an archive for a bug report, without secrets
     Support(support::Arguments),
     /// Create a cluster on this machine, or on hosts over SSH
     Init(Box<setup::init::Arguments>),

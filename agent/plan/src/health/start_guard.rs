@@ -96,7 +96,7 @@ fn remedy(obstacle: Obstacle) -> String {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use swarmer_core::model::Severity;
+    use swarmer_core::model::{NodeId, Severity};
 
     use super::super::tests::{report, whole};
     use super::*;
@@ -104,7 +104,8 @@ mod tests {
     #[test]
     fn v8_a_missing_guard_is_a_warning_on_each_node_with_data() {
         let mut status = whole();
-        let owner = status.members[1].id;
+        let owner = NodeId::from_u128(77);
+        status.members[1].id = owner;
         let volumes = json!([{ "name": "db", "home": "s2", "node": owner }]);
         report(
             &mut status.members[0],
