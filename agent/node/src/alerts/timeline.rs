@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmer_cluster::store::StoreError;
 use swarmer_core::model::{JsonVersion, Op};
 use swarmer_plan::alerts::timeline::{
     LEADERLESS_WAIT, Leaderless, TIMELINE, Timeline, deployed_services, recording_server,
@@ -128,12 +129,8 @@ impl Recorder {
             .await?;
         Ok(Next::After(WRITE_PAUSE))
     }
-}
 
-impl Round for Recorder {
-    type Error = AlertError;
-
-    async fn round(&mut self) -> Result<Next, AlertError> {
+    async fn record(&mut self) -> Result<Next, AlertError> {
         let store = Arc::clone(&self.context.store);
         if store.state().cluster().is_none() {
             return Ok(Next::OnTick);
@@ -149,5 +146,19 @@ impl Round for Recorder {
         }
         self.current.clone_from(&self.stored);
         Ok(Next::OnTick)
+    }
+}
+
+impl Round for Recorder {
+    type Error = AlertError;
+
+    async fn round(&mut self) -> Result<Next, AlertError> {
+        match Box::pin(self.record()).await {
+            // The loss of the leader has its own line in the log.
+            Err(AlertError::Store(StoreError::NoLeader | StoreError::Unknown(_))) => {
+                Ok(Next::OnTick)
+            }
+            result => result,
+        }
     }
 }
