@@ -387,6 +387,7 @@ all | packages)
     have modprobe kmod
     have mkfs.ext4 e2fsprogs
     have drbdsetup drbd-utils
+    have dmsetup dmsetup
     have wg wireguard-tools
     have psql postgresql-client
     [ -d /usr/lib/postgresql ] || want postgresql

@@ -18,7 +18,7 @@ use crate::needs::Need;
 use crate::process::{self, Process};
 use crate::{binary, wait};
 
-pub use nodes::{start_cluster, start_cluster_of, wait_for_swarm};
+pub use nodes::{start_cluster, start_cluster_of, start_workers, wait_for_swarm};
 pub use operator::Operator;
 
 /// In addition to [`crate::lab::ENGINE_NEEDS`].
@@ -51,6 +51,7 @@ pub struct Guest {
     kernel: Option<Process>,
     /// The program that the node runs after its next boot.
     pub program: PathBuf,
+    boot_script: &'static str,
     machine: Arc<Machine>,
     lab: Arc<Lab>,
 }
@@ -61,6 +62,7 @@ impl Guest {
         let mut guest = Self {
             kernel: None,
             program: binary::swarmer()?,
+            boot_script: "",
             machine: lab.machine(name)?,
             lab: lab.clone(),
         };

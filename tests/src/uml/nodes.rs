@@ -11,6 +11,7 @@ use swarmer_launcher::{Ports, Role};
 use super::Guest;
 use crate::cluster::{Cluster, derive_token};
 use crate::lab::Lab;
+use crate::plan::Plan;
 use crate::{binary, wait};
 
 const FORMS_WITHIN: Duration = Duration::from_secs(400);
@@ -73,21 +74,34 @@ pub fn start_cluster_of(
     let addresses: Vec<String> = addresses
         .map(|(guest, _)| guest.address().to_string())
         .collect();
-    for (guest, (name, role)) in guests.iter().zip(members) {
-        let address = guest.address().into();
-        let data = Path::new("/var/lib");
-        let mut settings = plan.settings(&name, role, address, Ports::DEFAULT, data);
-        settings.join.clone_from(&addresses);
-        settings.token = match role {
-            Role::Server => token.to_owned(),
-            Role::Worker => derive_token(token, role)?,
-        };
-        guest.sh(&format!(
-            "umask 077; cat >/etc/swarmer/swarmer.yaml <<'END'\n{settings}END"
-        ))?;
-        guest.start_services()?;
+    for (guest, (_, role)) in guests.iter().zip(members) {
+        guest.join(role, &plan, &addresses, token)?;
     }
     wait_for_swarm(&guests)?;
+    Ok(guests)
+}
+
+/// Adds the workers `w1` and `w2` to a cluster of ordinary machines, which needs far less CPU time than guests as
+/// servers. They run `boot_script` at each boot, before their services start.
+pub fn start_workers(
+    cluster: &Cluster,
+    lab: &Arc<Lab>,
+    boot_script: &'static str,
+) -> Result<Vec<Guest>> {
+    let servers: Vec<String> = cluster
+        .servers()
+        .map(|node| node.address().to_string())
+        .collect();
+    let plan = Cluster::of(servers.len()).in_lab(lab).docker().registry();
+    let mut guests = Vec::new();
+    for name in ["w1", "w2"] {
+        let guest = Guest {
+            boot_script,
+            ..Guest::start(lab, name)?
+        };
+        guest.join(Role::Worker, &plan, &servers, cluster.token())?;
+        guests.push(guest);
+    }
     Ok(guests)
 }
 
@@ -116,14 +130,32 @@ pub fn wait_for_swarm(guests: &[Guest]) -> Result<()> {
 }
 
 impl Guest {
+    /// Configures the node, and starts its services. `token` is that of the servers.
+    fn join(&self, role: Role, plan: &Plan, servers: &[String], token: &str) -> Result<()> {
+        let address = self.address().into();
+        let data = Path::new("/var/lib");
+        let mut settings = plan.settings(self.name(), role, address, Ports::DEFAULT, data);
+        settings.join = servers.to_vec();
+        settings.token = match role {
+            Role::Server => token.to_owned(),
+            Role::Worker => derive_token(token, role)?,
+        };
+        self.sh(&format!(
+            "umask 077; cat >/etc/swarmer/swarmer.yaml <<'END'\n{settings}END"
+        ))?;
+        self.start_services()
+    }
+
     /// Starts the services of a node that has booted. The agent and the replication service restart when they end.
     /// The agent does not start while the file `/run/agent-waits` exists.
     pub fn start_services(&self) -> Result<()> {
         let swarmer = self.program.display().to_string();
+        let boot_script = self.boot_script;
         // The proxy dies with its parent, so a shell waits for it. On a busy host, the engine may give up waiting
         // for containerd, so it is restarted.
         self.sh(&format!(
-            "mkdir -p -m 700 /run/swarmer
+            "{boot_script}
+            mkdir -p -m 700 /run/swarmer
             ln -sf {swarmer} /usr/bin/swarmer
             install -D {HANDLER} /usr/lib/swarmer/drbd-handler
             {WITHOUT_WIREGUARD}

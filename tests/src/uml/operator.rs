@@ -1,12 +1,12 @@
-//! An operator who is logged in to a cluster of [`Guest`]s, on an ordinary machine.
+//! An operator who is logged in to a cluster with [`super::Guest`]s, on an ordinary machine.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 
-use super::Guest;
 use crate::lab::{Lab, Machine};
 use crate::{binary, process};
 
@@ -14,11 +14,11 @@ use crate::{binary, process};
 pub struct Operator(Arc<Machine>);
 
 impl Operator {
-    pub fn log_in(lab: &Lab, server: &Guest, token: &str) -> Result<Self> {
+    pub fn log_in(lab: &Lab, server: IpAddr, token: &str) -> Result<Self> {
         let this = Self(lab.machine("operator")?);
         std::fs::create_dir(this.project())?;
         let mut login = this.0.command(binary::swarmer()?);
-        login.args(["login", &server.address().to_string()]);
+        login.args(["login", &server.to_string()]);
         process::run(login.env("SWARMER_TOKEN", token))?;
         Ok(this)
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use harness::cluster::new_token;
+use harness::cluster::{Cluster, new_token};
 use harness::lab::{self, Lab};
 use harness::needs::{self, Need};
 use harness::process::{self, Process};
@@ -44,6 +44,8 @@ pub(crate) struct Site {
     writers: Vec<Process>,
     pub(crate) guests: Vec<Guest>,
     pub(crate) operator: Operator,
+    /// The servers, if they are ordinary machines. Only the guests can store replicas then.
+    servers: Option<Cluster>,
     pub(crate) lab: Arc<Lab>,
 }
 
@@ -69,6 +71,11 @@ pub(crate) fn database(volume: &str, port: u16) -> Value {
     })
 }
 
+fn can_run() -> bool {
+    let own = ["drbdsetup", "curl"].map(Need::Program);
+    needs::met(&[lab::ENGINE_NEEDS, uml::NEEDS, postgres::NEEDS, &own].concat())
+}
+
 impl Site {
     /// `None`: this machine cannot run the test.
     pub(crate) fn start() -> Result<Option<Self>> {
@@ -80,14 +87,42 @@ impl Site {
     }
 
     pub(crate) fn of_program(workers: usize, program: &Path) -> Result<Option<Self>> {
-        let own = ["drbdsetup", "curl"].map(Need::Program);
-        if !needs::met(&[lab::ENGINE_NEEDS, uml::NEEDS, postgres::NEEDS, &own].concat()) {
+        if !can_run() {
             return Ok(None);
         }
         let lab = Arc::new(Lab::new()?);
         let token = new_token()?;
         let guests = uml::start_cluster_of(program, &lab, 3, workers, &token)?;
-        let operator = Operator::log_in(&lab, &guests[0], &token)?;
+        let operator = Operator::log_in(&lab, guests[0].address().into(), &token)?;
+        Self::new(lab, guests, operator, None).map(Some)
+    }
+
+    /// Only two workers have their own kernels. They run this script at each boot.
+    pub(crate) fn on_workers(boot_script: &'static str) -> Result<Option<Self>> {
+        if !can_run() {
+            return Ok(None);
+        }
+        let lab = Arc::new(Lab::new()?);
+        let servers = Cluster::of(3).in_lab(&lab).docker().registry().start()?;
+        let guests = uml::start_workers(&servers, &lab, boot_script)?;
+        let operator = Operator::log_in(&lab, servers.node("s1").address(), servers.token())?;
+        wait::until("all engines are in the Swarm", WITHIN, || {
+            wait::briefly(Duration::from_secs(2));
+            let status = process::run(&mut operator.command("status")?)?;
+            let counts =
+                ["manager, ready", "worker, ready"].map(|state| status.matches(state).count());
+            ensure!(counts == [3, 2], "{status}");
+            Ok(())
+        })?;
+        Self::new(lab, guests, operator, Some(servers)).map(Some)
+    }
+
+    fn new(
+        lab: Arc<Lab>,
+        guests: Vec<Guest>,
+        operator: Operator,
+        servers: Option<Cluster>,
+    ) -> Result<Self> {
         let mut writers = Vec::new();
         for guest in &guests {
             let mut shell = lab.command("sh");
@@ -105,12 +140,13 @@ impl Site {
             writers,
             guests,
             operator,
+            servers,
             lab,
         };
         site.guests
             .iter()
             .try_for_each(|guest| site.import_image(guest))?;
-        Ok(Some(site))
+        Ok(site)
     }
 
     /// Gives the engine the image `busybox:test`.
@@ -148,8 +184,9 @@ impl Site {
     /// Deploys the stack `shop`, after `edit` has changed its file.
     pub(crate) fn deploy(&self, edit: impl FnOnce(&mut Value)) -> Result<()> {
         let mut service = database("db", 5432);
-        service["deploy"] =
-            json!({ "placement": { "constraints": ["node.labels.volume.shop_db == here"] } });
+        let mut constraints = vec!["node.labels.volume.shop_db == here"];
+        constraints.extend(self.servers.is_some().then_some("node.role == worker"));
+        service["deploy"] = json!({ "placement": { "constraints": constraints } });
         let mut file = json!({
             "version": "3.8", "services": { "db": service }, "volumes": { "db": {} },
             "networks": { "host": { "external": true } },

@@ -2,6 +2,7 @@
 
 mod faults;
 mod first_deploy;
+mod flushes;
 mod hazards;
 mod maintenance;
 mod numbers;

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::docker::replication::site::{Site, WITHIN, database};
 
-fn pgbench(site: &Site, node: &str, port: u16, options: &str) -> Result<String> {
+pub(super) fn pgbench(site: &Site, node: &str, port: u16, options: &str) -> Result<String> {
     let line = format!(
         "-h {} -p {port} -U postgres {options} postgres",
         site.guest(node).address()
@@ -21,6 +21,11 @@ fn transactions(site: &Site, node: &str, port: u16) -> Result<f64> {
     // The duration includes opening the connections, which takes seconds in User-mode Linux.
     let output = pgbench(site, node, port, "-n -N -M prepared -c 8 -T 30")?;
     eprintln!("{output}");
+    rate(&output)
+}
+
+/// The transactions a second in the output of `pgbench`.
+pub(super) fn rate(output: &str) -> Result<f64> {
     let rate = output
         .split("tps = ")
         .nth(1)

@@ -73,7 +73,11 @@ fn ten_releases_behind_nginx_fail_no_request() -> Result<()> {
     let lab = Arc::new(Lab::new()?);
     let token = new_token()?;
     let mut guests = uml::start_cluster(&lab, 1, 1, &token)?;
-    let operator = Operator(uml::Operator::log_in(&lab, &guests[0], &token)?);
+    let operator = Operator(uml::Operator::log_in(
+        &lab,
+        guests[0].address().into(),
+        &token,
+    )?);
     let released = release(&phases, &lab, &operator, &guests);
     released.inspect_err(|_| {
         guests
