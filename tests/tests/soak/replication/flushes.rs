@@ -152,6 +152,7 @@ fn the_cost_of_synchronous_writes() -> Result<()> {
     site.run(|site| {
         site.operator.run("volume replicate shop_db --yes")?;
         let (owner, _) = site.in_sync()?;
+        site.writes()?;
         site.pause_writers(true)?;
         pgbench(site, &owner, 5432, "-i -q -s 3 -F 90")?;
         let script = site.operator.project().join("commit.sql");
