@@ -103,7 +103,12 @@ fn add_every_kind_of_secret(site: &Site, alert_url: &str) -> Result<()> {
         &["web.shop.example", "db.shop.example"],
         Duration::from_hours(24),
     )?;
-    let _proxy = entry(s1)?;
+    // Swarm may have placed the shop's web service on any node, and the rollback requests its URL.
+    let proxies = site
+        .originals
+        .iter()
+        .map(|name| entry(site.cluster.node(name)));
+    let _proxies = proxies.collect::<Result<Vec<_>>>()?;
     fs::write(site.file("extra.yml"), EXTRA)?;
     script(
         site,

@@ -64,7 +64,7 @@ secrets: { password: { file: ./password } }
 pub(crate) struct Site {
     _s3: Process,
     pub(crate) cluster: Cluster,
-    originals: Vec<String>,
+    pub(super) originals: Vec<String>,
     pub(super) url: String,
     pub(crate) fresh: Vec<String>,
 }
