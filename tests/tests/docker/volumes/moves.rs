@@ -155,9 +155,9 @@ fn v2_a_move_that_breaks_off_loses_nothing() -> Result<()> {
     shop.is_whole_on("w1")?;
 
     phases.phase("the other disk is full");
-    // On recent kernels, XFS needs more than 100 MB of spare room for one allocation of many gigabytes.
-    let fill = "cd /var/lib/docker; for left in 1000000 100000; do \
-                fallocate -l $(($(df --output=avail . | tail -1) - left))K full-$left; done";
+    // On recent kernels, XFS refuses an allocation that would leave only 100 MB. A move needs a tenth of the disk.
+    let fill =
+        "cd /var/lib/docker; fallocate -l $(($(df --output=avail . | tail -1) - 400000))K full";
     sh(&cluster, "w2", fill)?;
     is_refused(
         &cluster,
@@ -170,7 +170,7 @@ fn v2_a_move_that_breaks_off_loses_nothing() -> Result<()> {
     sh(
         &cluster,
         "w2",
-        "cd /var/lib/docker; test ! -e volumes/drill; rm full-*",
+        "cd /var/lib/docker; test ! -e volumes/drill; rm full",
     )?;
 
     for (victim, end) in [("w2", "w1"), ("w1", "w1"), ("s1", "w2")] {
