@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use harness::phases::Phases;
 use harness::{Cluster, process, swarm, wait};
 use serde_json::json;
@@ -82,9 +82,16 @@ fn roll_back(project: &Project<'_>, stack: &str, node: &str) -> Result<()> {
         .map(drop)
 }
 
-fn has_orders(project: &Project<'_>, expected: &str) -> Result<()> {
+fn has_orders(project: &Project<'_>, stack: &str, expected: &str) -> Result<()> {
     let orders = until(project.cluster, "the database runs", || {
         project.inside("db", "cat /data/orders")
+    });
+    let orders = orders.with_context(|| {
+        let tasks = project.docker(&format!("service ps --no-trunc {stack}_db"));
+        let nodes = project.docker("node ls");
+        let events = project.run("why");
+        let outputs = [tasks, nodes, events].map(Result::unwrap_or_default);
+        outputs.join("\n")
     })?;
     ensure!(orders == expected, "{orders}");
     Ok(())
@@ -110,7 +117,7 @@ fn r13_v5_v6_rollbacks_of_hosts_and_slow_stops_lose_no_data() -> Result<()> {
         swarm::has_managers(cluster.node(&leader), 3)
     })?;
     shop.run("volume restore shop_data --yes")?;
-    has_orders(&shop, "start\npaid\nstart")?;
+    has_orders(&shop, "shop", "start\npaid\nstart")?;
 
     phases.phase("each slow database has had one writer");
     slow_stops::finish(cluster)?;
@@ -119,7 +126,7 @@ fn r13_v5_v6_rollbacks_of_hosts_and_slow_stops_lose_no_data() -> Result<()> {
     let blog = prepare(cluster, "blog", "w1")?;
     roll_back(&blog, "blog", "w1")?;
     blog.run("volume move blog_data w1")?;
-    has_orders(&blog, "start\nstart")?;
+    has_orders(&blog, "blog", "start\nstart")?;
     blog.run("volume backup blog_data")?;
     blog.prints("volume ls blog_data", "held")?;
     // The worker's other volumes have only lost their power.
