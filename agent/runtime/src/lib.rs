@@ -20,5 +20,6 @@ pub mod nat;
 pub mod notify;
 pub mod pki;
 pub mod rpc;
+pub mod site;
 pub mod task;
 pub mod task_network;

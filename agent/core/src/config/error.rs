@@ -53,6 +53,9 @@ pub enum Problem {
     /// The files of a Compose project cannot be found, read, combined or translated.
     #[error("{0}")]
     Project(String),
+    /// A file that the value names, or the file itself, cannot be used.
+    #[error("{0}")]
+    Unusable(String),
     #[error("found {found}, expected {expected}")]
     Wrong { found: String, expected: String },
 }

@@ -1,4 +1,4 @@
-//! `swarmer.yaml`, which configures a node, and `servers.yml`, which lists a cluster's machines.
+//! `swarmer.yaml`, which configures a node, `servers.yml`, which lists a cluster's machines, and `site.yaml`.
 //!
 //! Each section of a file is declared once with `section!`, which generates its struct, its parser and its JSON Schema.
 //! Parsing reports all errors at once, each with its line and key, what was found and what was expected. Errors never
@@ -18,6 +18,7 @@ mod secret;
 mod section;
 mod servers_yml;
 mod service_file;
+mod site;
 mod storage;
 mod swarmer_yaml;
 mod template;
@@ -35,6 +36,7 @@ pub use network::AdminNetwork;
 pub use secret::{Secret, SecretError, SecretSource, SecretStore};
 pub use servers_yml::{Machine, Servers, servers_schema};
 pub use service_file::{fold_key, unknown_check_keys, unknown_service_keys};
+pub use site::{HttpProxy, LoadCertificates, Site, site_schema};
 pub use storage::{S3, Storage};
 pub use swarmer_yaml::{
     Config, ContainerAccess, Dns, Docker, Firewall, Http, Listen, Log, LogFormat, LogLevel,

@@ -76,7 +76,7 @@ pub(super) fn file_schema<S: Section>(title: &str, description: &str) -> serde_j
 pub(super) fn parse_file<S: Section>(
     file_name: &str,
     text: &str,
-    check: fn(&S, &Field<'_>, &mut Diagnostics),
+    check: impl FnOnce(&mut S, &Field<'_>, &mut Diagnostics),
 ) -> Result<S, ConfigErrors> {
     // Some editors begin the file with a byte order mark.
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
@@ -96,7 +96,7 @@ pub(super) fn parse_file<S: Section>(
 fn parse_text<S: Section>(
     file_name: &str,
     text: &str,
-    check: fn(&S, &Field<'_>, &mut Diagnostics),
+    check: impl FnOnce(&mut S, &Field<'_>, &mut Diagnostics),
 ) -> Result<S, ConfigErrors> {
     let root = yaml::read(text).map_err(|(place, problem)| {
         ConfigErrors(vec![ConfigError {
@@ -112,8 +112,8 @@ fn parse_text<S: Section>(
         errors.add(root.number, "", no_map(&map));
         return Err(errors.finish(file_name, text, &root));
     }
-    let section = S::read(&map, &mut errors);
-    check(&section, &map, &mut errors);
+    let mut section = S::read(&map, &mut errors);
+    check(&mut section, &map, &mut errors);
     if errors.is_empty() {
         Ok(section)
     } else {

@@ -67,7 +67,9 @@ section! {
 impl Servers {
     /// Parses the file. `file_name` appears in the errors.
     pub fn parse(file_name: &str, text: &str) -> Result<Self, ConfigErrors> {
-        parse_file(file_name, text, Self::check)
+        parse_file(file_name, text, |parsed: &mut Self, map, errors| {
+            parsed.check(map, errors);
+        })
     }
 
     #[must_use]

@@ -226,7 +226,9 @@ section! {
 impl Config {
     /// Parses the file. `file_name` appears in the errors.
     pub fn parse(file_name: &str, text: &str) -> Result<Self, ConfigErrors> {
-        let mut config = parse_file(file_name, text, Self::check)?;
+        let mut config = parse_file(file_name, text, |parsed: &mut Self, map, errors| {
+            parsed.check(map, errors);
+        })?;
         if let Storage::Filesystem(directory) = &mut config.registry.storage {
             // The default directory is relative to `data_dir`.
             *directory = config.data_dir.join(&directory);

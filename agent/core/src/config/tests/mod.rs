@@ -5,6 +5,7 @@ mod good;
 mod hostile;
 mod schema;
 mod servers;
+mod site;
 
 use super::*;
 

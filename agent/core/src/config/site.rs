@@ -1,0 +1,290 @@
+//! `site.yaml`: the settings that every node needs in a company's network.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use ipnet::IpNet;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use serde_json::{Map, Value, json};
+
+use super::diagnostics::Diagnostics;
+use super::error::{ConfigErrors, Problem};
+use super::field::Field;
+use super::key::{Key, list, section, text};
+use super::secret::Secret;
+use super::section::{Section as _, file_schema, parse_file, section};
+use super::yaml;
+
+/// The characters that a URL, systemd's environment files and apt's configuration all read literally.
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
+
+/// Turns an entry of `ca_certificates`, which is PEM text or a file's name, into its certificates in PEM.
+pub type LoadCertificates<'l> = &'l dyn Fn(&str) -> Result<Vec<String>, String>;
+
+section! {
+    #[derive(Clone, Debug, Default, PartialEq, Eq)]
+    pub struct Site {
+        /// The HTTP proxy through which the nodes reach the Internet.
+        pub proxy: Option<HttpProxy> = proxy(),
+        /// Further certificate authorities that the nodes trust, each as PEM text or as a file's name.
+        pub ca_certificates: Vec<String> = one_or_more(certificates),
+        /// The NTP servers that set the nodes' clocks.
+        pub time_servers: Vec<String> = one_or_more(time_server),
+        /// The mirrors of Docker Hub, like `https://mirror.example.com`.
+        pub registry_mirrors: Vec<String> = one_or_more(mirror),
+        /// An unused IPv4 address in the servers' network, which a healthy server always holds.
+        pub floating_ip: Option<Ipv4Addr> = floating_ip().optional(),
+    }
+}
+
+section! {
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct HttpProxy {
+        /// The proxy's address, like `http://proxy.example.com:3128`.
+        pub url: String = proxy_url(),
+        /// The user name for Basic authentication.
+        pub user: Option<String> = text().optional(),
+        /// The user's password, which may contain any character.
+        pub password: Option<Secret> = password().optional(),
+        /// The hosts, domains and networks to reach without the proxy, besides the cluster's own and all private addresses.
+        pub except: Vec<String> = one_or_more(exception),
+    }
+}
+
+impl Site {
+    /// Where a node keeps its settings. Only root may read the file.
+    pub const PATH: &str = "/etc/swarmer/site.yaml";
+
+    /// Parses the file. `file_name` appears in the errors.
+    pub fn parse(
+        file_name: &str,
+        text: &str,
+        load: LoadCertificates<'_>,
+    ) -> Result<Self, ConfigErrors> {
+        parse_file(file_name, text, |site: &mut Self, map, errors| {
+            site.load_certificates(map, load, errors);
+        })
+    }
+
+    /// Whether a document's first-level keys show that it has site settings, and is no node's configuration.
+    #[must_use]
+    pub fn is_document(text: &str) -> bool {
+        yaml::read(text.trim_start_matches('\u{feff}')).is_ok_and(|root| {
+            let map = Field::root(&root);
+            map.get("stack").is_none() && Self::KEYS.iter().any(|key| map.get(key).is_some())
+        })
+    }
+
+    /// Replaces the entries of `ca_certificates` with single certificates. `map` is the document, or the block in
+    /// another file.
+    pub(super) fn load_certificates(
+        &mut self,
+        map: &Field<'_>,
+        load: LoadCertificates<'_>,
+        errors: &mut Diagnostics,
+    ) {
+        self.ca_certificates.clear();
+        let Some(field) = map.get("ca_certificates") else {
+            return;
+        };
+        for entry in field.items().unwrap_or_else(|| vec![field.clone()]) {
+            match entry.text().map(load) {
+                Some(Ok(found)) => self.ca_certificates.extend(found),
+                Some(Err(why)) => errors.add(entry.place(), &entry.path, Problem::Unusable(why)),
+                None => {}
+            }
+        }
+        self.ca_certificates.sort();
+        self.ca_certificates.dedup();
+    }
+
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// The document, with the proxy's password. It names no files, and equal settings give equal documents.
+    #[must_use]
+    pub fn to_json(&self) -> Value {
+        let proxy = self.proxy.as_ref().map(|proxy| {
+            without_empty(json!({
+                "url": proxy.url,
+                "user": proxy.user,
+                "password": proxy.password.as_ref().map(Secret::expose),
+                "except": proxy.except,
+            }))
+        });
+        without_empty(json!({
+            "proxy": proxy,
+            "ca_certificates": self.ca_certificates,
+            "time_servers": self.time_servers,
+            "registry_mirrors": self.registry_mirrors,
+            "floating_ip": self.floating_ip,
+        }))
+    }
+
+    /// [`Self::to_json`] as the text of `site.yaml`.
+    #[must_use]
+    pub fn to_yaml(&self) -> String {
+        yaml::write(&self.to_json())
+    }
+}
+
+impl HttpProxy {
+    /// The URL with the percent-encoded user name and password.
+    #[must_use]
+    pub fn url_with_credentials(&self) -> Secret {
+        let Some(user) = &self.user else {
+            return Secret::new(&self.url);
+        };
+        let password = self.password.as_ref().map_or("", Secret::expose);
+        let [user, password] = [user, password].map(|text| utf8_percent_encode(text, RESERVED));
+        Secret::new(format!("http://{user}:{password}@{}", self.address()))
+    }
+
+    /// The proxy's `HOST:PORT`.
+    #[must_use]
+    pub fn address(&self) -> &str {
+        self.url.trim_start_matches("http://")
+    }
+
+    /// Moves a user name and a password from the URL into their own fields.
+    fn take_credentials(mut self) -> Self {
+        let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
+        if let Some((credentials, address)) = self.address().rsplit_once('@') {
+            let (user, password) = credentials.split_once(':').unwrap_or((credentials, ""));
+            let url = format!("http://{address}");
+            let user = decode(user);
+            let password = (!password.is_empty()).then(|| Secret::new(decode(password)));
+            self.user = self.user.or(Some(user));
+            self.password = self.password.or(password);
+            self.url = url;
+        }
+        self
+    }
+}
+
+/// The JSON Schema of `site.yaml`.
+#[must_use]
+pub fn site_schema() -> Value {
+    let description = "The settings that all nodes of a Swarmer cluster need at their site.";
+    file_schema::<Site>("site.yaml", description)
+}
+
+fn without_empty(mut object: Value) -> Value {
+    let entries = object.as_object_mut().map(std::mem::take);
+    let is_set = |value: &Value| !value.is_null() && *value != json!([]);
+    let entries = entries.into_iter().flatten();
+    Value::Object(
+        entries
+            .filter(|(_, value)| is_set(value))
+            .collect::<Map<_, _>>(),
+    )
+}
+
+/// A list of `item`. A single value stands for a list of one.
+fn one_or_more(item: fn() -> Key<String>) -> Key<Vec<String>> {
+    let key = list(item()).rule("type", json!(["array", "string", "null"]));
+    key.reporting(move |field, errors| {
+        if field.is_null() {
+            Some(Vec::new())
+        } else if field.items().is_some() {
+            item().read_items(field, errors)
+        } else {
+            item().read(field, errors).map(|value| vec![value])
+        }
+    })
+}
+
+fn proxy() -> Key<Option<HttpProxy>> {
+    let key = section::<HttpProxy>().optional();
+    key.reporting(|field, errors| {
+        if field.is_null() {
+            return Some(None);
+        }
+        let proxy = HttpProxy::read(field, errors).take_credentials();
+        if proxy.password.is_some() && proxy.user.is_none() {
+            field.wrong_key("user", "the user who has this password", errors);
+        }
+        Some(Some(proxy))
+    })
+}
+
+fn proxy_url() -> Key<String> {
+    text()
+        .expected("a URL with a port, like http://proxy.example.com:3128; the nodes cannot reach a proxy through https://")
+        .secret()
+        .and_then(String::new(), |url, _| {
+            let rest = url.strip_prefix("http://")?.trim_end_matches('/');
+            let address = rest.rsplit('@').next()?;
+            let (_, port) = split_port(address)?;
+            port.map(|_| format!("http://{rest}"))
+        })
+}
+
+fn password() -> Key<Secret> {
+    let key = text().secret();
+    key.and_then(Secret::new(""), |text, _| Some(Secret::new(text)))
+}
+
+fn exception() -> Key<String> {
+    text()
+        .expected("a host, a domain like .example.com, or a network like 203.0.113.0/24")
+        .and_then(String::new(), |entry, _| {
+            // Go and curl match a domain's subdomains without a wildcard, and curl knows no wildcards.
+            let entry = entry.strip_prefix('*').unwrap_or(&entry).to_lowercase();
+            let is_valid = entry.parse::<IpNet>().is_ok()
+                || is_host(entry.strip_prefix('.').unwrap_or(&entry));
+            is_valid.then_some(entry)
+        })
+}
+
+fn certificates() -> Key<String> {
+    text().expected("PEM text, or the name of a file").secret()
+}
+
+fn time_server() -> Key<String> {
+    let key = text().expected("a host name or an address, like ntp.example.com");
+    key.and_then(String::new(), |host, _| is_host(&host).then_some(host))
+}
+
+/// Docker does not start with a mirror that has credentials or a query, or before version 25 with one that has a path.
+fn mirror() -> Key<String> {
+    text()
+        .expected("a URL without a path or a password, like https://mirror.example.com")
+        .secret()
+        .and_then(String::new(), |url, _| {
+            let url = url.trim_end_matches('/');
+            let (scheme, address) = url.split_once("://")?;
+            split_port(address).filter(|_| ["http", "https"].contains(&scheme))?;
+            Some(url.to_owned())
+        })
+}
+
+fn floating_ip() -> Key<Ipv4Addr> {
+    let schema = json!({ "type": "string", "pattern": "^[0-9.]+$" });
+    let expected = "an IPv4 address without a prefix, like 192.168.1.50";
+    Key::new(expected, schema, Ipv4Addr::UNSPECIFIED, |field| {
+        let address: Ipv4Addr = field.text()?.parse().ok()?;
+        let is_special = address.is_unspecified() || address.is_loopback();
+        (!is_special && !address.is_multicast()).then_some(address)
+    })
+}
+
+/// Splits `HOST`, `HOST:PORT` or `[IPV6]:PORT`. Returns `None` if the text is none of them.
+fn split_port(address: &str) -> Option<(&str, Option<u16>)> {
+    let (host, port) = match address.rsplit_once(':') {
+        Some((host, port)) if !port.ends_with(']') => (host, Some(port.parse().ok()?)),
+        _ => (address, None),
+    };
+    let bare = host
+        .strip_prefix('[')
+        .and_then(|host| host.strip_suffix(']'));
+    let is_valid = bare.map_or(!host.contains(':') && is_host(host), is_host);
+    (is_valid && port != Some(0)).then_some((host, port))
+}
+
+fn is_host(text: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    let is_name = text.starts_with(|first: char| first.is_ascii_alphanumeric());
+    text.parse::<IpAddr>().is_ok() || is_name && text.bytes().all(is_plain)
+}
