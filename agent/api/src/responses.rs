@@ -1,5 +1,7 @@
 //! JSON responses under `/v1/swarmer/` that the agent writes and the CLI reads.
 
+use std::collections::BTreeMap;
+
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::SocketAddr;
@@ -301,4 +303,25 @@ impl TokenSummary {
     pub fn is_founding(&self) -> bool {
         self.created == 0 && self.description.is_empty()
     }
+}
+
+/// A node's site settings. It has no `Debug`, because it contains the proxy's password.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct SiteStatus {
+    /// The settings as YAML. `None` if the node's file is invalid.
+    pub document: Option<String>,
+    /// The proxy's variables with which the agent runs.
+    pub environment: BTreeMap<String, String>,
+    pub is_changing: bool,
+    /// Why the last change has failed. Empty if it has not.
+    pub failure: String,
+}
+
+/// The result of testing new site settings on a node.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct SiteCheck {
+    pub problems: Vec<String>,
+    pub restarts_docker: bool,
 }

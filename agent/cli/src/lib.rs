@@ -14,6 +14,7 @@ pub mod hosts;
 mod os;
 mod packages;
 mod setup;
+mod site_file;
 pub mod terminal;
 pub mod text_file;
 mod upgrade;

@@ -107,6 +107,15 @@ pub fn servers(path: &'static str) -> Endpoint {
     }
 }
 
+/// An endpoint for operators, and for whoever has a node's token or certificate.
+pub fn nodes(path: &'static str) -> Endpoint {
+    let access = Access::Node;
+    Endpoint {
+        access,
+        ..api(path)
+    }
+}
+
 /// An endpoint for everybody. It must reveal nothing about the cluster.
 pub fn open(path: &'static str) -> Endpoint {
     let access = Access::Anyone;

@@ -29,6 +29,7 @@ pub mod restore;
 pub mod rpc_server;
 mod service_health;
 pub mod services;
+pub mod site;
 mod stats;
 pub mod swarm;
 pub mod volumes;

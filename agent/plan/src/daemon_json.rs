@@ -1,6 +1,7 @@
-//! Reads Docker's daemon.json, and edits `dns`, `log-opts` and the default runtime. Edits are made in the text, so
+//! Reads Docker's daemon.json, and edits `dns`, `log-opts`, mirrors and the default runtime. Edits are made in the text, so
 //! that the order and formatting of all other settings are kept.
 
+mod mirrors;
 mod runtime;
 
 use std::net::IpAddr;

@@ -34,6 +34,7 @@ pub mod recovery;
 pub mod registry;
 pub mod restore;
 pub mod services;
+pub mod site;
 pub mod spec;
 pub mod stacks;
 pub mod stats;

@@ -18,6 +18,11 @@ pub fn parse(file: &Path, text: &str) -> Result<Site, ConfigErrors> {
     Site::parse(&file.display().to_string(), text, &load)
 }
 
+/// Parses a document from another machine, which has its certificates as text.
+pub fn parse_without_files(text: &str) -> Result<Site, ConfigErrors> {
+    Site::parse("site.yaml", text, &from_pem)
+}
+
 /// This host's settings, which are empty if it has no file.
 pub fn of_this_host() -> Result<Site, ConfigErrors> {
     match fs::read(Site::PATH).and_then(|bytes| Ok(decode(&bytes)?)) {

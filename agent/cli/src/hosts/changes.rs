@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
-use swarmer_core::config::Config;
+use swarmer_core::config::{Config, Site};
 use swarmer_plan::daemon_json::{self, Additions, DaemonJson};
 use swarmer_plan::node_checks::config_file;
 
@@ -26,6 +26,8 @@ pub enum Change {
     OpenUfw {
         rules: Vec<String>,
     },
+    /// It comes before every change that needs the network.
+    ApplySite,
     InstallTools {
         packages: Vec<String>,
     },
@@ -84,6 +86,7 @@ impl fmt::Display for Change {
             Self::OpenUfw { rules } | Self::OpenUfwForSwarm { rules } => {
                 write!(f, "Allow in ufw: {}", ufw::summary(rules))
             }
+            Self::ApplySite => write!(f, "Apply the site settings, and write {}", Site::PATH),
             Self::InstallTools { packages } => write!(f, "Install {}", packages.join(", ")),
             Self::ConfigureDocker(Additions { server, log_limit }) => {
                 let dns = server.map(|dns| format!("{dns} as the containers' DNS server"));
@@ -138,6 +141,7 @@ pub(crate) fn changes(facts: &Facts, setup: &Setup) -> Vec<Change> {
     let mut changes = Vec::new();
     let (early, late) = ufw_rules(facts, setup);
     changes.extend((!early.is_empty()).then_some(Change::OpenUfw { rules: early }));
+    changes.extend(setup.site.as_ref().map(|_| Change::ApplySite));
     let packages = facts.missing_packages.clone();
     changes.extend((!packages.is_empty()).then_some(Change::InstallTools { packages }));
     // An engine that is started after this change needs no restart. A running engine is changed as late as
@@ -195,7 +199,7 @@ pub fn before_restore(facts: &Facts, setup: &Setup, has_firewall: bool) -> Vec<C
     let mut changes = changes(facts, setup);
     changes.retain(|change| match change {
         Change::OpenUfw { .. } => has_firewall,
-        Change::ConfigureDocker(_) | Change::RestartDocker { .. } => true,
+        Change::ApplySite | Change::ConfigureDocker(_) | Change::RestartDocker { .. } => true,
         Change::AllowDataRoot { .. } | Change::AddRegistry | Change::HostDns(_) => true,
         _ => false,
     });
@@ -236,7 +240,16 @@ fn ufw_rules(facts: &Facts, setup: &Setup) -> (Vec<String>, Vec<String>) {
 
 pub(super) fn restarted_engine<'a>(facts: &'a Facts, setup: &Setup) -> Option<&'a Engine> {
     let engine = facts.engine()?;
-    (engine.restart_pending || additions(facts, setup).is_some()).then_some(engine)
+    let has_new_settings = additions(facts, setup).is_some() || site_concerns_docker(setup);
+    (engine.restart_pending || has_new_settings).then_some(engine)
+}
+
+fn site_concerns_docker(setup: &Setup) -> bool {
+    let site = setup
+        .site
+        .as_deref()
+        .and_then(|text| Site::parse(Site::PATH, text, &|pem| Ok(vec![pem.to_owned()])).ok());
+    site.is_some_and(|site| swarmer_plan::site::restarts_docker(&Site::default(), &site))
 }
 
 /// The flag of dockerd that keeps `dns` in daemon.json from working. Docker does not start if a

@@ -38,6 +38,9 @@ pub struct Facts {
     pub missing_packages: Vec<String>,
     /// The text of /etc/swarmer/swarmer.yaml, if the file exists. It usually contains a token.
     pub config: Option<String>,
+    /// The host's site settings, if it has valid ones. They can contain a password.
+    #[serde(default)]
+    pub site: Option<String>,
     /// Whether /var/lib/swarmer holds a node's credentials.
     pub has_node_data: bool,
     pub agent_running: bool,

@@ -29,6 +29,9 @@ pub struct Setup {
     /// The networks from which ufw admits the members-only ports. An empty list means all
     /// addresses, which is right only if the agent's own firewall is on.
     pub member_networks: Vec<IpNet>,
+    /// The site settings to apply, as YAML.
+    #[serde(default)]
+    pub site: Option<String>,
 }
 
 /// The input of `apply`.

@@ -37,6 +37,7 @@ fn setup() -> Setup {
         version: "0.3.0".to_owned(),
         data_port: 4789,
         member_networks: Vec::new(),
+        site: None,
     }
 }
 

@@ -6,7 +6,7 @@ use clap::Args;
 use serde_json::json;
 use swarmer_api::join_client::{JoinChannel, JoinError};
 use swarmer_api::responses::{CreatedToken, TokenSummary};
-use swarmer_core::config::Secret;
+use swarmer_core::config::{Secret, Site};
 use swarmer_core::model::{ClusterStatus, MemberSummary, Role, facts, text};
 use swarmer_plan::health;
 use swarmer_plan::network::NetworkSettings;
@@ -29,6 +29,7 @@ use crate::failure::Failure;
 use crate::hosts::facts::Port;
 use crate::hosts::layout;
 use crate::hosts::reachability::Target;
+use crate::site_file;
 use crate::terminal::{consent, output};
 
 const TOKENS: &str = "/v1/swarmer/tokens";
@@ -209,7 +210,7 @@ async fn prepare(
             "Run `swarmer status` to see why.",
         ));
     }
-    let existing = existing(&status);
+    let existing = existing(&status, site_file::fetch(client).await?);
     let settings = match connect::read(client, "/v1/swarmer/network").await {
         Err(Failure::Refused { status: 404, .. }) => NetworkSettings::default(),
         other => other?,
@@ -246,7 +247,7 @@ async fn prepare(
     Ok(Some((plan, status, encryption)))
 }
 
-fn existing(status: &ClusterStatus) -> Existing {
+fn existing(status: &ClusterStatus, site: Site) -> Existing {
     let mut alive: Vec<_> = status
         .members
         .iter()
@@ -266,6 +267,7 @@ fn existing(status: &ClusterStatus) -> Existing {
     Existing {
         members: members.collect(),
         is_restored: false,
+        site,
         clock_offset: (status.time != 0)
             .then(|| status.time.wrapping_sub(clock::unix_millis()).cast_signed()),
     }

@@ -6,7 +6,7 @@ use swarmer_runtime::pki::Token;
 
 use super::encryption::Encryption;
 use super::operator::{self, Operator};
-use super::options::{SetupOptions, odd_number};
+use super::options::{SetupOptions, SiteOption, odd_number};
 use super::plan::{Existing, Plan, Survey};
 use super::proof::{Manager, Proof};
 use super::ssh::SshOptions;
@@ -35,6 +35,8 @@ pub struct Arguments {
     /// Do not encrypt the traffic between containers on different hosts
     #[arg(long)]
     no_encryption: bool,
+    #[command(flatten)]
+    site: SiteOption,
     #[command(flatten)]
     setup: SetupOptions,
     #[command(flatten)]
@@ -65,7 +67,10 @@ async fn check(arguments: &Arguments, operator: &Operator) -> Result<(Plan, Encr
         &arguments.hosts,
         &arguments.ssh,
         &arguments.setup,
-        Existing::default(),
+        Existing {
+            site: arguments.site.read()?,
+            ..Existing::default()
+        },
     )
     .await?;
     let options = Options {

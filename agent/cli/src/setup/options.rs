@@ -7,11 +7,13 @@ use std::str::FromStr;
 
 use clap::Args;
 use ipnet::IpNet;
+use swarmer_core::config::Site;
 use swarmer_core::model::Name;
 
 use crate::failure::Failure;
 use crate::hosts::candidate::Candidate;
 use crate::packages::Source;
+use crate::site_file;
 
 #[derive(Args)]
 pub(super) struct SetupOptions {
@@ -64,6 +66,22 @@ impl SetupOptions {
             name.host(hosts, "--name")?.name = Some(name.value.clone());
         }
         Ok(())
+    }
+}
+
+/// The option of `init` and `restore`. Other nodes take the settings from the cluster.
+#[derive(Args)]
+pub(super) struct SiteOption {
+    /// Apply the site settings in this file: an HTTP proxy, CA certificates, time servers, registry mirrors and a floating IP address
+    #[arg(long, value_name = "FILE")]
+    pub(super) site: Option<PathBuf>,
+}
+
+impl SiteOption {
+    pub(super) fn read(&self) -> Result<Site, Failure> {
+        self.site
+            .as_deref()
+            .map_or_else(|| Ok(Site::default()), site_file::read)
     }
 }
 

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use futures_util::future::join_all;
 use ipnet::IpNet;
+use swarmer_core::config::Site;
 use swarmer_core::model::{Role, is_public};
 
 use super::host::{self, Host};
@@ -35,6 +36,7 @@ pub(super) struct Existing {
     pub(super) clock_offset: Option<i64>,
     /// Whether the cluster comes from a backup.
     pub(super) is_restored: bool,
+    pub(super) site: Site,
 }
 
 /// Hosts that have been inspected, each with the address that it will use.
@@ -98,6 +100,24 @@ impl Survey {
         self.existing.is_restored
     }
 
+    /// The site settings to apply to a host. A member keeps its own, because a change needs a drain.
+    pub(super) fn site_of(&self, candidate: &Candidate) -> Option<String> {
+        let site = &self.existing.site;
+        let wanted = (!site.is_empty()).then(|| site.to_yaml());
+        let site = wanted.or_else(|| candidate.facts.site.clone());
+        site.filter(|_| candidate.membership().is_none())
+    }
+
+    fn site_problem(&self, candidate: &Candidate) -> Option<Problem> {
+        let site = &self.existing.site;
+        let differs = !site.is_empty() && candidate.facts.site != Some(site.to_yaml());
+        (differs && candidate.membership().is_some()).then(|| Problem {
+            text: "the host is already a node, so it keeps its other site settings".to_owned(),
+            next: "Change them with `swarmer upgrade --site FILE`.".to_owned(),
+            is_fatal: false,
+        })
+    }
+
     /// Finishes the checks. `tokens` has the join token of each host.
     pub(super) fn plan(mut self, mut layout: Layout, tokens: Vec<String>) -> Result<Plan, Failure> {
         let mut problems = std::mem::take(&mut self.problems);
@@ -115,6 +135,7 @@ impl Survey {
             let setup = plan.setup(&part);
             let own = host_problems::problems(facts, &setup).into_iter();
             let own = own.chain(iptables::problem(facts, &setup, &plan.all_addresses()));
+            let own = own.chain(plan.survey.site_problem(part.candidate));
             problems.extend(own.map(|problem| Problem {
                 text: format!("{}: {}", part.host.label(), problem.text),
                 ..problem
@@ -228,6 +249,7 @@ impl Plan {
             address: part.node.address,
             version: VERSION.to_owned(),
             data_port: cluster.data_port,
+            site: self.survey.site_of(part.candidate),
             member_networks: if has_firewall {
                 Vec::new()
             } else {

@@ -10,6 +10,7 @@ mod state_store;
 mod swarm;
 mod text;
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -19,6 +20,7 @@ use node_actions::NodeActions;
 use rolling::Orchestrator;
 use state_store::StateStore;
 use swarmer_api::responses::UpgradeFinished;
+use swarmer_core::config::Site;
 use swarmer_core::model::{ClusterStatus, MemberSummary};
 use swarmer_plan::upgrade::rolling::{
     Driver, Machine, RollingUpgrade, UpgradeRequest, UpgradeState, UpgradeStep,
@@ -32,6 +34,7 @@ use crate::client::connect::{self, Connect};
 use crate::client::poll::timeout as duration;
 use crate::failure::Failure;
 use crate::packages::VERSION;
+use crate::site_file;
 use crate::terminal::consent::confirm;
 use crate::terminal::{output, progress};
 
@@ -60,10 +63,13 @@ struct Wanted {
     #[command(flatten)]
     packages: package::Options,
     /// Shell command that updates a host in place after its node was drained, and may reboot it; {address} and {name} are the node's address and name. Example: 'ssh root@{address} "apt-get -y upgrade && reboot"'
-    #[arg(long, value_name = "COMMAND", conflicts_with_all = ["replace", "same_versions"])]
+    #[arg(long, value_name = "COMMAND", group = "host_update", conflicts_with_all = ["replace", "same_versions"])]
     in_place: Option<String>,
-    /// With --in-place, leave pinned volumes on their nodes instead of moving them. Their services are down until the node is back
-    #[arg(long, requires = "in_place")]
+    /// Give each host the site settings in this file. A node is drained first if its Docker Engine must restart
+    #[arg(long, value_name = "FILE", group = "host_update", conflicts_with_all = ["replace", "same_versions"])]
+    site: Option<PathBuf>,
+    /// With --in-place or --site, leave pinned volumes on their nodes instead of moving them. Their services are down until the node is back
+    #[arg(long, requires = "host_update")]
     keep_volumes: bool,
     /// Additional health check: a URL that must not return an error, or a shell command that must succeed, while each upgraded node is monitored
     #[arg(long, value_name = "URL|COMMAND")]
@@ -98,8 +104,14 @@ struct Wanted {
 }
 
 impl Wanted {
+    fn keeps_machines(&self) -> bool {
+        self.in_place.is_some() || self.site.is_some()
+    }
+
     fn options(&self) -> Result<rolling::Options<'_>, Failure> {
+        let site = self.site.as_deref().map(site_file::read).transpose()?;
         Ok(rolling::Options {
+            site: site.as_ref().map(Site::to_yaml),
             replace: self.replace.as_deref(),
             in_place: self.in_place.as_deref(),
             check: self.check.as_deref(),
@@ -107,7 +119,7 @@ impl Wanted {
             drain: duration(&self.drain_timeout)?,
             jobs: duration(&self.job_timeout)?,
             joins: duration(&self.timeout)?,
-            same_versions: self.same_versions || self.in_place.is_some(),
+            same_versions: self.same_versions || self.keeps_machines(),
             together: usize::from(self.max_unavailable),
             spread: self.spread,
         })
@@ -174,9 +186,7 @@ async fn drive(begins: Begins, wanted: &Wanted, connect: &Connect<'_>) -> Result
         heard: now,
     };
     let accepted = wanted.accept_loss.iter().cloned().collect();
-    if let Some(command) = &wanted.in_place {
-        preconditions::check_in_place(command, wanted.keep_volumes, &status)?;
-    }
+    preconditions::check_hosts(wanted, &status)?;
     let last = undriven(&mut kept, &status, &id).await?;
     if begins == Begins::Undoing {
         preconditions::check_undo(last.as_ref(), wanted)?;
@@ -282,7 +292,8 @@ fn wishes(
             Begins::Anything | Begins::Nothing => wanted.packages.outdated(status),
         },
         package: packages.and_then(package::Choice::first),
-        in_place: wanted.in_place.is_some(),
+        in_place: wanted.keeps_machines(),
+        changes_site: wanted.site.is_some(),
         keep_volumes: wanted.keep_volumes,
     })
 }
@@ -319,6 +330,7 @@ async fn ask(
     }
     let act = match roll.package {
         Some(_) => "Install the package on",
+        None if roll.changes_site => "Change the site settings of",
         None if roll.in_place => "Run the command for",
         None => "Replace",
     };

@@ -37,7 +37,7 @@ const UPLOADED_WITHIN: Duration = Duration::from_mins(15);
 const ANSWERS_WITHIN: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
-#[group(id = "packages", multiple = true, conflicts_with_all = ["replace", "in_place", "accept_loss", "same_versions"])]
+#[group(id = "packages", multiple = true, conflicts_with_all = ["replace", "in_place", "site", "accept_loss", "same_versions"])]
 pub(super) struct Options {
     /// Upgrade the agent on each host to the version of this program, instead of replacing machines. A host rolls back to its previous package if the new agent is not healthy within --timeout
     #[arg(long)]

@@ -2,12 +2,15 @@
 
 use std::net::{IpAddr, UdpSocket};
 
+use semver::Version;
 use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, text};
 use swarmer_plan::upgrade::rolling::{RollingUpgrade, UpgradeState, in_place};
 
 use super::{Begins, Wanted, package};
 use crate::client::connect::LocalAgent;
 use crate::failure::Failure;
+
+const SITE_SINCE: Version = Version::new(0, 7, 0);
 
 /// Checks that the options resume the unfinished upgrade, and do not ask for a different one.
 pub(super) fn check_resume(
@@ -16,15 +19,15 @@ pub(super) fn check_resume(
     wanted: &Wanted,
     packages: Option<&package::Choice>,
 ) -> Result<(), Failure> {
-    if roll.in_place && wanted.in_place.is_none() {
-        return Err(unfinished_in_place());
+    if roll.in_place && (!wanted.keeps_machines() || roll.changes_site != wanted.site.is_some()) {
+        return Err(unfinished_in_place(roll));
     }
     let is_same_package = match (packages, &roll.package) {
         (Some(packages), Some(digest)) => packages.contains(digest),
         (None, Some(_)) => begins != Begins::Anything,
         (packages, None) => packages.is_none(),
     };
-    if roll.in_place == wanted.in_place.is_some() && is_same_package {
+    if roll.in_place == wanted.keeps_machines() && is_same_package {
         return Ok(());
     }
     Err(Failure::not(
@@ -33,7 +36,13 @@ pub(super) fn check_resume(
     ))
 }
 
-fn unfinished_in_place() -> Failure {
+fn unfinished_in_place(roll: &RollingUpgrade) -> Failure {
+    if roll.changes_site {
+        return Failure::not(
+            "a change of the site settings is still unfinished, and the settings are not stored",
+            "continue it with `swarmer upgrade resume --site FILE`, or cancel it with `swarmer upgrade abort`",
+        );
+    }
     Failure::not(
         "an in-place upgrade is still unfinished, and its command is not stored",
         "continue it with `swarmer upgrade resume --in-place COMMAND`, or cancel it with `swarmer upgrade abort`",
@@ -42,19 +51,38 @@ fn unfinished_in_place() -> Failure {
 
 pub(super) fn check_undo(last: Option<&RollingUpgrade>, wanted: &Wanted) -> Result<(), Failure> {
     let last = last.filter(|last| last.in_place);
-    if last.is_some_and(|last| last.state != UpgradeState::Ended) {
-        return Err(unfinished_in_place());
+    if let Some(last) = last.filter(|last| last.state != UpgradeState::Ended) {
+        return Err(unfinished_in_place(last));
     }
-    if last.is_none() && wanted.in_place.is_none() {
+    if last.is_none() && !wanted.keeps_machines() {
         return Ok(());
     }
     Err(Failure::not(
         "an in-place upgrade cannot be undone, because Swarmer does not know what its command changed",
-        "start a new upgrade with a command, package or image that restores the previous state",
+        "start a new upgrade with a command, site settings, package or image that restores the previous state",
     ))
 }
 
-pub(super) fn check_in_place(
+/// Checks that the nodes support `--site` or `--in-place`.
+pub(super) fn check_hosts(wanted: &Wanted, status: &ClusterStatus) -> Result<(), Failure> {
+    if let Some(command) = &wanted.in_place {
+        return check_in_place(command, wanted.keep_volumes, status);
+    }
+    let is_old =
+        |member: &&MemberSummary| !member.version.parse().is_ok_and(|runs| SITE_SINCE <= runs);
+    match status.members.iter().find(is_old) {
+        Some(old) if wanted.site.is_some() => Err(Failure::not(
+            format!(
+                "--site requires Swarmer {SITE_SINCE} or later, but {} runs {}",
+                old.name, old.version
+            ),
+            "upgrade the agents first, with `swarmer upgrade --agents`",
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn check_in_place(
     command: &str,
     keep_volumes: bool,
     status: &ClusterStatus,

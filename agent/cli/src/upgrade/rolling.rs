@@ -5,6 +5,7 @@ mod demotion;
 mod ending;
 mod in_place;
 mod runs;
+mod site;
 mod successor;
 mod volumes;
 
@@ -41,6 +42,8 @@ const LEAVES_AGAIN: Duration = Duration::from_secs(60);
 pub(super) struct Options<'o> {
     pub(super) replace: Option<&'o str>,
     pub(super) in_place: Option<&'o str>,
+    /// The new site settings, as YAML.
+    pub(super) site: Option<String>,
     pub(super) check: Option<&'o str>,
     pub(super) bake: Duration,
     pub(super) drain: Duration,
@@ -137,7 +140,7 @@ impl<'c> Orchestrator<'c> {
                 if Box::pin(self.look(&last)).await? {
                     return Ok(());
                 }
-            } else if self.roll.in_place {
+            } else if self.roll.in_place && !self.roll.changes_site {
                 Box::pin(self.watch_hosts(&last)).await?;
             }
             tokio::time::sleep(POLL_INTERVAL).await;

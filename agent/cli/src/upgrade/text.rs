@@ -11,7 +11,9 @@ use crate::terminal::table::Table;
 
 /// What to do after an error has stopped the upgrade.
 pub(super) fn next_step(roll: &RollingUpgrade) -> String {
-    let option = if roll.in_place {
+    let option = if roll.changes_site {
+        " --site FILE"
+    } else if roll.in_place {
         " --in-place COMMAND"
     } else {
         ""
@@ -42,6 +44,9 @@ pub(super) fn plan(roll: &RollingUpgrade, outlook: &Outlook<'_>) -> Vec<String> 
     };
     let each = match roll.package {
         Some(_) => "Each node installs the package, restarts only its agent, and",
+        None if roll.changes_site => {
+            "Each node tests the settings, is drained if Docker must restart for them, applies them, and"
+        }
         None if roll.in_place => {
             "Each node is drained, updated by the command, activated again, and"
         }
@@ -66,7 +71,7 @@ pub(super) fn plan(roll: &RollingUpgrade, outlook: &Outlook<'_>) -> Vec<String> 
             });
         }
     }
-    if roll.in_place {
+    if roll.in_place && !roll.changes_site {
         lines.extend(reboot_warnings(roll, status));
     }
     let stops = roll.stops(status, &outlook.single);

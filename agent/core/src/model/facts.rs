@@ -69,6 +69,8 @@ pub const IMAGES_BUCKET: &str = "images_bucket";
 pub const SERVICES_FAIL: &str = "services_fail";
 /// When the cluster's CA begins to be valid (Unix seconds), if that is in the future by the node's clock.
 pub const CA_BEGINS: &str = "ca_begins";
+/// The node's site settings, as JSON of `plan::site::SiteReport`.
+pub const SITE: &str = "site";
 /// Reported by servers: a `SlowServers` in JSON. Empty if no server is slow.
 pub const SLOW_SERVERS: &str = "slow_servers";
 /// Whether the node's engine leads the Swarm: `true` or `false`. Versions before 0.4.0 do not report it.

@@ -137,6 +137,7 @@ impl Caller {
             (Access::ThisAgent, Via::Host | Via::Container(_) | Via::Socket) => true,
             (Access::ThisAgent, Via::Tls) => self.role == Some(Role::Operator),
             (Access::ThisAgent, Via::Rpc) => false,
+            (Access::Node, via) => matches!(via, Via::Tls | Via::Socket) && self.role.is_some(),
             (Access::Server, via) => {
                 matches!(via, Via::Tls | Via::Socket)
                     && matches!(self.role, Some(Role::Server | Role::Operator))
@@ -172,6 +173,8 @@ pub enum Access {
     Operator,
     /// Operators, and servers on the TLS port.
     Server,
+    /// Operators, and servers and workers on the TLS port.
+    Node,
 }
 
 #[cfg(test)]

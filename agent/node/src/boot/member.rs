@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use rustls::pki_types::CertificateDer;
+use serde_json::json;
 use swarmer_api::credentials::NodeCredentials;
 use swarmer_cluster::leases::machine_facts;
 use swarmer_cluster::membership::certificate::Certificates;
@@ -13,6 +14,7 @@ use swarmer_cluster::membership::swarm_status::SwarmStatus;
 use swarmer_cluster::peers::connections::Peers;
 use swarmer_cluster::peers::leader_client::LeaderClient;
 use swarmer_cluster::store::report::Report;
+use swarmer_core::model::facts;
 use swarmer_http::server::listeners::{self, Holder, Tls};
 use swarmer_runtime::pki::{FrontCertificate, tls};
 use tokio::net::TcpListener;
@@ -151,6 +153,8 @@ fn start_parts(
         shutdown.clone(),
     );
     tasks.spawn("machine facts", facts);
+    let site = json!(crate::site::report());
+    joined.report.set(facts::SITE, site.to_string());
     if let Some(checks) = NodeChecks::new(&agent.config, node, &agent.store, &joined.report) {
         tasks.spawn("node checks", checks.run(shutdown.clone()));
     }

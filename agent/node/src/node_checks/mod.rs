@@ -241,6 +241,8 @@ impl Round for NodeChecks {
         let confirmed = self.confirmations.confirm(&found);
         let text = serde_json::to_string(&confirmed).unwrap_or_default();
         self.report.set(facts::HOST_PROBLEMS, text);
+        let site = serde_json::json!(crate::site::report());
+        self.report.set(facts::SITE, site.to_string());
         Ok(if found.is_empty() {
             Next::OnTick
         } else {

@@ -25,6 +25,7 @@ mod routes;
 mod servers;
 pub mod service_health;
 mod services;
+mod site;
 pub mod slow_servers;
 mod start_guard;
 mod swarm;
@@ -66,6 +67,7 @@ pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
     findings.extend(disks::findings(status));
     findings.extend(swarm::findings(status));
     findings.extend(node_checks::findings(status));
+    findings.extend(site::findings(status));
     findings.extend(overlay::findings(status));
     findings.extend(packet_loss::findings(status));
     findings.extend(images::findings(status));

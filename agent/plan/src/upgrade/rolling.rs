@@ -50,6 +50,9 @@ pub struct RollingUpgrade {
     /// Whether the machines stay, and the operator's command updates each of them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub in_place: bool,
+    /// Whether an in-place upgrade changes the site settings instead of running a command. Versions before 0.7.0 drop it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub changes_site: bool,
     /// Whether an in-place upgrade leaves pinned volumes on their nodes. Versions before 0.6.0 drop it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep_volumes: bool,

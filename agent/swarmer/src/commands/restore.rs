@@ -103,6 +103,15 @@ async fn restore_offline(
             "Remove that key.",
         ));
     }
+    if !options.site.is_empty() {
+        let act = "Apply the site settings to this machine, to read the backup";
+        if options.dry_run {
+            let next = "Run the command without --dry-run and --yes. It asks before each change.";
+            return Err(Failure::usage("a dry run cannot apply --site", next));
+        }
+        consent::confirm(act, &[], options.yes, json)?;
+        Preparation::apply_site(&options.site)?;
+    }
     let download = Box::pin(restore::begin(arguments.source()?, work, &show_step)).await?;
     arguments.check_original(&download.running_servers().await)?;
     let (config, text) = match existing {

@@ -10,7 +10,7 @@ use tokio::runtime::Runtime;
 
 use super::inspect::{AGENT_UNIT, OTHER_UNITS};
 use super::record::{self, Record};
-use super::{apt, docker, files, program, report, resolver, ufw};
+use super::{apt, docker, files, program, report, resolver, site, ufw};
 
 pub(super) fn run(request: &Apply, runtime: &Runtime) -> Result<(), Failure> {
     if request.changes.contains(&Change::StartAgent) {
@@ -49,6 +49,10 @@ pub(super) fn make(
 ) -> Result<(), Failure> {
     match change {
         Change::OpenUfw { rules } | Change::OpenUfwForSwarm { rules } => ufw::allow(rules),
+        Change::ApplySite => {
+            let Setup { site, config, .. } = &request.setup;
+            site::set_up(site.as_deref().unwrap_or("{}"), config, runtime, record)
+        }
         Change::InstallTools { packages } => {
             // A node works without them, and a host may have no access to a repository.
             if let Err(failure) = apt::install(packages) {

@@ -162,8 +162,27 @@ fn parse(text: Option<&str>) -> Result<DaemonJson, Failure> {
     })
 }
 
+pub(super) fn settings() -> Result<DaemonJson, Failure> {
+    parse(files::text(daemon_json::PATH)?.as_deref())
+}
+
+/// Whether the unit gives dockerd this flag.
+pub(super) fn has_flag(flag: &str) -> bool {
+    let defaults = files::lossy("/etc/default/docker");
+    let mut defaults = defaults
+        .lines()
+        .filter(|line| !line.trim().starts_with('#'));
+    defaults.any(|line| line.contains(flag)) || program::property(UNIT, "ExecStart").contains(flag)
+}
+
+/// Records that a running engine needs a restart.
+pub(super) fn mark_outdated(record: &mut Record) -> Result<(), Failure> {
+    record.outdated_engine = invocation();
+    record.save()
+}
+
 /// Writes daemon.json in the encoding that it has, or deletes it.
-fn write_settings(text: Option<&str>) -> Result<(), Failure> {
+pub(super) fn write_settings(text: Option<&str>) -> Result<(), Failure> {
     let Some(text) = text else {
         return files::remove(disk::link_target(Path::new(daemon_json::PATH)));
     };
@@ -172,7 +191,7 @@ fn write_settings(text: Option<&str>) -> Result<(), Failure> {
 }
 
 pub(super) fn add_settings(wanted: Additions, record: &mut Record) -> Result<(), Failure> {
-    let present = parse(files::text(daemon_json::PATH)?.as_deref())?;
+    let present = settings()?;
     if present.with(wanted) == present.with(Additions::default()) {
         return Ok(());
     }
@@ -199,7 +218,7 @@ pub(super) fn add_settings(wanted: Additions, record: &mut Record) -> Result<(),
 /// Removes the agent's runtime wrapper from daemon.json. The script stays, because the engine keeps using it until its
 /// next start, and a configuration tool may restore the settings.
 pub(super) fn remove_runtime() -> Result<(), Failure> {
-    let file = parse(files::text(daemon_json::PATH)?.as_deref())?;
+    let file = settings()?;
     file.without_runtime()
         .map_or(Ok(()), |text| write_settings(Some(&text)))
 }
@@ -245,13 +264,39 @@ pub(super) fn restart(runtime: &Runtime, record: &mut Record) -> Result<(), Fail
         return Ok(());
     }
     ignore_interruptions(runtime);
+    record_containers(runtime, record)?;
+    program::start("restart", UNIT).map_err(|why| roll_back(&why, record))
+}
+
+/// Restarts the engine, even if it has failed, and then the containers that it does not start by itself.
+pub(super) fn restart_with_containers(
+    runtime: &Runtime,
+    record: &mut Record,
+) -> Result<(), Failure> {
+    if is_running() {
+        record_containers(runtime, record)?;
+    }
+    program::start("restart", UNIT)
+        .map_err(|why| Failure::not(format!("Docker did not start: {why}"), ""))?;
+    start_containers(runtime, record)
+}
+
+/// For a unit that is ordered before Docker, and so cannot wait for the restart.
+pub(super) fn restart_if_idle(runtime: &Runtime) -> Result<(), Failure> {
+    if containers(runtime)?.is_empty() {
+        return program::systemctl(&["--no-block", "try-restart", UNIT]);
+    }
+    report::warning("Docker gets the site settings at its next start.");
+    Ok(())
+}
+
+fn record_containers(runtime: &Runtime, record: &mut Record) -> Result<(), Failure> {
     let mut running = containers(runtime)?;
     running.retain(|container| {
         needs_start(container) && !record.stopped_containers.contains(container)
     });
     record.stopped_containers.extend(running);
-    record.save()?;
-    program::start("restart", UNIT).map_err(|why| roll_back(&why, record))
+    record.save()
 }
 
 /// From here on, Ctrl-C would leave the user's containers stopped. Tokio's handlers stay installed

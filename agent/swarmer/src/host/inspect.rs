@@ -14,6 +14,7 @@ use swarmer_cli::hosts::resolved::RESOLVED_DROP_IN;
 use swarmer_node::restore::Installed;
 use swarmer_plan::daemon_json;
 use swarmer_runtime::disk::space;
+use swarmer_runtime::site::of_this_host;
 use swarmer_runtime::task::clock;
 use tokio::runtime::Runtime;
 
@@ -23,7 +24,8 @@ use super::{apt, docker, files, program, resolver, ufw};
 pub(super) const DATA_DIR: &str = "/var/lib/swarmer";
 pub(super) const AGENT_UNIT: &str = "swarmer.service";
 /// The package's other units. `swarmer.path` starts the agent when its configuration changes.
-pub(super) const OTHER_UNITS: [&str; 5] = [
+pub(super) const OTHER_UNITS: [&str; 6] = [
+    "swarmer-site-change.path",
     "swarmer.path",
     "swarmer-package.path",
     "swarmer-replication.path",
@@ -60,6 +62,10 @@ pub(super) fn facts(runtime: &Runtime) -> Result<Facts, Failure> {
         package: package.map(|(_, version)| version),
         missing_packages: missing_packages(),
         config: files::text(NODE_CONFIG)?,
+        site: of_this_host()
+            .ok()
+            .filter(|site| !site.is_empty())
+            .map(|site| site.to_yaml()),
         has_node_data: Path::new(DATA_DIR).join("credentials.json").exists(),
         agent_running: program::is_active(AGENT_UNIT),
         own_files,

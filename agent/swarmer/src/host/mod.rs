@@ -15,6 +15,7 @@ mod record;
 mod report;
 mod resolver;
 mod restore;
+mod site;
 mod ufw;
 mod undo;
 
@@ -46,6 +47,10 @@ pub(crate) enum HostCommand {
     ResolvConf,
     /// Put the registry into /etc/hosts, at the node's current address
     RegistryHosts,
+    /// Apply /etc/swarmer/site.yaml
+    Site,
+    /// Change to the site settings that the agent has received
+    ChangeSite,
     /// Create an overlay network for the checks, and remove it afterwards
     Overlay,
     /// Check the registry, DNS and the overlay network with a container
@@ -72,6 +77,8 @@ pub(crate) fn run(command: &HostCommand) -> Result<(), Failure> {
         HostCommand::Undo => undo::run(&input()?, &runtime()?),
         HostCommand::ResolvConf => resolver::repair(),
         HostCommand::RegistryHosts => resolver::keep_registry(),
+        HostCommand::Site => site::at_boot(&runtime()?),
+        HostCommand::ChangeSite => site::change(&runtime()?),
         HostCommand::Overlay => check::hold_network(&input()?, &runtime()?),
         HostCommand::Check => check::run(&input()?, &runtime()?),
         HostCommand::Backup => task::block_on(&runtime()?, Box::pin(restore::describe(input()?))),

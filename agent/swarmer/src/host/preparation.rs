@@ -6,12 +6,13 @@ use swarmer_cli::client::connect::NODE_CONFIG;
 use swarmer_cli::failure::Failure;
 use swarmer_cli::hosts::changes;
 use swarmer_cli::hosts::protocol::{Apply, Setup};
+use swarmer_core::config::Site;
 use swarmer_node::machine::package::is_machine_image;
 use swarmer_node::restore::{Machine, OnStep};
 use tokio::runtime::Runtime;
 
 use super::record::{self, Record};
-use super::{apply, files, inspect};
+use super::{apply, files, inspect, site};
 
 /// The only port that the resolvers of hosts and containers can use.
 const DNS_PORT: u16 = 53;
@@ -39,6 +40,7 @@ impl Preparation {
             version,
             data_port: settings.docker.data_port,
             member_networks: Vec::new(),
+            site: facts.site.clone(),
         };
         let changes = changes::before_restore(&facts, &setup, settings.firewall.enabled);
         Ok(Some(Self(Apply {
@@ -46,6 +48,14 @@ impl Preparation {
             changes,
             package: String::new(),
         })))
+    }
+
+    pub(crate) fn apply_site(settings: &Site) -> Result<(), Failure> {
+        let _lock = record::lock(true)?;
+        let config = files::lossy(NODE_CONFIG);
+        with_runtime(|runtime| {
+            site::set_up(&settings.to_yaml(), &config, runtime, &mut Record::load()?)
+        })
     }
 
     pub(crate) fn lines(&self) -> Vec<String> {

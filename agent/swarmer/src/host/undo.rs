@@ -17,7 +17,7 @@ use tokio::runtime::Runtime;
 
 use super::inspect::{AGENT_UNIT, DATA_DIR, OTHER_UNITS};
 use super::record::{self, Record};
-use super::{apt, docker, files, program, report, resolver, ufw};
+use super::{apt, docker, files, program, report, resolver, site, ufw};
 
 /// Where a configuration file that the user wrote is kept.
 const KEPT_CONFIG: &str = "/etc/swarmer/swarmer.yaml.uninstalled";
@@ -30,6 +30,7 @@ enum Step {
     DeleteUfwRules(Vec<String>),
     RemoveAgent,
     RestoreDaemonJson,
+    RemoveSite,
     RestartDocker(Vec<Container>),
     RemovePackage,
 }
@@ -68,8 +69,9 @@ fn steps(runtime: &Runtime, record: &Record) -> Result<Vec<Step>, Failure> {
     steps.extend((has_package || Path::new(NODE_CONFIG).exists()).then_some(Step::RemoveAgent));
     let has_own_settings = docker::has_own_settings(record)?;
     steps.extend(has_own_settings.then_some(Step::RestoreDaemonJson));
+    steps.extend(site::is_set_up().then_some(Step::RemoveSite));
     // An engine that has not yet read the added setting needs no restart to lose it.
-    let needs_restart = has_own_settings != docker::is_outdated(record);
+    let needs_restart = has_own_settings != docker::is_outdated(record) || site::concerns_docker();
     if docker::is_running() && (needs_restart || !record.stopped_containers.is_empty()) {
         steps.push(Step::RestartDocker(docker::containers(runtime)?));
     }
@@ -91,6 +93,7 @@ impl Step {
             Self::RestoreDaemonJson => {
                 "Remove Swarmer's settings from Docker's daemon.json".to_owned()
             }
+            Self::RemoveSite => "Remove the site settings".to_owned(),
             Self::RestartDocker(containers) => restart_and_losses_text(containers),
             Self::RemovePackage => format!("Remove the package swarmer, and keep {DATA_DIR}"),
         }
@@ -102,6 +105,7 @@ impl Step {
             Self::DeleteUfwRules(rules) => ufw::delete(rules),
             Self::RemoveAgent => remove_agent(runtime, record),
             Self::RestoreDaemonJson => docker::remove_settings(record),
+            Self::RemoveSite => site::remove(record),
             Self::RestartDocker(_) => {
                 docker::restart(runtime, record)?;
                 docker::start_containers(runtime, record)

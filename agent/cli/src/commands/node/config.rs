@@ -9,13 +9,13 @@ use crate::client::connect::Connect;
 use crate::commands::cluster::cloud_init;
 use crate::failure::Failure;
 use crate::terminal::output;
-use crate::text_file;
-use swarmer_core::config::{Config, Servers, schema, servers_schema};
+use crate::{site_file, text_file};
+use swarmer_core::config::{Config, Servers, Site, schema, servers_schema, site_schema};
 
 const CONFIG: &str = "/etc/swarmer/swarmer.yaml";
 const SERVERS: &str = "servers.yml";
 
-/// Check swarmer.yaml and servers.yml, and print their JSON Schemas.
+/// Check configuration files, and print their JSON Schemas.
 #[derive(Subcommand)]
 pub enum ConfigCommand {
     /// Validate a configuration file, and exit with code 78 if it has errors.
@@ -25,20 +25,30 @@ pub enum ConfigCommand {
         /// Validate servers.yml, the list of a cluster's machines, instead of a node's configuration. With --json, print the list with its defaults filled in
         #[arg(long)]
         servers: bool,
+        /// Validate site settings. A file with one of their keys is recognized without this flag
+        #[arg(long, conflicts_with = "servers")]
+        site: bool,
     },
-    /// Print the JSON Schema of swarmer.yaml or servers.yml.
+    /// Print the JSON Schema of a configuration file.
     Schema {
         /// Print the schema of servers.yml instead of swarmer.yaml
         #[arg(long)]
         servers: bool,
+        /// Print the schema of the site settings instead of swarmer.yaml
+        #[arg(long, conflicts_with = "servers")]
+        site: bool,
     },
 }
 
 pub(crate) fn run(command: &ConfigCommand, connect: &Connect<'_>) -> Result<(), Failure> {
     match command {
-        ConfigCommand::Schema { servers: false } => output::json(&schema()),
-        ConfigCommand::Schema { servers: true } => output::json(&servers_schema()),
-        ConfigCommand::Check { file, servers } => {
+        ConfigCommand::Schema { site: true, .. } => output::json(&site_schema()),
+        ConfigCommand::Schema { servers: true, .. } => output::json(&servers_schema()),
+        ConfigCommand::Schema { .. } => output::json(&schema()),
+        ConfigCommand::Check {
+            file, site: true, ..
+        } => check_site(file.as_deref().unwrap_or(Path::new(Site::PATH)), connect),
+        ConfigCommand::Check { file, servers, .. } => {
             let default = if *servers { SERVERS } else { CONFIG };
             let file = file.as_deref().unwrap_or(Path::new(default));
             if *servers {
@@ -53,6 +63,9 @@ pub(crate) fn run(command: &ConfigCommand, connect: &Connect<'_>) -> Result<(), 
 fn check(file: &Path, connect: &Connect<'_>) -> Result<(), Failure> {
     let path = file.display().to_string();
     let text = text_file::read(file)?;
+    if Site::is_document(&text) {
+        return check_site(file, connect);
+    }
     let config = Config::parse(&path, &text).map_err(Failure::Config)?;
     for warning in config.warnings() {
         eprintln!("swarmer: {warning}");
@@ -68,6 +81,20 @@ fn check(file: &Path, connect: &Connect<'_>) -> Result<(), Failure> {
             config.role, config.stack, config.dc
         ))
     }
+}
+
+fn check_site(file: &Path, connect: &Connect<'_>) -> Result<(), Failure> {
+    let site = site_file::read(file)?.to_json();
+    let path = file.display();
+    if connect.json() {
+        return output::json(&json!({"file": path.to_string(), "warnings": 0}));
+    }
+    let keys = site.as_object().into_iter().flat_map(|site| site.keys());
+    let keys: Vec<&str> = keys.map(String::as_str).collect();
+    output::line(&format!(
+        "{path} is valid: it has the site settings [{}]",
+        keys.join(", ")
+    ))
 }
 
 fn check_servers(file: &Path, connect: &Connect<'_>) -> Result<(), Failure> {

@@ -9,9 +9,10 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use swarmer_core::config::Site;
 use swarmer_plan::offsite::normal_address;
 
-use super::options::{SetupOptions, odd_number};
+use super::options::{SetupOptions, SiteOption, odd_number};
 use super::ssh::SshOptions;
 use crate::client::connect::NODE_CONFIG;
 use crate::failure::Failure;
@@ -61,6 +62,8 @@ pub struct Arguments {
     #[arg(long, requires = "hosts")]
     no_firewall: bool,
     #[command(flatten)]
+    site: SiteOption,
+    #[command(flatten)]
     setup: SetupOptions,
     #[command(flatten)]
     ssh: SshOptions,
@@ -92,6 +95,7 @@ impl Arguments {
             ));
         }
         Ok(LocalOptions {
+            site: self.site.read()?,
             config: &self.config,
             name: self.setup.own_name(),
             dry_run: self.setup.dry_run,
@@ -167,6 +171,8 @@ impl Arguments {
 }
 
 pub struct LocalOptions<'a> {
+    /// Empty without `--site`.
+    pub site: Site,
     pub config: &'a Path,
     pub name: Option<&'a str>,
     pub dry_run: bool,

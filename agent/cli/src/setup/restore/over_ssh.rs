@@ -46,6 +46,7 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     operator.is_rehearsal = arguments.rehearse;
     let existing = Existing {
         is_restored: true,
+        site: arguments.site.read()?,
         ..Existing::default()
     };
     let survey = Survey::take(&arguments.hosts, &arguments.ssh, &arguments.setup, existing);
@@ -77,7 +78,7 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     services::verdict(&finished.map_err(report::unfinished)?, false)
 }
 
-/// Only a host can read the repository, so it may need restic before anything else is known.
+/// Only a host can read the repository, so it may need restic and the site settings before anything else is known.
 async fn read_backup(
     survey: &Survey,
     source: &BackupSource,
@@ -92,10 +93,18 @@ async fn read_backup(
     let ((host, candidate), address) =
         reader.ok_or_else(|| Failure::not("no host was given", ""))?;
     let packages = candidate.facts.missing_packages.clone();
-    if !packages.is_empty() {
+    let site = survey.site_of(candidate);
+    let mut changes = Vec::new();
+    changes.extend((site.is_some() && site != candidate.facts.site).then_some(Change::ApplySite));
+    changes.extend((!packages.is_empty()).then_some(Change::InstallTools { packages }));
+    if !changes.is_empty() {
         report::check(survey.problems.clone()).map_err(report::unchanged)?;
-        let change = Change::InstallTools { packages };
-        let act = format!("{change} on {}, to read the backup", host.label());
+        let texts: Vec<String> = changes.iter().map(Change::to_string).collect();
+        let act = format!(
+            "{} on {}, to read the backup",
+            texts.join(". "),
+            host.label()
+        );
         if arguments.setup.dry_run {
             return Err(Failure::not(
                 format!(
@@ -113,8 +122,9 @@ async fn read_backup(
             version: String::new(),
             data_port: DEFAULT_DATA_PORT,
             member_networks: Vec::new(),
+            site,
         };
-        host.apply(setup, vec![change]).await?;
+        host.apply(setup, changes).await?;
     }
     host.print("Reading the backup");
     // A large repository may take longer than a check is allowed to.

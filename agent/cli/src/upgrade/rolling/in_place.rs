@@ -33,6 +33,9 @@ impl Orchestrator<'_> {
         let result = match machine.step {
             UpgradeStep::Empties if machine.update.availability.is_some() => return Ok(None),
             UpgradeStep::Empties => self.prepare_drain(member, status).await,
+            UpgradeStep::Updates if let Some(site) = self.options.site.clone() => {
+                Box::pin(self.apply_site(&site, machine, member, status)).await
+            }
             UpgradeStep::Updates => {
                 let obstacle = super::quorum_obstacle(status, member);
                 return self
@@ -76,6 +79,11 @@ impl Orchestrator<'_> {
         member: &MemberSummary,
         status: &ClusterStatus,
     ) -> Result<StepOutcome, Failure> {
+        if let Some(site) = &self.options.site
+            && let Some(outcome) = self.check_site(site, member).await?
+        {
+            return Ok(outcome);
+        }
         if !in_place::can_drain(status, member.id) {
             return Ok(self.wait_for_containers(member, status).await);
         }
@@ -221,7 +229,7 @@ impl Orchestrator<'_> {
         Ok(StepOutcome::To(UpgradeStep::Joins))
     }
 
-    fn change(&mut self, machine: &Machine, change: impl FnOnce(&mut Machine)) {
+    pub(super) fn change(&mut self, machine: &Machine, change: impl FnOnce(&mut Machine)) {
         if let Some(machine) = self.roll.machine(machine.id) {
             change(machine);
         }

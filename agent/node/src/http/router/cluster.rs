@@ -1,11 +1,11 @@
 //! The routes for the cluster itself: status, tokens, members and upgrades.
 
 use swarmer_http::base::limits::{SNAPSHOT_LIMIT, VALUE_LIMIT};
-use swarmer_http::endpoint::{Endpoint, STALE, api, open, operator};
+use swarmer_http::endpoint::{Endpoint, STALE, api, nodes, open, operator};
 
 use crate::http::swarmer::{
-    cluster_status, identity, logins, members, openapi, recover, snapshots, this_agent, tokens,
-    upgrades,
+    cluster_status, identity, logins, members, openapi, recover, site, snapshots, this_agent,
+    tokens, upgrades,
 };
 
 const FORCE_LEAVE: &[(&str, &str)] = &[
@@ -96,6 +96,12 @@ pub(super) fn members_and_machines() -> Vec<Endpoint> {
         operator("/v1/swarmer/upgrade/settings").up_to(VALUE_LIMIT)
             .on("GET", upgrades::settings).description("Returns the names of the settings that each Swarm service had before the last upgrade, to detect settings that an older Docker Engine dropped")
             .on("PUT", upgrades::keep_settings).description("Saves the names of each Swarm service's settings before an upgrade, so that `swarmer upgrade` can detect lost settings"),
+        nodes("/v1/swarmer/site")
+            .on("GET", site::status).description("Returns this node's site settings, including the proxy's password, for a node that is being added"),
+        operator("/v1/swarmer/site/check").up_to(VALUE_LIMIT)
+            .on("PUT", site::check).description("Tests from this node whether new site settings would work").body("site settings in YAML"),
+        operator("/v1/swarmer/site/change").up_to(VALUE_LIMIT)
+            .on("PUT", site::change).description("Changes this node's site settings, which may restart its Docker Engine; used by `swarmer upgrade --site`").body("site settings in YAML"),
         operator("/v1/swarmer/limits/{name}")
             .on("PUT", members::set_limit).description("Sets the cluster's storage limit for keys, sessions or services").query(&[("number", "Maximum number of items"), ("bytes", "Maximum total size in bytes")]),
         operator("/v1/swarmer/engine/starting")

@@ -19,6 +19,7 @@ pub(crate) mod offsite;
 pub(crate) mod openapi;
 pub(crate) mod proxy;
 pub(super) mod recover;
+pub(super) mod site;
 pub(super) mod snapshots;
 pub(crate) mod stacks;
 pub(crate) mod stats;

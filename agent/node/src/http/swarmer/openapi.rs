@@ -76,7 +76,10 @@ fn operation(endpoint: &Endpoint, act: &Act, path: &str) -> Value {
         let content = json!({ "application/json": { "example": example } });
         operation["requestBody"] = json!({ "required": true, "content": content });
     }
-    if matches!(endpoint.access, Access::Operator | Access::Server) {
+    if matches!(
+        endpoint.access,
+        Access::Operator | Access::Server | Access::Node
+    ) {
         operation["security"] = json!([{ "certificate": [] }, { "token": [] }]);
     }
     operation

@@ -311,6 +311,7 @@ impl<'h> Restic<'h> {
         command
             .env("TMPDIR", self.directory.path(""))
             .env("TZ", "UTC");
+        command.envs(crate::site::saved_environment());
         command.envs(&self.environment);
         command.envs(self.key_hint().map(|id| ("RESTIC_KEY_HINT", id)));
         command

@@ -24,6 +24,8 @@ pub struct UpgradeRequest {
     pub package: Option<Digest>,
     /// Whether a command updates the machines in place.
     pub in_place: bool,
+    /// Whether new site settings take the place of that command.
+    pub changes_site: bool,
     /// Whether pinned volumes stay on their nodes meanwhile.
     pub keep_volumes: bool,
 }
@@ -67,6 +69,7 @@ impl RollingUpgrade {
             package: wishes.package.clone(),
             other_packages: BTreeMap::new(),
             in_place: wishes.in_place,
+            changes_site: wishes.changes_site,
             keep_volumes: wishes.keep_volumes,
             local_node: None,
             now: String::new(),

@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::Value;
+use swarmer_api::responses::SiteStatus;
 use swarmer_compose::builds::identity::is_remote;
 use swarmer_compose::builds::platform;
 use swarmer_compose::{Build, Translation};
@@ -30,6 +31,7 @@ use super::session::Session;
 use crate::client::connect::{self, Connect};
 use crate::client::engines::{Engine, Engines};
 use crate::failure::Failure;
+use crate::site_file;
 use crate::terminal::{output, progress};
 
 #[derive(Args, Default)]
@@ -274,8 +276,15 @@ impl Builds<'_> {
         let nodes: Vec<Engine> = ids
             .filter_map(|id| self.engines.as_ref()?.node(id).ok())
             .collect();
+        let site = match &self.engines {
+            // A node before version 0.7.0 has no site settings.
+            Some(engines) => connect::read(&engines.agent, site_file::ROUTE)
+                .await
+                .unwrap_or_default(),
+            None => SiteStatus::default(),
+        };
         let builder = Builder {
-            docker: DockerCli::find().await?,
+            docker: DockerCli::find(site.environment).await?,
             build,
             context,
             platform,

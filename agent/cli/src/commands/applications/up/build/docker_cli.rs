@@ -1,5 +1,6 @@
 //! Runs the `docker` command against this machine's engine or a node's. It is the client of BuildKit.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -41,6 +42,8 @@ pub(super) struct DockerCli {
     has_buildx: bool,
     /// Without a node's engine, docker uses the engine that the user has configured.
     node: Option<Engine>,
+    /// The variables of the HTTP proxy that the cluster's nodes use.
+    proxy: BTreeMap<String, String>,
 }
 
 /// How a `docker` command has ended.
@@ -54,7 +57,7 @@ enum Outcome {
 
 impl DockerCli {
     /// Checks that the programs for a build are installed.
-    pub(super) async fn find() -> Result<Self, Failure> {
+    pub(super) async fn find(proxy: BTreeMap<String, String>) -> Result<Self, Failure> {
         let version = Command::new("docker").arg("--version").output().await;
         let version = version.map_err(|error| {
             let found = format!("cannot run the docker command, which builds need: {error}");
@@ -69,6 +72,7 @@ impl DockerCli {
         Ok(Self {
             has_buildx,
             node: None,
+            proxy,
         })
     }
 
@@ -76,6 +80,7 @@ impl DockerCli {
         Self {
             has_buildx: self.has_buildx,
             node: Some(engine.clone()),
+            proxy: self.proxy.clone(),
         }
     }
 
@@ -108,6 +113,9 @@ impl DockerCli {
     ) -> Result<(), Failure> {
         let directory = private_directory()?;
         let mut command = build_command(build, context, directory.path()).map_err(temporary)?;
+        if self.node.is_some() {
+            use_proxy(&mut command, build, &self.proxy);
+        }
         command
             .args(flags)
             .args(self.has_buildx.then_some("--load"));
@@ -240,6 +248,18 @@ fn build_command(build: &Build, context: &Context, directory: &Path) -> io::Resu
     flags.extend(build.shm_size.map(|it| format!("--shm-size={it}")));
     command.args(flags);
     Ok(command)
+}
+
+/// Gives the proxy to `RUN`, unless the Compose file sets its own. BuildKit keeps these arguments out of the image's
+/// history and the cache's keys.
+fn use_proxy(command: &mut Command, build: &Build, proxy: &BTreeMap<String, String>) {
+    // For `FROM`, the node then fetches the registry's token with its own proxy and CA, and not this machine.
+    command.env("BUILDKIT_NO_CLIENT_TOKEN", "1");
+    for (name, value) in proxy {
+        if !build.args.keys().any(|own| own.eq_ignore_ascii_case(name)) {
+            command.arg(format!("--build-arg={name}")).env(name, value);
+        }
+    }
 }
 
 /// Whether a build argument would change how docker itself runs, if it were in docker's environment.

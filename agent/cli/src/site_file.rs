@@ -1,0 +1,33 @@
+//! Reads the site settings from the operator's file, or from a node.
+
+use std::path::Path;
+
+use swarmer_api::responses::SiteStatus;
+use swarmer_core::config::Site;
+use swarmer_runtime::http_client::AgentClient;
+use swarmer_runtime::site::{parse, parse_without_files};
+
+use crate::client::connect;
+use crate::failure::Failure;
+use crate::text_file;
+
+pub(crate) const ROUTE: &str = "/v1/swarmer/site";
+
+pub(crate) fn read(file: &Path) -> Result<Site, Failure> {
+    parse(file, &text_file::read(file)?).map_err(Failure::Config)
+}
+
+/// The settings of the node that answers. A node before version 0.7.0 has none.
+pub(crate) async fn fetch(node: &AgentClient) -> Result<Site, Failure> {
+    let status = match connect::read::<SiteStatus>(node, ROUTE).await {
+        Err(Failure::Refused { status: 404, .. }) => return Ok(Site::default()),
+        other => other?,
+    };
+    let document = status.document.ok_or_else(|| {
+        Failure::not(
+            "a server's site settings are invalid, so a new node cannot take them",
+            "Run `swarmer status` to see the error.",
+        )
+    })?;
+    parse_without_files(&document).map_err(Failure::Config)
+}

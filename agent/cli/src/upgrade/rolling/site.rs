@@ -1,0 +1,84 @@
+//! The steps in which `--site` differs from `--in-place`: the node tests the settings before it is drained, and applies
+//! them itself.
+
+use std::time::Duration;
+
+use swarmer_api::responses::{SiteCheck, SiteStatus};
+use swarmer_core::model::{ClusterStatus, MemberSummary};
+use swarmer_plan::upgrade::rolling::in_place::Progress;
+use swarmer_plan::upgrade::rolling::{Machine, UpgradeStep};
+use swarmer_runtime::http_client::Request;
+
+use super::{Orchestrator, StepOutcome, quorum_obstacle};
+use crate::client::connect;
+use crate::failure::Failure;
+use crate::site_file::ROUTE;
+use crate::upgrade::node_actions::client_of;
+
+const CHECKED_WITHIN: Duration = Duration::from_secs(60);
+
+impl Orchestrator<'_> {
+    /// Returns `None` if the settings work on this node, and it must be drained for them.
+    pub(super) async fn check_site(
+        &self,
+        document: &str,
+        member: &MemberSummary,
+    ) -> Result<Option<StepOutcome>, Failure> {
+        let node = client_of(self.connect, member)?.with_timeout(CHECKED_WITHIN);
+        let path = format!("{ROUTE}/check");
+        let check: SiteCheck =
+            match connect::ask(&node, Request::put(&path, document.to_owned())).await {
+                Err(Failure::Refused {
+                    status: 400, text, ..
+                }) => return Ok(Some(StepOutcome::Stops(text))),
+                answer => connect::parse(&answer?)?,
+            };
+        if !check.problems.is_empty() {
+            let problems = check.problems.join("; ");
+            let why = format!("the node keeps its site settings, because {problems}");
+            return Ok(Some(StepOutcome::Stops(why)));
+        }
+        Ok((!check.restarts_docker).then_some(StepOutcome::To(UpgradeStep::Updates)))
+    }
+
+    pub(super) async fn apply_site(
+        &mut self,
+        document: &str,
+        machine: &Machine,
+        member: &MemberSummary,
+        status: &ClusterStatus,
+    ) -> Result<StepOutcome, Failure> {
+        let applying = StepOutcome::Waits("applying the site settings".to_owned());
+        let node = client_of(self.connect, member)?;
+        let is_started = machine.update.progress == Progress::Started;
+        let present: SiteStatus = match connect::read(&node, ROUTE).await {
+            // The agent restarts.
+            Err(_) if is_started => return Ok(applying),
+            other => other?,
+        };
+        if present.is_changing {
+            return Ok(applying);
+        }
+        if is_started && !present.failure.is_empty() {
+            self.change(machine, |machine| machine.update.progress = Progress::Due);
+            return Ok(StepOutcome::Stops(present.failure));
+        }
+        if present.document.as_deref() == Some(document) && present.failure.is_empty() {
+            return Ok(StepOutcome::To(UpgradeStep::Returns));
+        }
+        if let Some(why) = quorum_obstacle(status, member) {
+            return Ok(StepOutcome::Waits(why.to_owned()));
+        }
+        // A resumed upgrade may have another file.
+        if let Some(stop @ StepOutcome::Stops(_)) = self.check_site(document, member).await? {
+            return Ok(stop);
+        }
+        let path = format!("{ROUTE}/change");
+        connect::ask(&node, Request::put(&path, document.to_owned())).await?;
+        self.change(machine, |machine| {
+            machine.update.progress = Progress::Started
+        });
+        self.keep(status).await?;
+        Ok(applying)
+    }
+}

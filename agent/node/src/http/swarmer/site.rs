@@ -1,0 +1,63 @@
+//! `/v1/swarmer/site`: this node's site settings.
+
+use std::path::Path;
+
+use swarmer_api::responses::{SiteCheck, SiteStatus};
+use swarmer_core::config::Site;
+use swarmer_http::base::{Outcome, Problem, Reply, Request};
+use swarmer_plan::site::restarts_docker;
+use swarmer_runtime::site::{of_this_host, parse_without_files};
+
+use crate::http::Api;
+use crate::machine::package::is_machine_image;
+use crate::site::{self, FAILURE, WANTED};
+
+const CHANGE_UNIT: &str = "/lib/systemd/system/swarmer-site-change.path";
+
+pub(crate) async fn status(_: Api, request: Request) -> Outcome {
+    // The order matters: a change writes its result before it deletes the request.
+    let is_changing = Path::new(WANTED).exists();
+    let settings = of_this_host();
+    let answer = SiteStatus {
+        is_changing,
+        failure: std::fs::read_to_string(FAILURE).unwrap_or_default(),
+        document: settings.ok().as_ref().map(Site::to_yaml),
+        environment: site::own_environment(),
+    };
+    Ok(Reply::json(request.pretty(), &answer))
+}
+
+pub(crate) async fn check(_: Api, request: Request) -> Outcome {
+    let wanted = wanted(&request)?;
+    let present = of_this_host();
+    let restarts_docker = present.iter().all(|present| restarts_docker(present, &wanted));
+    let answer = SiteCheck {
+        problems: site::problems(&present.unwrap_or_default(), &wanted).await,
+        restarts_docker,
+    };
+    Ok(Reply::json(request.pretty(), &answer))
+}
+
+pub(crate) async fn change(_: Api, request: Request) -> Outcome {
+    let wanted = wanted(&request)?;
+    if Path::new(WANTED).exists() {
+        return Err(Problem::bad("this node is already changing its site settings"));
+    }
+    site::request_change(&wanted).map_err(|error| Problem::Failed(error.to_string()))?;
+    Ok(Reply::empty())
+}
+
+fn wanted(request: &Request) -> Result<Site, Problem> {
+    if is_machine_image() {
+        return Err(Problem::bad(
+            "this machine was created from a machine image, and takes its site settings from its user data",
+        ));
+    }
+    if !Path::new(CHANGE_UNIT).exists() {
+        return Err(Problem::bad(
+            "the agent was not installed from Swarmer's package, so it cannot change the host",
+        ));
+    }
+    parse_without_files(&String::from_utf8_lossy(&request.body))
+        .map_err(|errors| Problem::Bad(errors.to_string()))
+}

@@ -1,0 +1,102 @@
+//! Warns about nodes whose site settings are invalid, or differ from those of the other nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarmer_core::config::Site;
+use swarmer_core::model::{ClusterStatus, Finding, facts, is_alive, list};
+
+use crate::codes;
+use crate::site::SiteReport;
+
+const CHANGE: &str = "Give all nodes the same settings with `swarmer upgrade --site FILE`, or give image nodes the same user data.";
+
+pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let mut reports = Vec::new();
+    // Nodes before version 0.7.0 report nothing.
+    for node in status.members.iter().filter(|member| is_alive(member)) {
+        match serde_json::from_str::<SiteReport>(&node.reported(facts::SITE)) {
+            Ok(report) if report.error.is_empty() => reports.push((node.name.as_str(), report)),
+            Ok(report) => findings.push(invalid(&node.name, report.error)),
+            Err(_) => {}
+        }
+    }
+    let keys = reports
+        .iter()
+        .flat_map(|(_, report)| report.checksums.keys());
+    let keys: BTreeSet<&String> = keys.collect();
+    let differences = keys.into_iter().filter_map(|key| difference(key, &reports));
+    let differences: Vec<String> = differences.collect();
+    if !differences.is_empty() {
+        let problem = "has nodes whose site settings differ";
+        findings.push(
+            Finding::warns(codes::SITE_SETTINGS_DIFFER, "the cluster", problem)
+                .evidence(differences.join(" "))
+                .cost("Alerts, backups or pulls may fail when another node takes over.")
+                .next(CHANGE),
+        );
+    }
+    findings
+}
+
+fn invalid(node: &str, error: String) -> Finding {
+    Finding::warns(
+        codes::SITE_SETTINGS_INVALID,
+        node,
+        "has invalid site settings",
+    )
+    .evidence(error)
+    .cost("The node does not apply them.")
+    .next(format!("Check {} on that node. {CHANGE}", Site::PATH))
+}
+
+/// Names the nodes that lack the setting, and each group of nodes that share a value.
+fn difference(key: &str, reports: &[(&str, SiteReport)]) -> Option<String> {
+    let mut groups: BTreeMap<Option<&String>, Vec<&str>> = BTreeMap::new();
+    for (node, report) in reports {
+        let checksum = report.checksums.get(key);
+        groups.entry(checksum).or_default().push(node);
+    }
+    if groups.len() < 2 {
+        return None;
+    }
+    let missing = groups.remove(&None);
+    let mut groups: Vec<Vec<&str>> = groups.into_values().collect();
+    groups.sort();
+    let groups: Vec<String> = groups.iter().map(|nodes| list(nodes)).collect();
+    let mut text = format!("`{key}` has one value on {}", groups.join(", another on "));
+    if let Some(nodes) = missing {
+        text = format!("{text}, and is missing on {}", list(&nodes));
+    }
+    Some(text + ".")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{report, whole};
+    use super::*;
+
+    fn evidence(reports: [&str; 3]) -> Vec<String> {
+        let mut status = whole();
+        for (index, text) in reports.into_iter().enumerate() {
+            status.members[index].name = format!("n{index}");
+            report(&mut status.members[index], facts::SITE, text);
+        }
+        let found = findings(&status).into_iter();
+        found.map(|finding| finding.evidence).collect()
+    }
+
+    #[test]
+    fn a_node_that_is_set_up_differently_is_named() {
+        let one = r#"{"checksums": {"proxy": "1", "time_servers": "1"}}"#;
+        let other = r#"{"checksums": {"proxy": "2", "time_servers": "1"}}"#;
+        let none = r#"{"checksums": {"time_servers": "1"}}"#;
+        assert!(evidence([one, one, one]).is_empty());
+        assert!(evidence([one, "", ""]).is_empty());
+        assert_eq!(
+            evidence([one, none, other]),
+            ["`proxy` has one value on n0, another on n2, and is missing on n1."]
+        );
+        assert_eq!(evidence([one, one, r#"{"error": "line 3"}"#]), ["line 3"]);
+    }
+}

@@ -1,0 +1,249 @@
+//! Applies the site settings to this host: during its setup, at each boot, and when a rolling upgrade changes them.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use swarmer_cli::client::connect::NODE_CONFIG;
+use swarmer_cli::failure::Failure;
+use swarmer_core::config::{Config, Site};
+use swarmer_node::site::{FAILURE, WANTED};
+use swarmer_plan::site::{self, CERTIFICATES, CHRONY_SOURCES, Reload, SiteHost};
+use swarmer_runtime::site::{of_this_host, parse_without_files};
+use swarmer_runtime::task;
+use tokio::runtime::Runtime;
+
+use super::inspect::AGENT_UNIT;
+use super::record::{self, Record};
+use super::{docker, files, program, report};
+
+/// It exists while the host has site settings.
+const STATE: &str = "/etc/swarmer/site-applied.json";
+const TIMESYNCD: &str = "systemd-timesyncd.service";
+
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+struct State {
+    /// The mirrors that Swarmer has added to daemon.json.
+    mirrors: Vec<String>,
+    /// Whether files have changed, and their programs may not have read them yet.
+    is_unfinished: bool,
+}
+
+impl State {
+    fn load() -> Self {
+        serde_json::from_str(&files::lossy(STATE)).unwrap_or_default()
+    }
+
+    fn save(&self) -> Result<(), Failure> {
+        let text = serde_json::json!(self).to_string();
+        files::write(STATE, text.as_bytes(), 0o644)
+    }
+}
+
+pub(super) fn is_set_up() -> bool {
+    [STATE, Site::PATH]
+        .iter()
+        .any(|path| Path::new(path).exists())
+}
+
+/// `swarmer-site.service` runs this before Docker and the agent start.
+pub(super) fn at_boot(runtime: &Runtime) -> Result<(), Failure> {
+    let site = of_this_host().map_err(Failure::Config)?;
+    // cloud-init installs the package after Docker has started.
+    if apply(&site, own_config().as_ref())? && docker::is_running() {
+        docker::restart_if_idle(runtime)?;
+    }
+    Ok(())
+}
+
+/// The change of `init`, `members add`, `join` and `restore`. `config` is the text of the node's future configuration.
+pub(super) fn set_up(
+    document: &str,
+    config: &str,
+    runtime: &Runtime,
+    record: &mut Record,
+) -> Result<(), Failure> {
+    let site = parse_without_files(document).map_err(Failure::Config)?;
+    let none = Site::default();
+    for problem in task::block_on(
+        runtime,
+        Box::pin(swarmer_node::site::problems(&none, &site)),
+    ) {
+        report::warning(format!("In the site settings, {problem}."));
+    }
+    if site::restarts_docker(&of_this_host().unwrap_or_default(), &site)
+        || site::restarts_docker(&none, &site)
+    {
+        docker::mark_outdated(record)?;
+    }
+    save_and_apply(&site, Config::parse(NODE_CONFIG, config).ok().as_ref()).map(drop)
+}
+
+pub(super) fn remove(record: &mut Record) -> Result<(), Failure> {
+    if concerns_docker() {
+        docker::mark_outdated(record)?;
+    }
+    files::remove(WANTED)?;
+    files::remove(FAILURE)?;
+    save_and_apply(&Site::default(), None).map(drop)
+}
+
+/// Whether Docker must restart to lose the settings.
+pub(super) fn concerns_docker() -> bool {
+    of_this_host().map_or(true, |site| site::restarts_docker(&site, &Site::default()))
+}
+
+/// `swarmer-site-change.service` runs this when the agent has received new settings. If they fail, the host gets the
+/// previous ones back. After a power cut, the change starts again.
+pub(super) fn change(runtime: &Runtime) -> Result<(), Failure> {
+    let _lock = record::lock(true)?;
+    let previous = of_this_host().unwrap_or_default();
+    let changed = parse_without_files(&files::lossy(WANTED))
+        .map_err(Failure::Config)
+        .and_then(|site| switch_to(&site, runtime));
+    let mut reported = Ok(());
+    if let Err(failure) = changed {
+        let text = match switch_to(&previous, runtime) {
+            Ok(()) => format!("the node has its previous site settings again, because {failure}"),
+            Err(other) => {
+                format!("{failure} Restoring the previous site settings also failed: {other}")
+            }
+        };
+        reported = files::write(FAILURE, text.as_bytes(), 0o600);
+    }
+    files::remove(WANTED).and(reported)
+}
+
+fn switch_to(site: &Site, runtime: &Runtime) -> Result<(), Failure> {
+    let needs_restart = save_and_apply(site, own_config().as_ref())?;
+    program::start("restart", AGENT_UNIT)
+        .map_err(|why| Failure::not(format!("the agent did not start: {why}"), ""))?;
+    if needs_restart {
+        docker::restart_with_containers(runtime, &mut Record::load()?)?;
+    }
+    Ok(())
+}
+
+fn own_config() -> Option<Config> {
+    Config::parse(NODE_CONFIG, &files::text(NODE_CONFIG).ok()??).ok()
+}
+
+fn save_and_apply(site: &Site, config: Option<&Config>) -> Result<bool, Failure> {
+    if site.is_empty() {
+        files::remove(Site::PATH)?;
+    } else {
+        files::write(Site::PATH, site.to_yaml().as_bytes(), 0o600)?;
+    }
+    apply(site, config)
+}
+
+/// Returns whether a running Docker Engine must restart to get the settings.
+fn apply(site: &Site, config: Option<&Config>) -> Result<bool, Failure> {
+    // The user data or an administrator may have written the file with another mode.
+    let _ = fs::set_permissions(Site::PATH, fs::Permissions::from_mode(0o600));
+    let mut state = State::load();
+    let was_interrupted = state.is_unfinished;
+    let mut reloads = BTreeSet::new();
+    for (path, file) in site::files(site, &inspect(config)) {
+        let is_changed = files::read(&path)? != file.text.clone().map(String::into_bytes);
+        if is_changed && !state.is_unfinished {
+            state.is_unfinished = true;
+            state.save()?;
+        }
+        let mode = if file.is_private { 0o600 } else { 0o644 };
+        match &file.text {
+            _ if !is_changed => {}
+            Some(text) => files::write(&path, text.as_bytes(), mode)?,
+            None => files::remove(&path)?,
+        }
+        reloads.extend((is_changed || was_interrupted).then_some(file.reload));
+    }
+    let _ = fs::remove_dir(CERTIFICATES);
+    for kind in &reloads {
+        reload(*kind, site)?;
+    }
+    let has_new_mirrors = apply_mirrors(&site.registry_mirrors, &mut state)?;
+    state.is_unfinished = false;
+    if site.is_empty() {
+        files::remove(STATE)?;
+    } else if state != State::load() {
+        state.save()?;
+    }
+    Ok(has_new_mirrors || !reloads.is_disjoint(&[Reload::Certificates, Reload::Units].into()))
+}
+
+fn inspect(config: Option<&Config>) -> SiteHost<'_> {
+    let entries = |directory: &str| {
+        let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+        entries
+            .map(|entry| entry.path().display().to_string())
+            .collect::<Vec<_>>()
+    };
+    let sources = [
+        vec!["/etc/apt/sources.list".to_owned()],
+        entries("/etc/apt/sources.list.d"),
+        entries("/etc/apt/mirrors"),
+    ];
+    let sources: Vec<String> = sources.concat().iter().map(files::lossy).collect();
+    SiteHost {
+        config,
+        apt_sources: sources.join("\n"),
+        has_chrony: Path::new(CHRONY_SOURCES).is_dir() && program::find("chronyd").is_some(),
+        certificate_files: entries(CERTIFICATES),
+    }
+}
+
+fn reload(kind: Reload, site: &Site) -> Result<(), Failure> {
+    match kind {
+        // The package ca-certificates adds the certificates when it is installed.
+        Reload::Certificates if program::find("update-ca-certificates").is_some() => {
+            program::require("update-ca-certificates", &["--fresh"])
+        }
+        Reload::Nothing | Reload::Certificates => Ok(()),
+        Reload::Units => program::systemctl(&["daemon-reload"]),
+        Reload::Clock => {
+            let units = [TIMESYNCD, "chrony.service"].into_iter();
+            let units: Vec<&str> = units
+                .filter(|unit| program::property(unit, "LoadState") == "loaded")
+                .collect();
+            if !units.is_empty() {
+                return program::systemctl(&[&["--no-block", "try-restart"], &units[..]].concat());
+            }
+            if !site.time_servers.is_empty() {
+                report::warning(
+                    "The site's time servers are not used, because the host has neither systemd-timesyncd nor chrony.",
+                );
+            }
+            Ok(())
+        }
+    }
+}
+
+/// Returns whether daemon.json has changed. An added mirror is recorded first, so that it is never left behind.
+fn apply_mirrors(wanted: &[String], state: &mut State) -> Result<bool, Failure> {
+    if wanted.is_empty() && state.mirrors.is_empty() {
+        return Ok(false);
+    }
+    let file = docker::settings()?;
+    let foreign = file.foreign_mirrors(&state.mirrors);
+    let mut own = wanted.to_vec();
+    own.retain(|mirror| !foreign.contains(mirror));
+    if !own.is_empty() && docker::has_flag("--registry-mirror") {
+        return Err(Failure::not(
+            "dockerd has the flag --registry-mirror, with which it refuses mirrors in daemon.json.",
+            "Remove the flag from `systemctl cat docker` or /etc/default/docker.",
+        ));
+    }
+    let text = file.with_mirrors(&[own.clone(), foreign].concat());
+    let is_changed = text != file.text();
+    if is_changed {
+        state.mirrors.extend(own.clone());
+        state.save()?;
+        docker::write_settings(Some(&text))?;
+    }
+    state.mirrors = own;
+    Ok(is_changed)
+}
