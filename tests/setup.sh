@@ -392,6 +392,7 @@ all | packages)
     have psql postgresql-client
     [ -d /usr/lib/postgresql ] || want postgresql
     have dnsmasq dnsmasq-base
+    have keepalived keepalived
     have knotd knot
     have unbound unbound
     have update-ca-certificates ca-certificates

@@ -57,7 +57,7 @@ Section: admin
 Priority: optional
 Depends: libc6${libc:+ (>= $libc)}, libgcc-s1, init-system-helpers, iproute2, nftables
 Recommends: docker.io | docker-ce | docker-ce-cli | moby-engine | moby-cli, ca-certificates, restic
-Suggests: docker-cli | docker-ce-cli, docker-buildx | docker-buildx-plugin, cloud-init, drbd-utils, wireguard-tools
+Suggests: docker-cli | docker-ce-cli, docker-buildx | docker-buildx-plugin, cloud-init, drbd-utils, keepalived, wireguard-tools
 Installed-Size: $(du -sk --apparent-size "$tree" | cut -f1)
 Description: one agent a node: discovery, keys, certificates, registry and Swarm
  One program that runs on every node of a cluster. From one YAML file it finds

@@ -14,6 +14,7 @@ mod disks;
 pub mod docker;
 mod exits;
 pub mod firewall;
+pub mod floating_ip;
 pub mod http;
 mod jobs;
 mod losses;

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::store::Store;
 use swarmer_cluster::store::report::Report;
+use swarmer_core::config::FLOATING_LABEL;
 use swarmer_core::config::Firewall;
 use swarmer_core::model::facts;
 use swarmer_core::proxy::protocol::HEALTH_PATH;
@@ -109,6 +110,10 @@ async fn probe(address: IpAddr) -> (IpAddr, Probe) {
     }
 }
 
+pub async fn is_proxy_healthy(address: IpAddr) -> bool {
+    matches!(probe(address).await, (_, Probe::Healthy))
+}
+
 impl Prober<'_> {
     fn warn(&mut self, error: &(dyn std::error::Error + 'static)) {
         let text = Chain(error).to_string();
@@ -133,7 +138,10 @@ impl Prober<'_> {
     /// Listens at those of the addresses that this host has, and returns them.
     fn listen(&mut self, addresses: &BTreeSet<IpAddr>) -> BTreeSet<IpAddr> {
         let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
-        let local = addresses & &interfaces.iter().map(if_addrs::Interface::ip).collect();
+        let own = interfaces
+            .iter()
+            .filter(|interface| interface.name != FLOATING_LABEL);
+        let local = addresses & &own.map(if_addrs::Interface::ip).collect();
         for (_, listener) in self
             .listeners
             .extract_if(.., |address, _| !local.contains(address))

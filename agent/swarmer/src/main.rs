@@ -9,6 +9,8 @@ mod demo;
 #[cfg(target_os = "linux")]
 mod esp_probe;
 #[cfg(target_os = "linux")]
+mod floating_ip;
+#[cfg(target_os = "linux")]
 mod host;
 #[cfg(target_os = "linux")]
 mod memory;

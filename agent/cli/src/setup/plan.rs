@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use ipnet::IpNet;
 use swarmer_core::config::Site;
 use swarmer_core::model::{Role, is_public};
+use swarmer_plan::floating_ip;
 
 use super::host::{self, Host};
 use super::network::NetworkTest;
@@ -87,6 +88,21 @@ impl Survey {
         };
         let outcome = Box::pin(test.choose(choices)).await?;
         problems.extend(outcome.problems);
+        // A cluster that exists holds its address itself.
+        let is_new = existing.members.is_empty()
+            && candidates.iter().all(|host| host.facts.config.is_none());
+        if let Some(address) = existing.site.floating_ip.filter(|_| is_new) {
+            let asked = hosts
+                .iter()
+                .map(|host| host.ask::<bool>("address-in-use", &address));
+            let is_in_use = report::all(join_all(asked).await)?.contains(&true);
+            let is_own = candidates
+                .iter()
+                .any(|host| host.addresses().any(|own| own == address));
+            problems.extend(
+                (is_in_use && !is_own).then(|| floating_problem(floating_ip::in_use(address))),
+            );
+        }
         Ok(Self {
             hosts,
             candidates,
@@ -108,8 +124,18 @@ impl Survey {
         site.filter(|_| candidate.membership().is_none())
     }
 
-    fn site_problem(&self, candidate: &Candidate) -> Option<Problem> {
+    fn site_problem(&self, candidate: &Candidate, role: Role) -> Option<Problem> {
         let site = &self.existing.site;
+        let own: Vec<IpNet> = candidate
+            .facts
+            .addresses
+            .iter()
+            .map(|own| own.network)
+            .collect();
+        let refusal = |address| floating_ip::refusal(address, &own, role == Role::Server);
+        if let Some(text) = site.floating_ip.and_then(refusal) {
+            return Some(floating_problem(text));
+        }
         let differs = !site.is_empty() && candidate.facts.site != Some(site.to_yaml());
         (differs && candidate.membership().is_some()).then(|| Problem {
             text: "the host is already a node, so it keeps its other site settings".to_owned(),
@@ -135,7 +161,7 @@ impl Survey {
             let setup = plan.setup(&part);
             let own = host_problems::problems(facts, &setup).into_iter();
             let own = own.chain(iptables::problem(facts, &setup, &plan.all_addresses()));
-            let own = own.chain(plan.survey.site_problem(part.candidate));
+            let own = own.chain(plan.survey.site_problem(part.candidate, part.node.role));
             problems.extend(own.map(|problem| Problem {
                 text: format!("{}: {}", part.host.label(), problem.text),
                 ..problem
@@ -145,6 +171,14 @@ impl Survey {
         plan.changes = changes;
         plan.warnings = report::check(problems)?;
         Ok(plan)
+    }
+}
+
+fn floating_problem(text: String) -> Problem {
+    Problem {
+        text,
+        next: "`floating_ip` in the site settings must be an unused address in the network of all servers.".to_owned(),
+        is_fatal: true,
     }
 }
 

@@ -33,6 +33,13 @@ pub(crate) fn render(status: &ClusterStatus, answering: Option<&[bool]>) -> Stri
         let port = server.ports.registry;
         let _ = writeln!(text, "registry  registry.service.{dc}.{stack}:{port}");
     }
+    for (address, holders) in health::floating_ip::holders(status) {
+        let _ = writeln!(
+            text,
+            "floating  {address}, held by {}",
+            clean(&holders.text())
+        );
+    }
     if let Some(backups) = health::backups_line(status) {
         let _ = writeln!(text, "backups   {backups}");
     }

@@ -18,6 +18,7 @@ use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
 
 const LEAVE: &str = "/v1/swarmer/leave";
+const RELEASE: &str = "/v1/swarmer/site/release-floating-ip";
 const SERVICES: &str = "/v1/swarmer/swarm/services/";
 
 pub(super) struct NodeActions<'a> {
@@ -247,6 +248,16 @@ impl<'a> NodeActions<'a> {
         let (server, name) = self.server(member)?;
         set(&server, &name, availability).await?;
         self.give_back(&server, machine).await
+    }
+
+    /// Moves the floating IP address away from a server. If that fails, the address moves when the server stops.
+    pub(super) async fn release_floating_ip(&self, id: NodeId) {
+        let mut servers = super::servers(self.status);
+        let server = servers
+            .find(|server| server.id == id && server.report.contains_key(facts::FLOATING_IP));
+        if let Some(Ok(node)) = server.map(|server| self.client(server)) {
+            let _ = node.send(Request::put(RELEASE, "")).await;
+        }
     }
 
     /// Asks the node to leave.

@@ -32,7 +32,7 @@ mod tests;
 pub use encoding::{NotText, decode, encode_like};
 pub use error::{ConfigError, ConfigErrors, Place, Problem};
 pub use join::{DEFAULT_RPC_PORT, JoinSource};
-pub use network::AdminNetwork;
+pub use network::{AdminNetwork, FLOATING_LABEL};
 pub use secret::{Secret, SecretError, SecretSource, SecretStore};
 pub use servers_yml::{Machine, Servers, servers_schema};
 pub use service_file::{fold_key, unknown_check_keys, unknown_service_keys};

@@ -5,6 +5,9 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
+/// The label of the floating IP address. The system lists it in place of the interface's name.
+pub const FLOATING_LABEL: &str = "swarmer-vip";
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdminNetwork {
     /// The first address in this network.
@@ -35,10 +38,11 @@ impl AdminNetwork {
     }
 
     /// Picks the first matching address, preferring IPv4. `host` lists the host's interface names and addresses in the
-    /// system's order.
+    /// system's order. The floating IP address is never picked.
     #[must_use]
     pub fn pick(&self, host: &[(String, IpAddr)]) -> Option<IpAddr> {
-        let mut fitting = host.iter().filter(|(interface, address)| match self {
+        let own = host.iter().filter(|(name, _)| name != FLOATING_LABEL);
+        let mut fitting = own.filter(|(interface, address)| match self {
             Self::Cidr(network) => network.contains(address),
             Self::Address(wanted) => address == wanted,
             Self::Interface(name) => interface == name && !is_link_local(address),
@@ -77,6 +81,7 @@ mod tests {
         [
             ("lo", "127.0.0.1"),
             ("eth0", "10.0.2.15"),
+            (FLOATING_LABEL, "192.168.101.2"),
             ("eth1", "fe80::1"),
             ("eth1", "fd00::5"),
             ("eth1", "192.168.101.7"),
@@ -96,6 +101,7 @@ mod tests {
             ("172.16.0.0/12", None),
             ("10.0.2.15", Some("10.0.2.15")),
             ("10.0.2.16", None),
+            ("192.168.101.2", None),
             ("eth1", Some("192.168.101.7")),
             ("eth2", Some("fd00::6")),
             ("wlan0", None),

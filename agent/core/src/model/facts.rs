@@ -24,6 +24,8 @@ pub const ENGINE_NAME: &str = "engine_name";
 pub const ENGINE_ROLE: &str = "engine_role";
 /// Why the node cannot apply its members-only firewall. Empty if it can, and absent if the firewall is off.
 pub const FIREWALL_ERROR: &str = "firewall_error";
+/// Reported by servers that have the setting: JSON of `plan::floating_ip::FloatingReport`.
+pub const FLOATING_IP: &str = "floating_ip";
 /// `true` or `false`: whether the node's kernel has IPVS, which Swarm's virtual IPs and routing mesh need.
 pub const IPVS: &str = "ipvs";
 /// The problems that the node has found on its host, as a JSON list of `plan::node_checks::Problem`.

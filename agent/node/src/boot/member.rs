@@ -17,6 +17,7 @@ use swarmer_cluster::store::report::Report;
 use swarmer_core::model::facts;
 use swarmer_http::server::listeners::{self, Holder, Tls};
 use swarmer_runtime::pki::{FrontCertificate, tls};
+use swarmer_runtime::site::of_this_host;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
@@ -31,6 +32,7 @@ use super::{
     alert_setup, disk_setup, docker_setup, first_server, offsite_setup, recovery_setup,
     registry_setup, stats_setup, stopping_containers, volume_setup,
 };
+use crate::floating_ip::{self, FloatingIp};
 use crate::node_checks::{NodeChecks, OverlayProbes};
 use crate::proxy::ProxyLeave;
 use crate::services::{cloud_machine, sync};
@@ -112,6 +114,7 @@ fn start_parts(
             alert_setup::start(joined);
             first_server::remember_others(agent);
             serve_zone(agent);
+            watch_floating_ip(agent);
         }
         None => raft_setup::follow(joined),
     }
@@ -205,6 +208,11 @@ impl Joined<'_> {
         reason: LeaveReason,
     ) -> Result<LeaveResult, AgentError> {
         let agent = self.agent;
+        if let Err(error) =
+            floating_ip::release(agent.node.id, &agent.store, agent.disk.root()).await
+        {
+            tracing::warn!(%error, "cannot hand the floating IP address over");
+        }
         let Some(reason) = volume_setup::evacuate(self, reason).await else {
             return Ok(LeaveResult::HasData);
         };
@@ -240,6 +248,23 @@ fn serve_zone(agent: &Agent) {
     agent
         .tasks
         .critical("public zone", server.run(agent.tasks.shutdown().clone()));
+}
+
+fn watch_floating_ip(agent: &Agent) {
+    let Some(address) = of_this_host().ok().and_then(|site| site.floating_ip) else {
+        return;
+    };
+    let watcher = FloatingIp {
+        address,
+        node: agent.node.id,
+        store: Arc::clone(&agent.store),
+        report: Arc::clone(&agent.report),
+        disk: agent.disk.clone(),
+        engine: Arc::clone(&agent.engine),
+        last_answer: swarmer_runtime::task::clock::now(),
+    };
+    let shutdown = agent.tasks.shutdown().clone();
+    agent.tasks.spawn("floating IP", watcher.run(shutdown));
 }
 
 fn serve_https(joined: &Joined<'_>, listener: TcpListener) -> Result<(), AgentError> {

@@ -8,6 +8,7 @@ pub mod crashes;
 mod disks;
 mod epochs;
 mod exits;
+pub mod floating_ip;
 mod images;
 mod keys;
 mod limits;
@@ -87,6 +88,7 @@ pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
     findings.extend(volumes::findings(status));
     findings.extend(volume_versions::finding(status));
     findings.extend(proxy::findings(status));
+    findings.extend(floating_ip::findings(status));
     findings.extend(zone::ZoneHealth::of(status).findings());
     findings.extend(super::jobs::reported(status));
     findings.extend(variables::findings(status));

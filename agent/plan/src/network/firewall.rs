@@ -22,13 +22,14 @@ pub const NEW_KEYS_TABLE: &str = "swarmer-new-keys";
 pub const REHEARSAL_TABLE: &str = "swarmer-rehearsal";
 pub const ZONE_TABLE: &str = "swarmer-zone";
 /// Every nftables table that the agent may load, and that `swarmer uninstall` therefore removes.
-pub const ALL_TABLES: [&str; 8] = [
+pub const ALL_TABLES: [&str; 9] = [
     TABLE,
     FAILOVER_TABLE,
     FENCE_TABLE,
     FORWARD_TABLE,
     ZONE_TABLE,
     super::probes::TABLE,
+    crate::floating_ip::HANDOVER_TABLE,
     NEW_KEYS_TABLE,
     REHEARSAL_TABLE,
 ];

@@ -45,6 +45,9 @@ pub(super) enum LinuxCommand {
     /// Run the privileged service that manages this node's replicas of volumes
     #[command(hide = true)]
     Replication(replication::Arguments),
+    /// Hold the floating IP address while this server's proxy is healthy
+    #[command(hide = true)]
+    FloatingIp,
     /// Inspect or change this host for `init`, `members add`, `join`, `restore` and `uninstall`
     #[command(subcommand, hide = true)]
     Host(host::HostCommand),
@@ -74,6 +77,7 @@ pub(super) fn run(command: LinuxCommand, effect: Effect, common: &Common) -> Exi
             return service::run(async { Ok(PausedLists::from_environment().resume_all().await?) });
         }
         LinuxCommand::Replication(arguments) => return replication::main(&arguments),
+        LinuxCommand::FloatingIp => return crate::floating_ip::main(),
         LinuxCommand::Host(command) => host::run(&command),
     })
 }

@@ -36,6 +36,8 @@ pub(super) enum LinuxCommand {
     #[command(hide = true)]
     Replication(Ignored),
     #[command(hide = true)]
+    FloatingIp(Ignored),
+    #[command(hide = true)]
     Host(Ignored),
 }
 
@@ -64,6 +66,7 @@ impl LinuxCommand {
             Self::AgentWhole(_) => ("agent-whole", ON_A_NODE),
             Self::AgentStopped(_) => ("agent-stopped", ON_A_NODE),
             Self::Replication(_) => ("replication", ON_A_NODE),
+            Self::FloatingIp(_) => ("floating-ip", ON_A_NODE),
             Self::Host(_) => ("host", ON_A_NODE),
         };
         needs_linux(name, next)

@@ -11,6 +11,7 @@ use swarmer_cli::hosts::changes::DATA_ROOT_DROP_IN;
 use swarmer_cli::hosts::facts::{Address, Facts, Port, Socket, System};
 use swarmer_cli::hosts::host_dns::{PATH_UNIT, SERVICE_UNIT};
 use swarmer_cli::hosts::resolved::RESOLVED_DROP_IN;
+use swarmer_core::config::FLOATING_LABEL;
 use swarmer_node::restore::Installed;
 use swarmer_plan::daemon_json;
 use swarmer_runtime::disk::space;
@@ -24,7 +25,8 @@ use super::{apt, docker, files, program, resolver, ufw};
 pub(super) const DATA_DIR: &str = "/var/lib/swarmer";
 pub(super) const AGENT_UNIT: &str = "swarmer.service";
 /// The package's other units. `swarmer.path` starts the agent when its configuration changes.
-pub(super) const OTHER_UNITS: [&str; 6] = [
+pub(super) const OTHER_UNITS: [&str; 7] = [
+    "swarmer-floating-ip.service",
     "swarmer-site-change.path",
     "swarmer.path",
     "swarmer-package.path",
@@ -113,7 +115,8 @@ fn addresses() -> Result<Vec<Address>, Failure> {
     let routes = files::lossy("/proc/net/route");
     let default = default_interface(&routes);
     let usable = interfaces.iter().filter(|interface| {
-        !interface.is_loopback() && !interface.is_link_local() && !is_dockers(&interface.name)
+        let is_foreign = is_dockers(&interface.name) || interface.name == FLOATING_LABEL;
+        !interface.is_loopback() && !interface.is_link_local() && !is_foreign
     });
     let addresses = usable.filter_map(|interface| {
         let prefix = match &interface.addr {

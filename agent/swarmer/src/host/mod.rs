@@ -24,6 +24,7 @@ use std::io::{self, BufRead as _};
 use clap::Subcommand;
 use serde::de::DeserializeOwned;
 use swarmer_cli::failure::Failure;
+use swarmer_node::floating_ip::is_in_use;
 use swarmer_runtime::task;
 use tokio::runtime::{Builder, Runtime};
 
@@ -47,6 +48,8 @@ pub(crate) enum HostCommand {
     ResolvConf,
     /// Put the registry into /etc/hosts, at the node's current address
     RegistryHosts,
+    /// Test whether a machine in this host's network has an address
+    AddressInUse,
     /// Apply /etc/swarmer/site.yaml
     Site,
     /// Change to the site settings that the agent has received
@@ -77,6 +80,9 @@ pub(crate) fn run(command: &HostCommand) -> Result<(), Failure> {
         HostCommand::Undo => undo::run(&input()?, &runtime()?),
         HostCommand::ResolvConf => resolver::repair(),
         HostCommand::RegistryHosts => resolver::keep_registry(),
+        HostCommand::AddressInUse => {
+            report::line(&task::block_on(&runtime()?, is_in_use(input()?)))
+        }
         HostCommand::Site => site::at_boot(&runtime()?),
         HostCommand::ChangeSite => site::change(&runtime()?),
         HostCommand::Overlay => check::hold_network(&input()?, &runtime()?),

@@ -2,14 +2,18 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::net::Ipv4Addr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use swarmer_cli::client::connect::NODE_CONFIG;
 use swarmer_cli::failure::Failure;
+use swarmer_cli::hosts::facts::HostFirewall;
 use swarmer_core::config::{Config, Site};
+use swarmer_core::model::Role;
 use swarmer_node::site::{FAILURE, WANTED};
+use swarmer_plan::floating_ip::channel;
 use swarmer_plan::site::{self, CERTIFICATES, CHRONY_SOURCES, Reload, SiteHost};
 use swarmer_runtime::site::{of_this_host, parse_without_files};
 use swarmer_runtime::task;
@@ -17,7 +21,7 @@ use tokio::runtime::Runtime;
 
 use super::inspect::AGENT_UNIT;
 use super::record::{self, Record};
-use super::{docker, files, program, report};
+use super::{apt, docker, files, program, report, ufw};
 
 /// It exists while the host has site settings.
 const STATE: &str = "/etc/swarmer/site-applied.json";
@@ -74,9 +78,7 @@ pub(super) fn set_up(
     ) {
         report::warning(format!("In the site settings, {problem}."));
     }
-    if site::restarts_docker(&of_this_host().unwrap_or_default(), &site)
-        || site::restarts_docker(&none, &site)
-    {
+    if concerns_docker() || site::restarts_docker(&none, &site) {
         docker::mark_outdated(record)?;
     }
     save_and_apply(&site, Config::parse(NODE_CONFIG, config).ok().as_ref()).map(drop)
@@ -137,7 +139,23 @@ fn save_and_apply(site: &Site, config: Option<&Config>) -> Result<bool, Failure>
     } else {
         files::write(Site::PATH, site.to_yaml().as_bytes(), 0o600)?;
     }
-    apply(site, config)
+    let needs_restart = apply(site, config)?;
+    if let Some(address) = site.floating_ip
+        && config.is_some_and(|config| config.role == Role::Server)
+    {
+        prepare_floating_ip(address)?;
+    }
+    Ok(needs_restart)
+}
+
+fn prepare_floating_ip(address: Ipv4Addr) -> Result<(), Failure> {
+    if matches!(ufw::inspect(), HostFirewall::Ufw { .. }) {
+        ufw::allow(&[format!("to {}", channel(address).0)])?;
+    }
+    match program::find("keepalived") {
+        Some(_) => Ok(()),
+        None => apt::install(&["keepalived".to_owned()]),
+    }
 }
 
 /// Returns whether a running Docker Engine must restart to get the settings.

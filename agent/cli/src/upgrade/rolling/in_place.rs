@@ -80,7 +80,7 @@ impl Orchestrator<'_> {
         status: &ClusterStatus,
     ) -> Result<StepOutcome, Failure> {
         if let Some(site) = &self.options.site
-            && let Some(outcome) = self.check_site(site, member).await?
+            && let Some(outcome) = self.check_site(site, member, status).await?
         {
             return Ok(outcome);
         }

@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use swarmer_api::responses::{SiteCheck, SiteStatus};
 use swarmer_core::model::{ClusterStatus, MemberSummary};
+use swarmer_plan::health::floating_ip::holders;
 use swarmer_plan::upgrade::rolling::in_place::Progress;
 use swarmer_plan::upgrade::rolling::{Machine, UpgradeStep};
 use swarmer_runtime::http_client::Request;
+use swarmer_runtime::site::parse_without_files;
 
 use super::{Orchestrator, StepOutcome, quorum_obstacle};
 use crate::client::connect;
@@ -23,9 +25,17 @@ impl Orchestrator<'_> {
         &self,
         document: &str,
         member: &MemberSummary,
+        status: &ClusterStatus,
     ) -> Result<Option<StepOutcome>, Failure> {
         let node = client_of(self.connect, member)?.with_timeout(CHECKED_WITHIN);
-        let path = format!("{ROUTE}/check");
+        let address = parse_without_files(document)
+            .ok()
+            .and_then(|site| site.floating_ip);
+        let is_new = address.is_some_and(|address| !holders(status).contains_key(&address));
+        let path = format!(
+            "{ROUTE}/check{}",
+            if is_new { "?new_floating_ip" } else { "" }
+        );
         let check: SiteCheck =
             match connect::ask(&node, Request::put(&path, document.to_owned())).await {
                 Err(Failure::Refused {
@@ -70,7 +80,9 @@ impl Orchestrator<'_> {
             return Ok(StepOutcome::Waits(why.to_owned()));
         }
         // A resumed upgrade may have another file.
-        if let Some(stop @ StepOutcome::Stops(_)) = self.check_site(document, member).await? {
+        if let Some(stop @ StepOutcome::Stops(_)) =
+            self.check_site(document, member, status).await?
+        {
             return Ok(stop);
         }
         let path = format!("{ROUTE}/change");

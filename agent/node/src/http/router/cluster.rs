@@ -99,7 +99,10 @@ pub(super) fn members_and_machines() -> Vec<Endpoint> {
         nodes("/v1/swarmer/site")
             .on("GET", site::status).description("Returns this node's site settings, including the proxy's password, for a node that is being added"),
         operator("/v1/swarmer/site/check").up_to(VALUE_LIMIT)
-            .on("PUT", site::check).description("Tests from this node whether new site settings would work").body("site settings in YAML"),
+            .on("PUT", site::check).description("Tests from this node whether new site settings would work").body("site settings in YAML")
+                .query(&[("new_floating_ip", "No server holds the floating IP address yet, so no machine may answer at it")]),
+        operator("/v1/swarmer/site/release-floating-ip")
+            .on("PUT", site::release_floating_ip).description("Moves the floating IP address to another server, if this one holds it"),
         operator("/v1/swarmer/site/change").up_to(VALUE_LIMIT)
             .on("PUT", site::change).description("Changes this node's site settings, which may restart its Docker Engine; used by `swarmer upgrade --site`").body("site settings in YAML"),
         operator("/v1/swarmer/limits/{name}")

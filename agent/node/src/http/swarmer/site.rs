@@ -4,10 +4,12 @@ use std::path::Path;
 
 use swarmer_api::responses::{SiteCheck, SiteStatus};
 use swarmer_core::config::Site;
+use swarmer_core::model::Role;
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
 use swarmer_plan::site::restarts_docker;
 use swarmer_runtime::site::{of_this_host, parse_without_files};
 
+use crate::floating_ip;
 use crate::http::Api;
 use crate::machine::package::is_machine_image;
 use crate::site::{self, FAILURE, WANTED};
@@ -27,12 +29,20 @@ pub(crate) async fn status(_: Api, request: Request) -> Outcome {
     Ok(Reply::json(request.pretty(), &answer))
 }
 
-pub(crate) async fn check(_: Api, request: Request) -> Outcome {
+pub(crate) async fn check(api: Api, request: Request) -> Outcome {
     let wanted = wanted(&request)?;
     let present = of_this_host();
-    let restarts_docker = present.iter().all(|present| restarts_docker(present, &wanted));
+    let restarts_docker = present
+        .iter()
+        .all(|present| restarts_docker(present, &wanted));
+    let mut problems = site::problems(&present.unwrap_or_default(), &wanted).await;
+    if let Some(address) = wanted.floating_ip {
+        let is_server = api.node().role == Role::Server;
+        let is_new = request.query.has("new_floating_ip");
+        problems.extend(floating_ip::problem(address, is_server, is_new).await);
+    }
     let answer = SiteCheck {
-        problems: site::problems(&present.unwrap_or_default(), &wanted).await,
+        problems,
         restarts_docker,
     };
     Ok(Reply::json(request.pretty(), &answer))
@@ -41,9 +51,19 @@ pub(crate) async fn check(_: Api, request: Request) -> Outcome {
 pub(crate) async fn change(_: Api, request: Request) -> Outcome {
     let wanted = wanted(&request)?;
     if Path::new(WANTED).exists() {
-        return Err(Problem::bad("this node is already changing its site settings"));
+        return Err(Problem::bad(
+            "this node is already changing its site settings",
+        ));
     }
     site::request_change(&wanted).map_err(|error| Problem::Failed(error.to_string()))?;
+    Ok(Reply::empty())
+}
+
+pub(crate) async fn release_floating_ip(api: Api, _: Request) -> Outcome {
+    if let Some(config) = api.parts().config.get() {
+        let released = floating_ip::release(api.node().id, api.store(), &config.data_dir).await;
+        released.map_err(|error| Problem::Failed(error.to_string()))?;
+    }
     Ok(Reply::empty())
 }
 

@@ -1,0 +1,164 @@
+//! The agent's part in the floating IP address: it reports the holder, and asks for a handover before maintenance.
+//! `swarmer-floating-ip.service` moves the address, also without an agent.
+
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use if_addrs::IfAddr;
+use ipnet::{IpNet, Ipv4Net};
+use serde_json::json;
+use swarmer_cluster::store::Store;
+use swarmer_cluster::store::report::Report;
+use swarmer_core::config::{FLOATING_LABEL, Site};
+use swarmer_core::model::{MemberStatus, NodeId, Role, facts};
+use swarmer_plan::floating_ip::{FloatingReport, RELEASE_FILE, in_use, refusal};
+use swarmer_plan::proxy::SETTING;
+use swarmer_plan::spec::node::{Availability, NodeView};
+use swarmer_runtime::disk::{self, DataDir, DiskError};
+use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
+use tokio::net::UdpSocket;
+use tokio::process::Command;
+use tokio::time::{sleep, timeout};
+
+use crate::docker::{Filter, LocalEngine};
+use crate::public_zone::is_proxy_healthy;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+const POLL: Duration = Duration::from_millis(100);
+/// A move takes less time, and is not reported as a failure.
+const MOVES_WITHIN: Duration = Duration::from_secs(6);
+/// For how long an active server stays the last choice after it was asked for a handover.
+const RELUCTANT_FOR: Duration = Duration::from_secs(30);
+/// The kernel sends an ARP request each second.
+const ARP_WAIT: Duration = Duration::from_millis(1500);
+
+/// Whether this host has the floating address now.
+#[must_use]
+pub fn is_held() -> bool {
+    let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
+    interfaces
+        .iter()
+        .any(|interface| interface.name == FLOATING_LABEL)
+}
+
+/// This host's own IPv4 addresses, with the names of their interfaces.
+#[must_use]
+pub fn own_networks() -> Vec<(String, Ipv4Net)> {
+    let interfaces = if_addrs::get_if_addrs().unwrap_or_default().into_iter();
+    let own = interfaces.filter(|interface| interface.name != FLOATING_LABEL);
+    own.filter_map(|interface| match interface.addr {
+        IfAddr::V4(own) => Some((interface.name, Ipv4Net::new(own.ip, own.prefixlen).ok()?)),
+        IfAddr::V6(_) => None,
+    })
+    .collect()
+}
+
+/// Why this host cannot work with the address. `is_new` means that no server of the cluster holds it yet.
+pub(crate) async fn problem(address: Ipv4Addr, is_server: bool, is_new: bool) -> Option<String> {
+    let own = own_networks().into_iter();
+    let own: Vec<IpNet> = own.map(|(_, network)| network.into()).collect();
+    match refusal(address, &own, is_server) {
+        None if is_new && is_in_use(address).await => Some(in_use(address)),
+        refusal => refusal,
+    }
+}
+
+/// Whether a machine answers an ARP request for the address, which it does even behind a firewall.
+pub async fn is_in_use(address: Ipv4Addr) -> bool {
+    let text = address.to_string();
+    let ip = async |arguments: &[&str]| Command::new("ip").args(arguments).output().await;
+    let _ = ip(&["neighbour", "flush", "to", &text]).await;
+    if let Ok(socket) = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await {
+        // Port 9 discards what it gets.
+        let _ = socket.send_to(&[], (address, 9)).await;
+    }
+    sleep(ARP_WAIT).await;
+    let found = ip(&["neighbour", "show", "to", &text, "nud", "reachable"]).await;
+    found.is_ok_and(|output| !output.stdout.is_empty())
+}
+
+/// Gives the address to another server, if this one holds it, and returns when it has gone or after a deadline.
+pub(crate) async fn release(node: NodeId, store: &Store, data_dir: &Path) -> Result<(), DiskError> {
+    let has_other_server = store.state().members().any(|member| {
+        member.id != node && member.role == Role::Server && member.status == MemberStatus::Alive
+    });
+    if !has_other_server || !Path::new(Site::PATH).exists() {
+        return Ok(());
+    }
+    disk::replace(
+        &data_dir.join(RELEASE_FILE),
+        clock::unix_millis().to_string().as_bytes(),
+        0o600,
+    )?;
+    let gone = async {
+        while is_held() {
+            sleep(POLL).await;
+        }
+    };
+    let _ = timeout(MOVES_WITHIN, gone).await;
+    Ok(())
+}
+
+pub(crate) struct FloatingIp {
+    pub(crate) address: Ipv4Addr,
+    pub(crate) node: NodeId,
+    pub(crate) store: Arc<Store>,
+    pub(crate) report: Arc<Report>,
+    pub(crate) disk: DataDir,
+    pub(crate) engine: Arc<LocalEngine>,
+    pub(crate) last_answer: Instant,
+}
+
+impl FloatingIp {
+    pub(crate) async fn run(self, shutdown: Shutdown) {
+        Looper::new("floating IP", INTERVAL, &shutdown)
+            .run(self)
+            .await;
+    }
+
+    /// `None` if the Swarm does not answer.
+    async fn is_active(&self) -> Option<bool> {
+        let id = self.report.all().remove(facts::SWARM_NODE);
+        let id = id.filter(|id| !id.is_empty())?;
+        let listed = timeout(INTERVAL, self.engine.list_nodes(Filter::ids(&[&id]))).await;
+        Some(NodeView(listed.ok()?.ok()?.first()?).has_availability(Availability::Active))
+    }
+}
+
+impl Round for FloatingIp {
+    type Error = DiskError;
+
+    async fn round(&mut self) -> Result<Next, DiskError> {
+        let (answers, is_active) =
+            tokio::join!(is_proxy_healthy(self.address.into()), self.is_active());
+        let setting = SETTING.read(&self.store.state());
+        let is_proxy_on = setting
+            .is_ok_and(|(setting, _)| setting.is_some_and(|setting| !setting.certificates_only));
+        if answers || !is_proxy_on {
+            self.last_answer = clock::now();
+        }
+        let fact = json!(FloatingReport {
+            address: self.address,
+            is_held: is_held(),
+            answers: self.last_answer.elapsed() < MOVES_WITHIN,
+            is_proxy_on,
+        });
+        self.report.set(facts::FLOATING_IP, fact.to_string());
+        let requested = self.disk.path(RELEASE_FILE).metadata();
+        let requested = requested.and_then(|file| file.modified()).ok();
+        let is_old = |time| {
+            !clock::wall()
+                .duration_since(time)
+                .is_ok_and(|age| age < RELUCTANT_FOR)
+        };
+        match (is_active, requested) {
+            // A drain or a pause with plain `docker` is noticed only here.
+            (Some(false), None) => release(self.node, &self.store, self.disk.root()).await?,
+            (Some(true), Some(time)) if is_old(time) => self.disk.remove(RELEASE_FILE)?,
+            _ => {}
+        }
+        Ok(Next::OnTick)
+    }
+}

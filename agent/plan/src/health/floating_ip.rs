@@ -1,0 +1,108 @@
+//! Whether exactly one server holds the floating IP address.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+use swarmer_core::model::{ClusterStatus, Finding, facts, is_alive, list};
+
+use crate::codes;
+use crate::floating_ip::{FloatingReport, channel};
+
+/// What the reachable servers report about one address.
+#[derive(Default)]
+pub struct Holders<'s> {
+    pub names: Vec<&'s str>,
+    /// The holder's agent may be stopped, and so report nothing.
+    answers: bool,
+    is_proxy_on: bool,
+}
+
+/// There are two addresses while a rolling upgrade changes the setting.
+#[must_use]
+pub fn holders(status: &ClusterStatus) -> BTreeMap<Ipv4Addr, Holders<'_>> {
+    let mut all: BTreeMap<Ipv4Addr, Holders<'_>> = BTreeMap::new();
+    for server in status.members.iter().filter(|member| is_alive(member)) {
+        let reported = server.reported(facts::FLOATING_IP);
+        if let Ok(report) = serde_json::from_str::<FloatingReport>(&reported) {
+            let holders = all.entry(report.address).or_default();
+            holders
+                .names
+                .extend(report.is_held.then_some(server.name.as_str()));
+            holders.answers |= report.answers;
+            holders.is_proxy_on |= report.is_proxy_on;
+        }
+    }
+    all
+}
+
+impl Holders<'_> {
+    /// Who holds the address, for `swarmer status`.
+    #[must_use]
+    pub fn text(&self) -> String {
+        match &self.names[..] {
+            [] if self.answers && self.is_proxy_on => "an unknown server".to_owned(),
+            [] => "no server".to_owned(),
+            names => list(names),
+        }
+    }
+}
+
+pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
+    let all = holders(status).into_iter();
+    all.filter_map(|(address, holders)| finding(address, &holders))
+        .collect()
+}
+
+fn finding(address: Ipv4Addr, holders: &Holders<'_>) -> Option<Finding> {
+    let subject = format!("the floating IP address {address}");
+    Some(match &holders.names[..] {
+        [] if !holders.is_proxy_on => {
+            Finding::warns(codes::FLOATING_IP_UNUSED, subject, "is not in use, because the proxy is off")
+                .next("Run `swarmer proxy on`. Only a server with a healthy proxy holds the address.")
+        }
+        [] if !holders.answers => Finding::fails(codes::FLOATING_IP_NOT_HELD, subject, "is held by no server")
+            .cost("Visitors who use this address get no response.")
+            .next("On a server, `journalctl -u swarmer-floating-ip` shows why it does not take the address."),
+        [] | [_] => return None,
+        names => Finding::warns(codes::FLOATING_IP_HELD_TWICE, subject, format!("is held by {}", list(names)))
+            .evidence("These servers do not get each other's VRRP messages. A firewall or the network probably drops them.")
+            .cost("Connections to the address break whenever its traffic changes the server.")
+            .next(format!(
+                "Allow IP protocol 112 to {} between the servers, which must share one network segment.",
+                channel(address).0
+            )),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::super::tests::{report, whole};
+    use super::*;
+
+    #[test]
+    fn one_holder_is_healthy() {
+        for (held, answers, is_proxy_on, expected) in [
+            (1, true, true, None),
+            (0, true, true, None),
+            (0, false, true, Some(codes::FLOATING_IP_NOT_HELD)),
+            (0, false, false, Some(codes::FLOATING_IP_UNUSED)),
+            (2, true, true, Some(codes::FLOATING_IP_HELD_TWICE)),
+        ] {
+            let mut status = whole();
+            assert!(findings(&status).is_empty());
+            for (index, member) in status.members.iter_mut().enumerate() {
+                let fact = json!(FloatingReport {
+                    address: Ipv4Addr::new(10, 0, 0, 50),
+                    is_held: index < held,
+                    answers,
+                    is_proxy_on,
+                });
+                report(member, facts::FLOATING_IP, &fact.to_string());
+            }
+            let found = findings(&status).pop().map(|finding| finding.code);
+            assert_eq!(found.as_deref(), expected, "{held} {answers}");
+        }
+    }
+}
