@@ -1,5 +1,6 @@
 //! The long tests of hosts that `swarmer init` has set up.
 
+mod company;
 mod in_place;
 mod lifecycle;
 mod notes;
