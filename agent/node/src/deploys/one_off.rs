@@ -6,7 +6,6 @@ use swarmer_plan::operations::start_check::{self, StartRisk};
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::spec::stopped::is_stopped;
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 use swarmer_plan::upgrade::can_await_stops;
@@ -67,11 +66,7 @@ impl Deploys {
             let mut writers = self.engine.running_writers(spec, can_wait).await?;
             // Services that share a volume do so because their files say it.
             writers.retain(|other| other["Name"] == *name || is_run(string(&other["Name"])));
-            let start = if is_stopped(before) {
-                format!("swarmer start {name}")
-            } else {
-                format!("swarmer scale {name}=1")
-            };
+            let start = start_check::start_command(before);
             let refusal = |code: &str, what: String, remedy: &str| {
                 let what = format!("{what} {remedy}, or accept the risk with `{start}`.");
                 StackProblem::failure(code, what)

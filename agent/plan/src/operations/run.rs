@@ -24,6 +24,7 @@ use crate::spec::one_off::{DETACHED, RUN_LABEL, RUN_STACK_LABEL, SCHEDULED, is_r
 use crate::spec::pins::{ServiceVolumes, constraint, set_pin};
 use crate::spec::replicas::FAILOVER_LABEL;
 use crate::spec::slow_stop;
+use crate::spec::stopped::NO_NODE;
 use crate::volumes::Summary;
 
 pub const SHELL: &str = "/bin/sh";
@@ -248,7 +249,8 @@ impl Run<'_> {
         let spec = &self.service["Spec"];
         let mut constraints =
             words(&spec["TaskTemplate"]["Placement"]["Constraints"]).unwrap_or_default();
-        constraints.retain(|constraint| !slow_stop::is_constraint(constraint));
+        constraints
+            .retain(|constraint| constraint != NO_NODE && !slow_stop::is_constraint(constraint));
         constraints.extend(
             self.overrides
                 .node

@@ -1,4 +1,4 @@
-//! Decides whether a service without tasks may start. `start`, `scale`, deploys and rollbacks all use this check.
+//! Decides whether a service without tasks may start. `start`, `scale`, deploys, rollbacks and runs all use this check.
 
 use serde_json::Value;
 
@@ -7,7 +7,7 @@ use crate::deploys::finished::is_finished;
 use crate::spec::job_labels::is_template;
 use crate::spec::json::{replica_count, string};
 use crate::spec::stack::Stack;
-use crate::spec::stopped::{MISSING_DATA_LABEL, is_stopped};
+use crate::spec::stopped::{MISSING_DATA_LABEL, NOT_RESTORED, is_held_by_restore, is_stopped};
 use crate::stacks::observation::Observation;
 
 /// Each risk has a sentence for the operator.
@@ -29,7 +29,34 @@ impl StartRisk {
 /// Whether the service is stopped or scaled to 0. Scheduled jobs and finished commands always have 0 replicas.
 #[must_use]
 pub fn is_idle(spec: &Value) -> bool {
-    is_stopped(spec) || replica_count(spec) == Some(0) && !is_template(spec) && !is_finished(spec)
+    let is_scaled_to_zero =
+        replica_count(spec) == Some(0) && !is_template(spec) && !is_finished(spec);
+    is_stopped(spec) || is_held_by_restore(spec) || is_scaled_to_zero
+}
+
+/// The command that starts an idle service.
+#[must_use]
+pub fn start_command(spec: &Value) -> String {
+    let name = string(&spec["Name"]);
+    if is_held_by_restore(spec) {
+        format!("docker service update --constraint-rm {NOT_RESTORED} {name}")
+    } else if is_stopped(spec) {
+        format!("swarmer start {name}")
+    } else {
+        format!("swarmer scale {name}=1")
+    }
+}
+
+/// The risk of starting the service, or a run of it, after a restore that has not brought back its data.
+#[must_use]
+pub fn missing_data(present: &Value) -> Option<String> {
+    let reasons = present["Labels"][MISSING_DATA_LABEL].as_str()?;
+    is_idle(present).then(|| {
+        format!(
+            "{} may start without its data, which the restore has not brought back: {reasons}.",
+            string(&present["Name"])
+        )
+    })
 }
 
 /// Whether replacing the `present` specification with the `wanted` one starts the service.
@@ -41,13 +68,7 @@ pub fn starts(present: &Value, wanted: &Value) -> bool {
 /// The risks of a start. `writers` has the specifications of the running services that write to the same data.
 #[must_use]
 pub fn risks(present: &Value, wanted: &Value, writers: &[Value]) -> Vec<StartRisk> {
-    let reasons = present["Labels"][MISSING_DATA_LABEL].as_str();
-    let missing = reasons.filter(|_| is_idle(present)).map(|reasons| {
-        StartRisk::MissingData(format!(
-            "{} may start without its data, which the restore has not brought back: {reasons}.",
-            string(&present["Name"])
-        ))
-    });
+    let missing = missing_data(present).map(StartRisk::MissingData);
     let writers = writers
         .iter()
         .map(|other| StartRisk::SecondWriter(second_writer(wanted, other)));

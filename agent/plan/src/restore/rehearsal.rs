@@ -12,6 +12,7 @@ use crate::alerts::targets::TARGETS;
 use crate::network::firewall::REHEARSAL_TABLE;
 use crate::offsite::OFFSITE;
 use crate::operations::change_check::unstoppable;
+use crate::operations::start_check::start_command;
 use crate::proxy::zone::ZONE;
 use crate::spec::job_labels::is_template;
 use crate::spec::json::string;
@@ -64,12 +65,12 @@ pub fn stop_service(spec: &mut Value) -> Option<StoppedService> {
     {
         return None;
     }
-    let start = if unstoppable(spec).is_some() {
-        stop_by_constraint(spec, &name)
+    if unstoppable(spec).is_some() {
+        stop_by_constraint(spec);
     } else {
         stopped::stop(spec, replicas);
-        format!("swarmer start {name}")
-    };
+    }
+    let start = start_command(spec);
     let reasons = vec!["this is a rehearsal".to_owned()];
     Some(StoppedService {
         name,

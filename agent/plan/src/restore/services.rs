@@ -6,17 +6,15 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::deploys::finished::is_finished;
+use crate::operations::start_check::start_command;
 use crate::spec::job_labels::is_template;
 use crate::spec::job_runs::retirement;
 use crate::spec::json::{container_spec, items, string};
 use crate::spec::one_off::is_run;
 use crate::spec::pins::ServiceVolumes;
 use crate::spec::slow_stop;
-use crate::spec::stopped::{self, MISSING_DATA_LABEL};
+use crate::spec::stopped::{self, MISSING_DATA_LABEL, NOT_RESTORED};
 use crate::spec::task::{TaskState, TaskView};
-
-/// No node meets this constraint. It stops global services and jobs, which cannot be scaled to 0.
-const STOPPED: &str = "node.labels.swarmer.data==restored";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoppedService {
@@ -45,11 +43,10 @@ pub fn prepare_service(spec: &mut Value, restored: &BTreeSet<String>) -> Option<
         return None;
     }
     let reasons = missing_data(&service, spec, restored);
-    let name = &service.name;
-    if service.replicas == Some(0) || stopped::is_stopped(spec) {
-        return (!reasons.is_empty()).then(|| keep_stopped(spec, name, reasons));
-    }
     if reasons.is_empty() {
+        if service.replicas == Some(0) || stopped::is_stopped(spec) {
+            return None;
+        }
         // The tasks on the lost machines count as failed attempts.
         let task = &mut spec["TaskTemplate"];
         let policy = &task["RestartPolicy"];
@@ -59,38 +56,31 @@ pub fn prepare_service(spec: &mut Value, restored: &BTreeSet<String>) -> Option<
         }
         return None;
     }
-    // A constraint would not stop a replicated service: its update waits for the first new task, and the other
-    // replicas keep the previous specification.
-    let start = if let Some(replicas) = service.replicas {
-        spec["Mode"]["Replicated"]["Replicas"] = json!(0);
-        spec["Labels"][MISSING_DATA_LABEL] = json!(reasons.join(", and "));
-        format!("docker service scale {name}={replicas}")
-    } else {
-        stop_by_constraint(spec, name)
-    };
+    let start = keep_stopped(spec, &service);
+    spec["Labels"][MISSING_DATA_LABEL] = json!(reasons.join(", and "));
     Some(StoppedService {
-        name: name.clone(),
+        name: service.name,
         reasons,
         start,
     })
 }
 
-/// Marks a service that has no tasks now, so that it does not start later without a question. A scheduled job is paused.
-fn keep_stopped(spec: &mut Value, name: &str, reasons: Vec<String>) -> StoppedService {
-    if is_template(spec) {
-        stopped::stop(spec, 0);
+/// Stops a service unless it has no tasks, or pauses its schedule. Returns the command that starts it.
+fn keep_stopped(spec: &mut Value, service: &ServiceVolumes) -> String {
+    match service.replicas {
+        Some(0) if is_template(spec) => stopped::stop(spec, 0),
+        Some(0) => {}
+        _ if stopped::is_stopped(spec) => {}
+        // A constraint would not stop a replicated service: its update waits for the first new task, and the other
+        // replicas keep the previous specification.
+        Some(replicas) => {
+            spec["Mode"]["Replicated"]["Replicas"] = json!(0);
+            return format!("docker service scale {}={replicas}", service.name);
+        }
+        None if service.is_job => stop_by_constraint(spec),
+        None => stopped::stop(spec, 1),
     }
-    let start = if stopped::is_stopped(spec) {
-        format!("swarmer start {name}")
-    } else {
-        format!("swarmer scale {name}=1")
-    };
-    spec["Labels"][MISSING_DATA_LABEL] = json!(reasons.join(", and "));
-    StoppedService {
-        name: name.to_owned(),
-        reasons,
-        start,
-    }
+    start_command(spec)
 }
 
 /// The sentence for `swarmer backup now` about a service that a restore would not start.
@@ -103,14 +93,12 @@ pub fn restore_warning(spec: &Value, restored: &BTreeSet<String>) -> Option<Stri
     ))
 }
 
-/// Returns the command that starts the service.
-pub(super) fn stop_by_constraint(spec: &mut Value, name: &str) -> String {
+pub(super) fn stop_by_constraint(spec: &mut Value) {
     let constraints = &mut spec["TaskTemplate"]["Placement"]["Constraints"];
     let others = items(constraints)
         .map(string)
-        .filter(|constraint| *constraint != STOPPED);
-    *constraints = json!(others.chain([STOPPED]).collect::<Vec<_>>());
-    format!("docker service update --constraint-rm {STOPPED} {name}")
+        .filter(|constraint| *constraint != NOT_RESTORED);
+    *constraints = json!(others.chain([NOT_RESTORED]).collect::<Vec<_>>());
 }
 
 fn missing_data(
@@ -179,7 +167,9 @@ pub fn could_start<'t>(tasks: &'t [Value], stopped: &BTreeSet<String>) -> BTreeS
         // Swarm still wants the tasks of a job after they have ended.
         let will_run = view.is_wanted() && (is_waiting || !view.is_job());
         let mut constraints = items(&task["Spec"]["Placement"]["Constraints"]);
-        will_run && !constraints.any(|constraint| constraint == STOPPED)
+        will_run
+            && !constraints
+                .any(|constraint| constraint == NOT_RESTORED || constraint == stopped::NO_NODE)
     };
     let services = tasks
         .iter()

@@ -79,16 +79,27 @@ fn a_service_stays_stopped_unless_the_backup_has_all_its_data() {
 }
 
 #[test]
-fn a_global_service_is_stopped_by_the_constraint_that_its_command_removes() {
-    let mut spec = service(&json!([]), &["node.hostname == w1"]);
-    spec["Mode"] = json!({ "Global": {} });
-    let stopped = prepare_service(&mut spec, &BTreeSet::new()).unwrap();
-    let added = spec["TaskTemplate"]["Placement"]["Constraints"][1].as_str();
-    assert!(
-        stopped
-            .start
-            .ends_with(&format!("--constraint-rm {} app", added.unwrap()))
-    );
+fn every_kind_of_service_without_its_data_is_stopped_and_its_start_asks() {
+    use crate::operations::start_check::{missing_data, starts};
+
+    let by_constraint =
+        "docker service update --constraint-rm node.labels.swarmer.data==restored app";
+    for (mode, start) in [
+        ("Global", "swarmer start app"),
+        ("GlobalJob", by_constraint),
+        ("ReplicatedJob", by_constraint),
+    ] {
+        let mut running = service(&json!([]), &["node.hostname == w1"]);
+        running["Mode"] = json!({ mode: {} });
+        let mut spec = running.clone();
+        let stopped = prepare_service(&mut spec, &BTreeSet::new()).unwrap();
+        assert_eq!(stopped.start, start);
+        assert!(starts(&spec, &running), "{mode}");
+        assert!(missing_data(&spec).unwrap().contains("former node"));
+        // Plain Docker removes the constraint, and leaves the label.
+        spec["TaskTemplate"] = running["TaskTemplate"].clone();
+        assert_eq!(missing_data(&spec), None);
+    }
 }
 
 #[test]

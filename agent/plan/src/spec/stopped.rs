@@ -13,6 +13,8 @@ pub const STOPPED_LABEL: &str = "swarmer:stopped";
 /// A restore has found the stopped service without its data. The value has the reasons, which each start shows.
 pub const MISSING_DATA_LABEL: &str = "swarmer:stopped.missing-data";
 pub(crate) const NO_NODE: &str = "node.id == swarmer-stopped";
+/// No node meets this constraint either. A restore stops Swarm's jobs with it, which `swarmer start` does not accept.
+pub(crate) const NOT_RESTORED: &str = "node.labels.swarmer.data==restored";
 
 fn constraints(spec: &Value) -> impl Iterator<Item = &Value> {
     items(&spec["TaskTemplate"]["Placement"]["Constraints"])
@@ -29,6 +31,10 @@ pub fn stopped_replicas(spec: &Value) -> Option<u64> {
 #[must_use]
 pub fn is_stopped(spec: &Value) -> bool {
     stopped_replicas(spec).is_some()
+}
+
+pub(crate) fn is_held_by_restore(spec: &Value) -> bool {
+    constraints(spec).any(|constraint| constraint == NOT_RESTORED)
 }
 
 /// `replicas` is the count that [`start`] restores. A stopped service keeps the count that it has stored.

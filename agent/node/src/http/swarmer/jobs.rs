@@ -10,6 +10,7 @@ use swarmer_plan::health::service_health::Health;
 use swarmer_plan::jobs::{
     self, EncryptedOutput, JOBS, Job, OUTPUTS, Output, Refusal, Run, RunState,
 };
+use swarmer_plan::operations::start_check;
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::clock;
 
@@ -123,6 +124,15 @@ pub(crate) async fn run(api: Api, request: Request) -> Outcome {
         None => format!("{:x}", u64::from_le_bytes(random::bytes())),
     };
     let (name, before) = controlled(&api, &request).await?;
+    // A restore stops each job whose data is missing.
+    if before.is_stopped {
+        let spec = api.parts().manager()?.inspect_service_spec(name).await?;
+        if let Some(risk) = start_check::missing_data(&spec) {
+            return Err(Problem::Bad(format!(
+                "{risk} To accept the risk, run `swarmer start {name}` first, which also starts its schedule."
+            )));
+        }
+    }
     let mut run = None;
     let update = api.store().update(JOBS.named(name), |job| {
         run = Some(job.request_run(name, &id, clock::unix_millis())?);

@@ -264,6 +264,14 @@ fn a_second_instance_of_a_service_with_data_needs_confirmation() {
 }
 
 #[test]
+fn a_run_of_a_stopped_global_service_lacks_the_constraint_that_stops_it() {
+    let mut service = service(&json!({}));
+    crate::spec::stopped::stop(&mut service["Spec"], 1);
+    let overrides = Overrides::default();
+    assert_eq!(run(&service, &overrides).constraints(), Ok(Vec::new()));
+}
+
+#[test]
 fn an_added_volume_replaces_the_mount_at_its_path_and_decides_the_node() {
     let own = json!({ "Type": "tmpfs", "Target": "/data" });
     let service = service(&json!({ "Mounts": [own] }));

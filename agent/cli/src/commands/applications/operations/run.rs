@@ -10,6 +10,7 @@ use clap::Args;
 use serde_json::{Value, json};
 use swarmer_plan::operations::run::mounts::Mount;
 use swarmer_plan::operations::run::{MainProcess, Overrides, SHELL};
+use swarmer_plan::operations::start_check;
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::one_off::DETACHED;
 use swarmer_runtime::http_client::Request;
@@ -106,10 +107,13 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         local,
         is_copying_in: Cell::new(false),
     };
-    if let Some(risk) = command.runner.plan.risk()
-        && !arguments.yes
-    {
-        consent::confirm("Run it anyway", &[risk], false, connect.json())?;
+    // With --from-project, only the deployed service has the restore's label.
+    let mut deployed = services.all.iter().map(|deployed| &deployed["Spec"]);
+    let deployed = deployed.find(|spec| spec["Name"] == service["Spec"]["Name"]);
+    let mut risks = Vec::from_iter(deployed.and_then(start_check::missing_data));
+    risks.extend(command.runner.plan.risk());
+    if !risks.is_empty() && !arguments.yes {
+        consent::confirm("Run it anyway", &risks, false, connect.json())?;
     }
     if arguments.process.detach {
         return Box::pin(command.detach(connect.json())).await;
