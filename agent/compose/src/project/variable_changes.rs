@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
+use swarmer_core::model::list;
 use swarmer_plan::spec::environment::{EnvironmentTemplate, Variables};
 use swarmer_plan::spec::stack::Stack;
 
@@ -99,6 +100,48 @@ pub fn outdated(stack: &Stack, stored: &Variables) -> BTreeSet<String> {
     let others = stack.other_variables.iter().chain(of_services.flatten());
     let changed = others.filter(|(name, value)| stored.get(*name) != value.as_ref());
     changed.map(|(name, _)| name.clone()).collect()
+}
+
+/// One warning for each [`outdated`] variable of a rollback's target, whose environments have the stored values.
+#[must_use]
+pub fn rollback_warnings(stack: &Stack, stored: &Variables) -> Vec<String> {
+    let warning = |name: String| {
+        let in_environment = users_of(stack, &[name.clone()].into(), stored);
+        let affected = stack.services.iter().filter(|(service, spec)| {
+            let values = stack.variables_by_service.get(*service);
+            let earlier = values.and_then(|values| values.get(&name));
+            let earlier = earlier.filter(|earlier| earlier.as_ref() != stored.get(&name));
+            // The recorded values include those that a service has only in its environment.
+            earlier.is_some_and(|earlier| {
+                !in_environment.contains(*service)
+                    || earlier
+                        .as_ref()
+                        .is_none_or(|value| has_outside_environment(spec, value))
+            })
+        });
+        let affected = Vec::from_iter(affected.map(|(service, _)| service.as_str()));
+        let services = if affected.is_empty() {
+            "the stack".to_owned()
+        } else {
+            list(&affected)
+        };
+        format!(
+            "this rollback gives {services} an earlier value of {name}, not the stored one: the project uses \
+             that variable outside `environment`, where only `swarmer up` applies the stored value"
+        )
+    };
+    outdated(stack, stored).into_iter().map(warning).collect()
+}
+
+fn has_outside_environment(json: &Value, part: &str) -> bool {
+    match json {
+        Value::Array(items) => items.iter().any(|item| has_outside_environment(item, part)),
+        Value::Object(fields) => fields
+            .iter()
+            .any(|(key, field)| key != "Env" && has_outside_environment(field, part)),
+        Value::String(text) => text.contains(part),
+        other => other.to_string().contains(part),
+    }
 }
 
 /// The stack with the stored values, also in its frozen templates. It is only for comparisons.

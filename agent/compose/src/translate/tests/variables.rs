@@ -7,7 +7,7 @@ use swarmer_plan::spec::stack::Stack;
 
 use super::Case;
 use crate::environment::{borrow_templates, render};
-use crate::variable_changes::{Applied, Change, undeployed, users_of};
+use crate::variable_changes::{Applied, Change, rollback_warnings, undeployed, users_of};
 use crate::{read_env_file, write_env_file};
 
 const PROJECT: &str = "
@@ -243,6 +243,29 @@ fn a_partial_deploy_leaves_the_variables_of_the_other_services_waiting() {
             assert_eq!(found, names(waiting), "{deploys:?} {is_recorded}");
         }
     }
+}
+
+#[test]
+fn a_rollback_names_the_services_that_get_an_earlier_value() {
+    let mut case = Case::new(
+        "
+services:
+  web: {image: web, environment: [PASSWORD]}
+  cache: {image: cache, command: 'serve ${PASSWORD}'}
+  queue: {image: queue, command: 'serve ${PASSWORD}', environment: [PASSWORD]}
+  other: {image: other}
+",
+    );
+    case.stored = Some(variables("PASSWORD=leaked"));
+    let mut stack = case.done().stack;
+    assert!(rollback_warnings(&stack, &variables("PASSWORD=leaked")).is_empty());
+    let stored = variables("PASSWORD=rotated");
+    render(&mut stack, &stored).unwrap();
+    let [warning] = &rollback_warnings(&stack, &stored)[..] else {
+        panic!("there is not exactly one warning");
+    };
+    assert!(warning.contains("gives shop_cache and shop_queue an earlier value of PASSWORD"));
+    assert!(!warning.contains("leaked") && !warning.contains("rotated"));
 }
 
 #[test]
