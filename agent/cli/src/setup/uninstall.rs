@@ -221,8 +221,14 @@ async fn remove(
                     leaves_swarm: false,
                 }
     });
+    let swarm = Vec::from_iter(kept.iter().map(|(installation, _)| &installation.host));
     for (one, departure) in kept {
-        undo(&one.host, departure).await?;
+        let restart = Box::pin(undo(&one.host, departure));
+        if force {
+            restart.await?;
+        } else {
+            Box::pin(last_containers::stop_during(&one.host, &swarm, restart)).await?;
+        }
     }
     let removals = others
         .into_iter()

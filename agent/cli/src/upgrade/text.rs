@@ -97,7 +97,7 @@ pub(super) fn plan(roll: &RollingUpgrade, outlook: &Outlook<'_>) -> Vec<String> 
 fn reboot_warnings(roll: &RollingUpgrade, status: &ClusterStatus) -> Vec<String> {
     let mut lines = Vec::new();
     if status.members.len() == 1 {
-        lines.push("This cluster has only one node, so it is not drained, and all services are down while it reboots.".to_owned());
+        lines.push("This cluster has only one node, so all services are down while it reboots. If one has a stop_grace_period above 10s, they are stopped before the command runs.".to_owned());
     } else if status.voters.len() < 3 {
         lines.push("This cluster has fewer than three servers, so it accepts no changes while a server reboots.".to_owned());
     }

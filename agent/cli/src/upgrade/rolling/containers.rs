@@ -2,6 +2,7 @@
 //!
 //! The engines are asked directly, because agents before version 0.7.0 neither report these containers nor wait for them.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -20,6 +21,48 @@ use crate::upgrade::node_actions::NodeActions;
 const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
 
 impl Orchestrator<'_> {
+    /// For a node whose tasks have nowhere to move. Returns `None` if it is the only node, and must be drained all the
+    /// same, because a reboot gives each container only Docker's default grace period.
+    pub(super) async fn skip_drain(
+        &mut self,
+        member: &MemberSummary,
+        status: &ClusterStatus,
+    ) -> Result<Option<StepOutcome>, Failure> {
+        if status.members.len() == 1 && NodeActions::is_in_swarm(member) {
+            let acts = NodeActions::of(self.connect, status, &self.roll);
+            let stopped = stopping(&acts, member, false).await?;
+            let mut slow = stopping(&acts, member, true).await?;
+            slow.retain(|container| {
+                container.grace > DEFAULT_GRACE && !stopped.contains(container)
+            });
+            let slow = BTreeSet::from_iter(slow.iter().map(|container| container.service.as_str()));
+            if !slow.is_empty() {
+                // The reboot would end this command, and nothing would activate the node again.
+                if self.roll.local_node == Some(member.id) {
+                    return Ok(Some(StepOutcome::Stops(format!(
+                        "a reboot would cut grace periods short. Run `swarmer stop {}` first, or run the upgrade on another machine",
+                        Vec::from_iter(slow).join(" ")
+                    ))));
+                }
+                // The agent would try to move the volumes, and report its failure.
+                self.roll.keep_volumes = true;
+                return Ok(None);
+            }
+        }
+        Ok(Some(self.wait_for_containers(member, status).await))
+    }
+
+    /// Nothing can move first, so the services stop at once.
+    pub(super) async fn drain_only_node(
+        &mut self,
+        member: &MemberSummary,
+        status: &ClusterStatus,
+    ) -> Result<StepOutcome, Failure> {
+        let acts = NodeActions::of(self.connect, status, &self.roll);
+        acts.drain(member).await?;
+        Ok(self.wait_for_containers(member, status).await)
+    }
+
     /// The last part of a drain. `--drain-timeout` does not apply to it.
     pub(super) async fn wait_for_containers(
         &mut self,

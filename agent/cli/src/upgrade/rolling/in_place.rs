@@ -31,8 +31,12 @@ impl Orchestrator<'_> {
             return Ok(Some(StepOutcome::Stops(why.to_owned())));
         };
         let result = match machine.step {
-            UpgradeStep::Empties if machine.update.availability.is_some() => return Ok(None),
-            UpgradeStep::Empties => self.prepare_drain(member, status).await,
+            UpgradeStep::Empties if machine.update.availability.is_none() => {
+                self.prepare_drain(member, status).await
+            }
+            UpgradeStep::Empties if status.members.len() == 1 => {
+                self.drain_only_node(member, status).await
+            }
             UpgradeStep::Updates => {
                 let obstacle = super::quorum_obstacle(status, member);
                 return self
@@ -76,8 +80,10 @@ impl Orchestrator<'_> {
         member: &MemberSummary,
         status: &ClusterStatus,
     ) -> Result<StepOutcome, Failure> {
-        if !in_place::can_drain(status, member.id) {
-            return Ok(self.wait_for_containers(member, status).await);
+        if !in_place::can_drain(status, member.id)
+            && let Some(outcome) = self.skip_drain(member, status).await?
+        {
+            return Ok(outcome);
         }
         let acts = NodeActions::of(self.connect, status, &self.roll);
         let current = acts.swarm_node(member).await?.availability;
