@@ -51,6 +51,8 @@ pub trait Engine: Send + Sync + 'static {
         offer: &'a JoinOffer,
         advertise: SocketAddr,
     ) -> BoxFuture<'a, Result<(), EngineError>>;
+    /// Kills the containers of all tasks.
+    fn kill_tasks(&self) -> BoxFuture<'_, Result<(), EngineError>>;
     /// `force`: also if it is a manager.
     fn leave(&self, force: bool) -> BoxFuture<'_, Result<(), EngineError>>;
     fn change<'a>(

@@ -375,6 +375,15 @@ impl Engine for LocalEngine {
         })
     }
 
+    fn kill_tasks(&self) -> BoxFuture<'_, Result<(), EngineError>> {
+        Box::pin(async move {
+            for (id, _) in self.inventory().await?.tasks() {
+                self.kill_container(id).await?;
+            }
+            Ok(())
+        })
+    }
+
     fn leave(&self, force: bool) -> BoxFuture<'_, Result<(), EngineError>> {
         Box::pin(async move {
             let options = LeaveSwarmOptionsBuilder::new().force(force).build();

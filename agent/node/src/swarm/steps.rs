@@ -81,7 +81,13 @@ impl SwarmLoop {
             SwarmStep::Init(_) => self.init(0, false).await?,
             SwarmStep::Join(_) if !self.isolate_rehearsal().await? => return Ok(false),
             SwarmStep::Join(offer) => engine.join(&offer, self.advertise).await?,
-            SwarmStep::Leave { force } => engine.leave(force).await?,
+            SwarmStep::Leave { force } => {
+                // Docker gives up on leaving if a container needs more than 15 s to stop, and the agent will not retry.
+                if self.leaving_since.is_some() {
+                    engine.kill_tasks().await?;
+                }
+                engine.leave(force).await?;
+            }
             SwarmStep::Promote(node) => engine.change(&node, NodeChange::Promote).await?,
             SwarmStep::Demote(node) => self.demote(&node).await?,
             SwarmStep::Drain(node) => self.change_node(&node, NodeChange::Drain, records).await?,

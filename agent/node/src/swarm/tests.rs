@@ -139,6 +139,10 @@ impl Engine for FakeEngine {
         })
     }
 
+    fn kill_tasks(&self) -> Asked<'_, ()> {
+        Box::pin(async { Ok(()) })
+    }
+
     fn leave(&self, _: bool) -> Asked<'_, ()> {
         Box::pin(async {
             let swarm = self.swarm.lock().unwrap().take().unwrap();
