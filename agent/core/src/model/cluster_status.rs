@@ -61,6 +61,9 @@ pub struct ClusterStatus {
     /// The nodes that a failed in-place upgrade has left drained. Only servers know them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub left_drained: Vec<String>,
+    /// The nodes that a cancelled leave has left drained. Only servers know them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub cancelled_leaves: Vec<String>,
     /// Whether `swarmer restore --rehearse` has created this cluster.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_rehearsal: bool,

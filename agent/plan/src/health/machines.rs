@@ -1,4 +1,4 @@
-//! Clocks, certificates, firewalls and failed upgrades of the reachable nodes.
+//! Clocks, certificates, firewalls and leftover drains of the reachable nodes.
 
 use swarmer_core::model::duration::age;
 use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, facts, is_alive};
@@ -115,21 +115,45 @@ fn certificate(member: &MemberSummary, now: u64) -> Option<Finding> {
 }
 
 fn left_drained(status: &ClusterStatus, member: &MemberSummary) -> Option<Finding> {
-    status.left_drained.contains(&member.name).then(|| {
-        Finding::warns(
-            codes::NODE_LEFT_DRAINED,
-            &member.name,
+    let name = &member.name;
+    let (problem, next) = if status.left_drained.contains(name) {
+        (
             "was drained by an upgrade that has failed",
+            "Run the upgrade's command line again, or `swarmer upgrade abort`.".to_owned(),
         )
-        .cost("The node runs no tasks.")
-        .next("Run the upgrade's command line again, or `swarmer upgrade abort`.")
-    })
+    } else if status.cancelled_leaves.contains(name) {
+        (
+            "is still drained, because a restart of its agent has cancelled its leave",
+            format!(
+                "Run `swarmer leave {name}` again. To keep the node, run `swarmer docker node update --availability active {}`.",
+                member.reported(facts::SWARM_NODE)
+            ),
+        )
+    } else {
+        return None;
+    };
+    let finding = Finding::warns(codes::NODE_LEFT_DRAINED, name, problem);
+    Some(finding.cost("The node runs no tasks.").next(next))
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::tests::{report, whole};
     use super::*;
+
+    #[test]
+    fn a_cancelled_leave_is_a_finding_with_both_remedies() {
+        let mut status = whole();
+        status.cancelled_leaves = vec!["w1".to_owned()];
+        report(&mut status.members[3], facts::SWARM_NODE, "abc");
+        let [finding] = &findings(&status)[..] else {
+            panic!("{:?}", findings(&status));
+        };
+        assert_eq!(finding.code, codes::NODE_LEFT_DRAINED);
+        assert!(
+            finding.next.contains("`swarmer leave w1`") && finding.next.contains("active abc`")
+        );
+    }
 
     #[test]
     fn a_firewall_that_cannot_be_applied_is_a_finding() {

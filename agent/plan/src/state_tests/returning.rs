@@ -163,6 +163,42 @@ fn labels_follow_a_node_that_returns_but_not_its_replacement() {
 }
 
 #[test]
+fn a_cancelled_leave_is_reported_until_the_node_is_activated() {
+    use crate::swarm::node_settings::{NODE_SETTINGS, Step, cancelled_leaves, steps};
+    use crate::swarm::{NODES, NodeEntry, Nodes};
+    let entry = NodeEntry {
+        swarm: "n".into(),
+        name: "n3".into(),
+        address: String::new(),
+    };
+    let nodes = [(id(3), entry)].into();
+    let mut test = TestState::formed();
+    test.does(NODES.put(Some(&Nodes { nodes }), None).unwrap());
+    for (boot, event, availability, is_reported) in [
+        (1, LeaseEvent::Held, "active", false),
+        (1, LeaseEvent::Leaving, "drain", false),
+        (2, LeaseEvent::Held, "drain", true),
+        (3, LeaseEvent::Held, "drain", true),
+        (3, LeaseEvent::Held, "active", false),
+        // The operator drains the node.
+        (3, LeaseEvent::Held, "drain", false),
+    ] {
+        test.lease(3, boot, event);
+        let listed = [serde_json::json!({ "ID": "n", "Spec": { "Availability": availability } })];
+        if let Some(Step::Save(node, settings)) = steps(&test.state, &listed).unwrap().pop() {
+            let record = NODE_SETTINGS.named(&node.to_string());
+            test.does(record.put(Some(&settings), None).unwrap());
+        }
+        let expected = Vec::from_iter(is_reported.then_some("n3"));
+        assert_eq!(
+            cancelled_leaves(&test.state),
+            expected,
+            "{boot} {availability}"
+        );
+    }
+}
+
+#[test]
 fn e2_old_servers_do_not_decide_about_the_nodes_of_a_recovered_cluster() {
     let epoch = |number, id| swarmer_core::state::epoch::Epoch {
         number,

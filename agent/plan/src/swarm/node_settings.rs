@@ -29,6 +29,22 @@ pub struct NodeSettings {
     pub is_drained: bool,
     /// The node has asked to join again.
     pub is_returning: bool,
+    /// The node has begun to leave the cluster, and has not been activated since.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub was_leaving: bool,
+}
+
+/// The nodes that stay drained because a restart of their agent has cancelled their leave.
+#[must_use]
+pub fn cancelled_leaves(state: &State) -> Vec<String> {
+    let entries = NODE_SETTINGS.entries(state);
+    let cancelled = entries.filter_map(|(key, record, _)| {
+        let member = state.member(key.parse().ok()?)?;
+        let settings = NODE_SETTINGS.decode(record).ok()?;
+        let has_stayed = settings.was_leaving && member.status == MemberStatus::Alive;
+        (has_stayed && settings.is_drained).then_some(settings.name)
+    });
+    cancelled.collect()
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -47,7 +63,9 @@ pub fn is_urgent(state: &State) -> bool {
         let member = state.member(key.parse().ok()?)?;
         Some(recorded.nodes.get(&member.id)?.swarm == NODE_SETTINGS.decode(record).ok()?.node)
     };
-    state.members().any(|member| member.status.is_unreachable())
+    state
+        .members()
+        .any(|member| member.status != MemberStatus::Alive)
         || NODE_SETTINGS
             .entries(state)
             .any(|(key, record, _)| is_current(key, record) != Some(true))
@@ -65,32 +83,39 @@ pub fn steps(state: &State, listed: &[Value]) -> Result<Vec<Step>, RecordError> 
         })
     };
     let mut steps = Vec::new();
-    for member in state
-        .members()
-        .filter(|member| member.status != MemberStatus::Leaving)
-    {
+    for member in state.members() {
         let Some(node) = swarm_node(member.id) else {
             continue;
         };
         let spec = &node["Spec"];
         let labels = spec["Labels"].as_object().into_iter().flatten();
         let labels = labels.filter(|(key, _)| !key.starts_with(&label("")));
+        let saved = NODE_SETTINGS.named(&member.id.to_string()).read(state)?.0;
+        let before = saved.clone().unwrap_or_default();
+        let is_leaving = member.status == MemberStatus::Leaving;
+        let is_drained = spec["Availability"] == "drain";
         let settings = NodeSettings {
             name: member.name.to_string(),
             node: string(&node["ID"]).to_owned(),
             labels: labels
                 .map(|(key, value)| (key.clone(), string(value).to_owned()))
                 .collect(),
-            is_drained: spec["Availability"] == "drain",
+            // The drain of a leaving node is not the operator's.
+            is_drained: if is_leaving {
+                before.is_drained
+            } else {
+                is_drained
+            },
             is_returning: false,
+            was_leaving: is_leaving || before.was_leaving && is_drained,
         };
-        let is_due = match NODE_SETTINGS.named(&member.id.to_string()).read(state)?.0 {
+        let is_due = match saved {
             // A running member's new Swarm node gets the saved settings first.
             Some(saved) if saved.node != settings.node && !member.status.is_unreachable() => false,
             Some(saved) => {
                 saved != settings && !(saved.is_returning && member.status.is_unreachable())
             }
-            None => settings.is_drained || !settings.labels.is_empty(),
+            None => is_leaving || is_drained || !settings.labels.is_empty(),
         };
         steps.extend(is_due.then_some(Step::Save(member.id, settings)));
     }

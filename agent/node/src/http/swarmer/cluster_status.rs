@@ -20,6 +20,7 @@ use swarmer_plan::deploys::variable_history::stack_of_change;
 use swarmer_plan::health;
 use swarmer_plan::services::failures;
 use swarmer_plan::stacks::stack_changes::name_in_file;
+use swarmer_plan::swarm::node_settings::cancelled_leaves;
 use swarmer_plan::upgrade::rolling::in_place::IN_PLACE;
 use swarmer_plan::volumes::{VOLUMES, refresh_pinned};
 use swarmer_runtime::pki::Validity;
@@ -277,6 +278,7 @@ fn view(api: &Api, state: &State, report: &StatusReport, problem: Option<String>
             .and_then(|(found, _)| found)
             .map(|upgrade| upgrade.left_drained())
             .unwrap_or_default(),
+        cancelled_leaves: cancelled_leaves(state),
         rolled_back: rolled_back
             .into_iter()
             .map(|(id, rollback)| (name(&id), rollback))
