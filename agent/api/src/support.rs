@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use swarmer_core::config::Config;
-use swarmer_plan::spec::json::items;
+use swarmer_plan::spec::json::{items, string};
 use swarmer_plan::support::{self, CONTAINER_FIELDS, DOCKER_FIELDS, SWARM_FIELDS, choose};
 use swarmer_runtime::http_client::{AgentClient, Request, Target};
 use swarmer_runtime::task::clock;
@@ -113,8 +113,20 @@ pub async fn docker_info(docker: &AgentClient) -> Result<Value, String> {
 
 async fn containers(docker: &AgentClient) -> Result<Value, String> {
     let list = ask_docker(docker, "/containers/json?all=1&limit=500").await?;
-    let chosen = items(&list).map(|container| choose(container, CONTAINER_FIELDS));
-    Ok(chosen.collect())
+    let mut chosen =
+        Vec::from_iter(items(&list).map(|container| choose(container, CONTAINER_FIELDS)));
+    let add_health = async {
+        for (container, chosen) in items(&list).zip(&mut chosen) {
+            let path = format!("/containers/{}/json", string(&container["Id"]));
+            let inspected = ask_docker(docker, &path).await.unwrap_or_default();
+            if let Some(check) = support::failed_health_check(&inspected) {
+                chosen["FailedHealthCheck"] = check;
+            }
+        }
+    };
+    // The newest containers come first, and the list is also useful without the checks.
+    let _ = tokio::time::timeout(TIME_LIMIT, add_health).await;
+    Ok(chosen.into())
 }
 
 /// The newest lines that a unit has printed, and systemd's lines about it. Docker's log drivers send containers' output

@@ -8,6 +8,8 @@ use serde_json::{Map, Value, json};
 use swarmer_core::config::{Config, Recursors, Storage};
 use swarmer_core::model::{ClusterStatus, EventSummary};
 
+use crate::alerts::timeline;
+use crate::spec::health_output::failed_checks;
 use crate::spec::mask::HIDDEN;
 
 /// The fields of Docker's `/info`. Others have proxy URLs, labels and the options of runtimes.
@@ -171,14 +173,23 @@ pub fn reduce_status(status: &mut ClusterStatus) {
     }
 }
 
-/// The chosen fields of an event. The evidence about a service is left out, because it may be the service's output.
+/// The chosen fields of an event. The evidence about a service is left out if it may be the service's output.
 #[must_use]
 pub fn event(event: &EventSummary, time: &str) -> Value {
-    let seen = (event.kind != "service").then_some(&event.seen);
+    let is_harmless = event.kind != "service" || timeline::is_about_failure(&event.what);
+    let seen = is_harmless.then_some(&event.seen);
     json!({
         "time": time, "index": event.index, "what": event.what, "seen": seen, "decided": event.decided,
         "by": event.by, "cause": event.cause,
     })
+}
+
+/// The exit code and the time of the last health check in `docker inspect`, if the checks fail. Their output stays out.
+#[must_use]
+pub fn failed_health_check(container: &Value) -> Option<Value> {
+    let streak = container["State"]["Health"]["FailingStreak"].as_u64()?;
+    let last = failed_checks(container).last().filter(|_| streak > 0)?;
+    Some(json!({ "FailingStreak": streak, "ExitCode": last["ExitCode"], "End": last["End"] }))
 }
 
 /// The most bytes that each file may have, so that all fit into `total`. Only the largest files are cut.

@@ -207,6 +207,12 @@ fn event(message: &Message, seen: &Observation, utc: Utc) -> NewEvent {
     }
 }
 
+/// Whether an event is the beginning or the end of a failure. Its evidence has times, and never a service's output.
+#[must_use]
+pub fn is_about_failure(what: &str) -> bool {
+    what.starts_with(BEGAN) || what.starts_with(ENDED)
+}
+
 /// Links a due end to its beginning. Returns `None` if the event is stored already, possibly shortened.
 pub fn unrecorded<'e>(
     due: &NewEvent,

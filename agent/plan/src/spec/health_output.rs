@@ -28,26 +28,27 @@ pub fn explains(task: &Value) -> bool {
         )
 }
 
-/// The masked output of the last failed check in `docker inspect`. Checks continue while the container is being
-/// stopped, so those that ended after it are left out. After exit code 0, there is none unless the container was
-/// unhealthy.
-#[must_use]
-pub fn last_failure(container: &Value) -> String {
+/// The failed checks in `docker inspect`. Checks continue while the container is being stopped, so those that ended
+/// after it are left out. After exit code 0, there are none unless the container was unhealthy.
+pub fn failed_checks(container: &Value) -> impl Iterator<Item = &Value> {
     let state = &container["State"];
     let retries = container["Config"]["Healthcheck"]["Retries"].as_u64();
     let retries = retries
         .filter(|retries| *retries > 0)
         .unwrap_or(DEFAULT_RETRIES);
     let streak = state["Health"]["FailingStreak"].as_u64().unwrap_or(0);
-    if state["Running"] == false && state["ExitCode"] == 0 && streak < retries {
-        return String::new();
-    }
+    let has_ended_healthy = state["Running"] == false && state["ExitCode"] == 0 && streak < retries;
     let is_in_time = |check: &Value| {
         state["Running"] == true || unix_millis(&check["End"]) <= unix_millis(&state["FinishedAt"])
     };
-    let failed =
-        items(&state["Health"]["Log"]).filter(|check| check["ExitCode"] != 0 && is_in_time(check));
-    let outputs = failed.map(|check| string(&check["Output"]).trim());
+    items(&state["Health"]["Log"])
+        .filter(move |check| !has_ended_healthy && check["ExitCode"] != 0 && is_in_time(check))
+}
+
+/// The masked output of the last of the [`failed_checks`].
+#[must_use]
+pub fn last_failure(container: &Value) -> String {
+    let outputs = failed_checks(container).map(|check| string(&check["Output"]).trim());
     let last = outputs.filter(|output| !output.is_empty()).last();
     Secrets::of_container(container).mask(last.unwrap_or_default())
 }

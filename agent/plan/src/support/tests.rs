@@ -103,6 +103,34 @@ fn t18_the_status_has_no_output_of_a_check() {
 }
 
 #[test]
+fn t18_a_service_s_event_keeps_the_times_of_a_failure_but_no_output() {
+    for (what, is_kept) in [
+        ("failure began: db is down", true),
+        ("failure ended: db is down", true),
+        ("db fails on all nodes", false),
+    ] {
+        let summary = json!({
+            "index": 1, "time": 1, "kind": "service", "subject": "db", "what": what, "seen": "text", "by": "",
+        });
+        let chosen = event(&serde_json::from_value(summary).unwrap(), "");
+        assert_eq!(chosen["seen"], json!(is_kept.then_some("text")), "{what}");
+    }
+}
+
+#[test]
+fn t18_a_failed_health_check_has_its_exit_code_and_time_but_no_output() {
+    let end = "2026-01-01T00:00:00Z";
+    let container = |streak: u64| {
+        let log = [json!({ "ExitCode": 7, "End": end, "Output": "planted" })];
+        json!({ "State": { "Running": true, "Health": { "FailingStreak": streak, "Log": log } } })
+    };
+    let expected = json!({ "FailingStreak": 2, "ExitCode": 7, "End": end });
+    assert_eq!(failed_health_check(&container(2)), Some(expected));
+    assert_eq!(failed_health_check(&container(0)), None);
+    assert_eq!(failed_health_check(&Value::Null), None);
+}
+
+#[test]
 fn only_the_largest_files_are_cut() {
     assert_eq!(file_limit(vec![10, 20], 100), 100);
     assert_eq!(file_limit(vec![500, 10, 90], 100), 45);
