@@ -197,6 +197,10 @@ mod tests {
             assert!(step.contains(command), "{step}");
         }
         assert_eq!(dead.next, dead.steps.join(" "));
+        let volume = explained(codes::VOLUME_NODE_UNREACHABLE, |status| {
+            status.members[3].status = "failed".into()
+        });
+        assert!(volume.steps.is_empty() && volume.next.contains("is 20 s old"));
         let removed = explained(codes::VOLUME_NODE_LEFT, |status| {
             drop(status.members.remove(3))
         });

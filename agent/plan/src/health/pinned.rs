@@ -153,6 +153,8 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
 _ if is_blocked && volume.replication.as_ref().is_some_and(|replication| replication.has_files) => {
 finding.next(format!("The replica is still on {owner}, and the services start when the cause is fixed. `journalctl -u swarmer-replication` there has details."))
 }
+        // The finding about the unreachable node has the steps.
+        _ if finding.cause.is_some() => finding.next(loss),
         (_, Some(_)) => finding.steps([
             format!("If possible, start node {owner} again with its original disk."),
             loss,

@@ -10,12 +10,15 @@ use swarmer_runtime::http_client::AgentClient;
 
 use super::restore::undo_state;
 use super::{VolumeCommand, in_project};
+use crate::client::poll::{self, Poll};
 use crate::client::volumes::VOLUMES;
 use crate::client::{cluster_status, connect};
 use crate::failure::Failure;
 use crate::terminal::output;
 
-const TIME_LIMIT: Duration = Duration::from_secs(10);
+const SERVICES: &str = "/v1/swarmer/swarm/services/";
+/// If a lost node has led the Swarm, the services cannot be listed for about 20 s.
+const TIME_LIMIT: Duration = Duration::from_secs(30);
 
 /// Where a command puts its volumes.
 #[derive(Clone, Copy)]
@@ -31,8 +34,13 @@ enum Destination<'a> {
 
 /// Prints the notices on standard error. A failure to read the ports does not keep the command from running.
 pub(super) async fn announce(command: &VolumeCommand, client: &AgentClient) {
-    let found = tokio::time::timeout(TIME_LIMIT, Box::pin(notices(command, client))).await;
-    for notice in found.ok().and_then(Result::ok).unwrap_or_default() {
+    let Ok(found) = tokio::time::timeout(TIME_LIMIT, Box::pin(notices(command, client))).await
+    else {
+        return output::note(
+            "warning: cannot read the services' ports. A port in host mode moves to the volume's new node.",
+        );
+    };
+    for notice in found.unwrap_or_default() {
         output::note(&notice);
     }
 }
@@ -57,9 +65,14 @@ async fn notices(
         _ => return Ok(notices),
     };
     let all: Vec<Summary> = connect::read(client, VOLUMES).await?;
+    let volumes = affected(command, name, &all);
+    if volumes.is_empty() {
+        return Ok(notices);
+    }
+    let list = async || connect::read(client, SERVICES).await.map(Poll::Done);
     let services: Vec<ServiceOverview> =
-        connect::read(client, "/v1/swarmer/swarm/services/").await?;
-    for volume in affected(command, name, &all) {
+        poll::until(None, list, |why| Failure::not(why, "")).await?;
+    for volume in volumes {
         let ports = host_ports(volume, &services);
         if ports.is_empty() {
             continue;
