@@ -40,6 +40,15 @@ pub fn parse(text: &str) -> Result<Duration, DurationError> {
         .map_err(|_| DurationError::Negative(text.to_owned()))
 }
 
+/// Like [`parse`], but also accepts whole days, such as `30d`.
+pub fn parse_with_days(text: &str) -> Result<Duration, DurationError> {
+    match text.strip_suffix('d').map(str::parse::<u32>) {
+        Some(Ok(days)) => Ok(Duration::from_hours(24) * days),
+        Some(Err(_)) => Err(DurationError::Invalid(text.to_owned())),
+        None => parse(text),
+    }
+}
+
 /// Parses a duration into nanoseconds, which may be negative, like Go's `time.ParseDuration`.
 pub fn parse_nanos(text: &str) -> Result<i64, DurationError> {
     let invalid = || DurationError::Invalid(text.to_owned());

@@ -1,7 +1,6 @@
 //! Decodes container logs into lines with their times, and selects the lines that `swarmer logs` shows.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use swarmer_core::model::duration;
 use time::OffsetDateTime;
@@ -121,9 +120,7 @@ pub fn parse_time(text: &str, now_millis: u64) -> Option<i128> {
     if let Ok(seconds) = text.parse::<u32>() {
         return Some(i128::from(seconds) * SECOND);
     }
-    let days = text.strip_suffix('d').and_then(|days| days.parse().ok());
-    let days = days.map(|days: u32| Duration::from_hours(24) * days);
-    if let Some(age) = days.or_else(|| duration::parse(text).ok()) {
+    if let Ok(age) = duration::parse_with_days(text) {
         let age = i128::try_from(age.as_nanos()).ok()?;
         return Some((i128::from(now_millis) * 1_000_000 - age).max(0));
     }

@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use swarmer_core::model::duration;
+pub(crate) use swarmer_core::model::duration::parse_with_days as age;
 
 use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
@@ -19,7 +20,6 @@ use swarmer_runtime::task::clock;
 
 const IMAGES: &str = "/v1/swarmer/images";
 const POLICY: &str = "/v1/swarmer/images-policy";
-const DAY: Duration = Duration::from_hours(24);
 /// How many images a question lists.
 const NAMED: usize = 20;
 const SHORT: usize = "sha256:".len() + 12;
@@ -93,17 +93,6 @@ pub struct Rule {
     /// Remove only images that are older than this, such as 30d or 12h
     #[arg(long, value_name = "AGE", value_parser = age)]
     older_than: Option<Duration>,
-}
-
-/// Go's durations, and days.
-pub(crate) fn age(text: &str) -> Result<Duration, String> {
-    if let Some(days) = text.strip_suffix('d') {
-        let days: Result<u32, _> = days.parse();
-        return days
-            .map(|days| DAY * days)
-            .map_err(|error| error.to_string());
-    }
-    duration::parse(text).map_err(|error| error.to_string())
 }
 
 impl Rule {
@@ -355,8 +344,8 @@ mod tests {
     fn sizes_and_ages_read_as_people_write_them() {
         let sizes = [1, 4_500, 5_000_000, 1_250_000_000].map(size);
         assert_eq!(sizes, ["1 kB", "5 kB", "5 MB", "1.2 GB"]);
-        assert_eq!(age("30d"), Ok(DAY * 30));
-        assert_eq!(age("12h"), Ok(DAY / 2));
+        assert_eq!(age("30d"), Ok(Duration::from_hours(720)));
+        assert_eq!(age("12h"), Ok(Duration::from_hours(12)));
         assert!(age("soon").is_err() && age("-1d").is_err());
     }
 }
