@@ -37,6 +37,7 @@ pub(crate) struct OverlayProbes {
     found: ProbeReport,
     engine_asked: Option<Instant>,
     bursts_sent: usize,
+    last_round: Instant,
     /// The neighbours in the loaded table, and since when they get the same probes.
     exchange: Option<(BTreeMap<NodeId, IpAddr>, Instant)>,
 }
@@ -63,6 +64,7 @@ impl OverlayProbes {
             },
             engine_asked: None,
             bursts_sent: 0,
+            last_round: clock::now(),
             exchange: None,
         })
     }
@@ -199,6 +201,12 @@ impl Round for OverlayProbes {
     type Error = Infallible;
 
     async fn round(&mut self) -> Result<Next, Infallible> {
+        // An agent that was frozen has sent no probes, and may have missed that its neighbours were absent too.
+        if clock::now() - self.last_round > 2 * INTERVAL {
+            self.exchange = None;
+            self.found.heard.clear();
+        }
+        self.last_round = clock::now();
         self.found.mtu = mtu_at(self.node.address);
         self.publish();
         if self
