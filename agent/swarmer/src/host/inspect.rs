@@ -25,15 +25,17 @@ use super::{apt, docker, files, program, resolver, ufw};
 pub(super) const DATA_DIR: &str = "/var/lib/swarmer";
 pub(super) const AGENT_UNIT: &str = "swarmer.service";
 /// The package's other units. `swarmer.path` starts the agent when its configuration changes.
-pub(super) const OTHER_UNITS: [&str; 7] = [
-    "swarmer-floating-ip.service",
-    "swarmer-site-change.path",
+pub(super) const OTHER_UNITS: [&str; 5] = [
     "swarmer.path",
     "swarmer-package.path",
     "swarmer-replication.path",
     "swarmer-replication.service",
     "swarmer-entry.service",
 ];
+
+/// The agent's unit starts these, so a member with an older package does not miss them.
+pub(super) const SITE_UNITS: [&str; 2] =
+    ["swarmer-floating-ip.service", "swarmer-site-change.path"];
 
 pub(super) fn facts(runtime: &Runtime) -> Result<Facts, Failure> {
     let record = Record::load()?;

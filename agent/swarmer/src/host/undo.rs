@@ -15,7 +15,7 @@ use swarmer_plan::network::firewall::ALL_TABLES;
 use swarmer_runtime::task::{self, Chain};
 use tokio::runtime::Runtime;
 
-use super::inspect::{AGENT_UNIT, DATA_DIR, OTHER_UNITS};
+use super::inspect::{AGENT_UNIT, DATA_DIR, OTHER_UNITS, SITE_UNITS};
 use super::record::{self, Record};
 use super::{apt, docker, files, program, report, resolver, site, ufw};
 
@@ -135,7 +135,11 @@ fn restart_and_losses_text(containers: &[Container]) -> String {
 }
 
 fn remove_agent(runtime: &Runtime, record: &Record) -> Result<(), Failure> {
-    for unit in OTHER_UNITS.into_iter().chain([AGENT_UNIT]) {
+    for unit in SITE_UNITS
+        .into_iter()
+        .chain(OTHER_UNITS)
+        .chain([AGENT_UNIT])
+    {
         if program::property(unit, "LoadState") == "loaded" {
             program::systemctl(&["stop", unit])?;
         }
