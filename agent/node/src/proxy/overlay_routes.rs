@@ -63,7 +63,8 @@ fn changes(wanted: &Routes, source: Option<IpAddr>, routes: &str, rules: &str) -
     let outdated = rules.iter().filter(|from| Some(**from) != source);
     changes.extend(outdated.map(|from| rule("del", *from)));
     let missing = source.filter(|from| !rules.contains(from));
-    changes.extend(missing.map(|from| rule("add", from)));
+    // systemd-networkd deletes other rules than the kernel's when it restarts.
+    changes.extend(missing.map(|from| format!("{} protocol kernel", rule("add", from))));
     changes
 }
 
@@ -95,7 +96,7 @@ mod tests {
             changes(&via(3), source, "", ""),
             [
                 "route replace 10.0.1.5 via 172.18.0.3 dev docker_gwbridge table 8303",
-                "rule add priority 8303 from 172.18.0.1 iif lo table 8303"
+                "rule add priority 8303 from 172.18.0.1 iif lo table 8303 protocol kernel"
             ]
         );
         assert!(changes(&via(3), source, ROUTE, RULE).is_empty());

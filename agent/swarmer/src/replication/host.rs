@@ -47,6 +47,17 @@ pub(super) async fn remove_tunnel() {
     let _ = run(&format!("ip link delete {TUNNEL_INTERFACE}"), &[]).await;
 }
 
+/// `release` is what `uname -r` prints. Ubuntu boots the highest version, so its generic kernel would not replace a
+/// cloud's newer one.
+fn module_advice(release: &str) -> String {
+    match release.rsplit('-').next() {
+        Some(flavour @ ("aws" | "azure" | "gcp" | "gke" | "ibm" | "oracle")) => format!(
+            "install linux-modules-extra-{flavour}, which Ubuntu has before 26.04 and which follows the kernel's updates, and reboot"
+        ),
+        _ => "install a kernel package that keeps it across updates, such as linux-image-amd64 on Debian or linux-image-generic on Ubuntu, and boot that kernel".to_owned(),
+    }
+}
+
 async fn load_modules() -> Result {
     let missing = PROGRAMS
         .iter()
@@ -58,7 +69,8 @@ async fn load_modules() -> Result {
     let tunnel = (!has_tunnel()).then_some("wireguard");
     for module in ["loop", "drbd"].into_iter().chain(tunnel) {
         if run(&format!("modprobe {module}"), &[]).await.is_err() {
-            return Err(format!("the kernel has no module {module}: install a kernel package that keeps it across updates, such as linux-image-amd64 on Debian or linux-image-generic on Ubuntu, and boot that kernel").into());
+            let advice = module_advice(&rustix::system::uname().release().to_string_lossy());
+            return Err(format!("the kernel has no module {module}: {advice}").into());
         }
     }
     let status = fs::read_to_string("/proc/drbd")?;
@@ -183,4 +195,20 @@ pub(super) async fn add_peer(key: &str, address: IpAddr) -> Result {
     )
     .await
     .map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cloud_kernel_gets_the_modules_of_its_own_flavour() {
+        for (release, package) in [
+            ("6.17.0-1004-azure", "linux-modules-extra-azure,"),
+            ("6.8.0-51-generic", "linux-image-generic"),
+            ("6.1.0-28-cloud-amd64", "linux-image-amd64"),
+        ] {
+            assert!(module_advice(release).contains(package), "{release}");
+        }
+    }
 }
