@@ -30,9 +30,24 @@ pub(super) fn status(package: &str) -> Option<(String, String)> {
     is_present.then(|| (state.to_owned(), version.to_owned()))
 }
 
+/// Installs as many of the packages as possible. The error names the others.
 pub(super) fn install(packages: &[String]) -> Result<(), Failure> {
-    let arguments: Vec<&str> = packages.iter().map(String::as_str).collect();
-    install_with(&packages.join(" and "), &arguments)
+    let mut missing: Vec<&str> = packages.iter().map(String::as_str).collect();
+    let (outcome, update_error) = attempt(&missing);
+    if outcome.is_success {
+        return Ok(());
+    }
+    // apt installs nothing if a mirror lacks one of the packages.
+    if missing.len() > 1 && !is_locked(&outcome.text) {
+        missing.retain(|package| {
+            let arguments = [INSTALL.as_slice(), &[package]].concat();
+            !(is_available(package) && patiently("apt-get", &arguments).is_success)
+        });
+    }
+    if missing.is_empty() {
+        return Ok(());
+    }
+    Err(failure(&missing.join(" and "), &outcome, &update_error))
 }
 
 pub(super) fn install_file(path: &str) -> Result<(), Failure> {
@@ -64,8 +79,16 @@ fn is_available(package: &str) -> bool {
     candidate.is_some_and(|version| version != "(none)")
 }
 
-/// Installs with the present package lists, and with new ones if that fails.
 fn install_with(what: &str, arguments: &[&str]) -> Result<(), Failure> {
+    let (outcome, update_error) = attempt(arguments);
+    if outcome.is_success {
+        return Ok(());
+    }
+    Err(failure(what, &outcome, &update_error))
+}
+
+/// Installs with the present package lists, and with new ones if that fails. Also returns the update's error.
+fn attempt(arguments: &[&str]) -> (Outcome, String) {
     finish_interrupted();
     let arguments = [INSTALL.as_slice(), arguments].concat();
     let mut outcome = patiently("apt-get", &arguments);
@@ -78,16 +101,17 @@ fn install_with(what: &str, arguments: &[&str]) -> Result<(), Failure> {
         }
         outcome = patiently("apt-get", &arguments);
     }
-    if outcome.is_success {
-        return Ok(());
-    }
-    Err(Failure::not(
+    (outcome, update_error)
+}
+
+fn failure(what: &str, outcome: &Outcome, update_error: &str) -> Failure {
+    Failure::not(
         format!(
             "apt could not install {what}: {}{update_error}",
             cause(&outcome.text)
         ),
         "Make `apt-get update` and `apt-get install --fix-broken` succeed on that host, and run this command again.",
-    ))
+    )
 }
 
 pub(super) fn purge(package: &str) -> Result<(), Failure> {
