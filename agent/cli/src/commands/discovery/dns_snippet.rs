@@ -15,6 +15,12 @@ use crate::terminal::output;
 
 /// Where `swarmer dns serve` answers.
 pub(crate) const LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 5354);
+/// systemd-resolved treats all global servers as equivalent, and asks only one of them. The snippet may be for another
+/// machine, so it always has this warning.
+const GLOBAL_SERVERS: &str = "\
+# Warning: this has no effect if resolved.conf or another of its drop-in files also sets DNS=.
+# Set those servers for your network connection instead, or use `--for dnsmasq`.
+";
 
 #[derive(Args)]
 pub struct Arguments {
@@ -78,7 +84,7 @@ fn snippet(resolver: Resolver, stack: &Name, dc: &Name, servers: &[SocketAddr]) 
             let servers: Vec<String> = servers.iter().map(|at| server(*at, ':')).collect();
             let domains: Vec<String> = domains.iter().map(|zone| format!("~{zone}")).collect();
             let text = format!(
-                "[Resolve]\nDNS={}\nDomains={}\n",
+                "[Resolve]\nDNS={}\nDomains={}\n{GLOBAL_SERVERS}",
                 servers.join(" "),
                 domains.join(" ")
             );
@@ -167,6 +173,7 @@ mod tests {
             ),
             "{resolved}"
         );
+        assert!(resolved.contains("\n# Warning: this has no effect if resolved.conf "));
         let lines = text(Resolver::Dnsmasq, &["127.0.0.1:5354", "10.0.0.1:53"]);
         assert!(
             lines.contains("/addr.dev.consul/127.0.0.1#5354\n"),
