@@ -120,9 +120,20 @@ fn leader(status: &ClusterStatus) -> String {
 
 fn voters(status: &ClusterStatus) -> String {
     let spare = health::spare_servers(status);
-    let mut text = format!("{} (failures tolerated: {spare})", status.voters.join(", "));
-    if !status.learners.is_empty() {
-        let _ = write!(text, "; catching up: {}", status.learners.join(", "));
+    let members = |names: &[String]| {
+        let mut names = names.to_vec();
+        names.retain(|name| status.members.iter().any(|member| member.name == *name));
+        names
+    };
+    let voters = members(&status.voters);
+    let learners = members(&status.learners);
+    let mut text = format!("{} (failures tolerated: {spare})", voters.join(", "));
+    if !learners.is_empty() {
+        let _ = write!(text, "; catching up: {}", learners.join(", "));
+    }
+    // Raft keeps a removed server, of which only the ID is known, until the leader has changed the voters.
+    if voters.len() < status.voters.len() {
+        text.push_str("; the voters are changing");
     }
     text
 }
@@ -308,6 +319,18 @@ mod tests {
         ] {
             assert!(text.contains(part), "{part:?} is not in\n{text}");
         }
+    }
+
+    #[test]
+    fn a_removed_server_is_not_listed_as_a_voter() {
+        let removed = "3f0c7a52-0000-4000-8000-000000000003";
+        let status = ClusterStatus {
+            voters: vec!["a".into(), removed.into(), "b".into()],
+            members: vec![member("a", true), member("b", false)],
+            ..ClusterStatus::default()
+        };
+        let expected = "a, b (failures tolerated: 0); the voters are changing";
+        assert_eq!(voters(&status), expected);
     }
 
     #[test]
