@@ -4,6 +4,7 @@
 mod ports;
 
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use swarmer_core::model::list;
@@ -25,6 +26,9 @@ use crate::hosts::host_problems::Problem;
 use crate::hosts::protocol::{Check, Checked, Crossing, Overlay};
 use crate::terminal::output;
 pub(super) const DEFAULT_REGISTRY_PORT: u16 = 5000;
+/// Engines that have restarted at the same time find each other again only after a minute.
+const REJOIN_ATTEMPTS: u32 = 5;
+const REJOIN_PAUSE: Duration = Duration::from_secs(15);
 
 /// Where the overlay network of the check is created.
 pub(super) enum Manager<'h> {
@@ -43,6 +47,7 @@ pub(super) struct Proof<'p> {
 }
 
 /// A container on the overlay network.
+#[derive(Clone)]
 struct End {
     node: String,
     address: Ipv4Addr,
@@ -127,6 +132,43 @@ impl Proof<'_> {
         partner: Option<End>,
         inactive: &[String],
     ) -> Result<Vec<Problem>, Failure> {
+        let mut attempts = 0;
+        loop {
+            let checked = Box::pin(self.check_once(network, partner.clone(), inactive));
+            let (problems, is_blocked) = checked.await?;
+            if !is_blocked || attempts == REJOIN_ATTEMPTS || !self.has_restarted_engine().await {
+                return Ok(problems);
+            }
+            if attempts == 0 {
+                output::line(
+                    "Waiting for Docker to rejoin the overlay networks after its restart",
+                )?;
+            }
+            attempts += 1;
+            tokio::time::sleep(REJOIN_PAUSE).await;
+        }
+    }
+
+    /// Whether a host's engine was started in the last two minutes, and after it had got its Swarm certificate.
+    async fn has_restarted_engine(&self) -> bool {
+        let answers = self.plan.parts().map(async |part| {
+            let root = shlex::try_quote(&part.candidate.facts.engine()?.data_root).ok()?;
+            let script = format!(
+                "find /var/run/docker.pid -mmin -2 -newer {root}/swarm/certificates/swarm-node.crt"
+            );
+            Box::pin(part.host.shell.run(&script, b"")).await.ok()
+        });
+        let mut found = join_all(answers).await.into_iter().flatten();
+        found.any(|path| !path.trim().is_empty())
+    }
+
+    /// Also returns whether no packet at all crosses between some nodes.
+    async fn check_once(
+        &self,
+        network: Option<&str>,
+        partner: Option<End>,
+        inactive: &[String],
+    ) -> Result<(Vec<Problem>, bool), Failure> {
         let mut starts = Vec::new();
         let mut problems = Vec::new();
         for part in self.plan.parts() {
@@ -162,8 +204,12 @@ impl Proof<'_> {
         let crossings = report::all(join_all(pings).await);
         join_all(started.iter_mut().map(|(_, process, _)| process.finish())).await;
         report::all(errors)?;
-        problems.extend(self.overlay_problem(&crossings?.concat(), &ends));
-        Ok(problems)
+        let crossings = crossings?.concat();
+        problems.extend(self.overlay_problem(&crossings, &ends));
+        let is_blocked = crossings
+            .iter()
+            .any(|(_, crossing)| *crossing == Crossing::None);
+        Ok((problems, is_blocked))
     }
 
     async fn start<'p>(
