@@ -1,7 +1,7 @@
 //! `swarmer docker`: the docker command line, on a cluster's engines.
 
 use std::ffi::OsString;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -114,7 +114,12 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     connect.require_operator("the Docker API")?;
     let cluster = connect.required_cluster()?;
     let files = OperatorFiles::find(cluster)?;
-    let program = if prints { None } else { Some(program()?) };
+    let program = if prints {
+        None
+    } else {
+        refuse_snap()?;
+        Some(program()?)
+    };
     if !prints && !is_read_only(&words) {
         connect.announce_default()?;
     }
@@ -124,8 +129,9 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let host = format!("tcp://{}", engine.at);
     let directory = std::path::absolute(files.directory())
         .map_err(|error| Failure::file("find", files.directory().display(), error))?;
+    let no_proxy = no_proxy(engine.at.ip(), |name| std::env::var(name).ok());
     let Some(program) = program else {
-        return print(&host, engine, &directory, connect.json());
+        return print(&host, engine, &directory, no_proxy, connect.json());
     };
     let mut command = Command::new(program);
     command
@@ -133,10 +139,27 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         .env("DOCKER_HOST", host)
         .env("DOCKER_TLS_VERIFY", "1")
         .env("DOCKER_CERT_PATH", directory)
+        .envs(no_proxy.map(|list| ("NO_PROXY", list)))
         .env_remove("DOCKER_CONTEXT");
     progress::hide();
     // exec: signals, terminal and exit code are docker's own.
     Err(Failure::file("run", DOCKER, command.exec()))
+}
+
+/// The value of `NO_PROXY` with which docker reaches `node` directly, if it would otherwise use the shell's proxy.
+fn no_proxy(node: IpAddr, variable: impl Fn(&str) -> Option<String>) -> Option<String> {
+    // Go prefers the name in upper case.
+    let find = |name: &str| {
+        let values = [variable(name), variable(&name.to_lowercase())];
+        values.into_iter().flatten().find(|value| !value.is_empty())
+    };
+    find("HTTPS_PROXY").or_else(|| find("ALL_PROXY"))?;
+    let node = node.to_string();
+    let Some(list) = find("NO_PROXY") else {
+        return Some(node);
+    };
+    let is_listed = list.split(',').any(|entry| entry == "*" || entry == node);
+    (!is_listed).then(|| format!("{list},{node}"))
 }
 
 /// Docker checks the node's certificate against the address that it connects to, so it cannot use an outside address.
@@ -164,6 +187,26 @@ fn program() -> Result<PathBuf, Failure> {
             "Install version 25 or later of the Docker CLI: the package docker-cli on Debian 13, or docker-ce-cli from Docker's repository. No local Docker Engine is needed.",
         )
     })
+}
+
+/// Fails if the docker command is a snap, which can read neither this machine's /tmp nor hidden directories.
+pub(super) fn refuse_snap() -> Result<(), Failure> {
+    let is_snap = program().is_ok_and(|path| is_snap(&path));
+    if !is_snap {
+        return Ok(());
+    }
+    Err(Failure::not(
+        "the docker command on this machine is a snap, which cannot read the files that connect it to the cluster",
+        "Install the Docker CLI and buildx from packages, such as docker.io and docker-buildx on Ubuntu, and put them before /snap/bin in PATH.",
+    ))
+}
+
+/// A snap's command is a link to the program `snap`.
+fn is_snap(program: &Path) -> bool {
+    program.starts_with("/snap")
+        || program
+            .canonicalize()
+            .is_ok_and(|real| real.ends_with("snap"))
 }
 
 async fn engines(
@@ -254,17 +297,29 @@ async fn first_that_answers<'e>(
     ))
 }
 
-fn print(host: &str, engine: &Engine, directory: &Path, as_json: bool) -> Result<(), Failure> {
+fn print(
+    host: &str,
+    engine: &Engine,
+    directory: &Path,
+    no_proxy: Option<String>,
+    as_json: bool,
+) -> Result<(), Failure> {
     let directory = directory.display().to_string();
     if as_json {
         return output::json(&json!({
             "node": engine.node, "host": host, "tls_verify": true, "cert_path": directory,
         }));
     }
-    let quoted = directory.replace('\'', r"'\''");
-    output::line(&format!(
-        "export DOCKER_HOST='{host}'\nexport DOCKER_TLS_VERIFY='1'\nexport DOCKER_CERT_PATH='{quoted}'\nunset DOCKER_CONTEXT"
-    ))
+    let export = |name: &str, value: &str| {
+        output::line(&format!("export {name}='{}'", value.replace('\'', r"'\''")))
+    };
+    export("DOCKER_HOST", host)?;
+    export("DOCKER_TLS_VERIFY", "1")?;
+    export("DOCKER_CERT_PATH", &directory)?;
+    if let Some(list) = no_proxy {
+        export("NO_PROXY", &list)?;
+    }
+    output::line("unset DOCKER_CONTEXT")
 }
 
 #[cfg(test)]
@@ -317,6 +372,37 @@ mod tests {
             |line: &str| is_read_only(&line.split(' ').map(OsString::from).collect::<Vec<_>>());
         assert!(is("service ls") && is("ps -a") && is("logs web"));
         assert!(!is("service rm ls") && !is("rm logs") && !is("stack deploy -c a.yml a"));
+    }
+
+    #[test]
+    fn the_node_is_added_to_the_exceptions_of_the_shell_s_proxy() {
+        for (shell, expected) in [
+            ("NO_PROXY=a", None),
+            ("https_proxy=p", Some("10.0.0.1")),
+            ("HTTPS_PROXY=p NO_PROXY= no_proxy=a", Some("a,10.0.0.1")),
+            ("HTTPS_PROXY=p NO_PROXY=b no_proxy=a", Some("b,10.0.0.1")),
+            ("HTTPS_PROXY=p NO_PROXY=a,10.0.0.1", None),
+            ("HTTPS_PROXY=p NO_PROXY=*", None),
+        ] {
+            let variable = |name: &str| {
+                let mut all = shell.split(' ').filter_map(|word| word.split_once('='));
+                all.find_map(|(own, value)| (own == name).then(|| value.to_owned()))
+            };
+            let found = no_proxy([10, 0, 0, 1].into(), variable);
+            assert_eq!(found.as_deref(), expected, "{shell}");
+        }
+    }
+
+    #[test]
+    fn a_snap_is_recognized_by_its_path_or_its_link() {
+        let directory = tempfile::tempdir().unwrap();
+        let [snap, link, plain] =
+            ["snap", "link", "docker"].map(|name| directory.path().join(name));
+        std::fs::write(&snap, "").unwrap();
+        std::fs::write(&plain, "").unwrap();
+        std::os::unix::fs::symlink(&snap, &link).unwrap();
+        assert!(is_snap(Path::new("/snap/bin/docker")) && is_snap(&link));
+        assert!(!is_snap(&plain));
     }
 
     #[test]

@@ -25,6 +25,7 @@ use tokio::process::Command;
 use super::archive::temporary_file;
 use super::context::Context;
 use crate::client::engines::Engine;
+use crate::commands::applications::docker::refuse_snap;
 use crate::failure::Failure;
 use crate::terminal::output;
 
@@ -55,6 +56,7 @@ enum Outcome {
 impl DockerCli {
     /// Checks that the programs for a build are installed.
     pub(super) async fn find() -> Result<Self, Failure> {
+        refuse_snap()?;
         let version = Command::new("docker").arg("--version").output().await;
         let version = version.map_err(|error| {
             let found = format!("cannot run the docker command, which builds need: {error}");
