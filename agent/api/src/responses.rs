@@ -52,6 +52,26 @@ pub struct AlertTest {
     pub error: Option<String>,
 }
 
+/// The result of an alert test on the server that was asked, and on the other servers.
+#[derive(Serialize, Deserialize)]
+pub struct AlertTests {
+    #[serde(flatten)]
+    pub own: AlertTest,
+    /// `None` unless the request has `?all`, which servers before 0.7.0 ignore.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub others: Option<Vec<AlertTest>>,
+    /// The servers that are unreachable, or older than 0.7.0.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub untested: Vec<String>,
+}
+
+/// An alert target or the off-site repository, to which a server cannot connect.
+#[derive(Serialize, Deserialize)]
+pub struct FailedConnection {
+    pub to: String,
+    pub error: String,
+}
+
 /// The newest recovery or restore of the cluster.
 #[derive(Serialize, Deserialize)]
 pub struct Recovered {

@@ -21,6 +21,7 @@ pub mod machine;
 pub mod node_checks;
 pub mod offsite;
 mod operations;
+mod outbound;
 mod previews;
 pub mod proxy;
 pub mod public_zone;

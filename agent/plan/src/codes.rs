@@ -45,6 +45,7 @@ pub const NODE_NOT_IN_SWARM_YET: &str = "node_not_in_swarm_yet";
 pub const NODE_NOT_MANAGER_YET: &str = "node_not_manager_yet";
 pub const NODE_NOT_MEMBER: &str = "node_not_member";
 pub const NODE_PAUSED: &str = "node_paused";
+pub const NODE_REGISTRY_PROXIED: &str = "node_registry_proxied";
 pub const NODE_REMOVED: &str = "node_removed";
 pub const NODE_RESTARTING: &str = "node_restarting";
 pub const NODE_RUNS_TWICE: &str = "node_runs_twice";

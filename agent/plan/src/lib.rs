@@ -28,6 +28,7 @@ pub mod network;
 pub mod node_checks;
 pub mod offsite;
 pub mod operations;
+pub mod outbound;
 pub mod policy;
 pub mod proxy;
 pub mod recovery;

@@ -1,5 +1,7 @@
 //! `swarmer alert` with a real SMTP server, and with receivers that enforce the documented formats.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Result, ensure};
 use harness::alert_receivers::{Kind, Receiver};
 use harness::phases::Phases;
@@ -143,4 +145,36 @@ fn every_kind_of_target_gets_a_test_message_and_keeps_its_url_secret() -> Result
     let found = output(grep.arg(server.log_path()))?;
     ensure!(found.stdout.is_empty(), "{}", printed(&found));
     Ok(())
+}
+
+#[test]
+fn every_server_sends_a_test_message_and_a_dead_one_is_named() -> Result<()> {
+    let cluster = Cluster::of(3).start()?;
+    let hook = Receiver::start(Kind::Webhook)?;
+    let expect = |arguments: &[&str], code, expected: &str| {
+        let arguments = [&["alert"], arguments].concat();
+        let ran = output(&mut cluster.node("s1").swarmer_as_root(&arguments)?)?;
+        let text = printed(&ran);
+        ensure!(
+            ran.status.code() == Some(code) && text.contains(expected),
+            "{text}"
+        );
+        Ok(())
+    };
+    expect(&["add", "hook", &hook.url()], 0, "Saved")?;
+    expect(&["add", "closed", "http://127.0.0.1:1/"], 0, "Saved")?;
+    expect(&["test", "--connections"], 0, "the alert target closed")?;
+    ensure!(hook.received().is_empty());
+
+    expect(&["test", "hook"], 0, "hook: delivered from s3")?;
+    let received = hook.received();
+    let ids = received.iter().map(|message| message.json["id"].as_str());
+    ensure!(ids.collect::<BTreeSet<_>>().len() == 3, "{received:?}");
+    expect(&["test", "closed"], 1, "closed: failed from s2")?;
+
+    let mut others = ["s2", "s3"].into_iter();
+    let leader = cluster.leader()?;
+    let follower = others.find(|name| *name != leader.name()).unwrap_or("s3");
+    cluster.node(follower).kill()?;
+    expect(&["test", "hook"], 0, &format!("{follower} was not tested"))
 }

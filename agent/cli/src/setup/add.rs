@@ -321,6 +321,7 @@ async fn finish(
         is_new_swarm: false,
     };
     Box::pin(proof.run(manager)).await?;
+    Box::pin(super::outbound::check(plan)).await;
     let state = match health::upgrade_blockers(&observer.status().await?).as_slice() {
         [] => "The cluster is healthy.",
         _ => "The cluster has other problems: run `swarmer status`.",

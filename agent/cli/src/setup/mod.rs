@@ -11,6 +11,7 @@ mod last_containers;
 mod network;
 mod operator;
 mod options;
+mod outbound;
 mod plan;
 mod program;
 mod proof;

@@ -174,7 +174,8 @@ async fn transfer(
     }
 }
 
-async fn request_within<T: DeserializeOwned>(
+/// Opens a stream to the member, and returns its one answer, which is in JSON.
+pub async fn request_within<T: DeserializeOwned>(
     member: &Member,
     tls: Arc<ClientConfig>,
     open: Open,

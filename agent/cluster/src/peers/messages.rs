@@ -207,6 +207,10 @@ pub enum Open {
     /// Asks any member what a container's failed health check has printed. Servers only. One item back, in JSON: the
     /// masked text. Versions before 0.7.0 close the stream.
     HealthOutput(String),
+    /// Asks a server to send a test message. Servers only. The alert target is included, in JSON, because the server
+    /// may not have applied its creation yet. One item back, in JSON: the result of the test. Versions
+    /// before 0.7.0 close the stream.
+    AlertTest { name: String, target: String },
 }
 
 pub type AppendAnswer = Result<AppendReply, String>;

@@ -5,6 +5,7 @@ pub(crate) mod send;
 mod smtp;
 mod target_url;
 pub(crate) mod targets;
+pub(crate) mod test_message;
 
 mod context;
 mod delivery;

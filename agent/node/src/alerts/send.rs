@@ -11,7 +11,8 @@ use hyper::http::request::Builder;
 use hyper::{Request, StatusCode};
 use swarmer_plan::alerts::targets::Target;
 use swarmer_plan::alerts::{Message, formats};
-use swarmer_runtime::http_client::{Cause, HttpClient, Proxies};
+use swarmer_plan::outbound::{CA_ADVICE, Obstacle, PROXY_LOGIN_ADVICE, advised};
+use swarmer_runtime::http_client::{Cause, HttpClient, HttpError, Proxies};
 use swarmer_runtime::pki::DataKey;
 use swarmer_runtime::task::clock;
 use time::OffsetDateTime;
@@ -21,6 +22,7 @@ use tokio::time::timeout;
 use super::smtp;
 use super::target_url::{Protocol, TargetUrl};
 use super::targets::decrypt_url;
+use crate::outbound;
 
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Leaves time for the resolver to give up on one name server, which takes five seconds.
@@ -39,6 +41,8 @@ pub(crate) struct SendError {
     pub(crate) cause: String,
     /// How long the target has asked to be left alone.
     pub(crate) retry_after: Option<Duration>,
+    /// [`Self::redact`] appends it, so that it is neither masked nor cut off.
+    advice: Option<&'static str>,
 }
 
 impl SendError {
@@ -46,6 +50,7 @@ impl SendError {
         Self {
             cause: cause.to_string(),
             retry_after: None,
+            advice: None,
         }
     }
 
@@ -57,7 +62,8 @@ impl SendError {
         for secret in secrets {
             self.cause = self.cause.replace(secret.as_str(), "***");
         }
-        self.cause = formats::one_line(&self.cause, MAX_CAUSE);
+        let cause = formats::one_line(&self.cause, MAX_CAUSE);
+        self.cause = advised(&cause, self.advice.take());
         self
     }
 }
@@ -73,7 +79,7 @@ pub(crate) async fn send(
             Protocol::Webhook(uri) => (uri, formats::webhook(message)),
             Protocol::Slack(uri) => (uri, formats::slack(message)),
             Protocol::Ntfy { root, topic } => (root, formats::ntfy(message, topic)),
-            Protocol::Mail(mail) => return smtp::send(mail, message).await.map_err(SendError::new),
+            Protocol::Mail(mail) => return smtp::send(mail, message).await.map_err(mail_failure),
         };
         let request = Request::post(uri).header(CONTENT_TYPE, "application/json");
         call(request.header("idempotency-key", &message.id), body).await
@@ -87,6 +93,23 @@ pub(crate) async fn heartbeat(key: &DataKey, target: &Target) -> Result<(), Send
         return Err(SendError::new("the stored URL is not that of a monitor"));
     };
     attempt(&url, Box::pin(call(Request::get(uri), String::new()))).await
+}
+
+/// Connects to the target as a delivery would, with the TLS handshake, and sends no message.
+pub(crate) async fn check_connection(key: &DataKey, target: &Target) -> Result<(), SendError> {
+    let url = open(key, target)?;
+    let connection = async {
+        match &url.protocol {
+            Protocol::Webhook(uri) | Protocol::Slack(uri) | Protocol::Ntfy { root: uri, .. } => {
+                client()
+                    .check_connection(uri)
+                    .await
+                    .map_err(request_failure)
+            }
+            Protocol::Mail(mail) => smtp::check_connection(mail).await.map_err(mail_failure),
+        }
+    };
+    attempt(&url, Box::pin(connection)).await
 }
 
 fn open(key: &DataKey, target: &Target) -> Result<TargetUrl, SendError> {
@@ -120,13 +143,8 @@ async fn attempt(
 async fn call(request: Builder, body: String) -> Result<(), SendError> {
     let request = request.header(USER_AGENT, format!("swarmer/{}", swarmer_cluster::VERSION));
     let request = request.body(Bytes::from(body)).map_err(SendError::new)?;
-    let client = HttpClient::new()
-        .with_timeouts(CONNECT_TIMEOUT, ATTEMPT_TIMEOUT)
-        .with_proxies(Arc::new(Proxies::from_environment()));
-    let response = client.open(request).await;
-    let (head, body) = response
-        .map_err(|error| request_failure(&error.cause))?
-        .into_parts();
+    let response = client().open(request).await;
+    let (head, body) = response.map_err(request_failure)?.into_parts();
     if head.status.is_success() {
         return Ok(());
     }
@@ -137,18 +155,40 @@ async fn call(request: Builder, body: String) -> Result<(), SendError> {
     .await;
     let body = body.ok().and_then(Result::ok).map(|body| body.to_bytes());
     let delay = head.headers.get(RETRY_AFTER);
+    let needs_login = head.status == StatusCode::PROXY_AUTHENTICATION_REQUIRED;
     Err(SendError {
+        advice: needs_login.then_some(PROXY_LOGIN_ADVICE),
         cause: refusal(head.status, &body.unwrap_or_default()),
         retry_after: delay.and_then(|delay| retry_after(delay.to_str().ok()?, clock::wall())),
     })
 }
 
-fn request_failure(cause: &Cause) -> SendError {
-    SendError::new(match cause {
+fn client() -> HttpClient {
+    HttpClient::new()
+        .with_timeouts(CONNECT_TIMEOUT, ATTEMPT_TIMEOUT)
+        .with_proxies(Arc::new(Proxies::from_environment()))
+}
+
+fn request_failure(error: HttpError) -> SendError {
+    let cause = match &error.cause {
         Cause::Connect(error) => format!("cannot connect: {error}"),
         Cause::Tls(error) => format!("the TLS handshake failed: {error}"),
         other => other.to_string(),
-    })
+    };
+    SendError {
+        advice: outbound::advice(&error),
+        ..SendError::new(cause)
+    }
+}
+
+/// Mail does not pass an HTTP proxy, so only a CA can be missing.
+fn mail_failure(error: smtp::MailError) -> SendError {
+    let cause = error.to_string();
+    let needs_ca = Obstacle::find(&cause) == Some(Obstacle::UnknownIssuer);
+    SendError {
+        advice: needs_ca.then_some(CA_ADVICE),
+        ..SendError::new(cause)
+    }
 }
 
 /// Quotes a short reason, such as Slack's `channel_is_archived`, but no HTML page.

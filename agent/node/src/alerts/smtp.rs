@@ -40,6 +40,12 @@ pub(super) async fn send(settings: &MailSettings, message: &Message) -> Result<(
     Ok(())
 }
 
+/// Connects and logs in, and sends no mail.
+pub(super) async fn check_connection(settings: &MailSettings) -> Result<(), MailError> {
+    transport(settings, false)?.test_connection().await?;
+    Ok(())
+}
+
 fn transport(
     settings: &MailSettings,
     skip_refused_recipients: bool,

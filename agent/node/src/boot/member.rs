@@ -151,11 +151,11 @@ fn start_parts(
         shutdown.clone(),
     );
     tasks.spawn("machine facts", facts);
-    if let Some(checks) = NodeChecks::new(&agent.config, node, &agent.store, &joined.report) {
-        tasks.spawn("node checks", checks.run(shutdown.clone()));
-    }
     let store = &agent.store;
     let engine = &agent.engine;
+    if let Some(checks) = NodeChecks::new(&agent.config, node, store, engine, &joined.report) {
+        tasks.spawn("node checks", checks.run(shutdown.clone()));
+    }
     if let Some(probes) = OverlayProbes::new(&agent.config, node, store, engine, &joined.report) {
         tasks.spawn("overlay probes", probes.run(shutdown.clone()));
     }

@@ -192,6 +192,7 @@ pub(super) fn serve_members(joined: &Joined<'_>, server: &RaftServer) {
     let http = Arc::clone(&agent.http);
     let store = Arc::clone(&agent.store);
     let services = Services {
+        node: Arc::clone(&agent.node),
         entry,
         sealed: vec![server.swarm_copies(agent), server.stored_deploys(agent)],
         certificates: joined.certificates(),

@@ -29,6 +29,7 @@ mod proxy;
 pub(crate) mod reach;
 mod read;
 mod real_mounts;
+mod registry_errors;
 mod runtime;
 mod sequence;
 mod service_log;

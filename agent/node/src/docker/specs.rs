@@ -102,7 +102,7 @@ impl LocalEngine {
             Ok(found) => found,
             Err(error) => {
                 task["ContainerSpec"]["Image"] = json!(image);
-                return Some(error);
+                return Some(Box::pin(self.explain_registry_error(&image, error)).await);
             }
         };
         if let (false, Some(digest)) = (image.contains('@'), found["Descriptor"]["digest"].as_str())

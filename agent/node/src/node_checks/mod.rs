@@ -1,7 +1,7 @@
 //! Checks whether the host and its containers resolve the cluster's names, and whether the Swarm's ports are open.
 //! The problems go into the node's report, from which `swarmer status` makes warnings.
 //!
-//! A round starts no container and does not call the Docker Engine.
+//! A round starts no container, and asks the Docker Engine only for its settings.
 
 mod dns_settings;
 mod overlay;
@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use dns_settings::EngineDnsReader;
 pub(crate) use dns_settings::{engine_start, read_engine_settings};
@@ -27,7 +27,10 @@ use swarmer_dns::bridges::{self, BridgeInterface};
 use swarmer_plan::node_checks::{
     self, Bridge, Confirmations, Packet, Port, Problem, Rules, swarm_tcp_ports,
 };
+use swarmer_plan::outbound::engine_proxies;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
+
+use crate::docker::LocalEngine;
 
 /// The time between rounds while nothing is wrong.
 const INTERVAL: Duration = Duration::from_secs(120);
@@ -40,6 +43,9 @@ pub(crate) struct NodeChecks {
     node: Arc<LocalNode>,
     store: Arc<Store>,
     report: Arc<Report>,
+    engine: Arc<LocalEngine>,
+    /// When the engine that the last round has checked was started.
+    engine_start: Option<SystemTime>,
     has_registry: bool,
     containers_use_api: bool,
     /// The UDP port of the overlay networks. It is `None` if the agent does not manage the Swarm.
@@ -54,6 +60,7 @@ impl NodeChecks {
         config: &Config,
         node: &Arc<LocalNode>,
         store: &Arc<Store>,
+        engine: &Arc<LocalEngine>,
         report: &Arc<Report>,
     ) -> Option<Self> {
         let docker = &config.docker;
@@ -61,6 +68,8 @@ impl NodeChecks {
             node: Arc::clone(node),
             store: Arc::clone(store),
             report: Arc::clone(report),
+            engine: Arc::clone(engine),
+            engine_start: None,
             has_registry: config.registry.enabled,
             containers_use_api: config.http.containers != ContainerAccess::Off,
             data_port: (docker.swarm != SwarmMode::Off).then_some(docker.data_port),
@@ -89,8 +98,18 @@ impl NodeChecks {
         server_resolves(agent, name).await
     }
 
+    fn registry_name(&self) -> String {
+        format!("registry.service.{}.{}", self.node.dc, self.node.stack)
+    }
+
+    async fn registry_proxy(&self) -> Option<Problem> {
+        let info = self.engine.get("info", "/info").await.ok()?;
+        let registry = format!("{}:{}", self.registry_name(), self.node.ports.registry);
+        (self.has_registry && engine_proxies(&info, &registry)).then_some(Problem::RegistryProxied)
+    }
+
     async fn host_dns(&self) -> Option<Problem> {
-        let name = format!("registry.service.{}.{}", self.node.dc, self.node.stack);
+        let name = self.registry_name();
         let fails = self.has_registry
             && !probes::host_resolves(&name).await
             && self.agent_resolves(&name).await;
@@ -224,9 +243,18 @@ impl NodeChecks {
 impl Round for NodeChecks {
     type Error = Infallible;
 
+    /// A restarted engine may have other settings.
+    async fn wake(&mut self) {
+        while engine_start() == self.engine_start {
+            tokio::time::sleep(RECHECK).await;
+        }
+    }
+
     async fn round(&mut self) -> Result<Next, Infallible> {
+        self.engine_start = engine_start();
         let rules = probes::firewall_rules().await;
         let mut found = BTreeSet::from_iter(self.host_dns().await);
+        found.extend(Box::pin(self.registry_proxy()).await);
         found.extend(self.containers(&rules).await);
         if let Some(data_port) = self.data_port {
             let peers: Vec<Member> = {

@@ -1,12 +1,13 @@
 //! One job of the leader on the off-site repository: a new setting, a backup or a verification.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::store::Store;
 use swarmer_copier::remove_all;
 use swarmer_core::model::{NewEvent, Requester, Subject};
+use swarmer_core::state::State;
 use swarmer_plan::offsite::{
     Answer, OFFSITE, Offsite, Owner, Progress, Purpose, Request, Setting, Snapshot, Task, backups,
 };
@@ -132,6 +133,17 @@ pub(super) async fn run(context: Arc<Context>, request: Option<Request>) {
             Chain(&error)
         );
     }
+}
+
+/// Opens the off-site repository, if there is one, and writes nothing to it. Any server may call this.
+pub(crate) async fn check_access(state: &State, key: &DataKey, data_dir: &Path) -> Result {
+    let (offsite, _) = OFFSITE.read_or_default(state)?;
+    let Some(setting) = &offsite.setting else {
+        return Ok(());
+    };
+    let environment = record::environment_with(key, &setting.to, recovery_key(key, &offsite)?)?;
+    let opened = Repository::open_external(environment, &data_dir.join(WORK)).await;
+    opened.map(drop)
 }
 
 /// Returns sentences that describe the result.

@@ -16,7 +16,7 @@ mod volume_backups;
 mod volume_parts;
 
 pub use cluster_files::Contents;
-pub(crate) use job::Context;
+pub(crate) use job::{Context, check_access};
 pub use repository::Repository;
 pub(crate) use scheduler::Scheduler;
 pub use setting::record_after_restore;

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
+use swarmer_plan::outbound::advised;
 use swarmer_plan::proxy::OrderFailure;
 use swarmer_runtime::http_client::{Cause, HttpClient, HttpError, Proxies, host_authorities};
 use swarmer_runtime::pki::tls::client_builder;
@@ -22,6 +23,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc2822;
 
 use super::records::ProxyError;
+use crate::outbound;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -228,7 +230,8 @@ fn describe_connection(error: &HttpError) -> String {
         }
         _ => "",
     };
-    format!("cannot reach the CA at {error}{hint}")
+    let text = format!("cannot reach the CA at {error}{hint}");
+    advised(&text, outbound::advice(error))
 }
 
 #[cfg(test)]

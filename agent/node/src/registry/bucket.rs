@@ -24,10 +24,12 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use swarmer_core::config::{S3, Secret, SecretError, SecretSource};
 use swarmer_core::model::ClusterId;
+use swarmer_plan::outbound::advised;
 use swarmer_plan::registry::{Digest, OldFile, Repository, blob_path};
 use swarmer_runtime::http_client::{HttpClient, Proxies};
 
 use super::takeover::{self, OldImage};
+use crate::outbound;
 
 const INDEX: &str = "images.json";
 /// The size of an upload's parts, unless there would be too many. So much of each is in memory.
@@ -275,7 +277,10 @@ impl Service {
         let sending = self.0.open(Request::from_parts(parts, body));
         let answer = tokio::time::timeout(TRANSFER_TIMEOUT, sending).await;
         let answer = answer.map_err(|late| HttpError::new(HttpErrorKind::Timeout, late))?;
-        let answer = answer.map_err(|error| HttpError::new(HttpErrorKind::Connect, error))?;
+        let answer = answer.map_err(|error| {
+            let text = advised(&error.to_string(), outbound::advice(&error));
+            HttpError::new(HttpErrorKind::Connect, io::Error::other(text))
+        })?;
         let (parts, body) = answer.into_parts();
         let body = body.map_err(|error| HttpError::new(HttpErrorKind::Interrupted, error));
         Ok(Response::from_parts(parts, HttpResponseBody::new(body)))

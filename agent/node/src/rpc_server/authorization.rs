@@ -49,6 +49,7 @@ pub fn stream(role: Role, open: &Open) -> Result<(), CallError> {
         (Role::Worker, Open::Inventory(_)) => Err(denied(role, "ask for a node's images")),
         (Role::Worker, Open::Pull { .. }) => Err(denied(role, "make a node pull an image")),
         (Role::Worker, Open::Push { .. }) => Err(denied(role, "make a node push an image")),
+        (Role::Worker, Open::AlertTest { .. }) => Err(denied(role, "test an alert target")),
         (Role::Worker, Open::Confirm(_) | Open::HealthOutput(_)) => {
             Err(denied(role, "ask about a node's containers"))
         }
@@ -100,6 +101,10 @@ mod tests {
             push,
             Open::Confirm(Vec::new()),
             Open::HealthOutput(String::new()),
+            Open::AlertTest {
+                name: String::new(),
+                target: String::new(),
+            },
         ] {
             assert!(stream(Role::Server, &open).is_ok());
             assert!(stream(Role::Worker, &open).is_err());

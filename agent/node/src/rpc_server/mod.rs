@@ -12,6 +12,7 @@ use futures_util::future::BoxFuture;
 use inventory::InventoryServer;
 use parking_lot::RwLock;
 use swarmer_cluster::leases::server::{LeaseServer, Renewer};
+use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::membership::authority::Authority;
 use swarmer_cluster::membership::certificate::Certificates;
 use swarmer_cluster::membership::join_server::{self, Host};
@@ -29,6 +30,7 @@ use swarmer_runtime::pki::{ALPN_JOIN, PeerIdentity, Token};
 use swarmer_runtime::rpc::{Handler, Incoming, MAX_PAYLOAD, Peer, PeerLimits};
 use swarmer_runtime::task::PeerLog;
 
+use crate::alerts::test_message;
 use crate::disks::answer_image_uses;
 use crate::proxy::ProxyConfigServer;
 use crate::services::api_labels;
@@ -43,6 +45,7 @@ pub type HttpServer =
 pub type SwarmApi = Arc<dyn Fn(NodeId, Question) -> Answer + Send + Sync>;
 
 pub struct Services {
+    pub node: Arc<LocalNode>,
     pub certificates: Certificates,
     pub store: Arc<Store>,
     pub engine: Arc<crate::docker::LocalEngine>,
@@ -267,6 +270,13 @@ impl Services {
             | Open::Push { .. }
             | Open::Confirm(_)
             | Open::HealthOutput(_) => return,
+            Open::AlertTest { name, target } => {
+                let key = self.authority.data_key();
+                Box::pin(test_message::serve(
+                    &self.node, &key, &name, &target, stream,
+                ))
+                .await
+            }
             Open::Follow => follow::serve(&self.store, stream).await,
             Open::SwarmCopy(digest) => transfer::serve(&self.sealed, &digest, stream).await,
         };

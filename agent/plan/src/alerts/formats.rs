@@ -212,7 +212,7 @@ mod tests {
             cost: text.to_owned(),
             next: "Run `swarmer logs shop_web`.".to_owned(),
             consequences: vec![text.to_owned(); 21],
-            ..Message::test("shop:prod", 1_800_000_000_999)
+            ..Message::test("shop:prod", "s1", 1_800_000_000_999)
         }
     }
 

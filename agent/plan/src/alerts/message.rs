@@ -77,12 +77,12 @@ impl Message {
         }
     }
 
-    /// The message of `swarmer alert test`.
+    /// The message that `server` sends for `swarmer alert test`. Its ID differs from those of the other servers.
     #[must_use]
-    pub fn test(cluster: &str, now: u64) -> Self {
+    pub fn test(cluster: &str, server: &str, now: u64) -> Self {
         let about = Finding::warns(codes::TEST, "this target", "receives the cluster's alerts")
-            .evidence("`swarmer alert test` sent this message. No action is needed.");
-        let incident = incident_id(cluster, "test", now);
+            .evidence(format!("`swarmer alert test` sent this message from {server}. Each server sends one. No action is needed."));
+        let incident = incident_id(cluster, &format!("test {server}"), now);
         Self::new(Kind::Test, &incident, cluster, &about, now)
     }
 

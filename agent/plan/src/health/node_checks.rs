@@ -41,7 +41,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
         findings.extend(
             problems
                 .iter()
-                .filter_map(|problem| dns(status, node, problem)),
+                .filter_map(|problem| host_setting(status, node, problem)),
         );
         findings.extend(blocked_bridges(node, problems));
         findings.extend(blocked_ports(status, node, problems));
@@ -61,10 +61,15 @@ pub(super) fn is_in_swarm(node: &MemberSummary) -> bool {
     !matches!(role, None | Some(EngineRole::Off | EngineRole::Left))
 }
 
-fn dns(status: &ClusterStatus, node: &MemberSummary, problem: &Problem) -> Option<Finding> {
+fn host_setting(
+    status: &ClusterStatus,
+    node: &MemberSummary,
+    problem: &Problem,
+) -> Option<Finding> {
     let name = &node.name;
     Some(match *problem {
         Problem::HostDns { .. } => host_dns(status, node),
+        Problem::RegistryProxied => registry_proxied(status, name),
         Problem::ContainerDns { found, agent } => container_dns(name, found, agent),
         Problem::NotListening { address } => Finding::warns(
             codes::NODE_DNS_NOT_LISTENING,
@@ -87,6 +92,17 @@ fn host_dns(status: &ClusterStatus, node: &MemberSummary) -> Finding {
         .evidence("The name is not in /etc/hosts, and the host's resolver does not ask the agent.")
         .cost("Docker on this node cannot pull images from the cluster's registry, so tasks that need them do not start.")
         .next(format!("Run this on {name}: `echo '{line}' >>/etc/hosts`"))
+}
+
+fn registry_proxied(status: &ClusterStatus, name: &str) -> Finding {
+    let [registry, ..] = registry_names(&status.stack, &status.dc);
+    Finding::warns(codes::NODE_REGISTRY_PROXIED, name, "sends its requests for the cluster's registry to an HTTP proxy")
+        .evidence(format!("Docker has a proxy, and its NO_PROXY does not cover {registry}."))
+        .cost("Docker on this node cannot push or pull the cluster's images, so builds fail and tasks may not start.")
+        .steps([
+            format!("On {name}, add {registry} to Docker's NO_PROXY (see `systemctl cat docker`, or `proxies` in /etc/docker/daemon.json)."),
+            "Run `systemctl daemon-reload && systemctl restart docker`, which restarts the node's containers.".to_owned(),
+        ])
 }
 
 fn container_dns(name: &str, found: EngineDns, agent: IpAddr) -> Finding {
@@ -318,7 +334,11 @@ mod tests {
         };
         let firewall = Firewall::Ufw;
         let bridge = Bridge::Default;
-        let cases: [(&[Problem], &str); 7] = [
+        let cases: [(&[Problem], &str); 8] = [
+            (
+                &[Problem::RegistryProxied],
+                "add registry.service.dev.test to Docker's NO_PROXY",
+            ),
             (
                 &[Problem::HostDns {
                     uses_resolved: false,

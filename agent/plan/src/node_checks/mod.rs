@@ -39,6 +39,8 @@ pub enum Problem {
     PortBlocked { firewall: Firewall, port: Port },
     /// Connections to a port of the Swarm get no answer from `peer`, although connections to its agent do.
     PeerPort { peer: NodeId, port: u16 },
+    /// The engine sends its requests for the cluster's registry to an HTTP proxy.
+    RegistryProxied,
 }
 
 impl Problem {

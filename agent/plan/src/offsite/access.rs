@@ -2,7 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use crate::outbound::Obstacle;
+
 const KEY_DIGITS: usize = 64;
+/// Stands for the public server of an address that names none.
+const CLOUD_STORAGE: &str = "storage.example";
 
 /// Removes surrounding whitespace and trailing slashes, with which an address names the same repository.
 #[must_use]
@@ -47,6 +51,17 @@ pub fn is_same_server(one: &str, other: &str) -> bool {
     server(one).is_some() && server(one) == server(other)
 }
 
+/// The remedy for an error of restic that a missing HTTP proxy or CA may have caused.
+#[must_use]
+pub fn connection_advice(address: &str, error: &str, has_proxy: bool) -> Option<&'static str> {
+    let (_, server) = server(address)?;
+    let host = match server.rsplit('@').next()? {
+        "" => CLOUD_STORAGE,
+        host => host,
+    };
+    Obstacle::find(error)?.advice(host, has_proxy)
+}
+
 /// Why a repository is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
@@ -85,9 +100,6 @@ pub fn advice(
     Some(match purpose {
         _ if s3_host.is_some() && has(&["http response to https client"]) => {
             "The server does not use TLS: write the address as s3:http://HOST/BUCKET/PATH"
-        }
-        _ if has(&["signed by unknown authority"]) => {
-            "Add the CA of the storage server to the system's certificates on every server"
         }
         _ if address.starts_with("s3://") && has(&["lookup "]) => {
             "The address must name the server before the bucket, as in s3:s3.amazonaws.com/BUCKET/PATH"
@@ -167,6 +179,19 @@ mod tests {
     }
 
     #[test]
+    fn only_an_outside_http_repository_may_need_a_proxy() {
+        for (address, may_need) in [
+            ("s3:s3.example.net:9000/backups", true),
+            ("rest:https://me:pass.word@nas/prod", false),
+            ("b2:bucket:prod", true),
+            ("sftp:me@example.net:prod", false),
+        ] {
+            let advice = connection_advice(address, "dial tcp: lookup x: no such host", false);
+            assert_eq!(advice.is_some(), may_need, "{address}");
+        }
+    }
+
+    #[test]
     fn a_failure_names_the_likely_mistake() {
         use Purpose::{Backup, Configure, Restore};
         let denied = "Stat: Access Denied";
@@ -181,7 +206,6 @@ mod tests {
                 "HTTP response to HTTPS client",
                 "TLS",
             ),
-            (Configure, "s3:host/b", "signed by unknown authority", "CA"),
             (
                 Configure,
                 "s3://bucket/a",

@@ -12,7 +12,7 @@ mod retention;
 mod snapshots;
 mod volume_selection;
 
-pub use access::{Purpose, advice, is_same_server, normal_address, normal_key};
+pub use access::{Purpose, advice, connection_advice, is_same_server, normal_address, normal_key};
 pub use manifest::{FORMAT, FileSum, ImagesPart, Manifest, VolumePart, can_run_job};
 pub use ownership::{Claim, OWNER_HOST, Owner, Ownership, ownership};
 pub use records::{

@@ -204,6 +204,17 @@ impl HttpClient {
         })
     }
 
+    /// Opens the connection that a request to `uri` would use, with its TLS handshake, and sends no request.
+    pub async fn check_connection(&self, uri: &Uri) -> Result<(), HttpError> {
+        let mut request = Request::new(Bytes::new());
+        *request.uri_mut() = uri.clone();
+        let connected = self.connect(request).await;
+        connected.map(drop).map_err(|cause| HttpError {
+            at: address(uri).unwrap_or_default(),
+            cause,
+        })
+    }
+
     /// Opens a connection for the request. Returns it with the request in the form to send on that connection.
     pub(super) async fn connect(
         &self,
@@ -227,7 +238,11 @@ impl HttpClient {
         };
         let to = proxy.as_ref().map_or(&at, |proxy| &proxy.address);
         let stream = tcp(to, self.allowed.as_ref()).await;
-        let mut stream: Box<dyn Io> = Box::new(stream.map_err(Cause::Connect)?);
+        let stream = stream.map_err(|error| match &proxy {
+            Some(_) => Cause::Proxy(format!("{to} is unreachable: {error}")),
+            None => Cause::Connect(error),
+        });
+        let mut stream: Box<dyn Io> = Box::new(stream?);
         let headers = request.headers_mut();
         let authority = uri.authority().map_or("", |authority| authority.as_str());
         let (user, host) = authority.rsplit_once('@').unwrap_or(("", authority));

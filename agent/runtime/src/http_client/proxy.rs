@@ -56,6 +56,11 @@ impl Proxies {
         }
     }
 
+    #[must_use]
+    pub fn is_set(&self) -> bool {
+        self.https.is_some() || self.http.is_some()
+    }
+
     /// Returns the proxy to use for `uri`, whose `host:port` is `at`. Fails if the proxy's variable is invalid.
     pub(super) async fn of(&self, uri: &Uri, at: &str) -> Result<Option<Proxy>, String> {
         let (name, proxy) = match uri.scheme_str() {
@@ -97,13 +102,12 @@ impl Proxies {
 
 impl Proxy {
     fn read(text: &str) -> Option<Self> {
-        let whole = if text.contains("://") {
-            text.to_owned()
-        } else {
-            format!("http://{text}")
-        };
-        let uri: Uri = whole.parse().ok()?;
-        let (user, _) = uri.authority()?.as_str().rsplit_once('@').unzip();
+        let (scheme, rest) = text.split_once("://").unwrap_or(("http", text));
+        // The login is removed first. A part of a password with a `/` would otherwise become the host, which errors name.
+        let (user, host) = rest.rsplit_once('@').unzip();
+        let uri: Uri = format!("{scheme}://{}", host.unwrap_or(rest))
+            .parse()
+            .ok()?;
         (uri.scheme_str() == Some("http")).then(|| Self {
             address: format!(
                 "{}:{}",

@@ -169,6 +169,21 @@ async fn no_proxy_names_hosts_domains_and_networks() {
 }
 
 #[tokio::test]
+async fn a_proxy_s_refusal_names_the_proxy_without_its_password() {
+    let refusal = "HTTP/1.1 407 Denied\r\ncontent-length: 0\r\n\r\n".to_owned();
+    let (proxy, _) = server(vec![refusal]).await;
+    let url = format!("http://user:p@ss/w#rd@{proxy}");
+    let proxies = Proxies::read(|name| (name == "HTTPS_PROXY").then(|| url.clone()));
+    let client = HttpClient::new().with_proxies(Arc::new(proxies));
+    let uri = format!("https://{PUBLIC}/").parse().unwrap();
+    let error = client.check_connection(&uri).await.unwrap_err();
+    let expected = format!(
+        "the proxy {proxy} cannot connect to {PUBLIC}:443: 407 Proxy Authentication Required"
+    );
+    assert_eq!(error.cause.to_string(), expected);
+}
+
+#[tokio::test]
 async fn a_name_does_not_lead_around_the_address_filter() {
     let filter: AddressFilter = Arc::new(|address| !address.ip().is_loopback());
     let client = HttpClient::new().restricted_to(filter);

@@ -1,11 +1,12 @@
 //! `swarmer alert`: where the cluster sends its alerts.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Subcommand;
 use futures_util::future::try_join_all;
 use serde_json::json;
-use swarmer_api::responses::{AlertSettings, AlertTarget, AlertTest};
+use swarmer_api::responses::{AlertSettings, AlertTarget, AlertTest, AlertTests, FailedConnection};
 use swarmer_core::model::duration;
 use swarmer_plan::alerts::HEARTBEAT_NAME;
 use swarmer_plan::alerts::targets::check_name;
@@ -19,6 +20,8 @@ use crate::terminal::table::{Table, clean};
 use crate::terminal::{consent, output};
 
 const ALERTS: &str = "/v1/swarmer/alerts";
+/// restic gets 45 seconds to open a repository, and 10 more to stop.
+const CONNECTIONS_TIMEOUT: Duration = Duration::from_secs(70);
 const ADD_A_TARGET: &str = "Add one with `swarmer alert add NAME URL`.";
 const URL_FORMS: &str = "\
 URLs:
@@ -53,10 +56,13 @@ pub enum AlertCommand {
         /// The target's name
         name: String,
     },
-    /// Send a test message now, and report whether it was accepted
+    /// Send a test message from every server, and report the results
     Test {
         /// The target's name (default: all targets and the heartbeat)
         name: Option<String>,
+        /// For `members add`: send nothing, and print in JSON to which targets and repository this server cannot connect
+        #[arg(long, hide = true, conflicts_with = "name")]
+        connections: bool,
     },
     /// Send no alerts for some time, such as during maintenance
     Mute {
@@ -87,7 +93,10 @@ pub(crate) async fn run(command: &AlertCommand, connect: &Connect<'_>) -> Result
             let table = render(&settings, clock::unix_millis());
             (settings, table)
         }
-        AlertCommand::Test { name } => return test(&client, name.as_deref(), json).await,
+        AlertCommand::Test {
+            connections: true, ..
+        } => return check_connections(client).await,
+        AlertCommand::Test { name, .. } => return test(&client, name.as_deref(), json).await,
         AlertCommand::Add {
             name,
             url,
@@ -251,7 +260,14 @@ async fn test(client: &AgentClient, name: Option<&str>, json: bool) -> Result<()
             ADD_A_TARGET,
         ));
     }
-    let results = try_join_all(names.into_iter().map(|name| test_target(client, name))).await?;
+    let tests = names.into_iter().map(|name| test_target(client, name));
+    let mut results = Vec::new();
+    let mut notes = BTreeSet::new();
+    for tests in try_join_all(tests).await? {
+        notes.extend(untested_notes(&tests));
+        results.push(tests.own);
+        results.extend(tests.others.into_iter().flatten());
+    }
     if json {
         output::json(&results)?;
     } else {
@@ -267,20 +283,45 @@ async fn test(client: &AgentClient, name: Option<&str>, json: bool) -> Result<()
             })?;
         }
     }
+    notes.iter().for_each(|note| output::note(note));
     note_mute(&settings);
     let failed = results.iter().filter(|result| result.error.is_some());
-    let failed: Vec<&str> = failed.map(|result| result.name.as_str()).collect();
+    let failed: Vec<String> = failed
+        .map(|result| format!("to {} from {}", result.name, result.server))
+        .collect();
     if failed.is_empty() {
         return Ok(());
     }
     Err(Failure::not(
-        format!("the test was not delivered to {}", failed.join(", ")),
-        "Check that the servers can reach the target, or correct its URL with `swarmer alert add NAME URL --replace`.",
+        format!("the test was not delivered {}", failed.join(", ")),
+        "Check that every server can reach the target, or correct its URL with `swarmer alert add NAME URL --replace`.",
     ))
 }
 
+/// A server that cannot be asked is no failure, because the test must also work during an outage or an upgrade.
+fn untested_notes(tests: &AlertTests) -> Vec<String> {
+    if tests.others.is_none() {
+        let server = &tests.own.server;
+        return vec![format!(
+            "Only {server} was tested, because it runs a version before 0.7.0."
+        )];
+    }
+    let note = |server| {
+        format!(
+            "{server} was not tested, because it is unreachable or runs a version before 0.7.0."
+        )
+    };
+    tests.untested.iter().map(note).collect()
+}
+
 /// The server has just brought its state up to date for [`read`], unless the cluster has no leader.
-async fn test_target(client: &AgentClient, name: &str) -> Result<AlertTest, Failure> {
-    let path = format!("{}?stale", target_path("test", name)?);
+async fn test_target(client: &AgentClient, name: &str) -> Result<AlertTests, Failure> {
+    let path = format!("{}?stale&all", target_path("test", name)?);
     connect::parse(&connect::ask(client, Request::put(&path, "")).await?)
+}
+
+async fn check_connections(client: AgentClient) -> Result<(), Failure> {
+    let client = client.with_timeout(CONNECTIONS_TIMEOUT);
+    let failed: Vec<FailedConnection> = connect::read(&client, "/v1/swarmer/connections").await?;
+    output::json(&failed)
 }

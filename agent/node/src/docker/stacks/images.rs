@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 use serde_json::Value;
 use swarmer_plan::deploys::project::{Command, is_in_cluster_registry};
+use swarmer_plan::outbound::Obstacle;
 use swarmer_plan::spec::json::{container_spec, string};
 use swarmer_plan::spec::labels::IMAGE_LABEL;
 use swarmer_plan::spec::stack::Stack;
@@ -197,7 +198,9 @@ pub(in crate::docker) fn is_refused(why: &str) -> bool {
         "denied",
     ];
     // A local firewall gives "connect: permission denied".
-    words.iter().any(|word| why.contains(word)) && !why.contains("dial tcp")
+    words.iter().any(|word| why.contains(word))
+        && !why.contains("dial tcp")
+        && Obstacle::find(&why) != Some(Obstacle::ProxyLogin)
 }
 
 /// Whether a registry has answered that it does not have the image.

@@ -1,17 +1,20 @@
 //! `/v1/swarmer/alerts`, for `swarmer alert`. No response or error contains a target's URL.
 
+use futures_util::future::{OptionFuture, join_all};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use swarmer_api::responses::{AlertSettings, AlertTarget, AlertTest};
+use swarmer_api::responses::{AlertSettings, AlertTarget, AlertTests, FailedConnection};
 use swarmer_http::base::{Outcome, Problem, Reply, Request, prepare_read, stamp_contact};
 use swarmer_plan::alerts::targets::{TARGETS, Target, TargetError, Targets};
-use swarmer_plan::alerts::{HEARTBEAT_NAME, Message, delivery_status};
-use swarmer_runtime::task::clock;
+use swarmer_plan::alerts::{HEARTBEAT_NAME, delivery_status};
+use swarmer_runtime::task::{Chain, clock};
 
 use super::volumes::record_event;
 use crate::alerts::send;
 use crate::alerts::targets::{decrypt_url, new_heartbeat, new_target};
+use crate::alerts::test_message::{ask_others, send_own};
 use crate::http::Api;
+use crate::offsite;
 
 /// A forgotten mute ends after a week.
 const MAX_MUTE_SECONDS: u64 = 7 * 24 * 3600;
@@ -170,7 +173,7 @@ async fn mute_until(api: &Api, request: &Request, until: u64, event: String) -> 
     change(api, request, event, set).await
 }
 
-/// Sends directly from this server, so it also works while alerts are muted or the cluster has no leader.
+/// Sends directly from this server, and with `?all` from the others too. So it also works while alerts are muted or the cluster has no leader.
 pub(crate) async fn test(api: Api, request: Request) -> Outcome {
     let key = api.parts().authority()?.data_key();
     let name = request.tail();
@@ -178,15 +181,51 @@ pub(crate) async fn test(api: Api, request: Request) -> Outcome {
     let (targets, _) = TARGETS.read_or_default(&api.store().state())?;
     let target = targets.get(name)?;
     let node = api.node();
-    let message = Message::test(&format!("{}:{}", node.stack, node.dc), clock::unix_millis());
-    let sent = match name {
-        HEARTBEAT_NAME => send::heartbeat(&key, target).await,
-        _ => send::send(&key, target, &message).await,
+    let others = request.query.has("all");
+    let others = others.then(|| Box::pin(ask_others(api.store(), node.id, name, target)));
+    let own = Box::pin(send_own(node, &key, name, target));
+    let (own, others) = tokio::join!(own, OptionFuture::from(others));
+    let (others, untested) = others.unzip();
+    let results = AlertTests {
+        own,
+        others,
+        untested: untested.unwrap_or_default(),
     };
-    let result = AlertTest {
-        name: name.to_owned(),
-        server: node.name.to_string(),
-        error: sent.err().map(|error| error.cause),
+    Ok(Reply::json(request.pretty(), &results))
+}
+
+/// Connects to each alert target and to the off-site repository, without sending or storing anything.
+pub(crate) async fn check_connections(api: Api, request: Request) -> Outcome {
+    let key = &api.parts().authority()?.data_key();
+    prepare_read(&api, &request).await?;
+    let state = api.store().state();
+    let (targets, _) = TARGETS.read_or_default(&state)?;
+    let mut checks = Vec::new();
+    let heartbeat = targets
+        .heartbeat
+        .iter()
+        .map(|target| (HEARTBEAT_NAME, target));
+    let named = targets
+        .targets
+        .iter()
+        .map(|(name, target)| (name.as_str(), target));
+    for (name, target) in named.chain(heartbeat) {
+        checks.push(async move {
+            Some(FailedConnection {
+                to: format!("the alert target {name}"),
+                error: send::check_connection(key, target).await.err()?.cause,
+            })
+        });
+    }
+    let repository = async {
+        let data_dir = &api.parts().config.get()?.data_dir;
+        let opened = Box::pin(offsite::check_access(&state, key, data_dir)).await;
+        Some(FailedConnection {
+            to: "the off-site repository".to_owned(),
+            error: Chain(&opened.err()?).to_string(),
+        })
     };
-    Ok(Reply::json(request.pretty(), &result))
+    let (targets, repository) = tokio::join!(join_all(checks), repository);
+    let failed: Vec<_> = targets.into_iter().flatten().chain(repository).collect();
+    Ok(Reply::json(request.pretty(), &failed))
 }

@@ -33,8 +33,10 @@ use crate::volumes::error::{Result, refused};
 use crate::volumes::record::{ADDRESS, Environment};
 pub(crate) use locks::host_name;
 use process::{Finished, Weight};
-use swarmer_plan::offsite::{Owner, VOLUME_HOST};
+use swarmer_plan::offsite::{Owner, VOLUME_HOST, connection_advice};
+use swarmer_plan::outbound::advised;
 use swarmer_runtime::disk;
+use swarmer_runtime::http_client::Proxies;
 use swarmer_runtime::task::clock;
 
 /// restic itself retries a failing repository for a quarter of an hour.
@@ -337,8 +339,19 @@ impl<'h> Restic<'h> {
             (Some(_), None) => format!("restic {command} failed"),
         };
         Err(refused(match reason() {
-            Some(reason) => format!("{what}: {reason}"),
+            Some(reason) => advised(&format!("{what}: {reason}"), self.advice(&finished.stderr)),
             None => what,
         }))
+    }
+
+    fn advice(&self, stderr: &str) -> Option<&'static str> {
+        if self.own.is_some() {
+            return None;
+        }
+        let proxies = Proxies::read(|name| {
+            let given = self.environment.get(name).cloned();
+            given.or_else(|| std::env::var(name).ok())
+        });
+        connection_advice(self.address(), stderr, proxies.is_set())
     }
 }

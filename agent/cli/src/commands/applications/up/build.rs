@@ -310,7 +310,9 @@ impl Builds<'_> {
             if name != image {
                 docker.run(&["tag", &image, &name]).await?;
             }
-            docker.run(&["push", "--quiet", &name]).await?;
+            if let Err(failure) = docker.run(&["push", "--quiet", &name]).await {
+                return Err(self.registry.proxy_failure(node).await.unwrap_or(failure));
+            }
             if announcement.is_none() {
                 builder::remove_earlier_builds(node, &name).await;
             }

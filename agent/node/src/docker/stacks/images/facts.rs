@@ -110,13 +110,15 @@ impl LocalEngine {
             answer.map_err(|cause| EngineError::of_client("pull", &self.socket, cause).reason())?;
         self.additions.record_pull(image);
         // Docker reports an error during the download in the last line of a successful response.
-        self.image_facts(image).await.ok_or_else(|| {
-            let text = answer.text();
-            let last: Value =
-                serde_json::from_str(text.lines().last().unwrap_or_default()).unwrap_or_default();
-            let reason = last["error"].as_str().or_else(|| last["message"].as_str());
-            reason.unwrap_or("Docker did not pull the image").to_owned()
-        })
+        if let Some(facts) = self.image_facts(image).await {
+            return Ok(facts);
+        }
+        let text = answer.text();
+        let last: Value =
+            serde_json::from_str(text.lines().last().unwrap_or_default()).unwrap_or_default();
+        let reason = last["error"].as_str().or_else(|| last["message"].as_str());
+        let reason = reason.unwrap_or("Docker did not pull the image");
+        Err(Box::pin(self.with_registry_advice(image, reason)).await)
     }
 }
 

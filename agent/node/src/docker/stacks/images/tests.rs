@@ -34,6 +34,12 @@ fn only_a_registrys_own_answer_proves_that_an_image_is_missing() {
         ("r.test/shop:1", balancer, false, false),
         (
             "r.test/shop:1",
+            "Proxy Authentication Required",
+            true,
+            false,
+        ),
+        (
+            "r.test/shop:1",
             "dial tcp: lookup r.test: no such host",
             true,
             false,

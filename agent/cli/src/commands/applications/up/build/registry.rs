@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use swarmer_compose::builds::identity;
 use swarmer_core::model::REGISTRY_SERVICE;
 use swarmer_plan::deploys::project::{ImageAnswer, ImageRequest};
+use swarmer_plan::outbound::engine_proxies;
 use swarmer_plan::registry::ImageSummary;
 use swarmer_plan::spec::choices::ImageFacts;
 use swarmer_runtime::http_client::{AgentClient, Request, Target};
@@ -16,6 +17,7 @@ use swarmer_runtime::http_client::{AgentClient, Request, Target};
 use super::archive::Blob;
 use crate::client::cluster_status;
 use crate::client::connect::{self, Connect};
+use crate::client::engines::Engine;
 use crate::failure::Failure;
 use crate::terminal::progress;
 
@@ -80,6 +82,19 @@ impl Registry {
 
     pub(super) fn name(&self, repository: &str, tag: &str) -> String {
         format!("{}/{repository}:{tag}", self.host)
+    }
+
+    /// Explains a failed push, if the node's engine sends it to an HTTP proxy.
+    pub(super) async fn proxy_failure(&self, node: &Engine) -> Option<Failure> {
+        let info = node.call(Request::get("/info")).await.ok()?;
+        let (name, _) = self.host.split_once(':')?;
+        let node = &node.name;
+        engine_proxies(&info, &self.host).then(|| {
+            Failure::not(
+                format!("Docker on {node} has sent the push for the cluster's registry to its HTTP proxy, so nothing was deployed"),
+                format!("Add {name} to Docker's NO_PROXY on {node} and on the other nodes, and restart Docker there."),
+            )
+        })
     }
 
     /// Returns the full reference and the settings of the image with this tag, if it exists. Unless the image
