@@ -16,6 +16,7 @@ mod report;
 mod resolver;
 mod restore;
 mod site;
+mod site_change;
 mod ufw;
 mod undo;
 
@@ -84,7 +85,7 @@ pub(crate) fn run(command: &HostCommand) -> Result<(), Failure> {
             report::line(&task::block_on(&runtime()?, is_in_use(input()?)))
         }
         HostCommand::Site => site::at_boot(&runtime()?),
-        HostCommand::ChangeSite => site::change(&runtime()?),
+        HostCommand::ChangeSite => site_change::run(&runtime()?),
         HostCommand::Overlay => check::hold_network(&input()?, &runtime()?),
         HostCommand::Check => check::run(&input()?, &runtime()?),
         HostCommand::Backup => task::block_on(&runtime()?, Box::pin(restore::describe(input()?))),

@@ -19,8 +19,7 @@ use swarmer_runtime::site::{of_this_host, parse_without_files};
 use swarmer_runtime::task;
 use tokio::runtime::Runtime;
 
-use super::inspect::AGENT_UNIT;
-use super::record::{self, Record};
+use super::record::Record;
 use super::{apt, docker, files, program, report, ufw};
 
 /// It exists while the host has site settings.
@@ -98,42 +97,11 @@ pub(super) fn concerns_docker() -> bool {
     of_this_host().map_or(true, |site| site::restarts_docker(&site, &Site::default()))
 }
 
-/// `swarmer-site-change.service` runs this when the agent has received new settings. If they fail, the host gets the
-/// previous ones back. After a power cut, the change starts again.
-pub(super) fn change(runtime: &Runtime) -> Result<(), Failure> {
-    let _lock = record::lock(true)?;
-    let previous = of_this_host().unwrap_or_default();
-    let changed = parse_without_files(&files::lossy(WANTED))
-        .map_err(Failure::Config)
-        .and_then(|site| switch_to(&site, runtime));
-    let mut reported = Ok(());
-    if let Err(failure) = changed {
-        let text = match switch_to(&previous, runtime) {
-            Ok(()) => format!("the node has its previous site settings again, because {failure}"),
-            Err(other) => {
-                format!("{failure} Restoring the previous site settings also failed: {other}")
-            }
-        };
-        reported = files::write(FAILURE, text.as_bytes(), 0o600);
-    }
-    files::remove(WANTED).and(reported)
-}
-
-fn switch_to(site: &Site, runtime: &Runtime) -> Result<(), Failure> {
-    let needs_restart = save_and_apply(site, own_config().as_ref())?;
-    program::start("restart", AGENT_UNIT)
-        .map_err(|why| Failure::not(format!("the agent did not start: {why}"), ""))?;
-    if needs_restart {
-        docker::restart_with_containers(runtime, &mut Record::load()?)?;
-    }
-    Ok(())
-}
-
-fn own_config() -> Option<Config> {
+pub(super) fn own_config() -> Option<Config> {
     Config::parse(NODE_CONFIG, &files::text(NODE_CONFIG).ok()??).ok()
 }
 
-fn save_and_apply(site: &Site, config: Option<&Config>) -> Result<bool, Failure> {
+pub(super) fn save_and_apply(site: &Site, config: Option<&Config>) -> Result<bool, Failure> {
     if site.is_empty() {
         files::remove(Site::PATH)?;
     } else {
