@@ -55,8 +55,13 @@ pub(super) fn is_set_up() -> bool {
 /// `swarmer-site.service` runs this before Docker and the agent start.
 pub(super) fn at_boot(runtime: &Runtime) -> Result<(), Failure> {
     let site = of_this_host().map_err(Failure::Config)?;
+    let config = own_config();
+    // `init` applies the settings with the cluster's name before it writes the configuration.
+    if config.is_none() && Path::new(STATE).exists() {
+        return Ok(());
+    }
     // cloud-init installs the package after Docker has started.
-    if apply(&site, own_config().as_ref())? && docker::is_running() {
+    if apply(&site, config.as_ref())? && docker::is_running() {
         docker::restart_if_idle(runtime)?;
     }
     Ok(())

@@ -17,7 +17,7 @@ use crate::systemd::hosts::{INIT, ensure_contains, eventually, is_possible, show
 const S3: &str = "versitygw/versitygw";
 /// Its first word survives any encoding, so the test searches for that.
 const PASSWORD: &str = "hunter2 @:/%41 $x \"ü\" '\\#;";
-const CREDENTIALS: &str = "export AWS_ACCESS_KEY_ID=ann AWS_SECRET_ACCESS_KEY=example";
+const CREDENTIALS: &str = "export AWS_ACCESS_KEY_ID=ann AWS_SECRET_ACCESS_KEY=bucket-key";
 const CERTIFICATES: &str = "set -- -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes
     openssl req \"$@\" -subj /CN=company -keyout ca.key -out ca.pem
     openssl req \"$@\" -subj /CN=server -keyout server.key -out server.pem -CA ca.pem -CAkey ca.key \
@@ -62,8 +62,10 @@ fn serve(site: &Site, directory: &Path) -> Result<[Process; 2]> {
     let proxy = command(&["python3", "-c", script, &RESOLVER.to_string(), PASSWORD]);
     let mut s3 = command(&[]);
     s3.arg(binary::target_directory()?.join(S3));
-    s3.args("--port 127.0.0.1:9000 --access ann --secret example".split(' '));
-    s3.args("--cert server.pem --key server.key posix buckets".split(' '));
+    s3.args("--port 127.0.0.1:9000 --access ann --secret bucket-key".split(' '));
+    for (option, file) in [("--cert", "server.pem"), ("--key", "server.key"), ("posix", "buckets")] {
+        s3.arg(option).arg(directory.join(file));
+    }
     Ok([
         Process::spawn("proxy", proxy, &directory.join("python.log"))?,
         Process::spawn("s3", s3, &directory.join("s3.log"))?,
