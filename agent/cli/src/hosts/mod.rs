@@ -4,6 +4,7 @@
 pub(crate) mod addresses;
 pub(crate) mod candidate;
 pub mod changes;
+pub mod cloud_init;
 pub(crate) mod departure;
 pub mod etc_hosts;
 pub mod facts;

@@ -286,7 +286,7 @@ pub(super) fn restart_if_idle(runtime: &Runtime) -> Result<(), Failure> {
     if containers(runtime)?.is_empty() {
         return program::systemctl(&["--no-block", "try-restart", UNIT]);
     }
-    report::warning("Docker gets the site settings at its next start.");
+    report::warning("Docker gets its new settings at its next start.");
     Ok(())
 }
 

@@ -4,6 +4,7 @@
 mod apply;
 mod apt;
 mod check;
+mod cloud_init;
 mod docker;
 mod files;
 mod inspect;
@@ -79,7 +80,7 @@ pub(crate) fn run(command: &HostCommand) -> Result<(), Failure> {
         HostCommand::Apply => apply::run(&input()?, &runtime()?),
         HostCommand::Undo => undo::run(&input()?, &runtime()?),
         HostCommand::ResolvConf => resolver::repair(),
-        HostCommand::RegistryHosts => resolver::keep_registry(),
+        HostCommand::RegistryHosts => resolver::keep_names(),
         HostCommand::AddressInUse => {
             report::line(&task::block_on(&runtime()?, is_in_use(input()?)))
         }

@@ -13,11 +13,12 @@ use swarmer_cli::hosts::host_dns::{self, HostDns, PATH_UNIT, RESOLV_CONF, SERVIC
 use swarmer_cli::hosts::protocol::Setup;
 use swarmer_cli::hosts::resolved::RESOLVED_DROP_IN;
 use swarmer_core::config::Config;
+use swarmer_node::machine::package::is_machine_image;
 use swarmer_runtime::disk;
 use swarmer_runtime::task::clock;
 
-use super::files;
 use super::program::{self, systemctl};
+use super::{cloud_init, files, record};
 
 const RESOLVED: &str = "systemd-resolved.service";
 const WATCHER: &str = "swarmer-resolv-conf.path";
@@ -139,19 +140,29 @@ pub(super) fn add_registry(address: IpAddr, stack: &str, dc: &str) -> Result<(),
 }
 
 /// Runs before the agent starts, and whenever /etc/hosts has changed. A wrong configuration is the agent's to report.
-pub(super) fn keep_registry() -> Result<(), Failure> {
+pub(super) fn keep_names() -> Result<(), Failure> {
     let Ok(config) = Config::parse(NODE_CONFIG, &files::text(NODE_CONFIG)?.unwrap_or_default())
     else {
         return Ok(());
     };
+    // The image asks the agent for all names, and has its own settings for Docker.
+    if is_machine_image() && !Path::new(record::PATH).exists() {
+        return Ok(());
+    }
     let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
     let own: Vec<_> = interfaces
         .iter()
         .map(|interface| (interface.name.clone(), interface.ip()))
         .collect();
+    let address = config.admin_network.pick(&own);
+    let completed = cloud_init::complete_host(&config, address);
+    keep_registry(&config, address).and(completed)
+}
+
+fn keep_registry(config: &Config, address: Option<IpAddr>) -> Result<(), Failure> {
     let stack = config.stack.as_str();
     let dc = config.dc.as_str();
-    let change = |file: &[u8]| match config.admin_network.pick(&own) {
+    let change = |file: &[u8]| match address {
         _ if !config.registry.enabled => etc_hosts::without_registry(file),
         Some(address) => etc_hosts::with_registry(file, address, stack, dc),
         None => file.to_vec(),
