@@ -14,23 +14,26 @@ locals {
   workers   = var.workers != null ? var.workers : { min = length(local.in_list), max = length(local.in_list) }
   some_work = local.workers.max > 0
 
+  # The module `cluster` refuses a section that is in both places.
+  settings = merge(try(merge(local.list.agent), {}), var.settings)
+
   # All servers share one bucket. Its own rule encrypts the images.
-  own_storage = try(var.settings.registry.storage, null) != null
+  own_storage = try(local.settings.registry.storage, null) != null
   s3_settings = {
-    registry = merge(try(var.settings.registry, {}), { storage = { s3 = { bucket = local.names["bucket-registry"], region = local.region } } })
+    registry = merge(try(local.settings.registry, {}), { storage = { s3 = { bucket = local.names["bucket-registry"], region = local.region } } })
   }
   server_settings = { for key, value in local.s3_settings : key => value if var.registry_bucket && !local.own_storage }
 
-  # The ports of docs/reference/configuration.md, with the changes in `settings`.
+  # The ports of docs/reference/configuration.md, with the changes in `agent` and `settings`.
   ports = {
-    rpc      = try(var.settings.listen.rpc, 8300)
-    https    = try(var.settings.listen.https, 8501)
-    registry = try(var.settings.listen.registry, 5000)
-    docker   = try(var.settings.listen.docker, 2376)
-    dns      = try(var.settings.dns.port, 53)
-    overlay  = try(var.settings.docker.data_port, 4789)
+    rpc      = try(local.settings.listen.rpc, 8300)
+    https    = try(local.settings.listen.https, 8501)
+    registry = try(local.settings.listen.registry, 5000)
+    docker   = try(local.settings.listen.docker, 2376)
+    dns      = try(local.settings.dns.port, 53)
+    overlay  = try(local.settings.docker.data_port, 4789)
   }
-  with_docker = try(var.settings.docker.enabled, true)
+  with_docker = try(local.settings.docker.enabled, true)
 }
 
 module "cluster" {

@@ -6,6 +6,10 @@ output "join" {
     condition     = alltrue([for one in try(local.list.join, []) : !startswith(one, "provider=aws") || strcontains("${one} ", " tag_key=swarmer ") && strcontains("${one} ", " tag_value=${local.name} ")])
     error_message = "join: a machine of this cluster has the tag swarmer = ${local.name}, and the list looks for another one: provider=aws tag_key=swarmer tag_value=${local.name} is right."
   }
+  precondition {
+    condition     = !contains(try(keys(local.list.site), []), "floating_ip")
+    error_message = "site.floating_ip: a VPC does not let machines take over an address. Remove the key, and use this module's load balancer: set the variable web."
+  }
 }
 
 output "domain" {

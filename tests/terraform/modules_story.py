@@ -23,6 +23,27 @@ servers:
 - { name: N1, ip: 10.1.0.1, role: server, memory: 2048, cpus: 4, disk: 100 }
 - { name: w1, ip: 10.1.0.4, role: worker }
 """
+# Values that YAML parsers read in different ways, and that JSON writers escape in different ways.
+OWN_SETTINGS = r"""agent:
+  http: { containers: off }
+  docker: { swarm: off }
+  firewall: { enabled: yes, allow: [10.8.0.0/24] }
+  meta: { room: "007", city: Zürich, quote: '"swarm":false' }
+cloud_config:
+  ssh_authorized_keys: [ssh-ed25519 AAAAC3Ny <bob@example.com>]
+  package_update: on
+  runcmd:
+  - echo "a\tb" >>/log && echo '\u003c 😀'
+  - [echo, "yes", 'no', n, 0644, 0x1f, 1.0, 1.5, -3, 1_000, "1:30", "2030-01-31", ~, "\b\f\0\e\u2028"]
+  write_files:
+  - path: /etc/motd
+    permissions: "0644"
+    content: |
+      Grüße
+
+        # ${HOME} %{x}
+  users: [default, { name: bob, Z: {}, "é": [] }]
+"""
 # A line of the list and a wrong replacement. Terraform and swarmer must report the same error.
 WRONG = [
     ("stack: prod", "stack: 7"),
@@ -44,6 +65,11 @@ WRONG = [
     ("role: worker", "role: worker, memory: 128"),
     ("role: worker", "role: worker, disk: 20G"),
     ("role: server", "role: worker"),
+    ("role: worker", 'role: worker, memory: "128"'),
+    ("dc: east", "dc: east\nagent: { token: file:/token }"),
+    ("dc: east", "dc: east\ncloud_config: { manage_etc_hosts: false }"),
+    ("dc: east", "dc: east\ncloud_config: { write_files: [{ path: /etc/swarmer//swarmer.yaml }] }"),
+    ("dc: east", "dc: east\ncloud_config: { write_files: [{ path: /etc/motd, permissions: 0644 }] }"),
 ]
 
 
@@ -96,24 +122,30 @@ def flat(text):
     return " ".join(text.split())
 
 
+def same_user_data(project, tokens):
+    project.apply()
+    made = project.outputs()
+    for name in ("n1", "w1"):
+        right = json.loads(swarmer("cloud-init", name, "--from", "list.yml", "--token-file", "token", "--json", folder=project.folder))
+        equal(made["user_data"][name], right["user_data"], f"user-data of {name}")
+        equal(decoded(made["user_data_base64gzip"][name]), right["user_data"], f"packed user-data of {name}")
+        equal(made["meta_data"][name], right["meta_data"], f"meta-data of {name}")
+        equal(made["network_config"][name], right["network_config"], f"network-config of {name}")
+    check(made["user_data_base64gzip"]["n1"], "server", tokens.server, "n1")
+    check(made["any_worker_user_data_base64gzip"], "worker", tokens.worker)
+
+
 def same_as_swarmer(tree):
     """Terraform and `swarmer` give the same user-data, network configuration and errors."""
     tokens, project = Tokens(), Project(tree, "modules/cluster")
     variables = {"TF_VAR_server_token": tokens.server, "TF_VAR_worker_token": tokens.worker, "TF_VAR_file": "list.yml"}
     project.environment.update(variables)
-    project.write("list.yml", LIST)
     project.write("token", tokens.server)
-    with step("the same user-data as from swarmer cloud-init"):
-        project.apply()
-        made = project.outputs()
-        for name in ("n1", "w1"):
-            right = json.loads(swarmer("cloud-init", name, "--from", "list.yml", "--token-file", "token", "--json", folder=project.folder))
-            equal(made["user_data"][name], right["user_data"], f"user-data of {name}")
-            equal(decoded(made["user_data_base64gzip"][name]), right["user_data"], f"packed user-data of {name}")
-            equal(made["meta_data"][name], right["meta_data"], f"meta-data of {name}")
-            equal(made["network_config"][name], right["network_config"], f"network-config of {name}")
-        check(made["user_data_base64gzip"]["n1"], "server", tokens.server, "n1")
-        check(made["any_worker_user_data_base64gzip"], "worker", tokens.worker)
+    with_settings = LIST.replace("role: server, memory: 2048", 'memory: "2048"') + OWN_SETTINGS
+    for what, text in {"the same user-data as from swarmer cloud-init": LIST, "the same with own settings": with_settings}.items():
+        with step(what):
+            project.write("list.yml", text)
+            same_user_data(project, tokens)
     with step(f"{len(WRONG)} wrong lists give the same errors"):
         for old, new in WRONG:
             expect(old in LIST, old)

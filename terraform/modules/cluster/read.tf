@@ -3,7 +3,8 @@
 
 locals {
   name_of_list = var.file == null ? "cluster" : basename(var.file)
-  given        = var.file == null ? var.cluster : yamldecode(file(var.file))
+  # The error of yamldecode can quote a password, if that begins with * or ! and has no quotes.
+  given = var.file == null ? var.cluster : try(yamldecode(file(var.file)), null)
 
   # Anything but a map counts as a list without keys.
   keys = try(keys(local.given), [])
@@ -24,7 +25,7 @@ locals {
   machines = [for machine in local.raw : {
     name   = try(lower(tostring(machine.name)), "")
     ip     = try(tostring(machine.ip), null)
-    role   = try(tostring(machine.role), "")
+    role   = can(machine.role) ? try(tostring(machine.role), "") : "server"
     memory = try(tonumber(machine.memory), 1024)
     cpus   = try(tonumber(machine.cpus), 2)
     disk   = try(tonumber(machine.disk), 20)

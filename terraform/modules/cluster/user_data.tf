@@ -5,6 +5,10 @@ locals {
   anonymous = { name = null, role = "worker" }
   nodes     = merge({ for machine in local.named : machine.name => { name = machine.name, role = machine.role } }, { "" = local.anonymous })
 
+  config_path  = "/etc/swarmer/swarmer.yaml"
+  site_path    = "/etc/swarmer/site.yaml"
+  private_file = "    owner: root:root\n    permissions: \"0600\"\n    content: |"
+
   more = {
     server = merge(var.settings, var.server_settings)
     worker = merge(var.settings, {})
@@ -22,6 +26,7 @@ locals {
     ["admin_network: ${local.network}", "join:"],
     [for source in local.join : can(regex("^[0-9.]+$", source)) ? "  - ${source}" : "  - ${jsonencode(source)}"],
     ["token: ${jsonencode(try(local.token[machine.role], ""))}"],
+    [for section, value in local.agent : "${section}: ${jsonencode(value)}" if !can(local.more[machine.role][section])],
     try(length(local.more[machine.role]), 0) == 0 ? [] : split("\n", trimspace(yamlencode(local.more[machine.role]))),
   )) }
 
@@ -29,9 +34,15 @@ locals {
     ["#cloud-config"],
     machine.name == null ? [] : ["hostname: ${machine.name}"],
     ["manage_etc_hosts: true"],
-    length(local.ssh_keys) == 0 ? [] : concat(["ssh_authorized_keys:"], [for one in local.ssh_keys : "  - ${jsonencode(trimspace(one))}"]),
-    ["write_files:", "  - path: /etc/swarmer/swarmer.yaml", "    owner: root:root", "    permissions: \"0600\"", "    content: |"],
+    length(local.ssh_keys) + length(local.own_ssh_keys) == 0 ? [] : ["ssh_authorized_keys:"],
+    [for one in local.ssh_keys : "  - ${jsonencode(trimspace(one))}"],
+    [for one in local.own_ssh_keys : "  - ${jsonencode(one)}"],
+    ["write_files:"],
+    local.has_site ? ["  - path: ${local.site_path}", local.private_file, "      ${jsonencode(local.site)}"] : [],
+    ["  - path: ${local.config_path}", local.private_file],
     [for line in split("\n", local.swarmer_yaml[key]) : "      ${line}"],
+    [for one in local.own_files : "  - ${jsonencode(one)}"],
+    [for name, value in local.cloud_config : "${jsonencode(name)}: ${jsonencode(value)}" if !contains(local.merged_lists, name)],
     [""],
   )) }
   compressed = { for key, text in local.user_data : key => base64gzip(text) }

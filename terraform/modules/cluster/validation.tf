@@ -2,14 +2,14 @@
 # `swarmer config check --servers`, which reads the same file.
 
 locals {
-  known_keys         = ["stack", "dc", "admin_network", "interface", "gateway", "nameservers", "ssh_authorized_keys", "join", "servers"]
+  known_keys         = ["stack", "dc", "admin_network", "interface", "gateway", "nameservers", "ssh_authorized_keys", "join", "servers", "agent", "cloud_config", "site"]
   known_machine_keys = ["name", "ip", "role", "memory", "cpus", "disk"]
   a_name             = "expected a name of 1 to 63 characters (a-z, 0-9 and '-'), not starting or ending with '-'"
   # YAML takes a machine called 12 for a number.
   unquoted = ": put it in quotes"
   docker   = "172.17.0.0"
 
-  top_errors = length(local.keys) == 0 ? ["expected a map with stack, dc, admin_network and servers"] : concat(
+  top_errors = length(local.keys) == 0 ? ["expected valid YAML with stack, dc, admin_network and servers; `swarmer config check --servers` shows the line of an error"] : concat(
     [for key in local.keys : "unknown key \"${key}\", expected ${join(", ", local.known_keys)}" if !contains(local.known_keys, key)],
     [for key in ["stack", "dc"] : "${key}: ${contains(local.keys, key) ? "found ${try(jsonencode(local.given[key]), "something else")}" : "missing"}, ${local.a_name}${can(regex(local.name, lower(tostring(local.given[key])))) ? local.unquoted : ""}"
     if !(can(regex("^\"", jsonencode(try(local.given[key], null)))) && can(regex(local.name, lower(try(local.given[key], "")))))],
@@ -42,16 +42,16 @@ locals {
   machine_errors = flatten([for at, raw in local.raw : [
     for text in concat(
       [for key in try(keys(raw), []) : ": unknown key \"${key}\", expected ${join(", ", local.known_machine_keys)}" if !contains(local.known_machine_keys, key)],
-      can(keys(raw)) ? [] : [": expected a map with name, ip and role"],
+      can(keys(raw)) ? [] : [": expected a map with name and ip"],
       can(regex("^\"", jsonencode(raw.name))) && can(regex(local.name, local.machines[at].name)) ? [] : [
       ".name: ${can(raw.name) ? "found ${jsonencode(raw.name)}" : "missing"}, ${local.a_name}${can(regex(local.name, lower(tostring(raw.name)))) ? local.unquoted : ""}"],
       try(index(local.machines[*].name, local.machines[at].name), at) == at || local.machines[at].name == "" ? [] : [
       ".name: found ${jsonencode(raw.name)}, expected a unique name: servers[${index(local.machines[*].name, local.machines[at].name)}].name is the same"],
       contains(["server", "worker"], local.machines[at].role) ? [] : [
-      ".role: ${can(raw.role) ? "found ${jsonencode(raw.role)}" : "missing"}, expected server or worker"],
+      ".role: found ${jsonencode(raw.role)}, expected server or worker"],
       [for key, right in { memory = [512, 16777216, "MiB"], cpus = [1, 1024, "CPUs"], disk = [1, 65536, "GiB"] } :
         ".${key}: found ${jsonencode(raw[key])}, expected ${right[0]} to ${right[1]} ${right[2]}, as a number without a unit"
-      if can(raw[key]) && !try(can(regex("^[0-9]+$", jsonencode(raw[key]))) && raw[key] >= right[0] && raw[key] <= right[1], false)],
+      if can(raw[key]) && !try(can(regex("^[0-9]+$", tostring(raw[key]))) && tonumber(raw[key]) >= right[0] && tonumber(raw[key]) <= right[1], false)],
     ) : "servers[${at}]${text}"
   ]])
 
@@ -73,14 +73,14 @@ locals {
   voters = length(local.servers)
   voter_errors = (
     length(concat(local.machine_errors, local.ip_errors)) > 0 ? [] :
-    !contains(local.keys, "servers") ? ["servers: missing, expected a list of machines, each with name, ip and role"] :
+    !contains(local.keys, "servers") ? ["servers: missing, expected a list of machines, each with name and ip"] :
     local.voters == 0 ? ["servers: found no machine with role: server, expected at least one machine with role: server (three are recommended)"] :
     local.voters > 9 ? ["servers: found ${local.voters} machines with role: server, expected at most 9: more servers slow down Raft without making it safer"] :
     local.voters % 2 == 0 ? ["servers: found ${local.voters} machines with role: server, expected an odd number: ${local.voters} servers tolerate no more failures than ${local.voters - 1}"] :
     []
   )
 
-  errors = [for text in concat(local.top_errors, local.network_errors, local.gateway_errors, local.machine_errors, local.ip_errors, local.voter_errors) :
+  errors = [for text in concat(local.top_errors, local.network_errors, local.gateway_errors, local.machine_errors, local.ip_errors, local.voter_errors, local.own_errors) :
   "${local.name_of_list}: ${text}"]
 
   # Not as validations of the variables: those would print the tokens.

@@ -50,18 +50,18 @@ variable "settings" {
 
   validation {
     condition     = can(keys(var.settings)) && length(setsubtract(try(keys(var.settings), []), ["dns", "docker", "registry", "log", "meta", "listen", "timing"])) == 0
-    error_message = "Allowed are dns, docker, registry, log, meta, listen and timing; the other settings come from the list of machines."
+    error_message = "Allowed are dns, docker, registry, log, meta, listen and timing; put other sections under agent in servers.yml."
   }
 }
 
 variable "server_settings" {
   type        = any
   default     = {}
-  description = "Additional sections for the configuration file of servers only. A section here replaces the section of the same name in `settings`."
+  description = "Additional sections for the configuration file of servers only. A section here replaces the section of the same name in `settings`, or under `agent` in `servers.yml`."
 
   validation {
     condition     = can(keys(var.server_settings)) && length(setsubtract(try(keys(var.server_settings), []), ["dns", "docker", "registry", "log", "meta", "listen", "timing"])) == 0
-    error_message = "Allowed are dns, docker, registry, log, meta, listen and timing; the other settings come from the list of machines."
+    error_message = "Allowed are dns, docker, registry, log, meta, listen and timing; put other sections under agent in servers.yml."
   }
 }
 

@@ -132,6 +132,7 @@ fn found(hosts: &[Candidate], addresses: &[IpAddr], options: &Options) -> Result
             .map(|node| SocketAddr::new(node.address, DEFAULT_RPC_PORT))
             .collect(),
         firewall: !options.no_firewall,
+        firewall_declined: options.no_firewall,
         allow: Vec::new(),
         data_port: data_port(hosts),
     };
@@ -205,6 +206,7 @@ fn resume(
         expect: config.expect,
         servers,
         firewall: config.firewall.enabled,
+        firewall_declined: config.firewall.is_declined,
         allow: config.firewall.allow.clone(),
         data_port: config.docker.data_port,
     };
@@ -267,6 +269,7 @@ pub(crate) fn add(
             .filter_map(|server| server.address_of(|ports| ports.rpc))
             .collect(),
         firewall: settings.firewall,
+        firewall_declined: settings.firewall_declined,
         allow: settings.allow.clone(),
         data_port: settings.data_port.unwrap_or_else(|| data_port(hosts)),
     };

@@ -188,6 +188,18 @@ fn an_existing_swarm_is_adopted_only_with_all_its_managers() {
 }
 
 #[test]
+fn no_firewall_is_written_as_an_explicit_choice() {
+    let all = hosts(1);
+    let options = Options {
+        no_firewall: true,
+        ..Options::default()
+    };
+    let layout = layout::init(&all, &first_addresses(&all), &options).unwrap();
+    let text = node_config::render(&layout.cluster, &layout.nodes[0], TOKEN);
+    assert!(text.contains("firewall:\n  enabled: false\n"), "{text}");
+}
+
+#[test]
 fn a_second_run_continues_with_the_same_token_and_roles() {
     for has_joined in [false, true] {
         let mut all = hosts(4);

@@ -22,6 +22,8 @@ pub(crate) struct Cluster {
     /// The servers' RPC addresses.
     pub servers: Vec<SocketAddr>,
     pub firewall: bool,
+    /// Whether the owner has turned the firewall off explicitly, so that the status does not warn.
+    pub firewall_declined: bool,
     /// The networks that the firewall treats like members.
     pub allow: Vec<IpNet>,
     pub data_port: u16,
@@ -62,6 +64,8 @@ pub(crate) fn render(cluster: &Cluster, node: &Node, token: &str) -> String {
         if !cluster.allow.is_empty() {
             lines.push(format!("  allow: {}", json!(cluster.allow)));
         }
+    } else if cluster.firewall_declined {
+        lines.push("firewall:\n  enabled: false".to_owned());
     }
     if cluster.data_port != DEFAULT_DATA_PORT {
         lines.push(format!("docker:\n  data_port: {}", cluster.data_port));

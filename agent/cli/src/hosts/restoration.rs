@@ -96,6 +96,7 @@ pub(crate) fn layout(
             .map(|node| SocketAddr::new(node.address, DEFAULT_RPC_PORT))
             .collect(),
         firewall: !options.no_firewall,
+        firewall_declined: options.no_firewall,
         allow: Vec::new(),
         data_port: DEFAULT_DATA_PORT,
     };

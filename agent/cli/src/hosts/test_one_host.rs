@@ -20,6 +20,7 @@ fn setup() -> Setup {
         expect: 1,
         servers: vec!["10.0.0.9:8300".parse().unwrap()],
         firewall: false,
+        firewall_declined: false,
         allow: Vec::new(),
         data_port: 4789,
     };

@@ -11,6 +11,9 @@ use std::fmt;
 
 use crate::config::{Machine, Secret, Servers};
 
+pub(crate) const CONFIG_PATH: &str = "/etc/swarmer/swarmer.yaml";
+pub(crate) const SITE_PATH: &str = "/etc/swarmer/site.yaml";
+
 #[derive(Clone, PartialEq, Eq)]
 pub struct Seed {
     /// A `#cloud-config`. Contains the token.
@@ -23,7 +26,7 @@ pub struct Seed {
 
 impl Seed {
     /// Renders the data for `machine`, which is one of `servers`. `token` is the join token for the machine's role, and
-    /// `multiplier` is `timing.multiplier`.
+    /// `multiplier` is `timing.multiplier`, unless `servers` sets that key.
     #[must_use]
     pub fn new(servers: &Servers, machine: &Machine, token: &Secret, multiplier: u32) -> Self {
         let stack = &servers.stack;

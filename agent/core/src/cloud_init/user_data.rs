@@ -2,10 +2,11 @@
 
 use std::fmt::Write as _;
 
+use serde_json::Value;
+
+use super::CONFIG_PATH;
 use crate::config::{Machine, Secret, Servers};
 use crate::model::Role;
-
-const PATH: &str = "/etc/swarmer/swarmer.yaml";
 
 pub(super) fn render(
     servers: &Servers,
@@ -13,24 +14,65 @@ pub(super) fn render(
     token: &Secret,
     multiplier: u32,
 ) -> String {
+    let mut own = servers.cloud_config.clone();
+    let mut take_items = |key: &str| match own.remove(key) {
+        Some(Value::Array(items)) => items.iter().map(one_line).collect(),
+        _ => Vec::new(),
+    };
+    let mut keys: Vec<String> = servers
+        .ssh_authorized_keys
+        .iter()
+        .map(|key| quoted(key))
+        .collect();
+    keys.extend(take_items("ssh_authorized_keys"));
+    let files = take_items("write_files");
+
     let name = &machine.name;
     let mut text = format!("#cloud-config\nhostname: {name}\nmanage_etc_hosts: true\n");
-    if !servers.ssh_authorized_keys.is_empty() {
+    if !keys.is_empty() {
         text.push_str("ssh_authorized_keys:\n");
-        for key in &servers.ssh_authorized_keys {
-            let _ = writeln!(text, "  - {}", quoted(key));
-        }
     }
-    let _ = write!(
-        text,
-        "write_files:\n  - path: {PATH}\n    owner: root:root\n    permissions: \"0600\"\n    content: |\n"
+    for key in keys {
+        let _ = writeln!(text, "  - {key}");
+    }
+    text.push_str("write_files:\n");
+    let config = swarmer_yaml(servers, machine, token) + &agent_settings(servers, multiplier);
+    text.push_str(&private_file(CONFIG_PATH, &config));
+    // cloud-init stops at the first file that it cannot write, so the user's files come last.
+    for file in files {
+        let _ = writeln!(text, "  - {file}");
+    }
+    for (key, value) in own {
+        let _ = writeln!(text, "{}: {}", one_line(&key.into()), one_line(&value));
+    }
+    text
+}
+
+/// An entry of `write_files` that only root can read.
+fn private_file(path: &str, content: &str) -> String {
+    let mut text = format!(
+        "  - path: {path}\n    owner: root:root\n    permissions: \"0600\"\n    content: |\n"
     );
-    for line in swarmer_yaml(servers, machine, token).lines() {
+    for line in content.lines() {
         let _ = writeln!(text, "      {line}");
     }
+    text
+}
+
+fn agent_settings(servers: &Servers, multiplier: u32) -> String {
+    let mut settings = servers.agent.clone();
+    let mut text = String::new();
     // The default is omitted, because agents before 0.6.0 reject the key `timing.multiplier`.
     if multiplier > 1 {
-        let _ = writeln!(text, "      timing: {{ multiplier: {multiplier} }}");
+        if let Some(Value::Object(timing)) = settings.get_mut("timing") {
+            timing.entry("multiplier").or_insert(multiplier.into());
+        } else {
+            settings.remove("timing");
+            let _ = writeln!(text, "timing: {{ multiplier: {multiplier} }}");
+        }
+    }
+    for (key, value) in &settings {
+        let _ = writeln!(text, "{key}: {}", one_line(value));
     }
     text
 }
@@ -57,5 +99,14 @@ fn swarmer_yaml(servers: &Servers, machine: &Machine, token: &Secret) -> String 
 
 /// Quotes `text` as a JSON string, which is also a valid YAML string.
 fn quoted(text: &str) -> String {
-    serde_json::Value::from(text).to_string()
+    Value::from(text).to_string()
+}
+
+/// The same text as from Terraform's `jsonencode`. Every YAML parser reads it in the same way.
+fn one_line(value: &Value) -> String {
+    let mut text = value.to_string();
+    for character in ['<', '>', '&', '\u{2028}', '\u{2029}'] {
+        text = text.replace(character, &format!("\\u{:04x}", u32::from(character)));
+    }
+    text
 }

@@ -38,6 +38,10 @@ impl<'t> Field<'t> {
         self.key
     }
 
+    pub(super) fn node(&self) -> &'t Node {
+        self.node
+    }
+
     /// Any single value as text, with numbers as Go prints them.
     pub fn scalar(&self) -> Option<String> {
         match &self.node.value {

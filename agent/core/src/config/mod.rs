@@ -14,6 +14,7 @@ pub mod field;
 mod join;
 mod key;
 mod network;
+mod own_settings;
 mod secret;
 mod section;
 mod servers_yml;
@@ -24,6 +25,7 @@ mod swarmer_yaml;
 mod template;
 mod unknown_key;
 pub mod yaml;
+mod yaml_1_1;
 mod yaml_errors;
 
 #[cfg(test)]
@@ -33,6 +35,7 @@ pub use encoding::{NotText, decode, encode_like};
 pub use error::{ConfigError, ConfigErrors, Place, Problem};
 pub use join::{DEFAULT_RPC_PORT, JoinSource};
 pub use network::{AdminNetwork, FLOATING_LABEL};
+pub use own_settings::Block;
 pub use secret::{Secret, SecretError, SecretSource, SecretStore};
 pub use servers_yml::{Machine, Servers, servers_schema};
 pub use service_file::{fold_key, unknown_check_keys, unknown_service_keys};

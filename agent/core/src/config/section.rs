@@ -78,9 +78,19 @@ pub(super) fn parse_file<S: Section>(
     text: &str,
     check: impl FnOnce(&mut S, &Field<'_>, &mut Diagnostics),
 ) -> Result<S, ConfigErrors> {
+    parse_file_with(file_name, text, yaml::read, check)
+}
+
+/// Like [`parse_file`], with another YAML reader.
+pub(super) fn parse_file_with<S: Section>(
+    file_name: &str,
+    text: &str,
+    read: yaml::Reader,
+    check: impl FnOnce(&mut S, &Field<'_>, &mut Diagnostics),
+) -> Result<S, ConfigErrors> {
     // Some editors begin the file with a byte order mark.
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    parse_text(file_name, text, check).map_err(|mut errors| {
+    parse_text(file_name, text, read, check).map_err(|mut errors| {
         let lookalike = lookalike(text, &errors.0);
         let found = lookalike.map(|(place, problem)| ConfigError {
             file: file_name.to_owned(),
@@ -96,9 +106,10 @@ pub(super) fn parse_file<S: Section>(
 fn parse_text<S: Section>(
     file_name: &str,
     text: &str,
+    read: yaml::Reader,
     check: impl FnOnce(&mut S, &Field<'_>, &mut Diagnostics),
 ) -> Result<S, ConfigErrors> {
-    let root = yaml::read(text).map_err(|(place, problem)| {
+    let root = read(text).map_err(|(place, problem)| {
         ConfigErrors(vec![ConfigError {
             file: file_name.to_owned(),
             place,

@@ -10,9 +10,11 @@ use super::error::{ConfigErrors, Problem};
 use super::field::Field;
 use super::join::peer;
 use super::key::{Key, choice, list, name, number, section, text};
+use super::own_settings::{self, Block};
 use super::secret::Secret;
-use super::section::{file_schema, parse_file, section};
+use super::section::{file_schema, parse_file_with, section};
 use super::swarmer_yaml::MAX_EXPECT;
+use super::yaml_1_1;
 use crate::model::{Name, Role};
 
 /// The network of `docker0` in the machine image. An admin network that overlaps it would be unreachable.
@@ -43,6 +45,10 @@ section! {
         pub join: Vec<Secret> = list(peer_as_written()).expected("a list of peers"),
         /// The machines. An odd number of them must have role: server.
         pub servers: Vec<Machine> = machines(),
+        /// Further settings for every node's swarmer.yaml, such as firewall and http.
+        pub agent: Block = own_settings::agent(),
+        /// Additional cloud-config for every machine. Its write_files and ssh_authorized_keys follow the generated ones.
+        pub cloud_config: Block = own_settings::cloud_config(),
     }
 }
 
@@ -54,7 +60,7 @@ section! {
         /// The machine's IP address in admin_network. Required unless join is set.
         pub ip: Option<Ipv4Addr> = ipv4(IP).optional(),
         /// A server votes in Raft and stores the cluster state. A worker gets the state from the servers.
-        pub role: Role = choice([Role::Server, Role::Worker]),
+        pub role: Role = choice([Role::Server, Role::Worker]).default(Role::Server),
         /// Memory in MiB.
         pub memory: u32 = amount(1024, 512, 16 * 1024 * 1024, "MiB"),
         /// The number of CPUs.
@@ -67,7 +73,8 @@ section! {
 impl Servers {
     /// Parses the file. `file_name` appears in the errors.
     pub fn parse(file_name: &str, text: &str) -> Result<Self, ConfigErrors> {
-        parse_file(file_name, text, |parsed: &mut Self, map, errors| {
+        let read = |text: &str| yaml_1_1::read(text, own_settings::is_copied);
+        parse_file_with(file_name, text, read, |parsed: &mut Self, map, errors| {
             parsed.check(map, errors);
         })
     }
@@ -88,6 +95,9 @@ impl Servers {
             && !self.admin_network.contains(&gateway)
         {
             errors.wrong(&field, "the router's address in admin_network");
+        }
+        if let Some(agent) = file.get("agent") {
+            own_settings::check_agent(&agent, self.admin_network, errors);
         }
         let Some(list) = file.get("servers") else {
             return;
@@ -253,13 +263,19 @@ fn peer_as_written() -> Key<Secret> {
 
 fn machines() -> Key<Vec<Machine>> {
     let schema = json!({ "type": "array", "minItems": 1, "items": section::<Machine>().schema });
-    let expected = "a list of machines, each with name, ip and role";
+    let expected = "a list of machines, each with name and ip";
     let key = Key::new(expected, schema, Vec::new(), |_| None);
     key.reporting(|field, errors| section().read_items(field, errors))
 }
 
 fn amount(default: u32, from: u32, to: u32, unit: &str) -> Key<u32> {
-    number(from, to)
-        .expected(format!("{from} to {to} {unit}, as a number without a unit"))
-        .default(default)
+    let digits = json!({ "type": "string", "pattern": "^[0-9]+$" });
+    let schema = json!({ "oneOf": [number(from, to).schema, digits] });
+    let expected = format!("{from} to {to} {unit}, as a number without a unit");
+    let key = Key::new(expected, schema, from, move |field| {
+        let digits = field.text().filter(|text| !text.starts_with('+'));
+        let amount = field.whole().or_else(|| digits?.parse().ok())?;
+        (from..=to).contains(&amount).then_some(amount)
+    });
+    key.default(default)
 }

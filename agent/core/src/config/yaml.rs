@@ -4,7 +4,7 @@
 //! serde does not report the position of a value, but its errors have one. Each node therefore gets a number. To find a
 //! node's line, the text is parsed again, and an error is raised at the node with that number.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::de::{DeserializeSeed, Error as _, MapAccess, SeqAccess, VariantAccess as _, Visitor};
@@ -59,7 +59,8 @@ pub enum Tag {
 
 /// The tags of a file, by the numbers of their nodes.
 pub type Tags = BTreeMap<u32, Tag>;
-type SyntaxError = (Option<Place>, Problem);
+pub(super) type SyntaxError = (Option<Place>, Problem);
+pub(super) type Reader = fn(&str) -> Result<Node, SyntaxError>;
 
 /// Serializes `content` as YAML. All map keys must be strings, in which case serialization cannot fail.
 pub fn write(content: &impl Serialize) -> String {
@@ -69,6 +70,19 @@ pub fn write(content: &impl Serialize) -> String {
 /// Parses a file. Errors never quote the file's content.
 pub fn read(text: &str) -> Result<Node, SyntaxError> {
     read_with(text, &mut Parser::default())
+}
+
+/// Like [`read`], and also returns the numbers of the one-line strings that have no quotes.
+pub(super) fn read_with_unquoted(text: &str) -> Result<(Node, BTreeSet<u32>), SyntaxError> {
+    let mut parser = Parser::default();
+    let root = read_with(text, &mut parser)?;
+    // serde does not report a string's style, but the character before the string shows it.
+    parser.starts.retain(|_, start| {
+        let offset = start.checked_sub(text.as_ptr().addr());
+        let before = offset.and_then(|offset| text.get(..offset));
+        before.is_some_and(|before| !before.ends_with(['"', '\'']))
+    });
+    Ok((root, parser.starts.into_keys().collect()))
 }
 
 /// Reads a file that may have Compose's tags. The numbers of its nodes start at `first`.
@@ -140,6 +154,8 @@ struct Parser {
     next: u32,
     depth: u32,
     text: usize,
+    /// The memory address of each string that is a part of the file's text, by the number of its node.
+    starts: BTreeMap<u32, usize>,
     fail_at: Option<u32>,
     error: Option<Problem>,
 }
@@ -233,6 +249,11 @@ impl<'de> Visitor<'de> for &mut Parser {
             return Err(self.too_much("more than 1 MiB once its aliases are expanded"));
         }
         self.node(Value::Text(value.to_owned()))
+    }
+
+    fn visit_borrowed_str<E: serde::de::Error>(self, value: &'de str) -> Result<Node, E> {
+        self.starts.insert(self.next, value.as_ptr().addr());
+        self.visit_str(value)
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Node, A::Error> {

@@ -26,6 +26,8 @@ pub const ENGINE_ROLE: &str = "engine_role";
 pub const FIREWALL_ERROR: &str = "firewall_error";
 /// Reported by servers that have the setting: JSON of `plan::floating_ip::FloatingReport`.
 pub const FLOATING_IP: &str = "floating_ip";
+/// A public address of a node whose `swarmer.yaml` neither enables nor declines the members-only firewall.
+pub const UNPROTECTED_ADDRESS: &str = "unprotected_address";
 /// `true` or `false`: whether the node's kernel has IPVS, which Swarm's virtual IPs and routing mesh need.
 pub const IPVS: &str = "ipvs";
 /// The problems that the node has found on its host, as a JSON list of `plan::node_checks::Problem`.

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use swarmer_core::config::Config;
+use swarmer_core::model::facts;
 use swarmer_plan::network::firewall::Rules;
+use swarmer_plan::node_checks::public_address;
 use swarmer_runtime::task::Chain;
 
 use super::agent::Agent;
@@ -31,10 +33,11 @@ pub(super) fn start(agent: &Agent) {
             firewall::dead_nodes::run(Arc::clone(&agent.store), agent.tasks.shutdown().clone()),
         );
     }
+    let _ = agent.api.parts().firewall.set(config.firewall.clone());
     if !config.firewall.enabled {
+        report_unprotected_address(agent);
         return;
     }
-    let _ = agent.api.parts().firewall.set(config.firewall.clone());
     let rules = Rules {
         allow: config.firewall.allow.clone(),
         configured_data_port: config.docker.data_port,
@@ -54,4 +57,16 @@ pub(super) fn start(agent: &Agent) {
     };
     let running = firewall.run(agent.tasks.shutdown());
     agent.tasks.critical("firewall", running);
+}
+
+fn report_unprotected_address(agent: &Agent) {
+    let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
+    let addresses = interfaces
+        .iter()
+        .map(|interface| (interface.name.as_str(), interface.ip()));
+    if !agent.config.firewall.is_declined
+        && let Some(address) = public_address(agent.node.address, addresses)
+    {
+        (agent.report).set(facts::UNPROTECTED_ADDRESS, address.to_string());
+    }
 }

@@ -56,7 +56,7 @@ pub struct Parts {
     pub(crate) recoveries: OnceLock<Arc<Recoveries>>,
     /// Set when this node has become a member.
     pub(crate) stats: OnceLock<Collector>,
-    /// Set if this node's members-only firewall is enabled.
+    /// The settings of this node's members-only firewall.
     pub(crate) firewall: OnceLock<Firewall>,
     /// The configuration with which the agent has started.
     pub(crate) config: OnceLock<Config>,

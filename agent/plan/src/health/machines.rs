@@ -20,6 +20,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
             let found = [
                 clock(member, usual),
                 firewall(member),
+                missing_firewall(member),
                 left_drained(status, member),
                 certificate(member, status.time),
             ];
@@ -87,6 +88,16 @@ fn firewall(member: &MemberSummary) -> Option<Finding> {
     })
 }
 
+fn missing_firewall(member: &MemberSummary) -> Option<Finding> {
+    let address = member.reported(facts::UNPROTECTED_ADDRESS);
+    (!address.is_empty()).then(|| {
+        Finding::warns(codes::NODE_FIREWALL_MISSING, &member.name, "has a public address and no members-only firewall")
+            .evidence(format!("The node has the address {address}, and its swarmer.yaml does not set `firewall.enabled`."))
+            .cost("Unless another firewall protects the node, anyone can reach the Swarm's ports and send packets into its overlay networks.")
+            .next("Set `firewall: { enabled: true }` in the node's swarmer.yaml, or under `agent` in servers.yml, and restart its agent. If another firewall protects the node, set `enabled: false`.")
+    })
+}
+
 /// `now`: Unix time in milliseconds.
 fn certificate(member: &MemberSummary, now: u64) -> Option<Finding> {
     let expires: u64 = member.number(facts::CERTIFICATE_EXPIRES)?;
@@ -130,6 +141,27 @@ fn left_drained(status: &ClusterStatus, member: &MemberSummary) -> Option<Findin
 mod tests {
     use super::super::tests::{report, whole};
     use super::*;
+
+    #[test]
+    fn only_a_node_that_reports_an_unprotected_address_gets_a_warning() {
+        let mut status = whole();
+        status.members[0].address = "203.0.113.1".into();
+        report(
+            &mut status.members[3],
+            facts::UNPROTECTED_ADDRESS,
+            "203.0.113.4",
+        );
+        status.findings = findings(&status);
+        let [finding] = &status.findings[..] else {
+            panic!("{:?}", status.findings);
+        };
+        assert_eq!(
+            finding.to_string(),
+            "w1 has a public address and no members-only firewall"
+        );
+        assert!(finding.evidence.contains("203.0.113.4"));
+        assert_eq!(super::super::upgrade_blockers(&status), []);
+    }
 
     #[test]
     fn a_firewall_that_cannot_be_applied_is_a_finding() {

@@ -21,6 +21,8 @@ pub struct NetworkSettings {
     pub encryption: bool,
     /// `firewall.enabled` of the server that answered.
     pub firewall: bool,
+    /// Whether the server that answered has turned its firewall off explicitly.
+    pub firewall_declined: bool,
     /// `firewall.allow` of the server that answered.
     pub allow: Vec<IpNet>,
     /// The Swarm's UDP port for overlay networks, if the server's Docker Engine has reported it.

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use swarmer_core::model::{Member, MemberStatus, NodeId, Role};
+use swarmer_core::model::{Member, MemberStatus, NodeId, Role, is_public};
 
 pub(crate) use dns::options;
 pub use dns::{DnsSource, EngineDns, config_file, registry_names};
@@ -129,6 +129,17 @@ impl fmt::Display for Port {
     }
 }
 
+/// A public address of the node whose cluster address is `own`. Docker opens the Swarm's ports on all interfaces. A
+/// node on a loopback address shares its host, whose addresses do not count.
+pub fn public_address<'a>(
+    own: IpAddr,
+    interfaces: impl Iterator<Item = (&'a str, IpAddr)>,
+) -> Option<IpAddr> {
+    let outer = interfaces.filter(|(name, _)| Bridge::of(name).is_none());
+    let mut addresses = std::iter::once(own).chain(outer.map(|(_, address)| address));
+    addresses.find(|address| !own.is_loopback() && is_public(*address))
+}
+
 /// The TCP ports on which the engine of a node with this role listens.
 #[must_use]
 pub fn swarm_tcp_ports(role: Role) -> &'static [u16] {
@@ -237,6 +248,21 @@ mod tests {
         };
         assert_eq!(Problem::parse_all(report), [known]);
         assert_eq!(Problem::parse_all(""), []);
+    }
+
+    #[test]
+    fn a_public_address_counts_on_any_interface_but_dockers() {
+        let ip = |text: &str| text.parse::<IpAddr>().unwrap();
+        for (own, interface, address, expected) in [
+            ("203.0.113.2", "eth1", "10.0.0.2", Some("203.0.113.2")),
+            ("10.0.0.2", "eth0", "2001:db8::2", Some("2001:db8::2")),
+            ("10.0.0.2", "eth0", "192.168.1.2", None),
+            ("10.0.0.2", "docker0", "198.18.0.1", None),
+            ("127.0.0.2", "eth0", "203.0.113.2", None),
+        ] {
+            let found = public_address(ip(own), [(interface, ip(address))].into_iter());
+            assert_eq!(found, expected.map(ip), "{own} {address}");
+        }
     }
 
     #[test]

@@ -146,3 +146,34 @@ run "more_than_fits" {
   }
   expect_failures = [output.machines]
 }
+
+run "settings_of_servers_replace_those_of_the_list" {
+  command = plan
+  variables {
+    cluster = {
+      stack         = "shop"
+      dc            = "prod"
+      admin_network = "10.20.0.0/24"
+      servers       = [{ name = "a", ip = "10.20.0.11" }, { name = "w", ip = "10.20.0.12", role = "worker" }]
+      agent         = { registry = { copies = 1 } }
+    }
+    server_settings = { registry = { enabled = false } }
+  }
+  assert {
+    condition     = yamldecode(yamldecode(output.user_data["a"]).write_files[0].content).registry == { enabled = false }
+    error_message = "A server has the section of server_settings."
+  }
+  assert {
+    condition     = yamldecode(yamldecode(output.user_data["w"]).write_files[0].content).registry == { copies = 1 }
+    error_message = "A worker has the section of the list."
+  }
+}
+
+run "a_section_in_two_places" {
+  command = plan
+  variables {
+    cluster  = { stack = "shop", dc = "prod", admin_network = "10.20.0.0/24", servers = [{ name = "a", ip = "10.20.0.11" }], agent = { log = {} } }
+    settings = { log = { level = "debug" } }
+  }
+  expect_failures = [output.machines]
+}

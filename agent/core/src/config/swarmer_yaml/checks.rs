@@ -10,7 +10,7 @@ use crate::config::network::AdminNetwork;
 use crate::model::{Role, duration};
 
 impl Config {
-    pub(super) fn check(&self, file: &Field<'_>, errors: &mut Diagnostics) {
+    pub(in crate::config) fn check(&self, file: &Field<'_>, errors: &mut Diagnostics) {
         if self.role == Role::Server && file.get("expect").is_none() {
             file.wrong_key("expect", EXPECT, errors);
         }

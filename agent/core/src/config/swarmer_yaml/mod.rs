@@ -59,7 +59,8 @@ section! {
         /// The HTTP API.
         pub http: Http = section(),
         /// The members-only firewall.
-        pub firewall: Firewall = section(),
+        pub firewall: Firewall = section()
+            .and_then(Firewall::default(), |keys: FirewallKeys, _| Some(keys.into())),
         /// The Docker Engine.
         pub docker: Docker = section(),
         /// The image registry.
@@ -107,14 +108,31 @@ section! {
     }
 }
 
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Firewall {
+    pub enabled: bool,
+    /// Whether the file says `enabled: false`, as opposed to leaving the key out.
+    pub is_declined: bool,
+    pub allow: Vec<IpNet>,
+}
+
+impl From<FirewallKeys> for Firewall {
+    fn from(keys: FirewallKeys) -> Self {
+        Self {
+            enabled: keys.enabled == Some(true),
+            is_declined: keys.enabled == Some(false),
+            allow: keys.allow,
+        }
+    }
+}
+
 section! {
-    #[derive(Clone, Debug, PartialEq, Eq)]
-    pub struct Firewall {
+    struct FirewallKeys {
         /// Whether the Swarm's ports, the proxy's port 8303 and DNS accept only the cluster's members.
         /// The agent adds its own nftables table for this, and changes no other rules.
-        pub enabled: bool = flag().default(false),
+        enabled: Option<bool> = flag().default(false).optional(),
         /// Further addresses and networks that may reach those ports, such as an operator's machine.
-        pub allow: Vec<IpNet> = list(allowed_network()),
+        allow: Vec<IpNet> = list(allowed_network()),
     }
 }
 

@@ -3,6 +3,7 @@
 mod bad;
 mod good;
 mod hostile;
+mod own_settings;
 mod schema;
 mod servers;
 mod site;

@@ -60,6 +60,12 @@ fn missing_keys_have_defaults_and_given_ones_their_values() {
     assert_eq!(machine.name.as_str(), "n1");
     assert_eq!((machine.memory, machine.cpus, machine.disk), (2048, 4, 100));
     assert_eq!(full.nameservers.len(), 2);
+    let short = FULL.replace("role: server, memory: 2048", "memory: \"2048\"");
+    assert_eq!(read(&short), Ok(full));
+    assert!(accepts(
+        &servers_schema(),
+        &serde_yaml::from_str(&short).unwrap()
+    ));
 }
 
 #[test]
@@ -164,7 +170,7 @@ fn the_number_of_servers_must_be_odd() {
     check_errors(
         list,
         "",
-        &[":1: servers: missing, expected a list of machines, each with name, ip and role"],
+        &[":1: servers: missing, expected a list of machines, each with name and ip"],
     );
 }
 
@@ -190,7 +196,7 @@ fn all_errors_are_reported_at_once() {
         "data_center: dev",
         &[
             ":1: dc: missing, expected a name of 1 to 63 characters (a-z, 0-9 and '-'), not starting or ending with '-'",
-            ":2:1: unknown key \"data_center\", expected stack, dc, admin_network, interface, gateway, nameservers, ssh_authorized_keys, join or servers",
+            ":2:1: unknown key \"data_center\", expected stack, dc, admin_network, interface, gateway, nameservers, ssh_authorized_keys, join, servers, agent or cloud_config",
         ],
     );
     check_errors(

@@ -35,12 +35,14 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
     api.store().linearize().await?;
     let state = api.store().state();
     let (encryption, _) = ENCRYPTION.read_or_default(&state).map_err(unreadable)?;
-    let firewall = api.parts().firewall.get();
+    let configured = api.parts().firewall.get();
+    let firewall = configured.filter(|firewall| firewall.enabled);
     let swarm = tokio::time::timeout(ENGINE_TIMEOUT, Box::pin(swarm(&api))).await;
     let swarm = swarm.ok().flatten().unwrap_or_default();
     let settings = NetworkSettings {
         encryption: encryption.enabled,
         firewall: firewall.is_some(),
+        firewall_declined: configured.is_some_and(|firewall| firewall.is_declined),
         allow: firewall
             .map(|firewall| firewall.allow.clone())
             .unwrap_or_default(),
