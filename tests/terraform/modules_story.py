@@ -43,6 +43,11 @@ cloud_config:
 
         # ${HOME} %{x}
   users: [default, { name: bob, Z: {}, "é": [] }]
+site:
+  proxy: { url: "http://proxy.example.com:3128", user: CORP\svc, password: "hunter2 <ü>: #'\"", except: [.corp.example.com] }
+  ca_certificates: [ca.pem, ca.pem]
+  time_servers: ntp.example.com
+  floating_ip: 10.1.0.50
 """
 # A line of the list and a wrong replacement. Terraform and swarmer must report the same error.
 WRONG = [
@@ -70,6 +75,8 @@ WRONG = [
     ("dc: east", "dc: east\ncloud_config: { manage_etc_hosts: false }"),
     ("dc: east", "dc: east\ncloud_config: { write_files: [{ path: /etc/swarmer//swarmer.yaml }] }"),
     ("dc: east", "dc: east\ncloud_config: { write_files: [{ path: /etc/motd, permissions: 0644 }] }"),
+    ("dc: east", "dc: east\nsite: { floating_ip: 10.1.0.4 }"),
+    ("dc: east", "dc: east\nsite: { floating_ip: 10.2.0.4 }"),
 ]
 
 
@@ -122,6 +129,12 @@ def flat(text):
     return " ".join(text.split())
 
 
+def certificates():
+    """Two certificates, each after its private key, with Windows line breaks."""
+    command = "openssl req -x509 -newkey ed25519 -nodes -keyout - -subj".split()
+    return "".join(run([*command, f"/CN={name}"]) for name in ("one", "two")).replace("\n", "\r\n")
+
+
 def same_user_data(project, tokens):
     project.apply()
     made = project.outputs()
@@ -141,11 +154,18 @@ def same_as_swarmer(tree):
     variables = {"TF_VAR_server_token": tokens.server, "TF_VAR_worker_token": tokens.worker, "TF_VAR_file": "list.yml"}
     project.environment.update(variables)
     project.write("token", tokens.server)
+    project.write("ca.pem", certificates())
     with_settings = LIST.replace("role: server, memory: 2048", 'memory: "2048"') + OWN_SETTINGS
     for what, text in {"the same user-data as from swarmer cloud-init": LIST, "the same with own settings": with_settings}.items():
         with step(what):
             project.write("list.yml", text)
             same_user_data(project, tokens)
+    with step("neither a plan nor an error shows the proxy's password"):
+        project.write("list.yml", with_settings.replace("dc: east", "dc: west"))
+        expect("hunter2" not in project.plan()[0], "the plan shows the password")
+        for password in ("*hunter2", "a,hunter2", "[hunter2]"):
+            project.write("list.yml", LIST + f"site: {{ proxy: {{ url: 'http://proxy:3128', user: a, password: {password} }} }}")
+            expect("hunter2" not in project.refused(), f"an error shows the password {password}")
     with step(f"{len(WRONG)} wrong lists give the same errors"):
         for old, new in WRONG:
             expect(old in LIST, old)

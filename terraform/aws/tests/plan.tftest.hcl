@@ -230,3 +230,29 @@ run "the_web_of_nobody" {
   }
   expect_failures = [var.web]
 }
+
+run "settings_of_the_list_count_like_the_variable" {
+  command = plan
+  variables {
+    cluster = {
+      stack         = "shop"
+      dc            = "prod"
+      admin_network = "10.20.0.0/16"
+      servers       = [{ name = "a" }]
+      agent         = { listen = { https = 9501 }, registry = { copies = 1 } }
+      site          = { proxy = { url = "http://proxy.example.com:3128", user = "svc", password = sensitive("example") } }
+    }
+  }
+  assert {
+    condition     = local.ports.https == 9501 && local.server_settings.registry.copies == 1
+    error_message = "The security groups follow the port, and the bucket is added to the registry's settings."
+  }
+}
+
+run "a_floating_ip" {
+  command = plan
+  variables {
+    cluster = { stack = "shop", dc = "prod", admin_network = "10.20.0.0/16", servers = [{ name = "a" }], site = { floating_ip = "10.20.0.50" } }
+  }
+  expect_failures = [output.join]
+}

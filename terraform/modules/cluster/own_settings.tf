@@ -26,7 +26,7 @@ locals {
   ]]
 
   has_site = length(local.given_site) > 0
-  site     = merge(local.given_site, { for key in keys(local.given_site) : key => flatten(local.certificates) if key == "ca_certificates" })
+  site     = merge(local.given_site, { for key in keys(local.given_site) : key => sort(distinct(flatten(local.certificates))) if key == "ca_certificates" })
 }
 
 locals {
@@ -80,7 +80,8 @@ locals {
 
   floating_ip = try(tostring(local.given_site.floating_ip), "")
   site_errors = flatten([
-    !can(local.given_site.proxy) || can(regex("^https?://\\S+$", local.given_site.proxy.url)) ? [] : ["site.proxy.url: expected a URL like http://proxy.example.com:3128"],
+    try(local.given_site.proxy == null, true) || can(regex("^http://.+:[0-9]+/*$", local.given_site.proxy.url)) ? [] : ["site.proxy.url: expected a URL with a port, like http://proxy.example.com:3128"],
+    can(local.given_site.proxy.password) && !can(local.given_site.proxy.user) && !can(regex("@", local.given_site.proxy.url)) ? ["site.proxy.user: missing, expected the user who has this password"] : [],
     [for key in ["user", "password"] : "site.proxy.${key}: expected a string: put it in quotes" if !startswith(jsonencode(try(local.given_site.proxy[key], "")), "\"")],
     [for at, found in local.certificates : "site.ca_certificates[${at}]: expected certificates in PEM format, or a readable file that has them" if length(found) == 0],
     !contains(local.keys_in.site, "floating_ip") || !local.network_is_right ? [] :

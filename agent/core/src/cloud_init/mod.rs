@@ -12,7 +12,6 @@ use std::fmt;
 use crate::config::{Machine, Secret, Servers};
 
 pub(crate) const CONFIG_PATH: &str = "/etc/swarmer/swarmer.yaml";
-pub(crate) const SITE_PATH: &str = "/etc/swarmer/site.yaml";
 
 #[derive(Clone, PartialEq, Eq)]
 pub struct Seed {

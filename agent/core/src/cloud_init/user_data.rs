@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use serde_json::Value;
 
 use super::CONFIG_PATH;
-use crate::config::{Machine, Secret, Servers};
+use crate::config::{Machine, Secret, Servers, Site};
 use crate::model::Role;
 
 pub(super) fn render(
@@ -36,6 +36,13 @@ pub(super) fn render(
         let _ = writeln!(text, "  - {key}");
     }
     text.push_str("write_files:\n");
+    // The agent may start as soon as its own file exists.
+    if !servers.site.is_empty() {
+        text.push_str(&private_file(
+            Site::PATH,
+            &one_line(&servers.site.clone().into()),
+        ));
+    }
     let config = swarmer_yaml(servers, machine, token) + &agent_settings(servers, multiplier);
     text.push_str(&private_file(CONFIG_PATH, &config));
     // cloud-init stops at the first file that it cannot write, so the user's files come last.

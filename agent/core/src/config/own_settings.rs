@@ -1,4 +1,4 @@
-//! The blocks `agent` and `cloud_config` of `servers.yml`, which are copied into each machine's user data.
+//! The blocks `agent`, `cloud_config` and `site` of `servers.yml`, which are copied into each machine's user data.
 //!
 //! `terraform/modules/cluster/own_settings.tf` has the same rules.
 
@@ -10,11 +10,12 @@ use super::error::Problem;
 use super::field::Field;
 use super::key::Key;
 use super::section::{Section as _, empty_schema};
+use super::site::Site;
 use super::swarmer_yaml::Config;
 use super::yaml::{self, Node, Value};
-use crate::cloud_init::{CONFIG_PATH, SITE_PATH};
+use crate::cloud_init::CONFIG_PATH;
 
-/// The keys of a block with their values, in alphabetical order.
+/// The keys of a block with their values, in alphabetical order. The values may be secrets.
 pub type Block = Map<String, Json>;
 
 /// The keys of `swarmer.yaml` that follow from the rest of `servers.yml`.
@@ -53,6 +54,10 @@ pub(super) fn agent() -> Key<Block> {
 
 pub(super) fn cloud_config() -> Key<Block> {
     block(json!({ "type": ["object", "null"] })).check(check_cloud_config)
+}
+
+pub(super) fn site() -> Key<Block> {
+    block(Site::schema())
 }
 
 fn agent_keys() -> impl Iterator<Item = &'static str> {
@@ -113,7 +118,7 @@ fn check_cloud_config(_: &Block, block: &Field<'_>, errors: &mut Diagnostics) {
         let path = file.get("path").and_then(|path| path.text());
         match path.map(normalized) {
             None => file.wrong_key("path", "the file's path", errors),
-            Some(path) if [CONFIG_PATH, SITE_PATH].contains(&path.as_str()) => {
+            Some(path) if [CONFIG_PATH, Site::PATH].contains(&path.as_str()) => {
                 let expected = "another file: the blocks agent and site fill Swarmer's own files";
                 file.wrong_key("path", expected, errors);
             }
@@ -139,7 +144,7 @@ fn normalized(path: &str) -> String {
     format!("/{}", parts.join("/"))
 }
 
-pub(super) fn to_block(map: &Field<'_>, errors: &mut Diagnostics) -> Block {
+fn to_block(map: &Field<'_>, errors: &mut Diagnostics) -> Block {
     let mut block = Block::new();
     for (name, field) in map.entries(None, errors) {
         if name == "<<" {

@@ -12,9 +12,10 @@ use super::join::peer;
 use super::key::{Key, choice, list, name, number, section, text};
 use super::own_settings::{self, Block};
 use super::secret::Secret;
-use super::section::{file_schema, parse_file_with, section};
+use super::section::{Section as _, file_schema, parse_file_with, section};
+use super::site::{LoadCertificates, Site};
 use super::swarmer_yaml::MAX_EXPECT;
-use super::yaml_1_1;
+use super::{yaml, yaml_1_1};
 use crate::model::{Name, Role};
 
 /// The network of `docker0` in the machine image. An admin network that overlaps it would be unreachable.
@@ -49,6 +50,8 @@ section! {
         pub agent: Block = own_settings::agent(),
         /// Additional cloud-config for every machine. Its write_files and ssh_authorized_keys follow the generated ones.
         pub cloud_config: Block = own_settings::cloud_config(),
+        /// Every node's site settings, such as an HTTP proxy. Certificate files are relative to this file.
+        pub site: Block = own_settings::site(),
     }
 }
 
@@ -72,11 +75,25 @@ section! {
 
 impl Servers {
     /// Parses the file. `file_name` appears in the errors.
-    pub fn parse(file_name: &str, text: &str) -> Result<Self, ConfigErrors> {
+    pub fn parse(
+        file_name: &str,
+        text: &str,
+        load: LoadCertificates<'_>,
+    ) -> Result<Self, ConfigErrors> {
         let read = |text: &str| yaml_1_1::read(text, own_settings::is_copied);
         parse_file_with(file_name, text, read, |parsed: &mut Self, map, errors| {
             parsed.check(map, errors);
+            if let Some(site) = map.get("site") {
+                parsed.complete_site(&site, load, errors);
+            }
         })
+    }
+
+    /// Whether a document lists machines, and so is no node's configuration.
+    #[must_use]
+    pub fn is_document(text: &str) -> bool {
+        let root = yaml::read(text.trim_start_matches('\u{feff}'));
+        root.is_ok_and(|root| Field::root(&root).get("servers").is_some())
     }
 
     #[must_use]
@@ -112,6 +129,28 @@ impl Servers {
         }
     }
 
+    /// Validates the block `site`, and replaces the entries of its `ca_certificates` with the certificates.
+    fn complete_site(
+        &mut self,
+        block: &Field<'_>,
+        load: LoadCertificates<'_>,
+        errors: &mut Diagnostics,
+    ) {
+        if errors.has(&block.path) {
+            return;
+        }
+        let mut site = Site::read(block, errors);
+        site.load_certificates(block, load, errors);
+        if let Some(entries) = self.site.get_mut("ca_certificates") {
+            *entries = site.ca_certificates.into();
+        }
+        if let Some(ip) = site.floating_ip
+            && let Some(expected) = self.objection(ip).or_else(|| duplicate(&self.servers, ip))
+        {
+            block.wrong_key("floating_ip", expected, errors);
+        }
+    }
+
     /// Checks that the machine at index `at` has a unique name, and a unique and usable address.
     fn check_machine(&self, at: usize, item: &Field<'_>, errors: &mut Diagnostics) {
         let (before, [machine, ..]) = self.servers.split_at(at) else {
@@ -129,9 +168,7 @@ impl Servers {
             }
             return;
         };
-        let owner = before.iter().position(|server| server.ip == machine.ip);
-        let owner = owner.map(|at| format!("a unique address: servers[{at}].ip is the same"));
-        if let Some(expected) = self.objection(ip).or(owner) {
+        if let Some(expected) = self.objection(ip).or_else(|| duplicate(before, ip)) {
             item.wrong_key("ip", expected, errors);
         }
     }
@@ -173,6 +210,12 @@ impl Servers {
         };
         errors.add(list.place(), &list.path, Problem::wrong(found, expected));
     }
+}
+
+/// If one of the machines has `ip`, returns the "expected" part of the error message.
+fn duplicate(machines: &[Machine], ip: Ipv4Addr) -> Option<String> {
+    let at = machines.iter().position(|machine| machine.ip == Some(ip))?;
+    Some(format!("a unique address: servers[{at}].ip is the same"))
 }
 
 /// The JSON Schema of `servers.yml`.

@@ -13,7 +13,7 @@ use crate::text_file;
 use swarmer_core::cloud_init::Seed;
 use swarmer_core::config::{MAX_MULTIPLIER, Machine, Secret, Servers};
 use swarmer_core::model::Name;
-use swarmer_runtime::disk;
+use swarmer_runtime::{disk, site};
 
 #[derive(Args)]
 pub struct Arguments {
@@ -67,7 +67,8 @@ pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fa
 pub(crate) fn read(file: &Path) -> Result<Servers, Failure> {
     let path = file.display().to_string();
     let text = text_file::read(file)?;
-    Servers::parse(&path, &text).map_err(Failure::Config)
+    let load = |entry: &str| site::certificates(file, entry);
+    Servers::parse(&path, &text, &load).map_err(Failure::Config)
 }
 
 fn find<'s>(servers: &'s Servers, arguments: &Arguments) -> Result<&'s Machine, Failure> {

@@ -51,7 +51,7 @@ pub(crate) fn run(command: &ConfigCommand, connect: &Connect<'_>) -> Result<(), 
         ConfigCommand::Check { file, servers, .. } => {
             let default = if *servers { SERVERS } else { CONFIG };
             let file = file.as_deref().unwrap_or(Path::new(default));
-            if *servers {
+            if *servers || lists_machines(file) {
                 check_servers(file, connect)
             } else {
                 check(file, connect)
@@ -95,6 +95,11 @@ fn check_site(file: &Path, connect: &Connect<'_>) -> Result<(), Failure> {
         "{path} is valid: it has the site settings [{}]",
         keys.join(", ")
     ))
+}
+
+/// A pipe can be read only once, so it needs `--servers`.
+fn lists_machines(file: &Path) -> bool {
+    file.is_file() && text_file::load(file).is_ok_and(|text| Servers::is_document(&text))
 }
 
 fn check_servers(file: &Path, connect: &Connect<'_>) -> Result<(), Failure> {

@@ -15,7 +15,11 @@ servers: [{ name: no, ip: 10.1.0.2 }]
 ";
 
 fn read(more: &str) -> Result<Servers, ConfigErrors> {
-    Servers::parse("servers.yml", &format!("{SERVERS}{more}"))
+    let load = |entry: &str| match entry {
+        "ca.pem" => Ok(vec!["A\n".to_owned(), "B\n".to_owned()]),
+        _ => Err("no such file".to_owned()),
+    };
+    Servers::parse("servers.yml", &format!("{SERVERS}{more}"), &load)
 }
 
 fn render(more: &str, multiplier: u32) -> String {
@@ -55,7 +59,7 @@ write_files:
       token: "t"
 "#;
     assert_eq!(render("", 1), released);
-    assert_eq!(render("agent:\ncloud_config: {}", 1), released);
+    assert_eq!(render("agent:\ncloud_config: {}\nsite:", 1), released);
     let slow = format!("{released}      timing: {{ multiplier: 5 }}\n");
     assert_eq!(render("", 5), slow);
 }
@@ -118,6 +122,25 @@ fn lists_are_merged_and_other_keys_are_copied() {
 }
 
 #[test]
+fn the_site_settings_are_written_first_and_contain_the_certificates() {
+    let data = user_data(
+        r#"site:
+  proxy: {url: "http://proxy:3128", user: svc, password: "<ü> #\n'"}
+  ca_certificates: ca.pem
+  floating_ip: 10.1.0.50"#,
+    );
+    let file = &data["write_files"][0];
+    assert_eq!(file["path"], Site::PATH);
+    assert_eq!(file["permissions"], "0600");
+    assert_eq!(data["write_files"][1]["path"], "/etc/swarmer/swarmer.yaml");
+    let text = file["content"].as_str().unwrap();
+    let site = Site::parse("site.yaml", text, &|entry| Ok(vec![entry.to_owned()])).unwrap();
+    assert_eq!(site.proxy.unwrap().password.unwrap().expose(), "<ü> #\n'");
+    assert_eq!(site.ca_certificates, ["A\n", "B\n"]);
+    assert_eq!(site.floating_ip, Some([10, 1, 0, 50].into()));
+}
+
+#[test]
 fn mistakes_and_conflicts_are_refused_with_their_line() {
     for (more, expected) in [
         (
@@ -144,6 +167,26 @@ fn mistakes_and_conflicts_are_refused_with_their_line() {
         (
             "agent: []",
             ":6: agent: found an empty list, expected a map",
+        ),
+        (
+            "site:\n  ca_certificates: [none.pem]",
+            ":7: site.ca_certificates[0]: no such file",
+        ),
+        (
+            "site:\n  proxy: {url: 'http://me:hunter2@proxy'}",
+            ":7: site.proxy.url: found a string",
+        ),
+        (
+            "site:\n  proxy: {url: 'http://p:1', user: a, password: 0123}",
+            ":7: site.proxy.password: found a number without quotes",
+        ),
+        (
+            "site:\n  floating_ip: 10.2.0.9",
+            ":7: site.floating_ip: found \"10.2.0.9\", expected an address in admin_network",
+        ),
+        (
+            "site:\n  floating_ip: 10.1.0.2",
+            "servers[0].ip is the same",
         ),
         (
             "cloud_config:\n  hostname: a",
@@ -181,6 +224,7 @@ fn mistakes_and_conflicts_are_refused_with_their_line() {
     ] {
         let errors = read(more).unwrap_err();
         let text = errors.to_string();
+        assert!(!text.contains("hunter2"), "{text}");
         assert!(
             errors.0.len() == 1 && text.contains(expected),
             "{more}: {text}"

@@ -32,7 +32,7 @@ servers:
 
 fn read(text: &str) -> Result<Servers, Vec<String>> {
     let texts = |errors: ConfigErrors| errors.0.iter().map(ToString::to_string).collect();
-    Servers::parse("servers.yml", text).map_err(texts)
+    Servers::parse("servers.yml", text, &|_| Ok(Vec::new())).map_err(texts)
 }
 
 /// Asserts that [`BASE`], with `old` replaced by `new`, has exactly the `expected` errors.
@@ -196,7 +196,7 @@ fn all_errors_are_reported_at_once() {
         "data_center: dev",
         &[
             ":1: dc: missing, expected a name of 1 to 63 characters (a-z, 0-9 and '-'), not starting or ending with '-'",
-            ":2:1: unknown key \"data_center\", expected stack, dc, admin_network, interface, gateway, nameservers, ssh_authorized_keys, join, servers, agent or cloud_config",
+            ":2:1: unknown key \"data_center\", expected stack, dc, admin_network, interface, gateway, nameservers, ssh_authorized_keys, join, servers, agent, cloud_config or site",
         ],
     );
     check_errors(
