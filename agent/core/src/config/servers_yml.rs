@@ -10,9 +10,12 @@ use super::error::{ConfigErrors, Problem};
 use super::field::Field;
 use super::join::peer;
 use super::key::{Key, choice, list, name, number, section, text};
+use super::own_settings::{self, Block};
 use super::secret::Secret;
-use super::section::{file_schema, parse_file, section};
+use super::section::{Section as _, file_schema, parse_file_with, section};
+use super::site::{LoadCertificates, Site};
 use super::swarmer_yaml::MAX_EXPECT;
+use super::{yaml, yaml_1_1};
 use crate::model::{Name, Role};
 
 /// The network of `docker0` in the machine image. An admin network that overlaps it would be unreachable.
@@ -43,6 +46,12 @@ section! {
         pub join: Vec<Secret> = list(peer_as_written()).expected("a list of peers"),
         /// The machines. An odd number of them must have role: server.
         pub servers: Vec<Machine> = machines(),
+        /// Further settings for every node's swarmer.yaml, such as firewall and http.
+        pub agent: Block = own_settings::agent(),
+        /// Additional cloud-config for every machine. Its write_files and ssh_authorized_keys follow the generated ones.
+        pub cloud_config: Block = own_settings::cloud_config(),
+        /// Every node's site settings, such as an HTTP proxy. Certificate files are relative to this file.
+        pub site: Block = own_settings::site(),
     }
 }
 
@@ -54,7 +63,7 @@ section! {
         /// The machine's IP address in admin_network. Required unless join is set.
         pub ip: Option<Ipv4Addr> = ipv4(IP).optional(),
         /// A server votes in Raft and stores the cluster state. A worker gets the state from the servers.
-        pub role: Role = choice([Role::Server, Role::Worker]),
+        pub role: Role = choice([Role::Server, Role::Worker]).default(Role::Server),
         /// Memory in MiB.
         pub memory: u32 = amount(1024, 512, 16 * 1024 * 1024, "MiB"),
         /// The number of CPUs.
@@ -66,10 +75,25 @@ section! {
 
 impl Servers {
     /// Parses the file. `file_name` appears in the errors.
-    pub fn parse(file_name: &str, text: &str) -> Result<Self, ConfigErrors> {
-        parse_file(file_name, text, |parsed: &mut Self, map, errors| {
+    pub fn parse(
+        file_name: &str,
+        text: &str,
+        load: LoadCertificates<'_>,
+    ) -> Result<Self, ConfigErrors> {
+        let read = |text: &str| yaml_1_1::read(text, own_settings::is_copied);
+        parse_file_with(file_name, text, read, |parsed: &mut Self, map, errors| {
             parsed.check(map, errors);
+            if let Some(site) = map.get("site") {
+                parsed.complete_site(&site, load, errors);
+            }
         })
+    }
+
+    /// Whether a document lists machines, and so is no node's configuration.
+    #[must_use]
+    pub fn is_document(text: &str) -> bool {
+        let root = yaml::read(text.trim_start_matches('\u{feff}'));
+        root.is_ok_and(|root| Field::root(&root).get("servers").is_some())
     }
 
     #[must_use]
@@ -89,6 +113,9 @@ impl Servers {
         {
             errors.wrong(&field, "the router's address in admin_network");
         }
+        if let Some(agent) = file.get("agent") {
+            own_settings::check_agent(&agent, self.admin_network, errors);
+        }
         let Some(list) = file.get("servers") else {
             return;
         };
@@ -99,6 +126,28 @@ impl Servers {
         // server.
         if !errors.has("servers") {
             self.check_voters(&list, errors);
+        }
+    }
+
+    /// Validates the block `site`, and replaces the entries of its `ca_certificates` with the certificates.
+    fn complete_site(
+        &mut self,
+        block: &Field<'_>,
+        load: LoadCertificates<'_>,
+        errors: &mut Diagnostics,
+    ) {
+        if errors.has(&block.path) {
+            return;
+        }
+        let mut site = Site::read(block, errors);
+        site.load_certificates(block, load, errors);
+        if let Some(entries) = self.site.get_mut("ca_certificates") {
+            *entries = site.ca_certificates.into();
+        }
+        if let Some(ip) = site.floating_ip
+            && let Some(expected) = self.objection(ip).or_else(|| duplicate(&self.servers, ip))
+        {
+            block.wrong_key("floating_ip", expected, errors);
         }
     }
 
@@ -119,9 +168,7 @@ impl Servers {
             }
             return;
         };
-        let owner = before.iter().position(|server| server.ip == machine.ip);
-        let owner = owner.map(|at| format!("a unique address: servers[{at}].ip is the same"));
-        if let Some(expected) = self.objection(ip).or(owner) {
+        if let Some(expected) = self.objection(ip).or_else(|| duplicate(before, ip)) {
             item.wrong_key("ip", expected, errors);
         }
     }
@@ -163,6 +210,12 @@ impl Servers {
         };
         errors.add(list.place(), &list.path, Problem::wrong(found, expected));
     }
+}
+
+/// If one of the machines has `ip`, returns the "expected" part of the error message.
+fn duplicate(machines: &[Machine], ip: Ipv4Addr) -> Option<String> {
+    let at = machines.iter().position(|machine| machine.ip == Some(ip))?;
+    Some(format!("a unique address: servers[{at}].ip is the same"))
 }
 
 /// The JSON Schema of `servers.yml`.
@@ -253,13 +306,19 @@ fn peer_as_written() -> Key<Secret> {
 
 fn machines() -> Key<Vec<Machine>> {
     let schema = json!({ "type": "array", "minItems": 1, "items": section::<Machine>().schema });
-    let expected = "a list of machines, each with name, ip and role";
+    let expected = "a list of machines, each with name and ip";
     let key = Key::new(expected, schema, Vec::new(), |_| None);
     key.reporting(|field, errors| section().read_items(field, errors))
 }
 
 fn amount(default: u32, from: u32, to: u32, unit: &str) -> Key<u32> {
-    number(from, to)
-        .expected(format!("{from} to {to} {unit}, as a number without a unit"))
-        .default(default)
+    let digits = json!({ "type": "string", "pattern": "^[0-9]+$" });
+    let schema = json!({ "oneOf": [number(from, to).schema, digits] });
+    let expected = format!("{from} to {to} {unit}, as a number without a unit");
+    let key = Key::new(expected, schema, from, move |field| {
+        let digits = field.text().filter(|text| !text.starts_with('+'));
+        let amount = field.whole().or_else(|| digits?.parse().ok())?;
+        (from..=to).contains(&amount).then_some(amount)
+    });
+    key.default(default)
 }

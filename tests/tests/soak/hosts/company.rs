@@ -151,7 +151,7 @@ fn run(site: &Site, company: &Path, hosts: &mut Vec<BootedMachine>) -> Result<()
     )?;
     show(
         site,
-        "swarmer alert test ops; swarmer uninstall --yes --force cluster root@host4",
+        "swarmer alert test ops; swarmer uninstall --yes --force root@host4",
     )?;
     let left = hosts[0].run(
         "grep -rls -e hunter2 -e outside.example /etc /proc/$(systemctl show -P MainPID docker)/environ
