@@ -331,7 +331,7 @@ impl TokenSummary {
 pub struct SiteStatus {
     /// The settings as YAML. `None` if the node's file is invalid.
     pub document: Option<String>,
-    /// The proxy's variables with which the agent runs.
+    /// The variables that give a program the proxy of these settings.
     pub environment: BTreeMap<String, String>,
     pub is_changing: bool,
     /// Why the last change has failed. Empty if it has not.

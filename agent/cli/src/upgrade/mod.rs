@@ -222,7 +222,7 @@ async fn drive(begins: Begins, wanted: &Wanted, connect: &Connect<'_>) -> Result
             if let Some(packages) = &packages {
                 progress::during("", packages.push(connect, &status)).await?;
             }
-            keep_settings(&kept, connect, &status, &roll, unfinished).await?;
+            swarm::keep_settings(&kept, connect, &status, &roll, unfinished).await?;
             roll
         }
     };
@@ -336,34 +336,6 @@ async fn ask(
     };
     let act = format!("{act} {count} machines of {}:{}", status.stack, status.dc);
     confirm(&act, &lines, wanted.yes, connect.json())
-}
-
-/// Records which fields the services have, because an older engine may drop some. The fields that an `unfinished`
-/// upgrade has recorded are kept. A failure is only a warning.
-async fn keep_settings(
-    kept: &StateStore<'_>,
-    connect: &Connect<'_>,
-    status: &ClusterStatus,
-    roll: &RollingUpgrade,
-    unfinished: Option<RollingUpgrade>,
-) -> Result<(), Failure> {
-    let keeping = async {
-        let Some(mut settings) = swarm::settings(connect, status, roll).await? else {
-            return Ok(());
-        };
-        if let Some(last) = unfinished
-            && let Some(earlier) = kept.load_settings(status, last.begun).await?
-        {
-            settings = settings.and(earlier);
-        }
-        kept.save_settings(status, &settings.bounded()).await
-    };
-    match keeping.await {
-        Ok(()) => Ok(()),
-        Err(failure) => output::line(&format!(
-            "warning: cannot record the services' current settings, so settings that an older Docker Engine drops will not be reported: {failure}"
-        )),
-    }
 }
 
 /// Returns the last upgrade, or fails if another terminal is running it.

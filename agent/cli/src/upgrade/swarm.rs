@@ -14,10 +14,12 @@ use swarmer_runtime::http_client::{AgentClient, Request};
 use swarmer_runtime::task::clock;
 
 use super::node_actions::{self, NodeActions};
+use super::state_store::StateStore;
 use super::state_store::keeps_rolls;
 use crate::client::connect::{self, Connect};
 use crate::client::stacks::update_has_failed;
 use crate::failure::Failure;
+use crate::terminal::output;
 
 const LEADER: &str = "/v1/swarmer/swarm/leader";
 /// Docker begins an update within this time.
@@ -172,4 +174,32 @@ fn failed(service: &SwarmServiceStatus) -> Option<String> {
 fn is_updating(service: &SwarmServiceStatus) -> bool {
     let goes_on = service.update.is_some() || service.running < service.desired;
     goes_on && failed(service).is_none()
+}
+
+/// Records which fields the services have, because an older engine may drop some. The fields that an `unfinished`
+/// upgrade has recorded are kept. A failure is only a warning.
+pub(super) async fn keep_settings(
+    kept: &StateStore<'_>,
+    connect: &Connect<'_>,
+    status: &ClusterStatus,
+    roll: &RollingUpgrade,
+    unfinished: Option<RollingUpgrade>,
+) -> Result<(), Failure> {
+    let keeping = async {
+        let Some(mut settings) = self::settings(connect, status, roll).await? else {
+            return Ok(());
+        };
+        if let Some(last) = unfinished
+            && let Some(earlier) = kept.load_settings(status, last.begun).await?
+        {
+            settings = settings.and(earlier);
+        }
+        kept.save_settings(status, &settings.bounded()).await
+    };
+    match keeping.await {
+        Ok(()) => Ok(()),
+        Err(failure) => output::line(&format!(
+            "warning: cannot record the services' current settings, so settings that an older Docker Engine drops will not be reported: {failure}"
+        )),
+    }
 }

@@ -11,8 +11,6 @@ use std::fmt;
 
 use crate::config::{Machine, Secret, Servers};
 
-pub(crate) const CONFIG_PATH: &str = "/etc/swarmer/swarmer.yaml";
-
 #[derive(Clone, PartialEq, Eq)]
 pub struct Seed {
     /// A `#cloud-config`. Contains the token.

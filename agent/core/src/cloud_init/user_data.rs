@@ -4,8 +4,7 @@ use std::fmt::Write as _;
 
 use serde_json::Value;
 
-use super::CONFIG_PATH;
-use crate::config::{Machine, Secret, Servers, Site};
+use crate::config::{Config, Machine, Secret, Servers, Site};
 use crate::model::Role;
 
 pub(super) fn render(
@@ -44,7 +43,7 @@ pub(super) fn render(
         ));
     }
     let config = swarmer_yaml(servers, machine, token) + &agent_settings(servers, multiplier);
-    text.push_str(&private_file(CONFIG_PATH, &config));
+    text.push_str(&private_file(Config::PATH, &config));
     // cloud-init stops at the first file that it cannot write, so the user's files come last.
     for file in files {
         let _ = writeln!(text, "  - {file}");

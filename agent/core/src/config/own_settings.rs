@@ -13,7 +13,6 @@ use super::section::{Section as _, empty_schema};
 use super::site::Site;
 use super::swarmer_yaml::Config;
 use super::yaml::{self, Node, Value};
-use crate::cloud_init::CONFIG_PATH;
 
 /// The keys of a block with their values, in alphabetical order. The values may be secrets.
 pub type Block = Map<String, Json>;
@@ -118,7 +117,7 @@ fn check_cloud_config(_: &Block, block: &Field<'_>, errors: &mut Diagnostics) {
         let path = file.get("path").and_then(|path| path.text());
         match path.map(normalized) {
             None => file.wrong_key("path", "the file's path", errors),
-            Some(path) if [CONFIG_PATH, Site::PATH].contains(&path.as_str()) => {
+            Some(path) if [Config::PATH, Site::PATH].contains(&path.as_str()) => {
                 let expected = "another file: the blocks agent and site fill Swarmer's own files";
                 file.wrong_key("path", expected, errors);
             }

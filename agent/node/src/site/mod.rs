@@ -37,20 +37,6 @@ pub(crate) fn saved_environment() -> BTreeMap<String, String> {
         .collect()
 }
 
-/// The proxy's variables with which this agent runs, whoever has set them.
-pub(crate) fn own_environment() -> BTreeMap<String, String> {
-    let mut variables = BTreeMap::new();
-    for name in ["HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"] {
-        let lower = name.to_lowercase();
-        let value = std::env::var(&lower).or_else(|_| std::env::var(name));
-        if let Some(value) = value.ok().filter(|value| !value.is_empty()) {
-            variables.insert(lower, value.clone());
-            variables.insert(name.to_owned(), value);
-        }
-    }
-    variables
-}
-
 pub(crate) fn report() -> SiteReport {
     let site = match of_this_host() {
         Ok(site) => site,
@@ -62,7 +48,8 @@ pub(crate) fn report() -> SiteReport {
         }
     };
     let mut settings = site.to_json();
-    if let Some(url) = own_environment().get("HTTPS_PROXY") {
+    let variable = std::env::var("https_proxy").or_else(|_| std::env::var("HTTPS_PROXY"));
+    if let Some(url) = variable.ok().filter(|url| !url.is_empty()) {
         let url = url.trim_start_matches("http://").trim_end_matches('/');
         let (credentials, address) = url.rsplit_once('@').unwrap_or(("", url));
         let except = site.proxy.map(|proxy| proxy.except).unwrap_or_default();

@@ -105,6 +105,7 @@ fn http_endpoints_and_who_may_call_them_are_as_recorded() {
     let who = "Anyone: whoever reaches the port.\nApi: programs on this host, containers if the configuration lets them, members, operators.\n\
                ThisAgent: programs on this host, containers if the configuration lets them, operators.\n\
                Server: servers over TLS, operators.\n\
+               Node: servers and workers over TLS, operators.\n\
                Operator: a certificate or token over TLS, or root on this host.\n";
     let lines = swarmer_node::http::endpoints().join("\n");
     recorded("http.txt", &format!("{who}\n{lines}\n"));

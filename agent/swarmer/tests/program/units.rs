@@ -2,8 +2,8 @@
 
 use crate::links::files;
 
-/// Only a path unit starts this unit, and a shutdown ends it.
-const WITHOUT_START_TIMEOUT: &str = "swarmer-package.service";
+/// Only a path unit starts these units, and a shutdown ends them.
+const WITHOUT_START_TIMEOUT: [&str; 2] = ["swarmer-package.service", "swarmer-site-change.service"];
 
 fn setting<'u>(unit: &'u str, key: &str) -> Option<&'u str> {
     let mut lines = unit.lines().rev();
@@ -19,7 +19,7 @@ fn every_unit_that_others_wait_for_has_timeouts() {
         let is_finite = |key| !matches!(setting(unit, key), Some("0" | "infinity"));
         assert!(is_finite("TimeoutSec"), "{name}");
         assert!(is_finite("TimeoutStopSec"), "{name}");
-        if path.ends_with(WITHOUT_START_TIMEOUT) {
+        if WITHOUT_START_TIMEOUT.iter().any(|own| path.ends_with(own)) {
             assert_eq!(setting(unit, "Before"), None, "{name}");
             assert_eq!(setting(unit, "WantedBy"), None, "{name}");
             continue;

@@ -242,6 +242,9 @@ section! {
 }
 
 impl Config {
+    /// Where a node has its configuration.
+    pub const PATH: &str = "/etc/swarmer/swarmer.yaml";
+
     /// Parses the file. `file_name` appears in the errors.
     pub fn parse(file_name: &str, text: &str) -> Result<Self, ConfigErrors> {
         let mut config = parse_file(file_name, text, |parsed: &mut Self, map, errors| {

@@ -24,7 +24,7 @@ pub(crate) async fn status(_: Api, request: Request) -> Outcome {
         is_changing,
         failure: std::fs::read_to_string(FAILURE).unwrap_or_default(),
         document: settings.ok().as_ref().map(Site::to_yaml),
-        environment: site::own_environment(),
+        environment: site::saved_environment(),
     };
     Ok(Reply::json(request.pretty(), &answer))
 }

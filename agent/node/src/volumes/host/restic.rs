@@ -28,6 +28,7 @@ use tokio::process::Command;
 use super::Host;
 use super::volume_dir::{MIRROR, RESTORED, VolumeDir};
 use crate::registry::Images;
+use crate::site::saved_environment;
 use crate::volumes::commands::{ResticCommand, Stored, Unlocked};
 use crate::volumes::error::{Result, refused};
 use crate::volumes::record::{ADDRESS, Environment};
@@ -313,7 +314,7 @@ impl<'h> Restic<'h> {
         command
             .env("TMPDIR", self.directory.path(""))
             .env("TZ", "UTC");
-        command.envs(crate::site::saved_environment());
+        command.envs(saved_environment());
         command.envs(&self.environment);
         command.envs(self.key_hint().map(|id| ("RESTIC_KEY_HINT", id)));
         command
@@ -351,7 +352,9 @@ impl<'h> Restic<'h> {
         }
         let proxies = Proxies::read(|name| {
             let given = self.environment.get(name).cloned();
-            given.or_else(|| std::env::var(name).ok())
+            given
+                .or_else(|| saved_environment().remove(name))
+                .or_else(|| std::env::var(name).ok())
         });
         connection_advice(self.address(), stderr, proxies.is_set())
     }

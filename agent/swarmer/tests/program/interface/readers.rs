@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 use super::released::{Offers, REQUIRED};
 
 /// Who may call an HTTP path, from the fewest to all.
-const CALLERS: [&str; 5] = ["Operator", "Server", "ThisAgent", "Api", "Anyone"];
+const CALLERS: [&str; 6] = ["Operator", "Server", "Node", "ThisAgent", "Api", "Anyone"];
 
 /// Lines like `/v1/kv/ GET,PUT,DELETE Api`.
 pub(crate) fn http(endpoints: &[String]) -> Offers {

@@ -284,7 +284,7 @@ impl Builds<'_> {
             None => SiteStatus::default(),
         };
         let builder = Builder {
-            docker: DockerCli::find(site.environment).await?,
+            docker: DockerCli::find(site).await?,
             build,
             context,
             platform,

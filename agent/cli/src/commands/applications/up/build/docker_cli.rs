@@ -1,6 +1,5 @@
 //! Runs the `docker` command against this machine's engine or a node's. It is the client of BuildKit.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -13,11 +12,16 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use swarmer_api::responses::SiteStatus;
 use swarmer_compose::Build;
 use swarmer_compose::builds::identity::is_remote;
+use swarmer_core::config::Site;
 use swarmer_core::model::size;
 use swarmer_plan::build_memory::reports_killed_step;
+use swarmer_plan::outbound::engine_has_proxy;
+use swarmer_plan::site::restarts_docker;
 use swarmer_runtime::http_client::Request;
+use swarmer_runtime::site::parse_without_files;
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::{UnixListener, UnixStream};
@@ -43,8 +47,8 @@ pub(super) struct DockerCli {
     has_buildx: bool,
     /// Without a node's engine, docker uses the engine that the user has configured.
     node: Option<Engine>,
-    /// The variables of the HTTP proxy that the cluster's nodes use.
-    proxy: BTreeMap<String, String>,
+    /// The site settings of the cluster's nodes.
+    site: SiteStatus,
 }
 
 /// How a `docker` command has ended.
@@ -58,7 +62,7 @@ enum Outcome {
 
 impl DockerCli {
     /// Checks that the programs for a build are installed.
-    pub(super) async fn find(proxy: BTreeMap<String, String>) -> Result<Self, Failure> {
+    pub(super) async fn find(site: SiteStatus) -> Result<Self, Failure> {
         refuse_snap()?;
         let version = Command::new("docker").arg("--version").output().await;
         let version = version.map_err(|error| {
@@ -74,7 +78,7 @@ impl DockerCli {
         Ok(Self {
             has_buildx,
             node: None,
-            proxy,
+            site,
         })
     }
 
@@ -82,7 +86,7 @@ impl DockerCli {
         Self {
             has_buildx: self.has_buildx,
             node: Some(engine.clone()),
-            proxy: self.proxy.clone(),
+            site: self.site.clone(),
         }
     }
 
@@ -116,7 +120,7 @@ impl DockerCli {
         let directory = private_directory()?;
         let mut command = build_command(build, context, directory.path()).map_err(temporary)?;
         if self.node.is_some() {
-            use_proxy(&mut command, build, &self.proxy);
+            use_site(&mut command, build, &self.site);
         }
         command
             .args(flags)
@@ -130,9 +134,26 @@ impl DockerCli {
                     "the build of {} failed, so nothing was deployed",
                     build.name
                 ),
-                "Fix the error in the build's output above, and run the command again.",
+                self.build_advice().await,
             )),
         }
+    }
+
+    async fn build_advice(&self) -> String {
+        let mut advice =
+            "Fix the error in the build's output above, and run the command again.".to_owned();
+        if let Some(node) = self
+            .node
+            .as_ref()
+            .filter(|_| self.site.environment.is_empty())
+            && node
+                .call(Request::get("/info"))
+                .await
+                .is_ok_and(|info| engine_has_proxy(&info))
+        {
+            advice += " Builds do not get the HTTP proxy of the node's Docker. Add it to the site settings, with `swarmer upgrade --site FILE`.";
+        }
+        advice
     }
 
     async fn execute(&self, command: Command, name: &str) -> Result<(), Failure> {
@@ -254,10 +275,13 @@ fn build_command(build: &Build, context: &Context, directory: &Path) -> io::Resu
 
 /// Gives the proxy to `RUN`, unless the Compose file sets its own. BuildKit keeps these arguments out of the image's
 /// history and the cache's keys.
-fn use_proxy(command: &mut Command, build: &Build, proxy: &BTreeMap<String, String>) {
+fn use_site(command: &mut Command, build: &Build, site: &SiteStatus) {
     // For `FROM`, the node then fetches the registry's token with its own proxy and CA, and not this machine.
-    command.env("BUILDKIT_NO_CLIENT_TOKEN", "1");
-    for (name, value) in proxy {
+    let settings = site.document.as_deref().map(parse_without_files);
+    if matches!(settings, Some(Ok(settings)) if restarts_docker(&Site::default(), &settings)) {
+        command.env("BUILDKIT_NO_CLIENT_TOKEN", "1");
+    }
+    for (name, value) in &site.environment {
         if !build.args.keys().any(|own| own.eq_ignore_ascii_case(name)) {
             command.arg(format!("--build-arg={name}")).env(name, value);
         }
