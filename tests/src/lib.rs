@@ -36,6 +36,7 @@ pub mod diagnosis;
 pub mod disk;
 pub mod dns;
 pub mod faults;
+pub mod floating_ip;
 pub mod guestinfo;
 pub mod http;
 pub mod images;

@@ -1,6 +1,7 @@
 //! HTTPS from outside: one label leads from a name to a service's tasks, on every node that serves the web.
 
 pub(crate) mod acme;
+mod floating_ip;
 mod from_outside;
 mod grpc;
 mod labels;
