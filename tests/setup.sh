@@ -502,6 +502,7 @@ dist)
     ;;
 bench)
     have dnsmasq dnsmasq-base
+    have keepalived keepalived
     have knotd knot
     have dnsperf dnsperf
     have fio fio

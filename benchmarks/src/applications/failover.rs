@@ -1,10 +1,14 @@
-//! How long a visitor at a living server waits when another server loses power.
+//! How long a visitor waits when a server loses power: at another server, and at the floating IP address.
 
+use std::net::IpAddr;
+use std::path::Path;
+use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use harness::{Node, process, swarm, wait};
+use harness::process::Process;
+use harness::{Node, floating_ip, process, swarm, wait};
 use serde_json::{Value, json};
 
 use super::setup::Setup;
@@ -23,6 +27,18 @@ const STACKS: [(&str, &str, &str); 3] = [
         "http://plain.example.com:8080",
     ),
 ];
+/// The lines of the visitors at the floating IP address, which the dying server holds, and their URLs.
+const FLOATING: [(&str, &str); 2] = [
+    (
+        "floating IP address: the proxy's health URL",
+        "http://health.example.com/.well-known/swarmer/health",
+    ),
+    (
+        "floating IP address: two replicas",
+        "https://two.example.com",
+    ),
+];
+const MAX_FLOATING_SECONDS: f64 = 4.0;
 /// Long enough for an outage at the end of the failover to count.
 const WINDOW: Duration = Duration::from_secs(45);
 
@@ -39,11 +55,14 @@ pub(crate) fn measure(bench: &mut Bench) -> Result<()> {
             ),
         ] {
             for product in bench.installed(&[Product::Swarmer, Product::Before]) {
-                let waits = power_cut(&Setup::start(&bench.programs[&product])?, of_leader)?;
-                for ((_, name, _), wait) in STACKS.iter().zip(waits) {
+                let program = &bench.programs[&product];
+                // An older build may lack the floating IP address.
+                let floating = (product == Product::Swarmer).then_some(program.as_path());
+                for (name, wait) in power_cut(&Setup::start(program)?, of_leader, floating)? {
+                    let target = (name == FLOATING[0].0).then_some(MAX_FLOATING_SECONDS);
                     bench
                         .figures
-                        .line(section, name, "s", Better::Less, None)
+                        .line(section, name, "s", Better::Less, target)
                         .add(product, wait.as_secs_f64());
                 }
             }
@@ -73,7 +92,30 @@ fn stack(name: &str, visited: &str) -> Value {
     json!({ "services": { "web": web } })
 }
 
-fn power_cut(setup: &Setup, of_leader: bool) -> Result<Vec<Duration>> {
+/// Starts the floating IP service on all servers, so that `holder` gets the address.
+fn float(setup: &Setup, holder: &Node, program: &Path) -> Result<Vec<Process>> {
+    let program = std::path::absolute(program)?;
+    let start =
+        |node| floating_ip::configure(node).and_then(|()| floating_ip::start(node, &program));
+    let mut services = vec![start(holder)?];
+    wait::until("the address has a holder", WINDOW, || {
+        ensure!(floating_ip::is_held_by(holder)?);
+        Ok(())
+    })?;
+    for node in setup.cluster.nodes() {
+        if node.name() != holder.name() {
+            services.push(start(node)?);
+        }
+    }
+    Ok(services)
+}
+
+/// Returns each visitor's line in the table and longest wait. `floating` is the program of the floating IP service.
+fn power_cut(
+    setup: &Setup,
+    of_leader: bool,
+    floating: Option<&Path>,
+) -> Result<Vec<(&'static str, Duration)>> {
     let leader = swarm::leader(setup.leader()?)?;
     let nodes = setup.cluster.nodes();
     let victim = nodes
@@ -98,11 +140,31 @@ fn power_cut(setup: &Setup, of_leader: bool) -> Result<Vec<Duration>> {
         setup.deploy(name, &stack(name, visited.name()))?;
     }
     allow(visited)?;
+    let _services = floating
+        .map(|program| float(setup, victim, program))
+        .transpose()?;
+    let mut visitors = Vec::new();
+    for (_, name, url) in STACKS {
+        visitors.push((
+            name,
+            request(visited.command("curl"), visited.address(), url),
+        ));
+    }
+    for (name, url) in FLOATING.into_iter().filter(|_| floating.is_some()) {
+        let curl = setup.cluster.net().command("curl");
+        let mut request = request(curl, floating_ip::ADDRESS.into(), url);
+        // As with a router, the visitor's ARP cache has the old holder.
+        process::run(&mut request)?;
+        visitors.push((name, request));
+    }
     wait::briefly(Duration::from_secs(10));
     let cut = Instant::now();
     setup.cluster.power_off(victim.name())?;
     thread::scope(|scope| {
-        let visitors = STACKS.map(|(.., url)| scope.spawn(move || longest_wait(visited, url, cut)));
+        let visitors = visitors
+            .into_iter()
+            .map(|(name, request)| scope.spawn(move || Ok((name, longest_wait(request, cut)?))));
+        let visitors: Vec<_> = visitors.collect();
         visitors
             .into_iter()
             .map(|visitor| visitor.join().map_err(|_| anyhow!("a visitor panicked"))?)
@@ -110,25 +172,21 @@ fn power_cut(setup: &Setup, of_leader: bool) -> Result<Vec<Duration>> {
     })
 }
 
-fn longest_wait(node: &Node, url: &str, cut: Instant) -> Result<Duration> {
+fn request(mut curl: Command, server: IpAddr, url: &str) -> Command {
+    curl.args(["-fskm40", "--noproxy", "*", "--connect-to"]);
+    curl.arg(format!("::{server}:")).arg(url);
+    curl
+}
+
+fn longest_wait(mut request: Command, cut: Instant) -> Result<Duration> {
     let mut answered = cut;
     let mut longest = Duration::ZERO;
-    let server = format!("::{}:", node.address());
     while answered - cut < WINDOW {
         ensure!(
             answered.elapsed() < Duration::from_mins(3),
-            "{url} has not come back"
+            "{request:?} has not come back"
         );
-        if process::run(node.command("curl").args([
-            "-fskm40",
-            "--noproxy",
-            "*",
-            "--connect-to",
-            &server,
-            url,
-        ]))
-        .is_ok()
-        {
+        if process::run(&mut request).is_ok() {
             longest = longest.max(answered.elapsed());
             answered = Instant::now();
         }
