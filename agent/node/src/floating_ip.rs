@@ -119,11 +119,13 @@ impl FloatingIp {
     }
 
     /// `None` if the Swarm does not answer.
-    async fn is_active(&self) -> Option<bool> {
+    async fn availability(&self) -> Option<Availability> {
         let id = self.report.all().remove(facts::SWARM_NODE);
         let id = id.filter(|id| !id.is_empty())?;
         let listed = timeout(INTERVAL, self.engine.list_nodes(Filter::ids(&[&id]))).await;
-        Some(NodeView(listed.ok()?.ok()?.first()?).has_availability(Availability::Active))
+        let node = listed.ok()?.ok()?.pop()?;
+        let mut all = Availability::NAMES.into_iter().map(|(_, known)| known);
+        all.find(|known| NodeView(&node).has_availability(*known))
     }
 }
 
@@ -131,8 +133,8 @@ impl Round for FloatingIp {
     type Error = DiskError;
 
     async fn round(&mut self) -> Result<Next, DiskError> {
-        let (answers, is_active) =
-            tokio::join!(is_proxy_healthy(self.address.into()), self.is_active());
+        let (answers, availability) =
+            tokio::join!(is_proxy_healthy(self.address.into()), self.availability());
         let setting = SETTING.read(&self.store.state());
         let is_proxy_on = setting
             .is_ok_and(|(setting, _)| setting.is_some_and(|setting| !setting.certificates_only));
@@ -153,10 +155,15 @@ impl Round for FloatingIp {
                 .duration_since(time)
                 .is_ok_and(|age| age < RELUCTANT_FOR)
         };
-        match (is_active, requested) {
-            // A drain or a pause with plain `docker` is noticed only here.
-            (Some(false), None) => release(self.node, &self.store, self.disk.root()).await?,
-            (Some(true), Some(time)) if is_old(time) => self.disk.remove(RELEASE_FILE)?,
+        match (availability, requested) {
+            // A drain with plain `docker` is noticed only here. A pause is no maintenance: the agents pause every node
+            // that was unreachable for a moment (S5).
+            (Some(Availability::Drain), None) => {
+                release(self.node, &self.store, self.disk.root()).await?
+            }
+            (Some(Availability::Active), Some(time)) if is_old(time) => {
+                self.disk.remove(RELEASE_FILE)?
+            }
             _ => {}
         }
         Ok(Next::OnTick)

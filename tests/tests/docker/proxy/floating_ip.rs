@@ -67,10 +67,12 @@ fn restart_agent(site: &Site, holder: &'static str) -> Result<()> {
     let node = site.cluster.node(holder);
     let own = node.address();
     node.terminate()?;
+    // The address is added again, and so listed last. Meanwhile, the host has it with another prefix.
     let listed = sh(
         node,
         &format!(
-            "ip address del {own}/24 dev eth0; ip address add {own}/24 dev eth0
+            "ip address add {own}/25 dev eth0; ip address del {own}/24 dev eth0
+            ip address add {own}/24 dev eth0; ip address del {own}/25 dev eth0
             ip route replace default via 10.77.0.1; ip -4 -brief address show eth0"
         ),
     )?;
@@ -99,10 +101,16 @@ fn drain(site: &Site, holder: &'static str) -> Result<()> {
     site.wait("all engines manage the Swarm", || {
         swarm::has_managers(node, 3)
     })?;
+    let set = |availability| {
+        let arguments = ["node", "update", "--availability", availability, holder];
+        process::run_docker(node.command("docker").args(arguments))
+    };
+    // The agents pause a node whose lease has expired, even if only its agent was stopped.
+    set("pause")?;
+    site.stays("its node is paused", holder)?;
     thread::scope(|scope| {
         let drained = scope.spawn(|| {
-            let arguments = ["node", "update", "--availability", "drain", holder];
-            process::run_docker(node.command("docker").args(arguments))?;
+            set("drain")?;
             site.wait("another server answers the visitor", || {
                 ensure!(site.visited()? != holder && !is_held_by(node)?);
                 Ok(())
