@@ -27,7 +27,7 @@ const HTTP_PORT: u16 = 8500;
 pub(super) const HTTPS_PORT: u16 = 8501;
 /// The agent's socket in its data folder. Root is an operator there.
 pub const SOCKET: &str = "swarmer.sock";
-pub const NODE_CONFIG: &str = swarmer_core::config::Config::PATH;
+pub const NODE_CONFIG: &str = Config::PATH;
 pub const DATA_FOLDER: &str = "/var/lib/swarmer";
 /// A token for HTTPS without a certificate, and for `login`.
 pub(crate) const TOKEN: &str = "SWARMER_TOKEN";

@@ -186,7 +186,7 @@ pub(super) async fn keep_settings(
     unfinished: Option<RollingUpgrade>,
 ) -> Result<(), Failure> {
     let keeping = async {
-        let Some(mut settings) = self::settings(connect, status, roll).await? else {
+        let Some(mut settings) = settings(connect, status, roll).await? else {
             return Ok(());
         };
         if let Some(last) = unfinished
