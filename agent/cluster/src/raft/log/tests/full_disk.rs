@@ -12,6 +12,8 @@ const DIR: &str = "SWARMER_TEST_FULL_DIR";
 const CHECK: &str = "SWARMER_TEST_FULL_CHECK";
 const VICTIM: &str = "raft::log::tests::full_disk::writes_until_the_disk_is_full";
 
+const NAMESPACES: [&str; 3] = ["--user", "--map-root-user", "--mount"];
+
 /// Runs the victim until the disk is full, frees space, and runs the victim again to check the log.
 const SCRIPT: &str = r#"
 mount -t tmpfs -o size=4352k tmpfs "$SWARMER_TEST_FULL_DIR" || exit 99
@@ -52,9 +54,20 @@ async fn writes_until_the_disk_is_full() {
     }
 }
 
+/// Ubuntu 24.04 and many containers deny user namespaces to ordinary users.
+fn can_mount(dir: &Path) -> bool {
+    Command::new("unshare")
+        .args(NAMESPACES)
+        .args(["mount", "-t", "tmpfs", "tmpfs"])
+        .arg(dir)
+        .output()
+        .is_ok_and(|output| output.status.success())
+}
+
 fn run(dir: &Path) -> std::io::Result<Output> {
     Command::new("unshare")
-        .args(["--user", "--map-root-user", "--mount", "sh", "-c", SCRIPT])
+        .args(NAMESPACES)
+        .args(["sh", "-c", SCRIPT])
         .arg("sh")
         .arg(std::env::current_exe()?)
         .arg(VICTIM)
@@ -65,13 +78,11 @@ fn run(dir: &Path) -> std::io::Result<Output> {
 #[test]
 fn a_full_disk_ends_the_process_with_a_clear_error_and_loses_nothing() {
     let dir = tempfile::tempdir().unwrap();
-    let output = match run(dir.path()) {
-        Ok(output) if output.status.code() != Some(99) => output,
-        other => {
-            eprintln!("skipped: no mount namespace here ({other:?})");
-            return;
-        }
-    };
+    if !can_mount(dir.path()) {
+        eprintln!("skipped, because this user cannot mount a tmpfs in a user namespace");
+        return;
+    }
+    let output = run(dir.path()).unwrap();
     let text = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{text}");
     let lines: Vec<_> = text.lines().filter(|l| l.contains("ERROR")).collect();
