@@ -24,8 +24,8 @@ jobs:
   soak:
     needs: parts
     runs-on: ubuntu-24.04
-    # An hour for the tests, and an hour to install their programs and to build the current and the old releases.
-    timeout-minutes: 120
+    # This is GitHub's maximum. Each job also builds its programs and the old releases, without a cache.
+    timeout-minutes: 360
     strategy:
       fail-fast: false
       matrix:

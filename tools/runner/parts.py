@@ -57,6 +57,9 @@ PARTS = [
     Part("replacement", "^soak::(replacement|swarm_recovery)::", weekly="^docker::(replacement|swarm_recovery)::"),
     Part("upgrades", "^(soak|docker)::upgrade::|::two_versions::"),
     Part("hosts", "^soak::(hosts|demo_docker|node_checks|proxy)::"),
+    Part("replica-faults", "^soak::replication::faults::"),
+    Part("replica-hazards", "^soak::replication::(flushes|hazards)::"),
+    Part("replica-upgrades", "^soak::replication::(maintenance|upgrade)::"),
     Part("replication", "^soak::replication::"),
     Part("others", "^soak::(?!arm64::)", weekly="::(alerts|conformance|retries|prometheus)::"),
     *(
