@@ -17,10 +17,12 @@ runs:
         df -h /
 
     # The container has no kernel modules, so Docker Swarm and the volume tests cannot load them on demand.
+    # The tests are written for a host without IPVS. Those that need IPVS boot their own kernel.
     - name: Load kernel modules
       shell: bash
       run: |
-        for module in overlay br_netfilter vxlan ip_vs ip_vs_rr xt_ipvs nf_tables sch_netem fuse loop xfs; do
+        echo 'install ip_vs /bin/false' | sudo tee /etc/modprobe.d/no-ipvs.conf
+        for module in overlay br_netfilter vxlan nf_tables sch_netem fuse loop xfs; do
           sudo modprobe "$module" || echo "::warning::The kernel module $module is not available."
         done
 
