@@ -1,5 +1,5 @@
 #!/bin/sh
-# setup.sh [packages|programs|go|lint|demo|demo-docker|image|vmdk|ami|emulator|docker-plugins|terraform|soak|consul|bench|dist]:
+# setup.sh [packages|programs|go|lint|demo|demo-docker|image|vmdk|ami|emulator|docker-plugins|terraform|soak|consul|bench|dist|sbom]:
 # installs what the tests need and this machine lacks, and says what it installed. Meant for Debian 12 with Rust;
 # elsewhere, or without root, it names what is missing, and the tests that need it fail.
 #
@@ -580,6 +580,9 @@ dist)
     cross_compilers
     from_conda llvm "llvm-tools=$(cd "$here" && rustc -vV | sed -n 's/^LLVM version: //p')"
     pinned target/ui-packages "$(sha256sum <"$here/agent/ui/package-lock.json")" ui_packages
+    ;;
+sbom)
+    from_conda syft syft=1.44.0
     ;;
 bench)
     from_go consul/consul github.com/hashicorp/consul@v1.12.9 build
