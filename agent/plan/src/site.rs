@@ -5,7 +5,10 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use swarmer_core::config::{AdminNetwork, Config, HttpProxy, Site};
+
+use crate::spec::json::{items, string};
 
 /// The proxy's variables, for Docker, the agent and restic.
 pub const ENVIRONMENT_FILE: &str = "/etc/swarmer/proxy.env";
@@ -203,12 +206,45 @@ pub fn restarts_docker(before: &Site, after: &Site) -> bool {
         || before.registry_mirrors != after.registry_mirrors
 }
 
+/// The keys of the settings that a running engine does not have. `info` is Docker's `/info`.
+#[must_use]
+pub fn missing_in_engine(site: &Site, info: &Value) -> Vec<String> {
+    let lacks_proxy = site
+        .proxy
+        .iter()
+        .any(|proxy| proxy.address() != engine_proxy(info));
+    let known =
+        || items(&info["RegistryConfig"]["Mirrors"]).map(|url| string(url).trim_end_matches('/'));
+    let lacks_mirror = site
+        .registry_mirrors
+        .iter()
+        .any(|url| known().all(|known| known != url));
+    let keys = [
+        lacks_proxy.then_some("proxy"),
+        lacks_mirror.then_some("registry_mirrors"),
+    ];
+    keys.into_iter().flatten().map(str::to_owned).collect()
+}
+
+/// The `HOST:PORT` of the engine's proxy, or an empty string.
+#[must_use]
+pub fn engine_proxy(info: &Value) -> &str {
+    let url = string(&info["HttpsProxy"]).trim_end_matches('/');
+    url.rsplit(['@', '/']).next().unwrap_or_default()
+}
+
 /// What a node reports about its settings, including a proxy and certificates that an administrator has set up by hand.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SiteReport {
     /// A short checksum of each setting that the node has, by its key in `site.yaml`.
     pub checksums: BTreeMap<String, String>,
+    /// A checksum of the proxy that Docker uses, which is empty without one. `None` until Docker has answered.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub engine_proxy: Option<String>,
+    /// See [`missing_in_engine`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub missing_in_engine: Vec<String>,
     /// Why `site.yaml` cannot be used.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub error: String,

@@ -53,9 +53,12 @@ pub fn certificates(document: &Path, entry: &str) -> Result<Vec<String>, String>
         return Err(format!("{shown} is neither PEM text nor an existing file"));
     }
     let bytes = fs::read(&path).map_err(|error| format!("cannot read {name}: {error}"))?;
-    let found = match decode(&bytes) {
-        Ok(text) if text.contains(BEGIN) => from_pem(&text),
-        _ => to_pem(&bytes).map(|pem| vec![pem]),
+    // The comments between certificates may have any encoding.
+    let text = decode(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned());
+    let found = if text.contains(BEGIN) {
+        from_pem(&text)
+    } else {
+        to_pem(&bytes).map(|pem| vec![pem])
     };
     found.map_err(|why| format!("{name}: {why}"))
 }
@@ -111,6 +114,10 @@ mod tests {
             assert_eq!(read(text.as_bytes()).unwrap(), both);
             assert_eq!(certificates(&document, &text).unwrap(), both);
         }
+        assert_eq!(
+            read(&[b"M\xfcller\n", both[0].as_bytes()].concat()).unwrap(),
+            both[..1]
+        );
         assert_eq!(read(one.cert.der()).unwrap(), both[..1]);
         for bad in [&key, "", &both[0][..200], &both[0].replace("MI", "AA")] {
             assert!(read(bad.as_bytes()).unwrap_err().contains("ca.crt: "));

@@ -121,6 +121,25 @@ fn a_blank_host_gets_docker_without_a_restart() {
 }
 
 #[test]
+fn the_site_settings_come_before_apt_and_restart_docker_only_if_it_needs_them() {
+    let mut host = finished();
+    host.missing_packages = vec!["restic".to_owned()];
+    for (document, restarts) in [
+        ("time_servers: a", false),
+        ("proxy: {url: 'http://a:1'}", true),
+    ] {
+        let site = Some(document.to_owned());
+        let planned = changes(&host, &Setup { site, ..setup() });
+        assert!(matches!(
+            planned[..],
+            [Change::ApplySite, Change::InstallTools { .. }, ..]
+        ));
+        let is_restart = |change: &Change| matches!(change, Change::RestartDocker { .. });
+        assert_eq!(planned.iter().any(is_restart), restarts, "{document}");
+    }
+}
+
+#[test]
 fn a_running_engine_is_configured_only_after_the_installation() {
     let mut host = finished();
     host.daemon_json = None;

@@ -234,6 +234,7 @@ impl<'c> Orchestrator<'c> {
             return Ok(false);
         }
         self.roll.recognise(status);
+        self.reopen_other_sites(status).await;
         let next = self.roll.next(status, self.options.together);
         let next: Vec<(NodeId, String)> = next
             .iter()

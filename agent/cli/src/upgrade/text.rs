@@ -38,6 +38,9 @@ pub(super) fn plan(roll: &RollingUpgrade, outlook: &Outlook<'_>) -> Vec<String> 
     let bake = outlook.bake;
     let order = match outlook.together {
         0 | 1 => "Upgrade order (one node at a time)".to_owned(),
+        most if roll.changes_site => {
+            format!("Upgrade order (one server at a time, then up to {most} workers in parallel)")
+        }
         most => format!(
             "Upgrade order (the first node alone, then up to {most} workers in parallel, then one server at a time)"
         ),

@@ -156,7 +156,7 @@ fn start_parts(
         shutdown.clone(),
     );
     tasks.spawn("machine facts", facts);
-    let site = json!(crate::site::report());
+    let site = json!(crate::site::report(None));
     joined.report.set(facts::SITE, site.to_string());
     let store = &agent.store;
     let engine = &agent.engine;

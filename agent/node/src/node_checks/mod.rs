@@ -18,6 +18,7 @@ pub(crate) use dns_settings::{engine_start, read_engine_settings};
 use futures_util::future::join_all;
 pub(crate) use overlay::OverlayProbes;
 pub use probes::server_resolves;
+use serde_json::{Value, json};
 use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::store::Store;
 use swarmer_cluster::store::report::Report;
@@ -102,10 +103,9 @@ impl NodeChecks {
         format!("registry.service.{}.{}", self.node.dc, self.node.stack)
     }
 
-    async fn registry_proxy(&self) -> Option<Problem> {
-        let info = self.engine.get("info", "/info").await.ok()?;
+    fn registry_proxy(&self, info: &Value) -> Option<Problem> {
         let registry = format!("{}:{}", self.registry_name(), self.node.ports.registry);
-        (self.has_registry && engine_proxies(&info, &registry)).then_some(Problem::RegistryProxied)
+        (self.has_registry && engine_proxies(info, &registry)).then_some(Problem::RegistryProxied)
     }
 
     async fn host_dns(&self) -> Option<Problem> {
@@ -254,7 +254,8 @@ impl Round for NodeChecks {
         self.engine_start = engine_start();
         let rules = probes::firewall_rules().await;
         let mut found = BTreeSet::from_iter(self.host_dns().await);
-        found.extend(Box::pin(self.registry_proxy()).await);
+        let info = Box::pin(self.engine.get("info", "/info")).await.ok();
+        found.extend(info.as_ref().and_then(|info| self.registry_proxy(info)));
         found.extend(self.containers(&rules).await);
         if let Some(data_port) = self.data_port {
             let peers: Vec<Member> = {
@@ -269,7 +270,7 @@ impl Round for NodeChecks {
         let confirmed = self.confirmations.confirm(&found);
         let text = serde_json::to_string(&confirmed).unwrap_or_default();
         self.report.set(facts::HOST_PROBLEMS, text);
-        let site = serde_json::json!(crate::site::report());
+        let site = json!(crate::site::report(info.as_ref()));
         self.report.set(facts::SITE, site.to_string());
         Ok(if found.is_empty() {
             Next::OnTick

@@ -3,21 +3,25 @@
 
 mod probes;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
 pub use probes::problems;
-use serde_json::json;
+use serde_json::{Value, json};
 use swarmer_api::digest::digest_of;
 use swarmer_core::config::Site;
 use swarmer_plan::registry::Algorithm;
-use swarmer_plan::site::{ENVIRONMENT_FILE, SiteReport, parse_environment};
+use swarmer_plan::site::{
+    ENVIRONMENT_FILE, SiteReport, engine_proxy, missing_in_engine, parse_environment,
+};
 use swarmer_runtime::disk::{self, DiskError};
 use swarmer_runtime::site::{certificates, of_this_host};
 
 /// The settings that the host is changing to. The change deletes the file when it ends.
 pub const WANTED: &str = "/var/lib/swarmer/site-wanted.yaml";
+/// What a running change needs for its rollback.
+pub const BEFORE: &str = "/var/lib/swarmer/site-before.json";
 /// Why the last change has failed. The file is missing after a successful one.
 pub const FAILURE: &str = "/var/lib/swarmer/site-failure";
 const LOCAL_CERTIFICATES: &str = "/usr/local/share/ca-certificates";
@@ -37,7 +41,8 @@ pub(crate) fn saved_environment() -> BTreeMap<String, String> {
         .collect()
 }
 
-pub(crate) fn report() -> SiteReport {
+/// `info` is Docker's `/info`, if Docker has answered.
+pub(crate) fn report(info: Option<&Value>) -> SiteReport {
     let site = match of_this_host() {
         Ok(site) => site,
         Err(errors) => {
@@ -52,22 +57,34 @@ pub(crate) fn report() -> SiteReport {
     if let Some(url) = variable.ok().filter(|url| !url.is_empty()) {
         let url = url.trim_start_matches("http://").trim_end_matches('/');
         let (credentials, address) = url.rsplit_once('@').unwrap_or(("", url));
-        let except = site.proxy.map(|proxy| proxy.except).unwrap_or_default();
+        let except = site
+            .proxy
+            .as_ref()
+            .map(|proxy| &proxy.except)
+            .filter(|all| !all.is_empty());
         // Everybody can read the report. One byte reveals most changes of the password, and too little to guess it.
         settings["proxy"] = json!([address, except, checksum(credentials, 2)]);
     } else {
         settings["proxy"] = json!(null);
     }
-    let mut trusted = local_certificates(Path::new(LOCAL_CERTIFICATES));
-    trusted.sort();
-    trusted.dedup();
-    settings["ca_certificates"] = json!((!trusted.is_empty()).then_some(trusted));
+    // Beside the site's certificates, a host may have its own.
+    if site.ca_certificates.is_empty() {
+        let trusted = BTreeSet::from_iter(local_certificates(Path::new(LOCAL_CERTIFICATES)));
+        settings[LOCAL_CERTIFICATES] = json!((!trusted.is_empty()).then_some(trusted));
+    }
     let settings = settings.as_object().into_iter().flatten();
     let checksums = settings
         .filter(|(_, value)| !value.is_null())
         .map(|(key, value)| (key.clone(), checksum(&value.to_string(), 8)));
     SiteReport {
         checksums: checksums.collect(),
+        engine_proxy: info.map(|info| match engine_proxy(info) {
+            "" => String::new(),
+            address => checksum(address, 8),
+        }),
+        missing_in_engine: info
+            .map(|info| missing_in_engine(&site, info))
+            .unwrap_or_default(),
         error: String::new(),
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use hyper::{Request, StatusCode};
+use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use swarmer_core::config::Site;
@@ -22,7 +23,7 @@ const NTP_ATTEMPTS: u32 = 3;
 
 /// Says what is wrong with the settings in `site` that differ from the `present` ones.
 pub async fn problems(present: &Site, site: &Site) -> Vec<String> {
-    let client = client(site);
+    let client = client(present, site);
     let proxy = async {
         let is_new = site.proxy.is_some() && site.proxy != present.proxy;
         if is_new {
@@ -42,12 +43,21 @@ pub async fn problems(present: &Site, site: &Site) -> Vec<String> {
     proxy.into_iter().chain(others).collect()
 }
 
-fn client(site: &Site) -> HttpClient {
-    let mut roots = host_authorities();
-    let added = site.ca_certificates.iter();
+fn authorities(site: &Site) -> RootCertStore {
+    let all = site.ca_certificates.iter();
+    let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(
-        added.filter_map(|pem| CertificateDer::from_pem_slice(pem.as_bytes()).ok()),
+        all.filter_map(|pem| CertificateDer::from_pem_slice(pem.as_bytes()).ok()),
     );
+    roots
+}
+
+/// The client trusts what the host would trust after the change.
+fn client(present: &Site, site: &Site) -> HttpClient {
+    let removed = authorities(present).roots;
+    let mut roots = host_authorities();
+    roots.roots.retain(|root| !removed.contains(root));
+    roots.extend(authorities(site).roots);
     let tls = client_builder().with_root_certificates(roots);
     let proxies = match &site.proxy {
         Some(proxy) => {

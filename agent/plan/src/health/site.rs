@@ -8,7 +8,7 @@ use swarmer_core::model::{ClusterStatus, Finding, facts, is_alive, list};
 use crate::codes;
 use crate::site::SiteReport;
 
-const CHANGE: &str = "Give all nodes the same settings with `swarmer upgrade --site FILE`, or give image nodes the same user data.";
+const CHANGE: &str = "Give all nodes the same settings with `swarmer upgrade --site FILE`, or give image nodes the same user data. Remove what was set up by hand on single hosts.";
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -25,8 +25,23 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
         .iter()
         .flat_map(|(_, report)| report.checksums.keys());
     let keys: BTreeSet<&String> = keys.collect();
-    let differences = keys.into_iter().filter_map(|key| difference(key, &reports));
-    let differences: Vec<String> = differences.collect();
+    let mut differences = Vec::new();
+    for key in keys {
+        let values = reports
+            .iter()
+            .map(|(node, report)| (*node, report.checksums.get(key)));
+        differences.extend(difference(&format!("`{key}`"), values));
+    }
+    let engines = reports.iter().filter_map(|(node, report)| {
+        let checksum = report.engine_proxy.as_ref()?;
+        Some((*node, (!checksum.is_empty()).then_some(checksum)))
+    });
+    differences.extend(difference("Docker's proxy", engines));
+    for (node, report) in &reports {
+        let keys = report.missing_in_engine.iter();
+        differences
+            .extend(keys.map(|key| format!("Docker on {node} does not use the site's `{key}`.")));
+    }
     if !differences.is_empty() {
         let problem = "has nodes whose site settings differ";
         findings.push(
@@ -51,10 +66,12 @@ fn invalid(node: &str, error: String) -> Finding {
 }
 
 /// Names the nodes that lack the setting, and each group of nodes that share a value.
-fn difference(key: &str, reports: &[(&str, SiteReport)]) -> Option<String> {
+fn difference<'r>(
+    setting: &str,
+    values: impl Iterator<Item = (&'r str, Option<&'r String>)>,
+) -> Option<String> {
     let mut groups: BTreeMap<Option<&String>, Vec<&str>> = BTreeMap::new();
-    for (node, report) in reports {
-        let checksum = report.checksums.get(key);
+    for (node, checksum) in values {
         groups.entry(checksum).or_default().push(node);
     }
     if groups.len() < 2 {
@@ -64,7 +81,10 @@ fn difference(key: &str, reports: &[(&str, SiteReport)]) -> Option<String> {
     let mut groups: Vec<Vec<&str>> = groups.into_values().collect();
     groups.sort();
     let groups: Vec<String> = groups.iter().map(|nodes| list(nodes)).collect();
-    let mut text = format!("`{key}` has one value on {}", groups.join(", another on "));
+    let mut text = format!(
+        "{setting} has one value on {}",
+        groups.join(", another on ")
+    );
     if let Some(nodes) = missing {
         text = format!("{text}, and is missing on {}", list(&nodes));
     }
@@ -96,6 +116,18 @@ mod tests {
         assert_eq!(
             evidence([one, none, other]),
             ["`proxy` has one value on n0, another on n2, and is missing on n1."]
+        );
+        let [proxied, direct] = [r#"{"engine_proxy": "1"}"#, r#"{"engine_proxy": ""}"#];
+        assert!(evidence([proxied, proxied, "{}"]).is_empty());
+        assert_eq!(
+            evidence([
+                proxied,
+                direct,
+                r#"{"missing_in_engine": ["registry_mirrors"]}"#
+            ]),
+            [
+                "Docker's proxy has one value on n0, and is missing on n1. Docker on n2 does not use the site's `registry_mirrors`."
+            ]
         );
         assert_eq!(evidence([one, one, r#"{"error": "line 3"}"#]), ["line 3"]);
     }

@@ -114,3 +114,17 @@ fn docker_restarts_only_for_its_own_settings() {
         assert_eq!(restarts_docker(&site(text), &Site::default()), restarts);
     }
 }
+
+#[test]
+fn an_engine_is_judged_by_what_it_reports() {
+    let site = site(&format!("{FULL}\nregistry_mirrors: 'https://mirror'"));
+    for (proxy, mirror, expected) in [
+        ("http://xxxxx:xxxxx@proxy:3128", "https://mirror/", ""),
+        ("http://other:3128", "https://mirror/", "proxy"),
+        ("", "https://other/", "proxy registry_mirrors"),
+    ] {
+        let info =
+            serde_json::json!({ "HttpsProxy": proxy, "RegistryConfig": { "Mirrors": [mirror] } });
+        assert_eq!(missing_in_engine(&site, &info).join(" "), expected);
+    }
+}

@@ -253,7 +253,8 @@ impl RollingUpgrade {
     }
 
     /// The reachable machines to upgrade next. The leader is the last, except for the driver's own node. After the
-    /// first machine, up to `most` workers are upgraded in parallel, but never two servers.
+    /// first machine, up to `most` workers are upgraded in parallel, but never two servers. New site settings go to the
+    /// servers first, because only those can test them with the alert targets and the backup repository.
     #[must_use]
     pub fn next(&self, status: &ClusterStatus, most: usize) -> Vec<&Machine> {
         let member = |machine: &Machine| {
@@ -271,6 +272,7 @@ impl RollingUpgrade {
         answering.sort_by_key(|machine| {
             (
                 is_local(machine),
+                self.changes_site && machine.role != "server",
                 member(machine).is_some_and(|member| member.leader),
             )
         });

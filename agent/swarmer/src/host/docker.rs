@@ -135,7 +135,7 @@ fn send(runtime: &Runtime, request: Request<'_>) -> Result<Answer, Failure> {
         .map_err(|error| Failure::not(format!("Docker does not answer: {error}"), SEE_LOG))
 }
 
-fn get(runtime: &Runtime, path: &str) -> Result<Value, Failure> {
+pub(super) fn get(runtime: &Runtime, path: &str) -> Result<Value, Failure> {
     let answer = send(runtime, Request::get(path))?;
     let value = answer.json().ok().filter(|_| answer.is_success());
     value.ok_or_else(|| Failure::not(format!("Docker refused {path}: {}", answer.text()), SEE_LOG))

@@ -12,7 +12,7 @@ use swarmer_cli::failure::Failure;
 use swarmer_cli::hosts::facts::HostFirewall;
 use swarmer_core::config::{Config, Site};
 use swarmer_core::model::Role;
-use swarmer_node::site::{FAILURE, WANTED};
+use swarmer_node::site::{BEFORE, FAILURE, WANTED};
 use swarmer_plan::floating_ip::channel;
 use swarmer_plan::site::{self, CERTIFICATES, CHRONY_SOURCES, Reload, SiteHost};
 use swarmer_runtime::site::{of_this_host, parse_without_files};
@@ -92,8 +92,9 @@ pub(super) fn remove(record: &mut Record) -> Result<(), Failure> {
     if concerns_docker() {
         docker::mark_outdated(record)?;
     }
-    files::remove(WANTED)?;
-    files::remove(FAILURE)?;
+    [WANTED, FAILURE, BEFORE]
+        .iter()
+        .try_for_each(files::remove)?;
     save_and_apply(&Site::default(), None).map(drop)
 }
 
@@ -134,7 +135,7 @@ fn prepare_floating_ip(address: Ipv4Addr) -> Result<(), Failure> {
 /// Returns whether a running Docker Engine must restart to get the settings.
 fn apply(site: &Site, config: Option<&Config>) -> Result<bool, Failure> {
     // The user data or an administrator may have written the file with another mode.
-    let _ = fs::set_permissions(Site::PATH, fs::Permissions::from_mode(0o600));
+    set_mode(Site::PATH, 0o600);
     let mut state = State::load();
     let was_interrupted = state.is_unfinished;
     let mut reloads = BTreeSet::new();
@@ -146,7 +147,8 @@ fn apply(site: &Site, config: Option<&Config>) -> Result<bool, Failure> {
         }
         let mode = if file.is_private { 0o600 } else { 0o644 };
         match &file.text {
-            _ if !is_changed => {}
+            Some(_) if !is_changed => set_mode(&path, mode),
+            None if !is_changed => {}
             Some(text) => files::write(&path, text.as_bytes(), mode)?,
             None => files::remove(&path)?,
         }
@@ -164,6 +166,10 @@ fn apply(site: &Site, config: Option<&Config>) -> Result<bool, Failure> {
         state.save()?;
     }
     Ok(has_new_mirrors || !reloads.is_disjoint(&[Reload::Certificates, Reload::Units].into()))
+}
+
+fn set_mode(path: &str, mode: u32) {
+    let _ = fs::set_permissions(path, fs::Permissions::from_mode(mode));
 }
 
 fn inspect(config: Option<&Config>) -> SiteHost<'_> {

@@ -20,7 +20,7 @@ pub(crate) use self::agent::VolumeResult;
 const CONTINUE: &str = "Run the same command again to continue the restore.";
 
 pub(crate) fn unchanged(error: RestoreError) -> Failure {
-    Failure::not(Chain(&error).to_string(), "Nothing was changed.")
+    Failure::not(Chain(&error).to_string(), "Nothing was restored.")
 }
 
 pub(crate) fn interrupted(error: RestoreError) -> Failure {

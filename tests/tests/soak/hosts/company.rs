@@ -175,6 +175,13 @@ fn change(site: &Site, hosts: &[BootedMachine]) -> Result<()> {
     // Only a connection to the alert target shows that the CA is needed.
     write_site(site, |document| document["ca_certificates"] = json!([]))?;
     ensure_contains(&site.fails(resume)?, &["previous site settings", "ops"])?;
+    // A node that has finished takes another turn if the file changes again.
+    write_site(site, |document| document["proxy"]["user"] = json!("typo"))?;
+    site.run(&format!(
+        "{resume} >resume.log 2>&1 &
+         until grep -q 'applying the site' resume.log; do kill -0 $!; sleep 0.1; done
+         swarmer upgrade pause; wait $!"
+    ))?;
     write_site(site, |document| {
         document["proxy"]["user"] = json!("second");
         document["registry_mirrors"] = json!([format!("https://{OUTSIDE_NAME}")]);

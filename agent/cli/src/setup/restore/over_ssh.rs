@@ -30,6 +30,8 @@ const OF_THE_CLUSTER: [&str; 5] = [
     codes::VOTERS_MISSING,
 ];
 
+const KEEPS_SITE: &str = "The host keeps its site settings. Another --site replaces them, and `swarmer uninstall` removes them.";
+
 struct Restoration {
     plan: Plan,
     /// The index of the host that restores the backup.
@@ -128,7 +130,11 @@ async fn read_backup(
     }
     host.print("Reading the backup");
     // A large repository may take longer than a check is allowed to.
-    let printed = host.start("backup", source).await?.finish().await?;
+    let printed = host.start("backup", source).await?.finish().await;
+    let printed = printed.map_err(|failure| match survey.site_of(candidate) {
+        Some(_) => Failure::Advised(Box::new(failure), KEEPS_SITE.to_owned()),
+        None => failure,
+    })?;
     let backup: Backup = host.parse(&printed)?;
     if source.replaces_keys && !backup.replaces_keys {
         return Err(Failure::not(

@@ -6,7 +6,7 @@ use std::time::Duration;
 use swarmer_api::responses::{SiteCheck, SiteStatus};
 use swarmer_core::model::{ClusterStatus, MemberSummary};
 use swarmer_plan::health::floating_ip::holders;
-use swarmer_plan::upgrade::rolling::in_place::Progress;
+use swarmer_plan::upgrade::rolling::in_place::{HostUpdate, Progress, can_drain};
 use swarmer_plan::upgrade::rolling::{Machine, UpgradeStep};
 use swarmer_runtime::http_client::Request;
 use swarmer_runtime::site::parse_without_files;
@@ -51,6 +51,25 @@ impl Orchestrator<'_> {
         Ok((!check.restarts_docker).then_some(StepOutcome::To(UpgradeStep::Updates)))
     }
 
+    /// Lets the nodes take another turn that got other settings before the upgrade was resumed with a corrected file.
+    pub(super) async fn reopen_other_sites(&mut self, status: &ClusterStatus) {
+        let Some(document) = &self.options.site else {
+            return;
+        };
+        let machines = self.roll.machines.iter_mut();
+        for machine in machines.filter(|machine| machine.step == UpgradeStep::Done) {
+            let member = status.members.iter().find(|member| member.id == machine.id);
+            let Some(Ok(node)) = member.map(|member| client_of(self.connect, member)) else {
+                continue;
+            };
+            let present = connect::read::<SiteStatus>(&node, ROUTE).await;
+            if present.is_ok_and(|present| present.document.as_ref() != Some(document)) {
+                machine.step = UpgradeStep::Waits;
+                machine.update = HostUpdate::default();
+            }
+        }
+    }
+
     pub(super) async fn apply_site(
         &mut self,
         document: &str,
@@ -73,17 +92,19 @@ impl Orchestrator<'_> {
             self.change(machine, |machine| machine.update.progress = Progress::Due);
             return Ok(StepOutcome::Stops(present.failure));
         }
-        if present.document.as_deref() == Some(document) && present.failure.is_empty() {
+        if is_started && present.document.as_deref() == Some(document) {
             return Ok(StepOutcome::To(UpgradeStep::Returns));
         }
         if let Some(why) = quorum_obstacle(status, member) {
             return Ok(StepOutcome::Waits(why.to_owned()));
         }
         // A resumed upgrade may have another file.
-        if let Some(stop @ StepOutcome::Stops(_)) =
-            self.check_site(document, member, status).await?
-        {
-            return Ok(stop);
+        match self.check_site(document, member, status).await? {
+            Some(stop @ StepOutcome::Stops(_)) => return Ok(stop),
+            None if machine.update.availability.is_none() && can_drain(status, member.id) => {
+                return Ok(StepOutcome::To(UpgradeStep::Empties));
+            }
+            _ => {}
         }
         let path = format!("{ROUTE}/change");
         connect::ask(&node, Request::put(&path, document.to_owned())).await?;

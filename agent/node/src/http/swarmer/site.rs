@@ -6,9 +6,10 @@ use swarmer_api::responses::{SiteCheck, SiteStatus};
 use swarmer_core::config::Site;
 use swarmer_core::model::Role;
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
-use swarmer_plan::site::restarts_docker;
+use swarmer_plan::site::{missing_in_engine, restarts_docker};
 use swarmer_runtime::site::{of_this_host, parse_without_files};
 
+use crate::docker::LocalEngine;
 use crate::floating_ip;
 use crate::http::Api;
 use crate::machine::package::is_machine_image;
@@ -35,6 +36,18 @@ pub(crate) async fn check(api: Api, request: Request) -> Outcome {
     let restarts_docker = present
         .iter()
         .all(|present| restarts_docker(present, &wanted));
+    let engine = api
+        .parts()
+        .config
+        .get()
+        .map(|config| LocalEngine::new(&config.docker.socket));
+    let is_engine_outdated = match engine {
+        Some(engine) => {
+            let info = Box::pin(engine.get("info", "/info")).await;
+            info.is_ok_and(|info| !missing_in_engine(&wanted, &info).is_empty())
+        }
+        None => false,
+    };
     let mut problems = site::problems(&present.unwrap_or_default(), &wanted).await;
     if let Some(address) = wanted.floating_ip {
         let is_server = api.node().role == Role::Server;
@@ -43,7 +56,7 @@ pub(crate) async fn check(api: Api, request: Request) -> Outcome {
     }
     let answer = SiteCheck {
         problems,
-        restarts_docker,
+        restarts_docker: restarts_docker || is_engine_outdated,
     };
     Ok(Reply::json(request.pretty(), &answer))
 }

@@ -48,6 +48,13 @@ fn next(roll: &RollingUpgrade, status: &ClusterStatus, most: usize) -> Vec<Strin
 }
 
 #[test]
+fn new_site_settings_go_to_a_server_first() {
+    let mut roll = plan(&status());
+    roll.changes_site = true;
+    assert_eq!(next(&roll, &status(), 2), ["s2"]);
+}
+
+#[test]
 fn workers_come_first_and_the_leader_last_whoever_that_is() {
     let mut status = status();
     let mut roll = plan(&status);

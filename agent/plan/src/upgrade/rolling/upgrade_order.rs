@@ -39,7 +39,13 @@ impl RollingUpgrade {
             only.is_none_or(|only| only.contains(&member.id))
         };
         let mut members: Vec<&MemberSummary> = status.members.iter().filter(wanted).collect();
-        members.sort_by_key(|member| (member.role == "server", member.leader, &member.name));
+        members.sort_by_key(|member| {
+            (
+                (member.role == "server") != wishes.changes_site,
+                member.leader,
+                &member.name,
+            )
+        });
         let now = driver.heard;
         let machine = |member: &MemberSummary| Machine {
             name: member.name.clone(),
