@@ -2,8 +2,9 @@
 
 use std::fs;
 use std::path::Path;
+use std::thread;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use harness::binary;
 use harness::needs::{self, Need};
 use harness::phases::Phases;
@@ -165,16 +166,29 @@ fn run(site: &Site, company: &Path, hosts: &mut Vec<BootedMachine>) -> Result<()
     Ok(())
 }
 
-fn change(site: &Site, hosts: &[BootedMachine]) -> Result<()> {
+fn change(site: &Site, hosts: &mut [BootedMachine]) -> Result<()> {
     let resume = "swarmer upgrade resume --site site.yaml --yes --bake 1s";
     write_site(site, |document| {
         document["proxy"]["password"] = json!("wrong")
     })?;
     let printed = site.fails(&resume.replace("resume ", ""))?;
     ensure_contains(&printed, &["keeps its site settings", "proxy.password"])?;
-    // Only a connection to the alert target shows that the CA is needed.
+    // Only a connection to the alert target shows that the CA is needed, and a power cut does not hide that.
     write_site(site, |document| document["ca_certificates"] = json!([]))?;
-    ensure_contains(&site.fails(resume)?, &["previous site settings", "ops"])?;
+    let printed = thread::scope(|scope| {
+        let upgrade = scope.spawn(|| site.fails(resume));
+        let has_changed = |host: &BootedMachine| {
+            host.run("! grep ca_cert /etc/swarmer/site.yaml && sync")
+                .is_ok()
+        };
+        let first = eventually("a server applies the settings", || {
+            hosts.iter().position(has_changed).context("none does")
+        })?;
+        hosts[first].cut_power()?;
+        hosts[first].power_on()?;
+        upgrade.join().map_err(|_| anyhow!("panicked"))?
+    })?;
+    ensure_contains(&printed, &["previous site settings", "ops"])?;
     // A node that has finished takes another turn if the file changes again.
     write_site(site, |document| document["proxy"]["user"] = json!("typo"))?;
     site.run(&format!(
