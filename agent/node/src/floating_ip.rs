@@ -13,7 +13,7 @@ use swarmer_cluster::store::Store;
 use swarmer_cluster::store::report::Report;
 use swarmer_core::config::{FLOATING_LABEL, Site};
 use swarmer_core::model::{MemberStatus, NodeId, Role, facts};
-use swarmer_plan::floating_ip::{FloatingReport, RELEASE_FILE, in_use, refusal};
+use swarmer_plan::floating_ip::{FloatingReport, RELEASE_FILE, RUN_DIRECTORY, in_use, refusal};
 use swarmer_plan::proxy::SETTING;
 use swarmer_plan::spec::node::{Availability, NodeView};
 use swarmer_runtime::disk::{self, DataDir, DiskError};
@@ -29,6 +29,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(100);
 /// A move takes less time, and is not reported as a failure.
 const MOVES_WITHIN: Duration = Duration::from_secs(6);
+/// After a boot, keepalived starts when Docker and the proxy run.
+const STARTS_WITHIN: Duration = Duration::from_secs(60);
 /// For how long an active server stays the last choice after it was asked for a handover.
 const RELUCTANT_FOR: Duration = Duration::from_secs(30);
 /// The kernel sends an ARP request each second.
@@ -109,6 +111,7 @@ pub(crate) struct FloatingIp {
     pub(crate) disk: DataDir,
     pub(crate) engine: Arc<LocalEngine>,
     pub(crate) last_answer: Instant,
+    pub(crate) last_candidacy: Instant,
 }
 
 impl FloatingIp {
@@ -141,9 +144,14 @@ impl Round for FloatingIp {
         if answers || !is_proxy_on {
             self.last_answer = clock::now();
         }
+        if !is_proxy_on || Path::new(RUN_DIRECTORY).join("vrrp.pid").exists() {
+            self.last_candidacy = clock::now();
+        }
+        let mut own = own_networks().into_iter();
         let fact = json!(FloatingReport {
             address: self.address,
-            is_held: is_held(),
+            is_held: is_held() || own.any(|(_, network)| network.addr() == self.address),
+            is_candidate: self.last_candidacy.elapsed() < STARTS_WITHIN,
             answers: self.last_answer.elapsed() < MOVES_WITHIN,
             is_proxy_on,
         });

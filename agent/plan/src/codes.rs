@@ -18,6 +18,7 @@ pub const ENGINE_NOT_ANSWERING: &str = "engine_not_answering";
 pub const ENGINE_OUTSIDE_SWARM: &str = "engine_outside_swarm";
 pub const FLOATING_IP_HELD_TWICE: &str = "floating_ip_held_twice";
 pub const FLOATING_IP_NOT_HELD: &str = "floating_ip_not_held";
+pub const FLOATING_IP_STANDBY_MISSING: &str = "floating_ip_standby_missing";
 pub const FLOATING_IP_UNUSED: &str = "floating_ip_unused";
 pub const HEARTBEAT_FAILED: &str = "heartbeat_failed";
 pub const JOB_FAILED: &str = "job_failed";

@@ -5,10 +5,13 @@ use std::net::{IpAddr, Ipv4Addr};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use swarmer_core::config::FLOATING_LABEL;
+use swarmer_core::model::MemberSummary;
 
 /// The file in the agent's data directory that asks this server to give the address to another one. Each new content
 /// is a new request.
 pub const RELEASE_FILE: &str = "floating-ip-release";
+/// The files of keepalived, which differ from those of one that the administrator runs.
+pub const RUN_DIRECTORY: &str = "/run/swarmer-floating-ip";
 /// The nftables table that delays new connections while the address moves.
 pub const HANDOVER_TABLE: &str = "swarmer-handover";
 
@@ -16,7 +19,10 @@ pub const HANDOVER_TABLE: &str = "swarmer-handover";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FloatingReport {
     pub address: Ipv4Addr,
+    /// Whether the host has the address, from Swarmer or from anybody else.
     pub is_held: bool,
+    /// Whether keepalived has run recently, so that the server could take the address.
+    pub is_candidate: bool,
     /// Whether a healthy proxy has answered at the address within the time that a failover takes.
     pub answers: bool,
     pub is_proxy_on: bool,
@@ -35,6 +41,18 @@ pub fn refusal(address: Ipv4Addr, own: &[IpNet], is_server: bool) -> Option<Stri
         _ => return None,
     };
     Some(format!("the floating IP address {address} {why}"))
+}
+
+/// Refuses the address of a member, which may be off, and so answer no ARP request.
+#[must_use]
+pub fn member_refusal(address: Ipv4Addr, members: &[MemberSummary]) -> Option<String> {
+    let owner = members
+        .iter()
+        .find(|member| member.address.parse() == Ok(address))?;
+    Some(format!(
+        "the floating IP address {address} is the own address of {}",
+        owner.name
+    ))
 }
 
 #[must_use]
@@ -130,6 +148,19 @@ mod tests {
             assert!(why.contains(expected), "{address}: {why}");
             assert_eq!(why.is_empty(), expected.is_empty(), "{address}: {why}");
         }
+    }
+
+    #[test]
+    fn the_address_of_an_unreachable_member_is_refused() {
+        let members = [MemberSummary {
+            name: "w1".to_owned(),
+            address: "10.0.0.14".to_owned(),
+            status: "failed".to_owned(),
+            ..MemberSummary::default()
+        }];
+        let refusal = |last| member_refusal(Ipv4Addr::new(10, 0, 0, last), &members);
+        assert!(refusal(14).unwrap().ends_with("own address of w1"));
+        assert_eq!(refusal(1), None);
     }
 
     #[test]

@@ -16,7 +16,7 @@ use swarmer_core::model::Role;
 use swarmer_node::floating_ip::{is_held, own_networks};
 use swarmer_node::public_zone::is_proxy_healthy;
 use swarmer_plan::floating_ip::{
-    HANDOVER_TABLE, RELEASE_FILE, handover_table, keepalived_configuration,
+    HANDOVER_TABLE, RELEASE_FILE, RUN_DIRECTORY, handover_table, keepalived_configuration,
 };
 use swarmer_runtime::site::of_this_host;
 use tokio::process::{Child, Command};
@@ -27,8 +27,6 @@ use crate::service;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
-/// The files differ from those of a keepalived that the administrator runs.
-const DIRECTORY: &str = "/run/swarmer-floating-ip";
 const INTERVAL: Duration = Duration::from_millis(250);
 /// After this many failed probes in a row, the server gives the address up. That takes a second if the proxy is stopped,
 /// and five if it hangs, so that a busy host keeps the address.
@@ -139,9 +137,9 @@ impl Keepalived {
             own,
             release,
         } = &candidacy;
-        let _ = fs::remove_dir_all(DIRECTORY);
-        fs::create_dir_all(DIRECTORY)?;
-        let file = format!("{DIRECTORY}/keepalived.conf");
+        let _ = fs::remove_dir_all(RUN_DIRECTORY);
+        fs::create_dir_all(RUN_DIRECTORY)?;
+        let file = format!("{RUN_DIRECTORY}/keepalived.conf");
         fs::write(
             &file,
             keepalived_configuration(*address, interface, *own, release.is_some()),
@@ -155,8 +153,8 @@ impl Keepalived {
                 "--no-syslog",
             ])
             .arg(format!("--use-file={file}"))
-            .arg(format!("--pid={DIRECTORY}/keepalived.pid"))
-            .arg(format!("--vrrp_pid={DIRECTORY}/vrrp.pid"))
+            .arg(format!("--pid={RUN_DIRECTORY}/keepalived.pid"))
+            .arg(format!("--vrrp_pid={RUN_DIRECTORY}/vrrp.pid"))
             .process_group(0)
             .spawn()
             .map_err(|error| {
@@ -194,6 +192,7 @@ async fn stop(running: &mut Option<Keepalived>) {
         send(Signal::KILL);
     }
     *running = None;
+    let _ = fs::remove_dir_all(RUN_DIRECTORY);
     remove_address().await;
     if is_handover {
         run("nft", &["delete", "table", "inet", HANDOVER_TABLE]).await;

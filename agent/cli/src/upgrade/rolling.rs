@@ -257,9 +257,11 @@ impl<'c> Orchestrator<'c> {
                 None => self.roll.first_step(),
             };
             taken.push(id);
-            NodeActions::new(self.connect, status)
-                .release_floating_ip(id)
-                .await;
+            if !self.roll.changes_site {
+                NodeActions::new(self.connect, status)
+                    .release_floating_ip(id)
+                    .await;
+            }
             self.say(&name, &text::step(&step, self.roll.in_place))?;
             if let Some(machine) = self.roll.machine(id) {
                 machine.begins(step, clock::unix_millis());

@@ -18,6 +18,7 @@ use swarmer_core::model::facts;
 use swarmer_http::server::listeners::{self, Holder, Tls};
 use swarmer_runtime::pki::{FrontCertificate, tls};
 use swarmer_runtime::site::of_this_host;
+use swarmer_runtime::task::clock;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
@@ -261,7 +262,8 @@ fn watch_floating_ip(agent: &Agent) {
         report: Arc::clone(&agent.report),
         disk: agent.disk.clone(),
         engine: Arc::clone(&agent.engine),
-        last_answer: swarmer_runtime::task::clock::now(),
+        last_answer: clock::now(),
+        last_candidacy: clock::now(),
     };
     let shutdown = agent.tasks.shutdown().clone();
     agent.tasks.spawn("floating IP", watcher.run(shutdown));

@@ -8,10 +8,15 @@ use swarmer_core::model::{ClusterStatus, Finding, facts, is_alive, list};
 use crate::codes;
 use crate::floating_ip::{FloatingReport, channel};
 
+const SEE_LOG: &str =
+    "On a server, `journalctl -u swarmer-floating-ip` shows why it does not take the address.";
+
 /// What the reachable servers report about one address.
 #[derive(Default)]
 pub struct Holders<'s> {
     pub names: Vec<&'s str>,
+    /// The servers that could not take the address.
+    unable: Vec<&'s str>,
     /// The holder's agent may be stopped, and so report nothing.
     answers: bool,
     is_proxy_on: bool,
@@ -28,6 +33,9 @@ pub fn holders(status: &ClusterStatus) -> BTreeMap<Ipv4Addr, Holders<'_>> {
             holders
                 .names
                 .extend(report.is_held.then_some(server.name.as_str()));
+            holders
+                .unable
+                .extend((!report.is_candidate).then_some(server.name.as_str()));
             holders.answers |= report.answers;
             holders.is_proxy_on |= report.is_proxy_on;
         }
@@ -62,13 +70,16 @@ fn finding(address: Ipv4Addr, holders: &Holders<'_>) -> Option<Finding> {
         }
         [] if !holders.answers => Finding::fails(codes::FLOATING_IP_NOT_HELD, subject, "is held by no server")
             .cost("Visitors who use this address get no response.")
-            .next("On a server, `journalctl -u swarmer-floating-ip` shows why it does not take the address."),
-        [] | [_] => return None,
+            .next(SEE_LOG),
+        [] | [_] if holders.unable.is_empty() => return None,
+        [] | [_] => Finding::warns(codes::FLOATING_IP_STANDBY_MISSING, subject, format!("cannot move to {}", list(&holders.unable)))
+            .cost("If no other server can take the address, it is lost with its holder.")
+            .next(SEE_LOG),
         names => Finding::warns(codes::FLOATING_IP_HELD_TWICE, subject, format!("is held by {}", list(names)))
-            .evidence("These servers do not get each other's VRRP messages. A firewall or the network probably drops them.")
+            .evidence("A firewall or the network probably drops these servers' VRRP messages. Or one of them has the address from another keepalived, or from its network settings.")
             .cost("Connections to the address break whenever its traffic changes the server.")
             .next(format!(
-                "Allow IP protocol 112 to {} between the servers, which must share one network segment.",
+                "Allow IP protocol 112 to {} between the servers, which must share one network segment. Give the address to no other program.",
                 channel(address).0
             )),
     })
@@ -80,6 +91,27 @@ mod tests {
 
     use super::super::tests::{report, whole};
     use super::*;
+
+    #[test]
+    fn a_server_that_could_not_take_over_is_named() {
+        let mut status = whole();
+        for (index, member) in status.members.iter_mut().enumerate().take(3) {
+            member.name = format!("n{index}");
+            let fact = json!(FloatingReport {
+                address: Ipv4Addr::new(10, 0, 0, 50),
+                is_held: index == 0,
+                is_candidate: index < 2,
+                answers: true,
+                is_proxy_on: true,
+            });
+            report(member, facts::FLOATING_IP, &fact.to_string());
+        }
+        let found: Vec<String> = findings(&status).iter().map(Finding::to_string).collect();
+        assert_eq!(
+            found,
+            ["the floating IP address 10.0.0.50 cannot move to n2"]
+        );
+    }
 
     #[test]
     fn one_holder_is_healthy() {
@@ -96,6 +128,7 @@ mod tests {
                 let fact = json!(FloatingReport {
                     address: Ipv4Addr::new(10, 0, 0, 50),
                     is_held: index < held,
+                    is_candidate: true,
                     answers,
                     is_proxy_on,
                 });

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use swarmer_api::responses::{SiteCheck, SiteStatus};
 use swarmer_core::model::{ClusterStatus, MemberSummary};
+use swarmer_plan::floating_ip::member_refusal;
 use swarmer_plan::health::floating_ip::holders;
 use swarmer_plan::upgrade::rolling::in_place::{HostUpdate, Progress, can_drain};
 use swarmer_plan::upgrade::rolling::{Machine, UpgradeStep};
@@ -15,7 +16,7 @@ use super::{Orchestrator, StepOutcome, quorum_obstacle};
 use crate::client::connect;
 use crate::failure::Failure;
 use crate::site_file::ROUTE;
-use crate::upgrade::node_actions::client_of;
+use crate::upgrade::node_actions::{NodeActions, client_of};
 
 const CHECKED_WITHIN: Duration = Duration::from_secs(60);
 
@@ -31,6 +32,9 @@ impl Orchestrator<'_> {
         let address = parse_without_files(document)
             .ok()
             .and_then(|site| site.floating_ip);
+        if let Some(why) = address.and_then(|address| member_refusal(address, &status.members)) {
+            return Ok(Some(StepOutcome::Stops(why)));
+        }
         let is_new = address.is_some_and(|address| !holders(status).contains_key(&address));
         let path = format!(
             "{ROUTE}/check{}",
@@ -48,7 +52,13 @@ impl Orchestrator<'_> {
             let why = format!("the node keeps its site settings, because {problems}");
             return Ok(Some(StepOutcome::Stops(why)));
         }
-        Ok((!check.restarts_docker).then_some(StepOutcome::To(UpgradeStep::Updates)))
+        if !check.restarts_docker {
+            return Ok(Some(StepOutcome::To(UpgradeStep::Updates)));
+        }
+        NodeActions::new(self.connect, status)
+            .release_floating_ip(member.id)
+            .await;
+        Ok(None)
     }
 
     /// Lets the nodes take another turn that got other settings before the upgrade was resumed with a corrected file.

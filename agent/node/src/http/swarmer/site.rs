@@ -73,11 +73,15 @@ pub(crate) async fn change(_: Api, request: Request) -> Outcome {
 }
 
 pub(crate) async fn release_floating_ip(api: Api, _: Request) -> Outcome {
+    release(&api).await.map(|()| Reply::empty())
+}
+
+pub(super) async fn release(api: &Api) -> Result<(), Problem> {
     if let Some(config) = api.parts().config.get() {
         let released = floating_ip::release(api.node().id, api.store(), &config.data_dir).await;
         released.map_err(|error| Problem::Failed(error.to_string()))?;
     }
-    Ok(Reply::empty())
+    Ok(())
 }
 
 fn wanted(request: &Request) -> Result<Site, Problem> {

@@ -30,7 +30,9 @@ pub(crate) async fn engine_stopping(api: Api) -> Outcome {
             unit.stopping().await;
         }
     };
-    tokio::join!(take_containers_out_of_dns(&api), hand_over).0?;
+    // The floating IP address would lead to published ports that are closed.
+    let release = Box::pin(super::site::release(&api));
+    tokio::join!(take_containers_out_of_dns(&api), hand_over, release).0?;
     Ok(Reply::empty())
 }
 
