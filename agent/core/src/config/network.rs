@@ -114,6 +114,14 @@ mod tests {
     }
 
     #[test]
+    fn z6_the_floating_address_is_never_picked() {
+        let host = [(FLOATING_LABEL.to_owned(), IpAddr::from([10, 0, 0, 50]))];
+        for text in ["10.0.0.0/24", "10.0.0.50", FLOATING_LABEL] {
+            assert_eq!(AdminNetwork::read(text).unwrap().pick(&host), None);
+        }
+    }
+
+    #[test]
     fn a_mistyped_address_is_not_taken_for_an_interface() {
         for bad in [
             "",
