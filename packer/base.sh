@@ -1,7 +1,7 @@
 #!/bin/sh
 # base.sh OUT.qcow2: makes a disk image of Debian's $SUITE for the tests, instead of Debian's own cloud image, which
 # is the default. It boots with UEFI, including Secure Boot, and on x86-64 with a BIOS too. Run as root. The result is
-# cached beside OUT under the hash of its inputs.
+# cached beside OUT under the hashes of its inputs and of Debian's package lists.
 set -eu
 here=$(CDPATH="" cd "$(dirname "$0")" && pwd)
 out=$1
@@ -15,8 +15,23 @@ amd64) efi=x64 bios=grub-pc-bin ;;
 arm64) efi=aa64 bios= ;;
 esac
 
-hash=$(cat "$0" "$here/packages.txt" | sha256sum | cut -c1-12)
-kept=$(dirname "$out")/base-$suite-$arch-$hash.qcow2
+# Prints the checksums of Debian's current package lists.
+package_lists() {
+    for list in "$mirror/dists/$suite" "$mirror/dists/$suite-updates" "$security/dists/$suite-security"; do
+        curl -fsSL --max-time 60 --retry 2 "$list/InRelease" | grep " main/binary-$arch/Packages" || return
+    done
+}
+prefix=$(dirname "$out")/base-$suite-$arch
+inputs=$(cat "$0" "$here/packages.txt" | sha256sum | cut -c1-12)
+if lists=$(package_lists); then
+    kept=$prefix-$inputs-$(echo "$lists" | sha256sum | cut -c1-12).qcow2
+else
+    set -- "$prefix-$inputs"-*.qcow2
+    kept=$1
+    echo "base: WARNING: cannot get the package lists from $mirror and $security to check for security updates." >&2
+    [ -f "$kept" ] || exit 1
+    echo "base: WARNING: the image gets the packages of $(date -r "$kept" +%F), which may be outdated." >&2
+fi
 if [ -f "$kept" ]; then
     ln -sf "$(basename "$kept")" "$out"
     exit 0
@@ -64,8 +79,8 @@ mkdir -p "$root/etc/initramfs-tools/conf.d"
 echo MODULES=list >"$root/etc/initramfs-tools/conf.d/swarmer"
 printf '%s\n' virtio_pci virtio_blk ext4 crc32c_generic >"$root/etc/initramfs-tools/modules"
 echo "base: packages"
-inside apt-get update
-inside apt-get upgrade -y
+inside apt-get update --error-on=any
+inside apt-get dist-upgrade -y
 # The lines that end with this suite, such as "-bookworm", are packages that it lacks.
 packages=$(sed -e '/^#/d' -e "/ -$suite\$/d" -e 's/ .*//' -e '/^systemd-resolved$/d' "$here/packages.txt")
 # Words: each is a package.
@@ -78,6 +93,8 @@ rm -rf "$root"/var/lib/apt/lists/* "$root"/etc/ssh/ssh_host_*_key* "$root/usr/sb
 : >"$root/etc/machine-id"
 rm -f "$root/var/lib/dbus/machine-id"
 echo debian >"$root/etc/hostname"
+# This tells provision.sh that all packages are installed and current.
+: >"$root/etc/swarmer-base"
 echo 'LABEL=root / ext4 errors=remount-ro 0 1' >"$root/etc/fstab"
 ln -sf ../run/systemd/resolve/stub-resolv.conf "$root/etc/resolv.conf"
 chroot "$root" systemctl enable systemd-networkd systemd-resolved systemd-timesyncd ssh >>"$work/log" 2>&1
@@ -129,6 +146,7 @@ partx -d "$loop"
 losetup -d "$loop"
 loop=
 qemu-img convert -O qcow2 "$work/disk.raw" "$work/base.qcow2"
+rm -f "$prefix"-*.qcow2
 mv "$work/base.qcow2" "$kept"
 ln -sf "$(basename "$kept")" "$out"
 echo "base: $kept, $(du -h "$kept" | cut -f1)"

@@ -68,6 +68,8 @@ made=$out/$name/$name.qcow2
 folder=$out/$name
 stamp=$folder.stamp
 hash=$(cat "$out/payload.tar" packer/*.hcl | sha256sum | cut -d' ' -f1)-$SUITE-${base##*/}
+# Debian's cloud image gets its updates during the build, so that result is current only for a day.
+[ -n "$base" ] || hash=$hash$(date -u +%F)
 # wrap FILE LINK COMMAND...: runs the command to make the file from the disk, unless the file is up to date.
 wrap() {
     file=$out/$1

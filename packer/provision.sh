@@ -15,17 +15,15 @@ trap 'rm -f /usr/sbin/policy-rc.d' EXIT
 echo "provision: packages"
 suite=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
 wanted=$(sed -e '/^#/d' -e "/ -$suite\$/d" -e 's/ .*//' "$files/packages.txt")
-install_packages() {
-    if [ "$(dpkg-query -W -f '${Status}\n' "$@" 2>/dev/null | grep -c '^[a-z]* ok installed$')" = $# ]; then
-        echo "provision: all are installed"
-    else
-        apt-get -qq update
-        apt-get -qq install -y --no-install-recommends "$@" >/dev/null
-    fi
-}
-# Words: each is a package.
-# shellcheck disable=SC2086
-install_packages $wanted
+if [ -e /etc/swarmer-base ]; then
+    rm /etc/swarmer-base
+else
+    apt-get -qq update --error-on=any
+    apt-get -qq dist-upgrade -y -o Dpkg::Options::=--force-confold >/dev/null
+    # Words: each is a package.
+    # shellcheck disable=SC2086
+    apt-get -qq install -y --no-install-recommends $wanted >/dev/null
+fi
 for unwanted in unattended-upgrades needrestart ifupdown netplan.io; do
     dpkg-query -W $unwanted >/dev/null 2>&1 && apt-get -qq purge -y $unwanted >/dev/null
 done
