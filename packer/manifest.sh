@@ -9,6 +9,7 @@ cat <<EOF
   "variant": "$1",
   "version": "$(value version)",
   "commit": "$(value commit)",
+  "built": $(date +%s),
   "swarmer_sha256": "$(sha256sum /usr/bin/swarmer | cut -d' ' -f1)",
   "debian": "$(cat /etc/debian_version)",
   "kernel": "$(printf '%s\n' /lib/modules/* | sort -V | tail -1 | sed 's|.*/||')",

@@ -199,10 +199,20 @@ fn table(status: &ClusterStatus) -> Table {
             member.lease_age.map(age).unwrap_or_default(),
             reported(facts::SWARM),
             certificate(&member.reported(facts::CERTIFICATE_EXPIRES), now),
-            member.version.clone(),
+            version(member),
         ]);
     }
     table
+}
+
+/// The agent's version, and the date on which its machine image was built.
+fn version(member: &MemberSummary) -> String {
+    let Some(built) = member.number::<u64>(facts::MACHINE_IMAGE_BUILT) else {
+        return member.version.clone();
+    };
+    let time = clock::utc(built.saturating_mul(1000));
+    let date = time.get(.."YYYY-MM-DD".len()).unwrap_or_default();
+    format!("{} (image of {date})", member.version)
 }
 
 const UNREACHABLE: &str = "unreachable";

@@ -86,7 +86,7 @@ struct Wanted {
     /// How long to wait for an upgraded node to become healthy
     #[arg(long, value_name = "TIME", default_value = "30m")]
     timeout: String,
-    /// Accept new machines with unchanged agent and Docker Engine versions, for an image that only updates other packages
+    /// Accept new machines with the same image build and the same agent and Docker Engine versions
     #[arg(long)]
     same_versions: bool,
     /// Upgrade this node even though data that exists only there will be lost (repeatable)

@@ -73,6 +73,10 @@ pub const IMAGES_BUCKET: &str = "images_bucket";
 pub const SERVICES_FAIL: &str = "services_fail";
 /// When the cluster's CA begins to be valid (Unix seconds), if that is in the future by the node's clock.
 pub const CA_BEGINS: &str = "ca_begins";
+/// When the node's machine image was built (Unix seconds). Other hosts, and images before 0.7.0, do not report it.
+pub const MACHINE_IMAGE_BUILT: &str = "machine_image_built";
+/// Why the machine image has rejected the user data of this boot.
+pub const USER_DATA_ERROR: &str = "user_data_error";
 /// The node's site settings, as JSON of `plan::site::SiteReport`.
 pub const SITE: &str = "site";
 /// Reported by servers: a `SlowServers` in JSON. Empty if no server is slow.

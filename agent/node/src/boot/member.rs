@@ -158,6 +158,7 @@ fn start_parts(
     tasks.spawn("machine facts", facts);
     let site = json!(crate::site::report());
     joined.report.set(facts::SITE, site.to_string());
+    report_machine_image(&joined.report);
     let store = &agent.store;
     let engine = &agent.engine;
     if let Some(checks) = NodeChecks::new(&agent.config, node, store, engine, &joined.report) {
@@ -168,6 +169,15 @@ fn start_parts(
     }
     tracing::info!(cluster = %joined.credentials.cluster, "this node is a member of the cluster");
     Ok(swarm)
+}
+
+fn report_machine_image(report: &Report) {
+    if let Some(built) = crate::machine::image::built() {
+        report.set(facts::MACHINE_IMAGE_BUILT, built.to_string());
+    }
+    if let Some(error) = crate::machine::image::user_data_error() {
+        report.set(facts::USER_DATA_ERROR, error);
+    }
 }
 
 /// Returns once this node has left, on an operator's request or after a termination notice.

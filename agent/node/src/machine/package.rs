@@ -11,8 +11,6 @@ use swarmer_runtime::disk::{DataDir, DiskError};
 use crate::registry::Serves;
 
 const INSTALLER: &str = "/usr/lib/swarmer/install-package";
-/// Only machines made from Swarmer's image have it.
-const IMAGE: &str = "/usr/share/swarmer-image.json";
 /// Where the package's units look.
 const DATA: &str = "/var/lib/swarmer";
 const FOLDER: &str = "package";
@@ -50,7 +48,7 @@ pub(crate) enum PackageError {
 /// Whether this machine was created from Swarmer's image.
 #[must_use]
 pub fn is_machine_image() -> bool {
-    Path::new(IMAGE).exists()
+    Path::new(super::image::MANIFEST).exists()
 }
 
 /// Whether the file of the running program was replaced or deleted since the agent started.

@@ -13,6 +13,7 @@ mod images;
 mod keys;
 mod limits;
 mod lost_volumes;
+mod machine_image;
 mod machines;
 mod node_checks;
 mod offsite;
@@ -65,6 +66,7 @@ pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
     findings.extend(servers::findings(status));
     findings.extend(slow_servers::finding(status));
     findings.extend(machines::findings(status));
+    findings.extend(machine_image::findings(status));
     findings.extend(disks::findings(status));
     findings.extend(swarm::findings(status));
     findings.extend(node_checks::findings(status));

@@ -96,6 +96,9 @@ pub struct Machine {
     /// The previous versions of the agent and, for a node in the Swarm, of the engine.
     pub version: String,
     pub engine: String,
+    /// When the previous machine image was built (Unix seconds). Versions before 0.7.0 drop it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image_built: Option<u64>,
     pub step: UpgradeStep,
     /// When this step began.
     pub since: u64,
@@ -394,9 +397,15 @@ impl Machine {
 
     /// Whether this is the system that the machine had before.
     #[must_use]
-    pub fn is_the_same_system(&self, version: &str, engine: &str) -> bool {
+    pub fn is_the_same_system(
+        &self,
+        version: &str,
+        engine: &str,
+        image_built: Option<u64>,
+    ) -> bool {
         let other_engine = !self.engine.is_empty() && !engine.is_empty() && self.engine != engine;
-        self.version == version && !other_engine
+        let other_image = image_built.is_some() && self.image_built != image_built;
+        self.version == version && !other_engine && !other_image
     }
 }
 

@@ -14,6 +14,7 @@ use swarmer_cli::terminal::output;
 use swarmer_cli::text_file;
 use swarmer_core::config::Config;
 use swarmer_core::model::ClusterStatus;
+use swarmer_node::machine::image;
 use swarmer_runtime::http_client::{AgentClient, ClientError, Target};
 use swarmer_runtime::task::clock;
 
@@ -57,7 +58,8 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         let text = if connect.json() {
             format!("{:#}\n", describe(&stage, &addresses(), &file))
         } else {
-            text::render(&stage, &addresses(), &file)
+            let user_data = text::user_data(image::user_data_error(), image::user_data_notes());
+            text::render(&stage, &addresses(), &file) + &user_data
         };
         if text != shown {
             if arguments.once || connect.json() {

@@ -58,6 +58,20 @@ pub(crate) fn render(stage: &Stage, addresses: &Addresses, file: &str) -> String
     text
 }
 
+/// These lines come last, so that they stay visible on a full screen.
+pub(crate) fn user_data(error: Option<String>, notes: Option<String>) -> String {
+    let mut text = String::new();
+    if let Some(error) = error {
+        text.push('\n');
+        field(&mut text, "user data", &format!("invalid: {error}"));
+    }
+    if let Some(notes) = notes {
+        text.push('\n');
+        field(&mut text, "note", &notes);
+    }
+    text
+}
+
 pub(crate) fn no_file(file: &str) -> String {
     format!("waiting for {file}: cloud-init has not written it yet")
 }
@@ -176,6 +190,15 @@ mod tests {
         let text = screen(&Stage::NoFile);
         let said = "waiting for /etc/swarmer/swarmer.yaml: cloud-init has not written it";
         assert!(text.contains(said), "{text}");
+    }
+
+    #[test]
+    fn the_problems_of_the_user_data_are_shown() {
+        assert_eq!(user_data(None, None), "");
+        assert_eq!(
+            user_data(Some("line 3".into()), Some("no eth1".into())),
+            "\nuser data invalid: line 3\n\nnote      no eth1\n"
+        );
     }
 
     #[test]

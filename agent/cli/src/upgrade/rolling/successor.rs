@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use swarmer_core::model::{ClusterStatus, MemberSummary};
+use swarmer_core::model::{ClusterStatus, MemberSummary, facts};
 use swarmer_plan::upgrade::rolling::{Machine, UpgradeStep};
 use swarmer_runtime::task::clock;
 
@@ -100,9 +100,10 @@ impl Orchestrator<'_> {
             Ok(engine) => engine,
             Err(failure) => return Ok(stops(failure.to_string())),
         };
-        if machine.is_the_same_system(&new.version, &engine) && !self.options.same_versions {
+        let built = new.number(facts::MACHINE_IMAGE_BUILT);
+        if machine.is_the_same_system(&new.version, &engine, built) && !self.options.same_versions {
             return Ok(StepOutcome::Stops(format!(
-                "the new machine runs the same versions of Swarmer ({}) and Docker Engine as the old one. Check that it was created from the new image. If the image only updates other packages, use --same-versions",
+                "the new machine runs the same versions of Swarmer ({}) and Docker Engine as the old one. Check that it was created from the new image. To accept the same image, use --same-versions",
                 new.version
             )));
         }

@@ -222,16 +222,18 @@ fn a_successor_has_the_same_name_or_a_new_one() {
 fn the_old_system_is_recognized() {
     let mut machine = plan(&status()).machines.remove(0);
     machine.engine = "20.10.24".into();
-    for (version, engine, same) in [
-        ("0.1.0", "20.10.24", true),
-        ("0.1.0", "", true),
-        ("0.2.0", "20.10.24", false),
-        ("0.1.0", "26.1.5", false),
+    machine.image_built = Some(1);
+    for (version, engine, built, same) in [
+        ("0.1.0", "20.10.24", Some(1), true),
+        ("0.1.0", "", None, true),
+        ("0.2.0", "20.10.24", Some(1), false),
+        ("0.1.0", "26.1.5", Some(1), false),
+        ("0.1.0", "20.10.24", Some(2), false),
     ] {
         assert_eq!(
-            machine.is_the_same_system(version, engine),
+            machine.is_the_same_system(version, engine, built),
             same,
-            "{version} {engine}"
+            "{version} {engine} {built:?}"
         );
     }
 }

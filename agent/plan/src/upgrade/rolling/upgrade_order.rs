@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, text};
+use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, facts, text};
 
 use super::in_place::{self, HostUpdate};
 use super::{Driver, Machine, RollingUpgrade, UpgradeState, UpgradeStep, known_failures};
@@ -47,6 +47,7 @@ impl RollingUpgrade {
             id: member.id,
             version: member.version.clone(),
             engine: String::new(),
+            image_built: member.number(facts::MACHINE_IMAGE_BUILT),
             step: UpgradeStep::Waits,
             since: now,
             more: BTreeMap::new(),
