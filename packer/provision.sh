@@ -64,6 +64,9 @@ cp /usr/share/swarmer-image.json /tmp/swarmer-image.json
 
 echo "provision: remove what belongs to this machine"
 SYSTEMD_OFFLINE=0 systemctl -q stop docker.socket docker containerd 2>/dev/null || true
+# At the shutdown, these two would write their files again.
+SYSTEMD_OFFLINE=0 systemctl -q stop systemd-random-seed
+journalctl --relinquish-var
 cloud-init clean --logs >/dev/null 2>&1 || true
 apt-get clean
 rm -rf /var/lib/apt/lists/* /var/lib/cloud /var/lib/docker/* /var/lib/containerd/* /var/lib/swarmer/* /var/log/journal/* \
