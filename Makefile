@@ -65,7 +65,7 @@ help:
 	@echo '                     (for both, PART=keys selects a row of the final table, and ONLY=kv_faults tests by name)'
 	@echo 'make check-macos     Type-check the program for macOS'
 	@echo 'make test-image      Build, boot and test the Vagrant box (make test-box), and the disk image and ISO (make test-iso)'
-	@echo 'make test-platforms  Boot the AMI, the OVA and the VirtualBox box in QEMU, which imitates each platform'
+	@echo 'make test-platforms  Boot the image in QEMU, which imitates EC2, vSphere, VirtualBox and Proxmox'
 	@echo 'make test-terraform  Create, inspect, replace and destroy clusters on AWS and vSphere simulators'
 	@echo 'make bench           Run benchmarks against etcd, Consul, dnsmasq, Knot, HAProxy, nginx and Traefik'
 	@echo '                     (BENCH=--help lists the options)'

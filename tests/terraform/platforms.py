@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""platforms.py IMAGES [ec2|vsphere|virtualbox]...: boots the AMI, the OVA and the VirtualBox box in QEMU.
+"""platforms.py IMAGES [ec2|vsphere|virtualbox|proxmox]...: boots the AMI, the OVA, the box and the disk in QEMU.
 
 Each machine is the third server of a cluster, and gets what Terraform has sent to the platform's simulator.
 """
@@ -9,6 +9,7 @@ import io
 import json
 import os
 import shutil
+import socket
 import sys
 import tarfile
 from ipaddress import ip_network
@@ -231,6 +232,60 @@ def virtualbox(_tree, images, folder):
         expect(guest.wait(lambda: guest.accepts_vagrants_key("vagrant")), "the key is refused")
 
 
+def ask_guest_agent(folder, command):
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.settimeout(300)
+        connection.connect(str(folder / "agent"))
+        connection.sendall(json.dumps({"execute": command}).encode())
+        answer = json.loads(connection.makefile().readline())
+    expect("return" in answer, f"the guest agent answers {command} with {answer}")
+    return answer["return"]
+
+
+def proxmox(_tree, images, folder):
+    servers = ", ".join(f"{{name: node-{number}, ip: 192.168.50.1{number}}}" for number in (1, 2, 3))
+    cluster = f"stack: home\ndc: lab\nadmin_network: 192.168.50.0/24\nservers: [{servers}]\n"
+    own = "cloud_config: {packages: [vim], write_files: [{path: /etc/sysctl.d/99-own.conf, content: vm.swappiness=7}]}"
+    (folder / "servers.yml").write_text(with_key(folder, f"{cluster}{own}\n"))
+    (folder / "token").write_text(Tokens().server)
+    snippet = ["cloud-init", "--token-file", "token"]
+    subnet = {"type": "static", "address": "192.168.50.13", "netmask": "255.255.255.0", "gateway": "192.168.50.1"}
+    card = {"type": "physical", "name": "eth0", "mac_address": MAC, "subnets": [subnet]}
+    drive = {
+        "user-data": swarmer(*snippet, "node-3", folder=folder),
+        "meta-data": "instance-id: pve\n",
+        "network-config": json.dumps({"version": 1, "config": [card]}),
+    }
+    for name, text in drive.items():
+        (folder / name).write_text(text)
+    run(["xorrisofs", "-quiet", "-J", "-R", "-V", "cidata", "-o", "seed", *drive], folder)
+    # This controller is the default of `qm create`.
+    options = f"""
+        {CPU} {DISKS.format(root=f"format=qcow2,file={images / 'image.qcow2'}")} -serial file:console
+        -device lsi -device scsi-hd,drive=root,bootindex=0 -device scsi-hd,drive=data
+        -drive if=none,id=seed,media=cdrom,file=seed -device ide-cd,drive=seed,bus=ide.1
+        -chardev socket,id=agent,path=agent,server=on,wait=off -device virtio-serial
+        -device virtserialport,chardev=agent,name=org.qemu.guest_agent.0
+        -netdev {TAP} -device virtio-net-pci,netdev=site,mac={MAC}
+    """
+    with Site(folder, "192.168.50.1/24") as site, Guest(folder, "192.168.50.13", options) as guest:
+        for number in (1, 2):
+            configuration = file_of(swarmer(*snippet, f"node-{number}", folder=folder))
+            site.add_server(f"pve-{number}", f"192.168.50.1{number}", configuration)
+        check_node(guest, site, "lab.home")
+        with step("a sysctl from the user data applies, and the console names an ignored key"):
+            equal(guest.run("cat /proc/sys/vm/swappiness"), "7", "vm.swappiness")
+            expect("keys: packages." in (screen := guest.run("swarmer console --once")), screen)
+        with step("the guest agent freezes the data disk for a backup, and the node goes on"):
+            expect(ask_guest_agent(folder, "guest-fsfreeze-freeze") > 0, "no filesystem is frozen")
+            ask_guest_agent(folder, "guest-fsfreeze-thaw")
+            guest.wait(lambda: guest.run("touch /data/thawed; swarmer status --wait-healthy --nodes 3 --timeout 1m"))
+        with step("invalid user data does not replace the saved configuration"):
+            guest.run("echo 'exspect: 3' >>/etc/swarmer/swarmer.yaml; /usr/lib/swarmer/saved-configuration")
+            guest.run("swarmer config check")
+            expect("exspect" in (screen := guest.run("swarmer console --once")), screen)
+
+
 def check_load(guest):
     """Only a whole machine has systemd's cgroup driver, and memory of its own."""
     with step("the units keep their memory and CPU share, and a build that fills the memory fails alone"):
@@ -249,7 +304,7 @@ def main():
     if hosts.missing():
         fail(f"the test needs {hosts.missing()}")
     hosts.enter()
-    platforms = {"ec2": ec2, "vsphere": vsphere, "virtualbox": virtualbox}
+    platforms = {"ec2": ec2, "vsphere": vsphere, "virtualbox": virtualbox, "proxmox": proxmox}
     tree = Tree()
     try:
         for name in sys.argv[2:] or platforms:

@@ -63,7 +63,11 @@ fn serve(site: &Site, directory: &Path) -> Result<[Process; 2]> {
     let mut s3 = command(&[]);
     s3.arg(binary::target_directory()?.join(S3));
     s3.args("--port 127.0.0.1:9000 --access ann --secret bucket-key".split(' '));
-    for (option, file) in [("--cert", "server.pem"), ("--key", "server.key"), ("posix", "buckets")] {
+    for (option, file) in [
+        ("--cert", "server.pem"),
+        ("--key", "server.key"),
+        ("posix", "buckets"),
+    ] {
         s3.arg(option).arg(directory.join(file));
     }
     Ok([
