@@ -52,7 +52,7 @@ const OPEN_SECRETS: &str = "
     swarmer job logs extra_report | grep 'job output'
     swarmer stack history extra --json | grep 'last words'
     swarmer why extra_crash | grep 'last words'
-    swarmer stack rollback shop 1 --dry-run
+    swarmer stack rollback shop 1 --dry-run | grep 'Rollback of shop to deploy 1'
     swarmer certificate ls | grep own.example";
 
 /// Runs a script in the lab's directory, with `swarmer` as root.

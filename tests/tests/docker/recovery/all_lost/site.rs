@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use harness::lab::Lab;
 use harness::process::{Process, output, printed, run};
 use harness::{Cluster, Node, binary, swarm, wait};
@@ -403,10 +403,16 @@ impl Site {
             .lines()
             .filter(|line| line.trim().starts_with("docker "))
             .collect();
-        ensure!(commands.len() == 2, "{report}");
-        for command in commands {
-            sh(first, &format!("{command} --detach"))?;
-        }
+        let [scale] = commands[..] else {
+            bail!("{report}");
+        };
+        sh(first, &format!("{scale} --detach"))?;
+        ensure!(report.contains("swarmer start shop_audit"), "{report}");
+        let program = binary::swarmer()?;
+        sh(
+            first,
+            &format!("{} start shop_audit --yes", program.display()),
+        )?;
         until(&self.cluster, "the stopped services run", || {
             let services = swarm::services(first)?;
             ensure!(services.iter().all(|one| one.running > 0), "{services:?}");
