@@ -7,6 +7,7 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use swarmer_core::config::{AdminNetwork, Config, HttpProxy, Site};
+use swarmer_core::model::PRIVATE_NETWORKS;
 
 use crate::spec::json::{items, string};
 
@@ -22,20 +23,7 @@ const DROP_INS: [&str; 2] = [
 const APT: &str = "/etc/apt/apt.conf.d/00swarmer-site";
 const TIMESYNCD: &str = "/etc/systemd/timesyncd.conf.d/swarmer-site.conf";
 const HEADING: &str = "# Swarmer generates this file from /etc/swarmer/site.yaml.\n";
-/// No proxy outside the site could reach these, and a metadata service must see the machine itself.
-const ALWAYS_DIRECT: [&str; 11] = [
-    "localhost",
-    "127.0.0.1",
-    "::1",
-    "127.0.0.0/8",
-    "10.0.0.0/8",
-    "172.16.0.0/12",
-    "192.168.0.0/16",
-    "100.64.0.0/10",
-    "169.254.0.0/16",
-    "fc00::/7",
-    "fe80::/10",
-];
+const LOOPBACK: [&str; 4] = ["localhost", "127.0.0.1", "::1", "127.0.0.0/8"];
 
 /// What must happen after a file has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -142,7 +130,9 @@ pub fn parse_environment(text: &str) -> impl Iterator<Item = (&str, &str)> {
 
 /// The cluster name alone is no exception, because it may be a real top-level domain such as `shop`.
 fn exceptions(proxy: &HttpProxy, config: Option<&Config>) -> Vec<String> {
-    let mut all = Vec::from(ALWAYS_DIRECT.map(str::to_owned));
+    // No proxy outside the site could reach these, and a metadata service must see the machine itself.
+    let always = LOOPBACK.into_iter().chain(PRIVATE_NETWORKS);
+    let mut all: Vec<String> = always.map(str::to_owned).collect();
     if let Some(Config {
         stack,
         dc,

@@ -2,6 +2,17 @@
 
 use std::net::IpAddr;
 
+/// The private, shared and link-local networks.
+pub const PRIVATE_NETWORKS: [&str; 7] = [
+    "10.0.0.0/8",
+    "172.16.0.0/12",
+    "192.168.0.0/16",
+    "100.64.0.0/10",
+    "169.254.0.0/16",
+    "fc00::/7",
+    "fe80::/10",
+];
+
 /// Whether an address may be reachable from the Internet.
 #[must_use]
 pub fn is_public(address: IpAddr) -> bool {

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
+use swarmer_core::model::PRIVATE_NETWORKS;
 use swarmer_core::state::Record;
 
 use super::certificates::{DAY, Inventory, covers};
@@ -23,15 +24,6 @@ const MAX_NAME_SERVERS: usize = 9;
 const MAX_ADDRESSES: usize = 2;
 /// So many equal results in a row change the health of an address.
 const RESULTS: u8 = 3;
-const PRIVATE: [&str; 7] = [
-    "10.0.0.0/8",
-    "172.16.0.0/12",
-    "192.168.0.0/16",
-    "100.64.0.0/10",
-    "169.254.0.0/16",
-    "fc00::/7",
-    "fe80::/10",
-];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -167,7 +159,7 @@ impl PublicZone {
     /// The name servers' private addresses, if the zone has public ones too.
     #[must_use]
     pub fn private_among_public(&self) -> BTreeSet<IpAddr> {
-        let networks: Vec<IpNet> = PRIVATE
+        let networks: Vec<IpNet> = PRIVATE_NETWORKS
             .iter()
             .filter_map(|network| network.parse().ok())
             .collect();
@@ -246,7 +238,7 @@ pub fn insiders(
     allowed: &[IpNet],
     has_firewall: bool,
 ) -> Vec<IpNet> {
-    let fixed = PRIVATE
+    let fixed = PRIVATE_NETWORKS
         .iter()
         .filter(|_| !has_firewall)
         .chain(&["127.0.0.0/8", "::1/128"]);
