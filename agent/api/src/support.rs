@@ -9,7 +9,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use swarmer_core::config::Config;
-use swarmer_plan::spec::json::{items, string};
+use swarmer_plan::spec::json::items;
+use swarmer_plan::spec::views::ListedContainerView;
 use swarmer_plan::support::{self, CONTAINER_FIELDS, DOCKER_FIELDS, SWARM_FIELDS, choose};
 use swarmer_runtime::http_client::{AgentClient, Request, Target};
 use swarmer_runtime::task::clock;
@@ -117,7 +118,7 @@ async fn containers(docker: &AgentClient) -> Result<Value, String> {
         Vec::from_iter(items(&list).map(|container| choose(container, CONTAINER_FIELDS)));
     let add_health = async {
         for (container, chosen) in items(&list).zip(&mut chosen) {
-            let path = format!("/containers/{}/json", string(&container["Id"]));
+            let path = format!("/containers/{}/json", ListedContainerView(container).id());
             let inspected = ask_docker(docker, &path).await.unwrap_or_default();
             if let Some(check) = support::failed_health_check(&inspected) {
                 chosen["FailedHealthCheck"] = check;

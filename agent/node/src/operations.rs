@@ -10,7 +10,7 @@ use swarmer_plan::operations::run::is_abandoned;
 use swarmer_plan::operations::run::request::own_files;
 use swarmer_plan::operations::selection::name;
 use swarmer_plan::operations::task::Task;
-use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::views::{ServiceView, spec_of};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
 use crate::docker::{EngineError, Filter, LocalEngine};
@@ -36,7 +36,7 @@ impl RunCleanup {
         if runs.is_empty() || self.store.linearize().await.is_err() {
             return Ok(());
         }
-        let ids: Vec<&str> = runs.iter().map(|run| string(&run["ID"])).collect();
+        let ids: Vec<&str> = runs.iter().map(|run| ServiceView(run).id()).collect();
         let tasks = Task::list(&self.engine.list_tasks(Filter::services(&ids)).await?.into());
         let has_session = |id: &str| {
             let state = self.store.state();
@@ -46,7 +46,7 @@ impl RunCleanup {
         for run in &runs {
             if is_abandoned(run, &tasks, has_session, clock::unix_millis()) {
                 self.engine.remove_service(name(run)).await?;
-                for path in own_files(&run["Spec"]) {
+                for path in own_files(spec_of(run)) {
                     self.engine.remove_run_file(&path).await?;
                 }
                 tracing::info!(

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use serde_json::Value;
 use swarmer_core::model::{REGISTRY_SERVICE, is_public};
 
-use crate::spec::json::string;
+use crate::spec::views::InfoView;
 
 pub const CA_ADVICE: &str =
     "If the certificate is from your own CA, add that CA to `ca_certificates` in the site settings";
@@ -91,7 +91,7 @@ fn is_outside(server: &str) -> bool {
 /// Whether the engine with this `/info` has a proxy for registries. The proxy's URL may contain a password.
 #[must_use]
 pub fn engine_has_proxy(info: &Value) -> bool {
-    !string(&info["HttpsProxy"]).is_empty()
+    !InfoView(info).https_proxy().is_empty()
 }
 
 /// Whether the engine with this `/info` sends its requests for `registry`, which is `NAME:PORT`, to a proxy. These
@@ -113,7 +113,7 @@ pub fn engine_proxies(info: &Value, registry: &str) -> bool {
         };
         entry == "*" || (matches && ["", port].contains(&only_port))
     };
-    let exceptions = string(&info["NoProxy"]).to_ascii_lowercase();
+    let exceptions = InfoView(info).no_proxy().to_ascii_lowercase();
     engine_has_proxy(info) && !exceptions.split(',').map(str::trim).any(is_excluded)
 }
 

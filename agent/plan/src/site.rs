@@ -9,7 +9,7 @@ use serde_json::Value;
 use swarmer_core::config::{AdminNetwork, Config, HttpProxy, Site};
 use swarmer_core::model::PRIVATE_NETWORKS;
 
-use crate::spec::json::{items, string};
+use crate::spec::views::InfoView;
 
 /// The proxy's variables, for Docker, the agent and restic.
 pub const ENVIRONMENT_FILE: &str = "/etc/swarmer/proxy.env";
@@ -203,8 +203,8 @@ pub fn missing_in_engine(site: &Site, info: &Value) -> Vec<String> {
         .proxy
         .iter()
         .any(|proxy| proxy.address() != engine_proxy(info));
-    let known =
-        || items(&info["RegistryConfig"]["Mirrors"]).map(|url| string(url).trim_end_matches('/'));
+    let mirrors = InfoView(info).mirrors();
+    let known = || mirrors.clone().map(|url| url.trim_end_matches('/'));
     let lacks_mirror = site
         .registry_mirrors
         .iter()
@@ -219,7 +219,7 @@ pub fn missing_in_engine(site: &Site, info: &Value) -> Vec<String> {
 /// The `HOST:PORT` of the engine's proxy, or an empty string.
 #[must_use]
 pub fn engine_proxy(info: &Value) -> &str {
-    let url = string(&info["HttpsProxy"]).trim_end_matches('/');
+    let url = InfoView(info).https_proxy().trim_end_matches('/');
     url.rsplit(['@', '/']).next().unwrap_or_default()
 }
 

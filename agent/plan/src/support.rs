@@ -11,6 +11,7 @@ use swarmer_core::model::{ClusterStatus, EventSummary};
 use crate::alerts::timeline;
 use crate::spec::health_output::failed_checks;
 use crate::spec::mask::HIDDEN;
+use crate::spec::views::ContainerView;
 
 /// The fields of Docker's `/info`. Others have proxy URLs, labels and the options of runtimes.
 pub const DOCKER_FIELDS: &str = "ServerVersion OperatingSystem KernelVersion Architecture NCPU MemTotal Driver \
@@ -187,7 +188,7 @@ pub fn event(event: &EventSummary, time: &str) -> Value {
 /// The exit code and the time of the last health check in `docker inspect`, if the checks fail. Their output stays out.
 #[must_use]
 pub fn failed_health_check(container: &Value) -> Option<Value> {
-    let streak = container["State"]["Health"]["FailingStreak"].as_u64()?;
+    let streak = ContainerView(container).failing_streak()?;
     let last = failed_checks(container).last().filter(|_| streak > 0)?;
     Some(json!({ "FailingStreak": streak, "ExitCode": last["ExitCode"], "End": last["End"] }))
 }

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 use swarmer_plan::spec::json::{items, string};
 use swarmer_plan::spec::node::NodeView;
+use swarmer_plan::spec::views::ContainerView;
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape};
 use swarmer_runtime::machine::own_architecture;
 use swarmer_runtime::task::clock;
@@ -85,10 +86,8 @@ impl CheckEngine {
     /// The IDs of the drained and paused Swarm nodes, which cannot attach a container to an overlay network.
     pub async fn inactive_nodes(&self) -> Result<Vec<String>, Failure> {
         let nodes = self.0.call(Request::get("/nodes")).await?;
-        let inactive = items(&nodes).filter(|node| !NodeView(node).is_active());
-        Ok(inactive
-            .map(|node| string(&node["ID"]).to_owned())
-            .collect())
+        let inactive = items(&nodes).map(NodeView).filter(|node| !node.is_active());
+        Ok(inactive.map(|node| node.id().to_owned()).collect())
     }
 
     /// This also removes the networks that interrupted commands have left.
@@ -193,7 +192,7 @@ impl CheckEngine {
                 .call(Request::new("POST", &format!("{path}/start"), Bytes::new()))
                 .await?;
             let found = self.0.call(Request::get(&format!("{path}/json"))).await?;
-            let attached = &found["NetworkSettings"]["Networks"][network.unwrap_or("bridge")];
+            let attached = &ContainerView(&found).networks()[network.unwrap_or("bridge")];
             container.address = string(&attached["IPAddress"]).parse().ok();
             container.namespace = format!("/proc/{}/ns/net", found["State"]["Pid"]);
             container.resolv_conf = string(&found["ResolvConfPath"]).to_owned();

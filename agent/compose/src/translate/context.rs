@@ -6,7 +6,7 @@ use serde_json::Value;
 use swarmer_core::config::diagnostics::Diagnostics;
 use swarmer_core::config::error::Problem;
 use swarmer_core::config::field::Field;
-use swarmer_plan::spec::json::replica_count;
+use swarmer_plan::spec::views::SpecView;
 
 use super::super::sections::Sections;
 use super::inputs::Inputs;
@@ -67,7 +67,7 @@ impl Service<'_> {
     }
 
     pub(super) fn has_several_tasks(&self) -> bool {
-        self.is_global() || replica_count(&self.spec) > Some(1)
+        self.is_global() || SpecView(&self.spec).replicas() > Some(1)
     }
 
     /// Whether the Compose file defines a health check. The image may have one too.

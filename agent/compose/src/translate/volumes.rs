@@ -9,6 +9,7 @@ use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::labels::{CACHE_LABEL, SHARED_LABEL};
 use swarmer_plan::spec::pins::holds_served_files;
 use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::spec::views::MountView;
 
 use super::super::keys::Keys;
 use super::super::mounts;
@@ -332,7 +333,7 @@ impl Volumes {
             !volume.is_cache()
                 && (is_behind_proxy
                     || web_servers.is_some_and(|all| !volume.users.is_disjoint(all)))
-        }) && holds_served_files(mount)
+        }) && holds_served_files(MountView(mount))
     }
 
     /// Declares that a service's old and new container may both write the files that are served.

@@ -7,8 +7,8 @@ use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use serde::{Deserialize, Serialize};
-use swarmer_plan::spec::json::{container_spec, string};
 use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::spec::views::SpecView;
 use swarmer_runtime::disk::DiskError;
 use swarmer_runtime::pki::PkiError;
 
@@ -53,12 +53,7 @@ impl Content {
             .chain([&self.stack])
             .flat_map(|stack| &stack.services);
         services
-            .map(|(name, spec)| {
-                (
-                    name.clone(),
-                    string(&container_spec(spec)["Image"]).to_owned(),
-                )
-            })
+            .map(|(name, spec)| (name.clone(), SpecView(spec).image().to_owned()))
             .collect()
     }
 

@@ -15,7 +15,9 @@ use swarmer_plan::deploys::{Deploy, histories};
 use swarmer_plan::image_copies::{Copies, KeptImages, MissingCopy, without_copy};
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::image_copy::{COPY_LABEL, original, original_of};
+use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::spec::views::{into_spec, spec_of};
 use swarmer_plan::stacks::agent_ports::allowed_nodes;
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::stack_changes::StackProblem;
@@ -154,7 +156,7 @@ impl Deploys {
             .filter(|(name, _)| services.contains(*name))
         {
             let named = (present.service(name))
-                .and_then(|service| copies.still_named(&service["Spec"], spec));
+                .and_then(|service| copies.still_named(spec_of(service), spec));
             if let Some(copy) = copies.for_service(spec, &present.nodes).or(named.clone()) {
                 new.extend(named.is_none().then(|| copy.clone()));
                 chosen.insert(name.clone(), copy);
@@ -203,7 +205,7 @@ impl Deploys {
         let nodes = nodes.into();
         let allowed = allowed_nodes(spec, &nodes);
         let mut objecting = objections.values().map(|inventory| &inventory.swarm_node);
-        let is_blocked = objecting.any(|id| allowed.iter().any(|node| node["ID"] == **id));
+        let is_blocked = objecting.any(|id| allowed.iter().any(|node| NodeView(node).id() == id));
         (!is_blocked).then_some(copy)
     }
 
@@ -252,6 +254,6 @@ impl Deploys {
     /// The specifications of the Swarm's services.
     pub(crate) async fn service_specs(&self) -> Result<Vec<Value>, DeployError> {
         let services = self.engine.list_services(Filter::ALL).await?.into_iter();
-        Ok(services.map(|mut service| service["Spec"].take()).collect())
+        Ok(services.map(into_spec).collect())
     }
 }

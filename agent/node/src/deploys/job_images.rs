@@ -11,8 +11,9 @@ use swarmer_plan::deploys::Deploy;
 use swarmer_plan::deploys::logins::Logins;
 use swarmer_plan::image_copies::Copies;
 use swarmer_plan::spec::job_labels::is_template;
-use swarmer_plan::spec::json::{container_spec, string};
+use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::spec::views::SpecView;
 use swarmer_plan::stacks::agent_ports::allowed_nodes;
 use swarmer_runtime::task;
 
@@ -82,15 +83,15 @@ impl Deploys {
         let mut pulls = Vec::new();
         for (spec, login) in private {
             let allowed = allowed_nodes(spec, &nodes).into_iter();
-            let allowed = allowed.filter_map(|node| known.get(string(&node["ID"])));
+            let allowed = allowed.filter_map(|node| known.get(NodeView(node).id()));
             for node in allowed.filter(|node| !node.unreachable) {
                 let member = state
                     .members()
                     .find(|member| member.name.as_str() == node.name);
                 pulls.extend(member.map(|member| Pull {
-                    job: string(&spec["Name"]).to_owned(),
+                    job: SpecView(spec).name().to_owned(),
                     node: Arc::clone(member),
-                    image: string(&container_spec(spec)["Image"]).to_owned(),
+                    image: SpecView(spec).image().to_owned(),
                     login: login.to_owned(),
                 }));
             }

@@ -11,9 +11,8 @@ use swarmer_plan::deploys::project::Command;
 use swarmer_plan::deploys::{Deploy, Progress};
 use swarmer_plan::spec::image_copy::original_of;
 use swarmer_plan::spec::job_labels::is_template;
-use swarmer_plan::spec::json::{container_spec, string};
-use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::spec::views::{SpecView, spec_of};
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 
@@ -24,7 +23,7 @@ use crate::docker::{StackOptions, in_sequence};
 impl Deploys {
     /// The login for the runs of a scheduled job.
     pub(crate) async fn job_login(&self, template: &Value) -> Option<String> {
-        let stack = template["Labels"][STACK_LABEL].as_str()?;
+        let stack = SpecView(template).stack()?;
         let found = self.logins(stack).await.inspect_err(|error| {
             tracing::debug!(
                 stack,
@@ -80,7 +79,7 @@ impl Deploys {
             .values()
             .map(|specs| self.judge(specs, options, &logins, present));
         let answers = join_all(answers).await;
-        let deployed = || present.services.iter().map(|service| &service["Spec"]);
+        let deployed = || present.services.iter().map(spec_of);
         let mut accepted_hosts = BTreeSet::new();
         for ((repository, specs), answer) in users.iter().zip(answers) {
             let (Some((offered, access)), Some(first)) = (answer, specs.first()) else {
@@ -142,7 +141,7 @@ impl Deploys {
         let offered = options.login(first)?;
         let has_new_image = specs.iter().any(|spec| {
             let deployed = present.service(&name(spec));
-            deployed.is_none_or(|service| original_of(&service["Spec"]) != original_of(spec))
+            deployed.is_none_or(|service| original_of(spec_of(service)) != original_of(spec))
         });
         let is_looked_up = options.command != Command::Up
             || specs
@@ -154,7 +153,7 @@ impl Deploys {
             offer = offer.when_inherited(specs.iter().all(|spec| {
                 let deployed = present.service(&name(spec));
                 deployed
-                    .is_some_and(|service| repository_of(&service["Spec"]) == repository_of(spec))
+                    .is_some_and(|service| repository_of(spec_of(service)) == repository_of(spec))
             }));
         }
         let access = match offer {
@@ -209,11 +208,11 @@ impl Deploys {
 }
 
 fn name(spec: &Value) -> String {
-    string(&spec["Name"]).to_owned()
+    SpecView(spec).name().to_owned()
 }
 
 fn image(spec: &Value) -> &str {
-    string(&container_spec(spec)["Image"])
+    SpecView(spec).image()
 }
 
 /// A deploy has given its logins only to the services that it has written.
@@ -248,7 +247,7 @@ fn plan_refreshes(
     let outdated = std::mem::take(&mut logins.outdated);
     let mut refreshed = Vec::new();
     for service in &present.services {
-        let name = name(&service["Spec"]);
+        let name = name(spec_of(service));
         let refresh = Refresh::of(service, &present.tasks);
         if refresh == Refresh::Needless {
             continue;

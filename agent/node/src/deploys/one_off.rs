@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use swarmer_plan::operations::start_check::{self, StartRisk};
-use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::spec::views::{SpecView, spec_of};
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 use swarmer_plan::upgrade::can_await_stops;
@@ -49,7 +49,7 @@ impl Deploys {
         plan: &mut StackPlan,
     ) -> Result<(), DeployError> {
         for (name, spec) in &stack.services {
-            let before = present.service(name).map(|service| &service["Spec"]);
+            let before = present.service(name).map(spec_of);
             let Some(before) = before.filter(|before| start_check::starts(before, spec)) else {
                 continue;
             };
@@ -58,14 +58,15 @@ impl Deploys {
                 .iter_mut()
                 .find(|service| service.name == *name);
             if let Some(planned) = planned
-                && spec["Mode"]["Global"].is_object()
+                && SpecView(spec).is_global()
             {
                 "The service was stopped, and starts again.".clone_into(&mut planned.how);
             }
             let can_wait = can_await_stops(&self.store.state());
             let mut writers = self.engine.running_writers(spec, can_wait).await?;
             // Services that share a volume do so because their files say it.
-            writers.retain(|other| other["Name"] == *name || is_run(string(&other["Name"])));
+            writers
+                .retain(|other| SpecView(other).name() == *name || is_run(SpecView(other).name()));
             let start = start_check::start_command(before);
             let refusal = |code: &str, what: String, remedy: &str| {
                 let what = format!("{what} {remedy}, or accept the risk with `{start}`.");

@@ -12,6 +12,7 @@ use swarmer_plan::deploys::{finished, migrations};
 use swarmer_plan::operations::start_check::keep_missing_data_labels;
 use swarmer_plan::policy::{knows_route_tags, limit_route_tags, limit_service_names};
 use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::spec::views::{ServiceView, spec_of};
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::retired_jobs;
 use swarmer_plan::stacks::rollback::irreversible;
@@ -63,7 +64,7 @@ impl Deploys {
             .services
             .iter()
             .filter(|_| options.context.back.is_none());
-        options.context.unedited = record.unedited(present.map(|service| &service["Spec"]));
+        options.context.unedited = record.unedited(present.map(spec_of));
         options.context.kept_images = self.kept_images(&stack.name);
         let mut plan = Box::pin(self.engine.plan_stack(stack, options)).await?;
         plan.problems.extend(job_problems);
@@ -149,10 +150,8 @@ impl Deploys {
             if let Some(running) = present.service(&service.name)
                 && forced.contains(&service.name)
             {
-                let count = running["Spec"]["TaskTemplate"]["ForceUpdate"].as_u64();
-                options
-                    .retries
-                    .insert(service.name.clone(), count.unwrap_or(0) + 1);
+                let count = ServiceView(running).spec().force_update();
+                options.retries.insert(service.name.clone(), count + 1);
                 service.retry();
             }
             if let (true, Some(conditions)) = (service.is_written(), goal.conditions(&service.name))

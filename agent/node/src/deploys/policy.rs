@@ -13,8 +13,7 @@ use swarmer_plan::deploys::logins::Access;
 use swarmer_plan::deploys::project::PROJECTS;
 use swarmer_plan::membership::returning::is_overdue;
 use swarmer_plan::policy::{Cluster, ImageCheck, Kind, OWNERS, Object, Owners, Policy, Resource};
-use swarmer_plan::spec::json::{container_spec, string};
-use swarmer_plan::spec::labels::IMAGE_LABEL;
+use swarmer_plan::spec::views::SpecView;
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 use swarmer_plan::volumes::VOLUMES;
 
@@ -131,7 +130,7 @@ impl Deploys {
         let mut lookups = Vec::new();
         let kept = self.kept_images(&stack.name);
         for (name, spec) in &stack.services {
-            let image = string(&container_spec(spec)["Image"]);
+            let image = SpecView(spec).image();
             let check = policy
                 .image_check(name, image)
                 .filter(|_| !options.context.unbuilt.contains(name));
@@ -182,9 +181,11 @@ pub async fn protected_images(
     let mut found = Box::pin(engine.privileged_images()).await?;
     let cluster = Box::pin(survey(store, engine)).await?;
     for spec in Policy::new(stack, &cluster).protected_services() {
-        for image in [&container_spec(spec)["Image"], &spec["Labels"][IMAGE_LABEL]] {
-            found.push((string(&spec["Name"]).to_owned(), string(image).to_owned()));
-        }
+        let spec = SpecView(spec);
+        found.extend(
+            spec.images()
+                .map(|image| (spec.name().to_owned(), image.to_owned())),
+        );
     }
     Ok(found)
 }

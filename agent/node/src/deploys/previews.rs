@@ -10,7 +10,7 @@ use swarmer_plan::deploys::variable_history::VARIABLE_HISTORY;
 use swarmer_plan::deploys::variables::{VARIABLES, is_new_stack};
 use swarmer_plan::policy::{OWNERS, Policy};
 use swarmer_plan::registry::{PREFIX, UPLOADED_BLOBS};
-use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::views::SpecView;
 use swarmer_runtime::task::clock;
 
 use super::policy::{survey, survey_swarm};
@@ -95,7 +95,7 @@ impl Deploys {
             .map(|spec| {
                 format!(
                     "only an operator may remove service {}",
-                    string(&spec["Name"])
+                    SpecView(spec).name()
                 )
             })
             .collect();

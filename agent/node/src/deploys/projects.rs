@@ -10,8 +10,8 @@ use swarmer_plan::deploys::project::{Command, PROJECTS, ProjectRecord, own_volum
 use swarmer_plan::deploys::verdict::{Verdict, verdict_of};
 use swarmer_plan::deploys::{Deploy, Progress};
 use swarmer_plan::spec::image_copy::name_original;
-use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::spec::views::{SpecView, into_spec, spec_mut};
 use swarmer_plan::stacks::deferred::is_too_old;
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::rollback::volumes;
@@ -34,11 +34,11 @@ impl Deploys {
         self.store.linearize().await?;
         let services = self.engine.observe_stack(stack).await?.services.into_iter();
         let specs = services.map(|mut service| {
-            name_original(&mut service["Spec"]);
-            service["Spec"].take()
+            name_original(spec_mut(&mut service));
+            into_spec(service)
         });
         let services: BTreeMap<String, Value> = specs
-            .map(|spec| (string(&spec["Name"]).to_owned(), spec))
+            .map(|spec| (SpecView(&spec).name().to_owned(), spec))
             .collect();
         let (history, _) = self.history(stack)?;
         let newest = history.deploys.last().filter(|_| history.removed.is_none());

@@ -12,7 +12,7 @@ use swarmer_plan::deploys::rollout::{Failure, Goal, Rollout, RolloutStep, Time};
 use swarmer_plan::deploys::sites::SitesStep;
 use swarmer_plan::deploys::verdict::Verdict;
 use swarmer_plan::deploys::{Deploy, Progress, migrations};
-use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::views::ServiceView;
 use swarmer_plan::stacks::masking::mask_texts;
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::stack_changes::Act;
@@ -207,7 +207,7 @@ impl Deploys {
             RolloutStep::Finish(service)
                 if exits::was_stopped(&self.store, &observation, &service).await =>
             {
-                rollout.interrupted(string(&service["Spec"]["Name"]));
+                rollout.interrupted(ServiceView(&service).name());
             }
             RolloutStep::Finish(service) => self.finish(deploy, &service).await?,
             RolloutStep::Resume(service, forced) => {
@@ -341,7 +341,7 @@ impl Deploys {
     async fn finish(&self, deploy: &Deploy, service: &Value) -> Result<(), DeployError> {
         if self.engine.finish_service(service).await? {
             tracing::info!(
-                service = string(&service["Spec"]["Name"]),
+                service = ServiceView(service).name(),
                 deploy = deploy.number,
                 "marked a service as finished, because it exited with code 0"
             );
@@ -349,7 +349,7 @@ impl Deploys {
         tokio::time::sleep(SLOW_POLL).await;
         let warnings = [format!(
             "{} has exited with code 0, so it counts as finished and is not restarted. If it must keep running, give it `restart: always`",
-            string(&service["Spec"]["Name"])
+            ServiceView(service).name()
         )];
         self.change_verdict(deploy, |verdict| verdict.add_warnings(&warnings))
             .await

@@ -9,6 +9,7 @@ use swarmer_core::model::{NodeId, Ports};
 use swarmer_plan::image_copies::Copies;
 use swarmer_plan::proxy::Setting;
 use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::spec::views::MountView;
 use swarmer_plan::stacks::agent_ports::UsedPorts;
 use swarmer_plan::stacks::masking;
 use swarmer_plan::stacks::objects::{PresentVolume, declared_mounts, volume_problems};
@@ -112,8 +113,8 @@ async fn changed_volumes(
             .iter()
             .any(|service| service.name == name && service.is_written())
     };
-    let may_differ = |(service, mount): (&str, &Value)| {
-        is_written(service) || !mount["VolumeOptions"]["DriverConfig"].is_null()
+    let may_differ = |(service, mount): (&str, MountView)| {
+        is_written(service) || !mount.driver_config().is_null()
     };
     if !declared_mounts(&content.stack).any(may_differ) {
         return Vec::new();

@@ -10,7 +10,7 @@ use swarmer_plan::deploys::Deploy;
 use swarmer_plan::deploys::sites::{Evidence, SitesStep};
 use swarmer_plan::deploys::verdict::{Verdict, verdict_of};
 use swarmer_plan::proxy::{Outlook, Response, Route, Unreachable};
-use swarmer_plan::spec::json::{replica_count, string};
+use swarmer_plan::spec::views::{SpecView, spec_of};
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_runtime::task::clock;
 
@@ -90,10 +90,11 @@ impl Deploys {
         content: &Content,
         observation: &Observation,
     ) -> Result<Vec<Route>, DeployError> {
-        let specs = observation.services.iter().map(|service| &service["Spec"]);
-        let specs = specs.map(|spec| (string(&spec["Name"]).to_owned(), spec.clone()));
+        let specs = observation.services.iter().map(spec_of);
+        let specs = specs.map(|spec| (SpecView(spec).name().to_owned(), spec.clone()));
         let mut specs: BTreeMap<String, Value> = specs.collect();
-        specs.retain(|name, spec| content.has_service(name) && replica_count(spec) != Some(0));
+        specs
+            .retain(|name, spec| content.has_service(name) && SpecView(spec).replicas() != Some(0));
         let state = self.store.state();
         let present = swarmer_plan::swarm::services(&state)?;
         let setting = proxy::setting(&state)?;

@@ -16,7 +16,7 @@ use swarmer_plan::disks::{
     Builds, CacheRecord, EngineImage, ImageUses, Observation, OwnImages, add_previews,
     collects_images, has_unlimited_logs, image_uses,
 };
-use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::views::InfoView;
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
 use tokio::sync::watch;
@@ -120,12 +120,12 @@ impl Collector {
             return Ok(());
         }
         let info = self.engine.get("info", "/info").await?;
-        let driver = string(&info["LoggingDriver"]);
+        let driver = InfoView(&info).logging_driver();
         let is_unlimited =
             read_engine_settings(|arguments, file| has_unlimited_logs(driver, arguments, file));
         (self.report).set(facts::UNLIMITED_LOGS, is_unlimited.to_string());
         *self.disk.root.lock() = Some(EngineRoot {
-            data: string(&info["DockerRootDir"]).into(),
+            data: InfoView(&info).data_root().into(),
             images: image_root(&info),
         });
         self.engine_start = started;

@@ -1,12 +1,13 @@
 //! One node of the Swarm: whether it takes tasks, and which it has.
 
-use serde_json::{Value, json};
+use serde_json::json;
 use swarmer_api::swarm::{NodeTask, SwarmNode};
 use swarmer_plan::spec::grace::is_stopped_by_swarm;
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::image_copy::original;
 use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::task::{TaskState, TaskView};
+use swarmer_plan::spec::views::{NodeSpecView, ServiceView};
 use swarmer_plan::swarm::Availability;
 use swarmer_plan::swarm::node_settings::NodeSettings;
 use swarmer_runtime::http_client::escape_path;
@@ -15,45 +16,39 @@ use super::edit::Edit;
 use super::error::EngineError;
 use super::lists::Filter;
 use super::local::LocalEngine;
-use super::stacks::files::text;
 
 impl LocalEngine {
     /// `name`: its id, or its host name if no other node has it.
     pub async fn swarm_node(&self, name: &str) -> Result<SwarmNode, EngineError> {
         let path = format!("/nodes/{}", escape_path(name));
         let node = self.get("node inspect", &path).await?;
-        let filter = Filter::nodes(&[&text(&node["ID"])]);
+        let node = NodeView(&node);
+        let filter = Filter::nodes(&[node.id()]);
         let mut tasks = self.list_tasks(filter).await?;
-        let has_slow_stop = !NodeView(&node).is_down()
+        let has_slow_stop = !node.is_down()
             && tasks.iter().map(TaskView::of).any(|task| {
-                task.state().is_started()
-                    && is_stopped_by_swarm(task.json, NodeView(&node).is_drained())
+                task.state().is_started() && is_stopped_by_swarm(task.json, node.is_drained())
             });
         tasks.retain(|task| TaskView::of(task).desired_state() == TaskState::Running);
         let services = self.list_services(Filter::ALL).await?;
 
-        let task = |task: &Value| {
-            let service = services
-                .iter()
-                .find(|service| service["ID"] == task["ServiceID"])?;
-            let image = original(&text(&task["Spec"]["ContainerSpec"]["Image"]));
+        let task = |task: TaskView| {
+            let service = ServiceView(services.iter().find(|service| task.belongs_to(service))?);
+            let image = original(task.container().image());
             Some(NodeTask {
-                service: text(&service["Spec"]["Name"]),
+                service: service.name().to_owned(),
                 image: ImageRef(&image).without_digest().to_owned(),
-                state: text(&task["Status"]["State"]),
-                global: service["Spec"]["Mode"]["Global"].is_object(),
+                state: task.raw_state_name().to_owned(),
+                global: service.spec().is_global(),
             })
         };
-        let mut tasks: Vec<NodeTask> = tasks.iter().filter_map(task).collect();
+        let mut tasks: Vec<NodeTask> = tasks.iter().map(TaskView::of).filter_map(task).collect();
         tasks.sort_by(|left, other| left.service.cmp(&other.service));
-        let description = &node["Description"];
         Ok(SwarmNode {
-            availability: text(&node["Spec"]["Availability"]),
-            state: text(&node["Status"]["State"]),
-            engine: text(&description["Engine"]["EngineVersion"]),
-            memory: description["Resources"]["MemoryBytes"]
-                .as_u64()
-                .unwrap_or(0),
+            availability: node.availability_name().to_owned(),
+            state: node.state_name().to_owned(),
+            engine: node.engine_version().to_owned(),
+            memory: node.resources().memory(),
             tasks,
             has_slow_stop,
         })
@@ -92,7 +87,7 @@ impl LocalEngine {
             if !NodeView(node).has_availability(from) {
                 return Ok(Edit::Skip);
             }
-            spec["Availability"] = json!(to.name());
+            NodeSpecView::set_availability(spec, to.name());
             Ok(Edit::Write)
         })
         .await
@@ -113,8 +108,8 @@ impl LocalEngine {
     /// Drains a node and removes all its labels.
     pub async fn drain_and_unlabel(&self, id: &str) -> Result<(), EngineError> {
         let edited = self.edit_node(id, |_, spec| {
-            spec["Availability"] = json!(Availability::Drain.name());
-            spec["Labels"] = json!({});
+            NodeSpecView::set_availability(spec, Availability::Drain.name());
+            NodeSpecView::set_labels(spec, json!({}));
             Ok(Edit::Write)
         });
         edited.await.map(drop)
@@ -128,12 +123,17 @@ impl LocalEngine {
     ) -> Result<(), EngineError> {
         let edited = self.edit_node(id, |_, spec| {
             let mut labels = json!(settings.labels);
-            for (key, value) in spec["Labels"].as_object().into_iter().flatten() {
+            for (key, value) in NodeSpecView(spec)
+                .labels()
+                .as_object()
+                .into_iter()
+                .flatten()
+            {
                 labels[key] = value.clone();
             }
-            spec["Labels"] = labels;
+            NodeSpecView::set_labels(spec, labels);
             if settings.is_drained {
-                spec["Availability"] = json!(Availability::Drain.name());
+                NodeSpecView::set_availability(spec, Availability::Drain.name());
             }
             Ok(Edit::Write)
         });

@@ -4,13 +4,14 @@
 //! of that specification would leave the previous release running, so every edit first makes the second update.
 
 use serde_json::Value;
-use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::replicas::{PASSING, is_half_way};
 use swarmer_plan::spec::slow_stop::{Writers, awaited, differ_in_tasks};
+use swarmer_plan::spec::views::{ServiceView, SpecView, spec_of};
 use swarmer_runtime::http_client::escape_path;
 
 use super::error::EngineError;
-use super::failover::{PREVIOUS_LOGIN, remove_label};
+use super::failover::PREVIOUS_LOGIN;
 use super::local::LocalEngine;
 use super::sequence::in_sequence;
 use super::specs::update_path;
@@ -33,7 +34,7 @@ impl LocalEngine {
     ) -> Result<bool, EngineError> {
         in_sequence(|| async {
             let found = self.editable_service(name).await?;
-            let mut spec = found["Spec"].clone();
+            let mut spec = spec_of(&found).clone();
             match edit(&found, &mut spec)? {
                 Edit::Write => self.update_spec(&found, &spec).await.map(|()| true),
                 Edit::Skip => Ok(false),
@@ -51,7 +52,7 @@ impl LocalEngine {
         let path = format!("/nodes/{}", escape_path(id));
         in_sequence(|| async {
             let found = self.get("node inspect", &path).await?;
-            let mut spec = found["Spec"].clone();
+            let mut spec = spec_of(&found).clone();
             match edit(&found, &mut spec)? {
                 Edit::Write => self.update_node(&found, &spec).await.map(|()| true),
                 Edit::Skip => Ok(false),
@@ -67,24 +68,24 @@ impl LocalEngine {
         listed: &Value,
         spec: &Value,
     ) -> Result<(), EngineError> {
-        self.editable_service(string(&listed["ID"])).await?;
+        self.editable_service(ServiceView(listed).id()).await?;
         self.update_spec(listed, spec).await
     }
 
     pub(super) async fn roll_back(&self, name: &str, writers: &Writers) -> Result<(), EngineError> {
         in_sequence(|| async {
             let found = self.editable_service(name).await?;
-            let mut previous = found["PreviousSpec"].clone();
+            let mut previous = ServiceView(&found).previous_spec().0.clone();
             if previous.is_object() {
-                let replaces_tasks = differ_in_tasks(&previous, &found["Spec"]);
+                let replaces_tasks = differ_in_tasks(&previous, spec_of(&found));
                 writers.protect(&found, &mut previous, replaces_tasks);
             }
             // Docker's own rollback can neither add the constraint, nor leave out that of an earlier wait.
-            if [&previous, &found["PreviousSpec"]]
+            if [&previous, ServiceView(&found).previous_spec().0]
                 .iter()
-                .any(|spec| awaited(&spec["TaskTemplate"]).is_some())
+                .any(|spec| awaited(SpecView(spec).template().0).is_some())
             {
-                remove_label(&mut previous, PASSING);
+                SpecView::remove_label(&mut previous, PASSING);
                 return self
                     .post(
                         "service rollback",
@@ -94,7 +95,7 @@ impl LocalEngine {
                     .await;
             }
             let path = update_path(&found, "&rollback=previous");
-            self.post("service rollback", &path, &found["Spec"]).await
+            self.post("service rollback", &path, spec_of(&found)).await
         })
         .await
         .map(drop)
@@ -124,8 +125,8 @@ impl LocalEngine {
 
     /// `node`: as the engine has it. If it has changed since, the update is refused.
     pub(super) async fn update_node(&self, node: &Value, spec: &Value) -> Result<(), EngineError> {
-        let id = string(&node["ID"]);
-        let version = &node["Version"]["Index"];
+        let id = NodeView(node).id();
+        let version = NodeView(node).version();
         let path = format!("/nodes/{id}/update?version={version}");
         self.post("node update", &path, spec).await.map(drop)
     }

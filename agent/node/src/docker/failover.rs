@@ -8,9 +8,11 @@ use std::time::Duration;
 
 use bollard::models::Service;
 use serde::Serialize;
-use serde_json::{Value, json};
-use swarmer_plan::spec::json::{endpoint_ports, items, string, unix_millis};
+use serde_json::Value;
+use swarmer_plan::spec::json::{items, string, unix_millis};
 use swarmer_plan::spec::replicas::{PASSING, Replicas, TEMPORARY_REPLICAS, is_half_way};
+use swarmer_plan::spec::task::TaskView;
+use swarmer_plan::spec::views::{ListedContainerView, PortView, ServiceView, SpecView, spec_of};
 use swarmer_plan::swarm::{
     FailoverReason, ReplicatedService, TemporaryReplicas, WantedTask, task_volumes_fact,
 };
@@ -48,7 +50,7 @@ impl LocalEngine {
             .map(|service| (&*service.id, service))
             .collect();
         let tasks = tasks.iter().map(|task| {
-            let service = by_id.get(string(&task["ServiceID"])).copied();
+            let service = by_id.get(TaskView::of(task).service_id()).copied();
             WantedTask::read(task, service, is_old(&task["CreatedAt"]))
         });
         Ok(tasks.collect())
@@ -59,11 +61,17 @@ impl LocalEngine {
         let body = self.send("container ls", request).await?;
         let fact = self.polled.task_volumes.parse(body, |body| {
             let containers = parse_list("container ls", body)?;
-            let tasks = containers.iter().filter_map(|container| {
-                let service = container["Labels"][SERVICE_ID].as_str()?;
-                let has_volume = items(&container["Mounts"]).any(|mount| mount["Type"] == "volume");
-                Some((service, string(&container["Image"]), has_volume))
-            });
+            let tasks = containers
+                .iter()
+                .map(ListedContainerView)
+                .filter_map(|container| {
+                    let has_volume = container.mounts().any(|mount| mount.kind() == "volume");
+                    Some((
+                        container.find_label(SERVICE_ID)?,
+                        container.image(),
+                        has_volume,
+                    ))
+                });
             Ok(task_volumes_fact(tasks))
         })?;
         Ok(String::clone(&fact))
@@ -79,36 +87,33 @@ impl LocalEngine {
         };
         let scaled = |spec: &Value| with_replicas(spec, change.replicas);
         if change.reason == FailoverReason::HalfWay {
-            return self
-                .complete(&change.service, &found["Spec"]["Labels"][PASSING], scaled)
-                .await;
+            let passing = ServiceView(&found).label(PASSING);
+            return self.complete(&change.service, passing, scaled).await;
         }
-        if found["Version"]["Index"] != change.version {
+        if ServiceView(&found).version() != change.version {
             return Ok(false);
         }
         let Some(before) = version_before(&found, change.replicas) else {
-            return self.write_over(&found, "", &scaled(&found["Spec"])).await;
+            return self.write_over(&found, "", &scaled(spec_of(&found))).await;
         };
         let written = self.write_over(&found, PREVIOUS_LOGIN, &before).await?;
-        Ok(written
-            && self
-                .complete(&change.service, &before["Labels"][PASSING], scaled)
-                .await?)
+        let passing = SpecView(&before).label(PASSING);
+        Ok(written && self.complete(&change.service, passing, scaled).await?)
     }
 
     /// The second update of a change: returns from the previous specification, whose label is `passing`.
     pub(super) async fn complete(
         &self,
         service: &str,
-        passing: &Value,
+        passing: &str,
         changed: impl Fn(&Value) -> Value,
     ) -> Result<bool, EngineError> {
         for _ in 0..TRIES {
             let found = self.inspect_raw(service).await?.unwrap_or_default();
-            if !is_half_way(&found) || found["Spec"]["Labels"][PASSING] != *passing {
+            if !is_half_way(&found) || ServiceView(&found).label(PASSING) != passing {
                 break;
             }
-            let wanted = changed(&found["PreviousSpec"]);
+            let wanted = changed(ServiceView(&found).previous_spec().0);
             if self.write_over(&found, PREVIOUS_LOGIN, &wanted).await? {
                 return Ok(true);
             }
@@ -120,9 +125,9 @@ impl LocalEngine {
     /// Tries the second update on behalf of a failover. The first update has recorded the replicas that stay, and
     /// the failover's next round adds any others.
     pub(super) async fn finish_half_way(&self, found: &Value) -> Result<bool, EngineError> {
-        let wanted = match Replicas::of_spec(&found["Spec"]) {
-            Some(replicas) => with_replicas(&found["PreviousSpec"], replicas),
-            None => found["PreviousSpec"].clone(),
+        let wanted = match Replicas::of_spec(spec_of(found)) {
+            Some(replicas) => with_replicas(ServiceView(found).previous_spec().0, replicas),
+            None => ServiceView(found).previous_spec().0.clone(),
         };
         self.write_over(found, PREVIOUS_LOGIN, &wanted).await
     }
@@ -186,17 +191,11 @@ pub(super) fn is_old(timestamp: &Value) -> bool {
 }
 
 fn set(spec: &mut Value, replicas: Replicas) {
-    spec["Mode"]["Replicated"]["Replicas"] = json!(replicas.all());
+    SpecView::set_replicas(spec, replicas.all());
     if replicas.stand_ins > 0 {
-        spec["Labels"][TEMPORARY_REPLICAS] = json!(replicas.label());
+        SpecView::set_label(spec, TEMPORARY_REPLICAS, replicas.label());
     } else {
-        remove_label(spec, TEMPORARY_REPLICAS);
-    }
-}
-
-pub(super) fn remove_label(spec: &mut Value, label: &str) {
-    if let Some(labels) = spec["Labels"].as_object_mut() {
-        labels.remove(label);
+        SpecView::remove_label(spec, TEMPORARY_REPLICAS);
     }
 }
 
@@ -204,13 +203,13 @@ fn with_replicas(spec: &Value, replicas: Replicas) -> Value {
     let mut spec = spec.clone();
     set(&mut spec, replicas);
     // A rollback leaves this label behind.
-    remove_label(&mut spec, PASSING);
+    SpecView::remove_label(&mut spec, PASSING);
     spec
 }
 
 /// Removes the temporary replicas from a specification, which leaves what the operator has asked for.
 pub(super) fn as_asked(spec: &mut Value) {
-    if spec["Labels"][TEMPORARY_REPLICAS].is_string()
+    if SpecView(spec).has_label(TEMPORARY_REPLICAS)
         && let Some(replicas) = Replicas::of_spec(spec)
     {
         set(spec, Replicas::read(replicas.asked, None));
@@ -225,16 +224,16 @@ pub(super) fn replicas_of(service: &Service) -> Option<Replicas> {
 /// The previous specification, changed so that the service can pass through it without harm: new tasks come
 /// first, and are gone before they start. `None`: there is none, or passing through it would close a port.
 fn version_before(found: &Value, wanted: Replicas) -> Option<Value> {
-    let now = &found["Spec"];
-    let mut before = found["PreviousSpec"].clone();
-    let is_other = before.is_object() && before["TaskTemplate"] != now["TaskTemplate"];
-    let on_host = endpoint_ports(now).any(|port| port["PublishMode"] == "host");
-    if !is_other || before["EndpointSpec"] != now["EndpointSpec"] || on_host {
+    let now = ServiceView(found).spec();
+    let mut before = ServiceView(found).previous_spec().0.clone();
+    let is_other = before.is_object() && SpecView(&before).template() != now.template();
+    let on_host = now.ports().any(PortView::is_host_mode);
+    if !is_other || SpecView(&before).endpoint() != now.endpoint() || on_host {
         return None;
     }
     // No task of the previous version is added, and no replica that stays is removed.
     let stand_ins = Replicas::of_service(found)?.stand_ins.min(wanted.stand_ins);
-    before["Mode"] = now["Mode"].clone();
+    SpecView::set_mode(&mut before, now.mode().clone());
     set(
         &mut before,
         Replicas {
@@ -242,8 +241,12 @@ fn version_before(found: &Value, wanted: Replicas) -> Option<Value> {
             ..wanted
         },
     );
-    before["UpdateConfig"]["Order"] = json!("start-first");
-    before["Labels"][PASSING] = json!(found["Version"]["Index"].to_string());
+    SpecView::set_update_order(&mut before, "start-first");
+    SpecView::set_label(
+        &mut before,
+        PASSING,
+        ServiceView(found).version().to_string(),
+    );
     Some(before)
 }
 

@@ -7,7 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde_json::{Value, json};
 use swarmer_plan::spec::image::ImageRef;
-use swarmer_plan::spec::json::{container_spec, string};
+use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::views::{InfoView, SpecView};
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};
 
 use super::error::{EngineError, without_tokens};
@@ -28,7 +29,8 @@ impl LocalEngine {
     /// The directory in which the engine stores volumes.
     pub(crate) async fn data_root(&self) -> Option<PathBuf> {
         let info = self.get("info", "/info").await.ok()?;
-        info["DockerRootDir"].as_str().map(PathBuf::from)
+        let root = InfoView(&info).data_root();
+        (!root.is_empty()).then(|| root.into())
     }
 
     /// Returns `None` if this engine lacks the image.
@@ -84,7 +86,7 @@ impl LocalEngine {
         if let Some(error) = self.pin_image(&mut spec, login).await {
             return Err(error.reason());
         }
-        if !string(&container_spec(&spec)["Image"]).ends_with(digest) {
+        if !SpecView(&spec).image().ends_with(digest) {
             return Err(TAG_HAS_MOVED.to_owned());
         }
         let earlier = self.inspect_image(tagged).await;
@@ -187,5 +189,5 @@ pub(crate) fn image_root(info: &Value) -> PathBuf {
     let config = std::fs::read_to_string("/etc/containerd/config.toml").unwrap_or_default();
     let root = swarmer_plan::disks::containerd_root(info, &config).map(PathBuf::from);
     root.filter(|root| root.is_dir())
-        .unwrap_or_else(|| string(&info["DockerRootDir"]).into())
+        .unwrap_or_else(|| InfoView(info).data_root().into())
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bollard::models::{ContainerSummary, VolumeListResponse};
 use serde_json::Value;
 use swarmer_plan::spec::json::{items, string};
+use swarmer_plan::spec::views::ListedContainerView;
 use swarmer_runtime::http_client::{Request, escape};
 use swarmer_runtime::task::clock;
 
@@ -62,12 +63,8 @@ impl Inventory {
 
     /// The container ID and the service's name of each running task.
     pub fn tasks(&self) -> impl Iterator<Item = (&str, &str)> {
-        items(&self.containers).filter_map(|container| {
-            Some((
-                string(&container["Id"]),
-                container["Labels"][SERVICE].as_str()?,
-            ))
-        })
+        let containers = items(&self.containers).map(ListedContainerView);
+        containers.filter_map(|container| Some((container.id(), container.find_label(SERVICE)?)))
     }
 
     /// The named volumes on this machine's disk, and the mounts of tasks that are in no such volume.

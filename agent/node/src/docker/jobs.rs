@@ -3,7 +3,7 @@
 use serde_json::Value;
 use swarmer_plan::jobs::{JOB_LABEL, Observation, enable};
 use swarmer_plan::spec::job_labels::CRON_LABEL;
-use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::views::{SpecView, spec_of};
 use swarmer_runtime::http_client::Request;
 
 use super::error::EngineError;
@@ -40,11 +40,11 @@ impl LocalEngine {
 
     /// Starts a run. Docker refuses this if the service has changed since it was listed.
     pub async fn enable_run(&self, service: &Value) -> Result<(), EngineError> {
-        let mut spec = service["Spec"].clone();
+        let mut spec = spec_of(service).clone();
         enable(&mut spec);
         self.update_listed(service, &spec).await?;
         tracing::info!(
-            service = string(&spec["Name"]),
+            service = SpecView(&spec).name(),
             "started a run of a scheduled job"
         );
         Ok(())

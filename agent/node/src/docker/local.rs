@@ -16,6 +16,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use swarmer_plan::network::encryption::DEFAULT_MTU;
 use swarmer_plan::spec::latency::{Latency, MAX_EXTRA_TIME};
+use swarmer_plan::spec::task::TaskView;
 use swarmer_plan::swarm::Availability::{Active, Drain, Pause};
 use swarmer_plan::swarm::{
     EngineInfo, JoinOffer, LABEL, Networks, ReplicatedService, SwarmView, TemporaryReplicas,
@@ -211,8 +212,9 @@ impl LocalEngine {
         let tasks = self.list_tasks(Filter::nodes(&ids));
         let tasks = self.within("node ps", QUORUM_TIMEOUT, tasks).await??;
         for node in &mut view.nodes {
-            let own = tasks.iter().filter(|task| task["NodeID"] == node.id);
-            node.outdated_tasks = own.filter(|task| read::is_outdated(task)).count();
+            let own = tasks.iter().map(TaskView::of);
+            let own = own.filter(|task| task.node_id() == node.id);
+            node.outdated_tasks = own.filter(|task| read::is_outdated(task.json)).count();
         }
         Ok(())
     }

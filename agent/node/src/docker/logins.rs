@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use swarmer_plan::deploys::logins::{Access, Logins, Refresh};
-use swarmer_plan::spec::json::{container_spec, string};
+use swarmer_plan::spec::views::{ServiceView, SpecView, spec_of};
 use swarmer_runtime::http_client::Request;
 
 use super::error::EngineError;
@@ -32,7 +32,7 @@ pub struct LoginPlan {
 
 /// The registry of the service's image.
 pub(crate) fn registry_host(spec: &Value) -> String {
-    registry_of(string(&container_spec(spec)["Image"])).to_owned()
+    registry_of(SpecView(spec).image()).to_owned()
 }
 
 impl LocalEngine {
@@ -67,15 +67,15 @@ impl LocalEngine {
             found => found?,
         };
         let tasks = self
-            .list_tasks(Filter::services(&[string(&service["ID"])]))
+            .list_tasks(Filter::services(&[ServiceView(&service).id()]))
             .await?;
         let refresh = Refresh::of(&service, &tasks);
-        let login = logins.get(&service["Spec"]);
+        let login = logins.get(spec_of(&service));
         if refresh == Refresh::Possible && login.is_some() {
             let path = update_path(&service, "");
             let request = Request {
                 login,
-                ..Request::json("POST", &path, &service["Spec"])
+                ..Request::json("POST", &path, spec_of(&service))
             };
             self.ask("service update", request).await?;
         }

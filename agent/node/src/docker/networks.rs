@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use swarmer_plan::network::encryption::{MTU, mtu_of};
 use swarmer_plan::network::firewall::Observation;
 use swarmer_plan::spec::json::items;
+use swarmer_plan::spec::views::{ClusterView, NetworkView};
 use swarmer_runtime::http_client::{Request, escape};
 use swarmer_runtime::task::clock;
 use swarmer_runtime::task_network::GATEWAY_BRIDGE;
@@ -18,7 +19,6 @@ use super::engine::Engine as _;
 use super::error::EngineError;
 use super::lists::Filter;
 use super::local::LocalEngine;
-use super::stacks::files::text;
 
 const RECREATED_WITHIN: Duration = Duration::from_secs(30);
 const RETRY: Duration = Duration::from_millis(200);
@@ -72,7 +72,7 @@ impl LocalEngine {
     /// Returns the Swarm's UDP port for overlay networks. Only managers know it.
     pub async fn data_port(&self) -> Option<u16> {
         let swarm = self.get("swarm inspect", "/swarm").await.ok()?;
-        let port = u16::try_from(swarm["DataPathPort"].as_u64()?).ok()?;
+        let port = u16::try_from(ClusterView(&swarm).data_port()?).ok()?;
         (port != 0).then_some(port)
     }
 
@@ -88,15 +88,15 @@ impl LocalEngine {
     /// it. Call this only for a Swarm that has just been created. Docker refuses it if a service uses the network.
     pub async fn fit_ingress(&self, mtu: u32) -> Result<(), EngineError> {
         let networks = self.overlay_networks().await?;
-        let is_too_large = |network: &&Value| network["Ingress"] == true && mtu_of(network) > mtu;
-        let Some(old) = items(&networks).find(is_too_large) else {
+        let is_too_large = |network: &NetworkView| network.is_ingress() && mtu_of(network.0) > mtu;
+        let Some(old) = items(&networks).map(NetworkView).find(is_too_large) else {
             return Ok(());
         };
-        let path = format!("/networks/{}", text(&old["Id"]));
+        let path = format!("/networks/{}", old.id());
         self.ask("network rm", Request::delete(&path)).await?;
         let new = json!({
-            "Name": old["Name"], "Driver": "overlay", "Ingress": true,
-            "IPAM": { "Config": old["IPAM"]["Config"] }, "Options": { MTU: mtu.to_string() },
+            "Name": old.name(), "Driver": "overlay", "Ingress": true,
+            "IPAM": { "Config": old.pools() }, "Options": { MTU: mtu.to_string() },
         });
         // Docker removes the old network in the background, and refuses a new one until then.
         let begun = clock::now();
@@ -123,7 +123,11 @@ impl LocalEngine {
 }
 
 fn containers(network: &Value) -> BTreeMap<String, IpAddr> {
-    let containers = network["Containers"].as_object().into_iter().flatten();
+    let containers = NetworkView(network)
+        .containers()
+        .as_object()
+        .into_iter()
+        .flatten();
     let found = containers.filter_map(|(id, container)| {
         let address = container["IPv4Address"].as_str()?.split('/').next()?;
         Some((id.clone(), address.parse().ok()?))
@@ -133,9 +137,9 @@ fn containers(network: &Value) -> BTreeMap<String, IpAddr> {
 
 fn subnets(networks: &Value) -> Vec<(String, Ipv4Net)> {
     let subnets = items(networks).flat_map(|network| {
-        let parts = items(&network["IPAM"]["Config"])
+        let parts = items(NetworkView(network).pools())
             .filter_map(|part| part["Subnet"].as_str()?.parse().ok());
-        parts.map(|subnet| (text(&network["Name"]), subnet))
+        parts.map(|subnet| (NetworkView(network).name().to_owned(), subnet))
     });
     subnets.collect()
 }

@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use serde_json::{Value, json};
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::one_off::{RUN_LABEL, RUN_STACK_LABEL};
+use swarmer_plan::spec::views::{ContainerView, ServiceView};
 use swarmer_runtime::http_client::{Request, escape_path};
 
 use super::error::EngineError;
@@ -23,8 +24,8 @@ impl LocalEngine {
     /// Removes the runs of a stack's services, which would keep its networks and secrets in use.
     pub(super) async fn remove_runs(&self, stack: &str) -> Result<(), EngineError> {
         for run in self.runs().await? {
-            if run["Spec"]["Labels"][RUN_STACK_LABEL] == stack {
-                match self.remove_service(string(&run["ID"])).await {
+            if ServiceView(&run).label(RUN_STACK_LABEL) == stack {
+                match self.remove_service(ServiceView(&run).id()).await {
                     Ok(()) | Err(EngineError::Api { status: 404, .. }) => {}
                     Err(error) => return Err(error),
                 }
@@ -75,7 +76,7 @@ impl LocalEngine {
         }
         let path = format!("/containers/{}/json", escape_path(id));
         let container = self.get("container inspect", &path).await?;
-        let networks = &container["NetworkSettings"]["Networks"];
+        let networks = ContainerView(&container).networks();
         if networks["host"].is_object() {
             return Ok(Some(Ipv4Addr::LOCALHOST.into()));
         }

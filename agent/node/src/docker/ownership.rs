@@ -5,14 +5,17 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use swarmer_plan::policy::{Kind, NodeVolume, Object, Resource, host_access};
 use swarmer_plan::spec::image_copy::name_original;
-use swarmer_plan::spec::json::{container_spec, items, string};
-use swarmer_plan::spec::labels::{IMAGE_LABEL, STACK_LABEL};
+use swarmer_plan::spec::json::items;
+use swarmer_plan::spec::labels::STACK_LABEL;
+use swarmer_plan::spec::views::{
+    NetworkView, ServiceView, SpecView, VolumeView, into_spec, spec_of,
+};
 use swarmer_plan::stacks::objects::volume_settings;
 
 use super::error::EngineError;
 use super::lists::Filter;
 use super::local::LocalEngine;
-use super::stacks::files::{VERSION_OF, text};
+use super::stacks::files::VERSION_OF;
 use super::stacks::{NETWORKS, lasting_spec, name_networks};
 use super::volumes::is_anonymous;
 
@@ -23,7 +26,7 @@ impl LocalEngine {
             .with_network_names(&[], self.list_services(Filter::ALL).await?)
             .await;
         let describe =
-            |spec: &Value| Some(format!("{} {}", string(&spec["Name"]), host_access(spec)?));
+            |spec: &Value| Some(format!("{} {}", SpecView(spec).name(), host_access(spec)?));
         Ok(specs.iter().filter_map(describe).collect())
     }
 
@@ -43,21 +46,21 @@ impl LocalEngine {
             .map(|service| json!({ "Spec": lasting_spec(service) }))
             .collect();
         let specs = self.with_network_names(&networks, services).await;
-        let networks = networks.iter().map(|network| Object {
-            resource: Resource::new(Kind::Network, string(&network["Name"])),
-            stack: stack_of(network),
-            reaches_host: network["Driver"] != "overlay" || network["Ingress"] == true,
+        let networks = networks.iter().map(NetworkView).map(|network| Object {
+            resource: Resource::new(Kind::Network, network.name()),
+            stack: stack_of(network.0),
+            reaches_host: network.driver() != "overlay" || network.is_ingress(),
         });
         let mut objects: Vec<Object> = networks.collect();
         let mut first_names = BTreeMap::new();
         for (kind, files) in [(Kind::Config, &configs), (Kind::Secret, &secrets)] {
-            for spec in files.iter().map(|file| &file["Spec"]) {
-                if let Some(first) = spec["Labels"][VERSION_OF].as_str() {
+            for spec in files.iter().map(spec_of) {
+                if let Some(first) = SpecView(spec).find_label(VERSION_OF) {
                     first_names
-                        .insert(Resource::new(kind, string(&spec["Name"])), first.to_owned());
+                        .insert(Resource::new(kind, SpecView(spec).name()), first.to_owned());
                 }
                 // A later version also holds the name of the first one, which may have been removed.
-                let names = [&spec["Name"], &spec["Labels"][VERSION_OF]];
+                let names = [&spec["Name"], &SpecView(spec).labels()[VERSION_OF]];
                 objects.extend(
                     names
                         .into_iter()
@@ -81,19 +84,19 @@ impl LocalEngine {
             self.get_all("network ls", NETWORKS),
         )?;
         // A rollback to an image with a digest runs nothing that is pushed later.
-        let previous = services.iter().map(|service| &service["PreviousSpec"]);
-        let previous = previous.filter(|spec| !text(&container_spec(spec)["Image"]).contains('@'));
-        let versions = services
-            .iter()
-            .map(|service| &service["Spec"])
-            .chain(previous);
+        let previous = services.iter().map(ServiceView);
+        let previous = previous.map(|service| service.previous_spec().0);
+        let previous = previous.filter(|spec| !SpecView(spec).image().contains('@'));
+        let versions = services.iter().map(spec_of).chain(previous);
         let versions: Vec<Value> = versions.map(|spec| json!({ "Spec": spec })).collect();
         let specs = self.with_network_names(&networks, versions).await;
         let mut found = Vec::new();
         for spec in specs.iter().filter(|spec| host_access(spec).is_some()) {
-            for image in [&container_spec(spec)["Image"], &spec["Labels"][IMAGE_LABEL]] {
-                found.push((text(&spec["Name"]), text(image)));
-            }
+            let spec = SpecView(spec);
+            found.extend(
+                spec.images()
+                    .map(|image| (spec.name().to_owned(), image.to_owned())),
+            );
         }
         Ok(found)
     }
@@ -101,14 +104,12 @@ impl LocalEngine {
     /// The named volumes of this node, with any driver.
     pub async fn node_volumes(&self) -> Result<Vec<NodeVolume>, EngineError> {
         let listed = self.get("volume ls", "/volumes").await?;
-        let volumes = items(&listed["Volumes"]).map(|volume| NodeVolume {
-            name: text(&volume["Name"]),
-            stack: stack_of(volume),
-            settings: volume_settings(&text(&volume["Driver"]), &volume["Options"]),
-            has_driver_options: volume["Driver"] != "local"
-                || volume["Options"]
-                    .as_object()
-                    .is_some_and(|all| !all.is_empty()),
+        let volumes = items(&listed["Volumes"]).map(VolumeView);
+        let volumes = volumes.map(|volume| NodeVolume {
+            name: volume.name().to_owned(),
+            stack: stack_of(volume.0),
+            settings: volume_settings(volume.driver(), volume.options()),
+            has_driver_options: !volume.is_plain(),
         });
         Ok(volumes
             .filter(|volume| !is_anonymous(&volume.name))
@@ -118,14 +119,12 @@ impl LocalEngine {
     /// Returns the services' specifications. A network whose name cannot be found may be the host's, and counts as it.
     async fn with_network_names(&self, networks: &[Value], services: Vec<Value>) -> Vec<Value> {
         let mut names = self.network_names(networks, &services).await;
-        let specs = services
-            .into_iter()
-            .map(|mut service| service["Spec"].take());
+        let specs = services.into_iter().map(into_spec);
         let mut specs: Vec<Value> = specs.filter(Value::is_object).collect();
         for spec in &mut specs {
-            for network in items(&spec["TaskTemplate"]["Networks"]) {
+            for network in SpecView(spec).networks() {
                 names
-                    .entry(text(&network["Target"]))
+                    .entry(network.target().to_owned())
                     .or_insert_with(|| "host".to_owned());
             }
             name_networks(spec, &names);

@@ -8,16 +8,17 @@ use bollard::query_parameters::{CreateImageOptionsBuilder, StopContainerOptionsB
 use futures_util::TryStreamExt as _;
 use serde_json::{Value, json};
 use swarmer_plan::spec::image::ImageRef;
-use swarmer_plan::spec::json::{TasksByService, string, unix_millis};
+use swarmer_plan::spec::json::TasksByService;
+use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::pins::{HERE, ServiceVolumes, Tasks, constraint, label, set_pin};
 use swarmer_plan::spec::task::{TaskState, TaskView};
+use swarmer_plan::spec::views::{ListedContainerView, ServiceView, SpecView, VolumeView, spec_of};
 use swarmer_plan::stacks::retired_jobs;
 use swarmer_runtime::http_client::{Request, escape, escape_path};
 
 use super::error::EngineError;
 use super::lists::{Filter, parse_list};
 use super::local::LocalEngine;
-use super::stacks::files::text;
 use super::volumes::SERVICE;
 
 const PULL: Duration = Duration::from_mins(5);
@@ -41,9 +42,8 @@ impl LocalEngine {
         let found = self
             .post("volume create", "/volumes/create", &wanted)
             .await?;
-        let options = found["Options"].as_object();
-        let is_local = found["Driver"] == "local" && options.is_none_or(|all| all.is_empty());
-        Ok(is_local.then(|| text(&found["Mountpoint"]).into()))
+        let found = VolumeView(&found);
+        Ok(found.is_plain().then(|| found.mountpoint().into()))
     }
 
     pub async fn inspect_volume(&self, name: &str) -> Result<Option<Value>, EngineError> {
@@ -66,7 +66,8 @@ impl LocalEngine {
         let filter = escape(&json!({ "volume": [volume], "status": ["created"] }).to_string());
         let path = format!("/containers/json?all=1&filters={filter}");
         for container in self.get_all("container ls", &path).await? {
-            let path = format!("/containers/{}/json", escape_path(&text(&container["Id"])));
+            let id = escape_path(ListedContainerView(&container).id());
+            let path = format!("/containers/{id}/json");
             match self.get("container inspect", &path).await {
                 Ok(_) | Err(EngineError::Api { status: 404, .. }) => {}
                 Err(error) => return Err(error),
@@ -78,12 +79,12 @@ impl LocalEngine {
     pub async fn users_of(&self, volume: &str) -> Result<Vec<VolumeUser>, EngineError> {
         let filter = escape(&json!({ "volume": [volume] }).to_string());
         let path = format!("/containers/json?filters={filter}");
-        let all = self.get_all("container ls", &path).await?.into_iter();
-        let users = all.map(|container| VolumeUser {
-            id: text(&container["Id"]),
-            name: text(&container["Names"][0]).replace('/', ""),
-            service: text(&container["Labels"][SERVICE]),
-            paused: container["State"] == "paused",
+        let all = self.get_all("container ls", &path).await?;
+        let users = all.iter().map(ListedContainerView).map(|user| VolumeUser {
+            id: user.id().to_owned(),
+            name: user.names().next().unwrap_or_default().replace('/', ""),
+            service: user.label(SERVICE).to_owned(),
+            paused: user.state() == "paused",
         });
         Ok(users.collect())
     }
@@ -133,7 +134,7 @@ impl LocalEngine {
     pub async fn leads_swarm(&self, own_id: &str) -> bool {
         let path = format!("/nodes/{}", escape_path(own_id));
         let own = self.get("node inspect", &path).await;
-        own.is_ok_and(|own| own["ManagerStatus"]["Leader"] == true)
+        own.is_ok_and(|own| NodeView(&own).is_leader())
     }
 
     /// Also returns the services that reserve resources. Tasks are only read for the services that have a volume's
@@ -157,7 +158,7 @@ impl LocalEngine {
             service.pins.union(&service.mounts).any(is_pinned)
                 || competes && service.needs.reserves()
         });
-        let ids: Vec<&str> = watched.map(|(raw, _)| string(&raw["ID"])).collect();
+        let ids: Vec<&str> = watched.map(|(raw, _)| ServiceView(raw).id()).collect();
         let path = Filter::services(&ids).path("/tasks");
         let body = if ids.is_empty() {
             Ok(bytes::Bytes::from_static(b"[]"))
@@ -185,8 +186,8 @@ impl LocalEngine {
         pinned: bool,
     ) -> Result<(), EngineError> {
         let mut found = self.editable_service(&service.name).await?;
-        found["Version"]["Index"] = json!(service.version);
-        let mut spec = found["Spec"].clone();
+        ServiceView::set_version(&mut found, service.version);
+        let mut spec = spec_of(&found).clone();
         for volume in volumes {
             set_pin(
                 &mut spec,
@@ -213,15 +214,15 @@ impl LocalEngine {
         node: &Value,
         volumes: &[(String, bool)],
     ) -> Result<(), EngineError> {
-        let mut spec = node["Spec"].clone();
+        let mut spec = spec_of(node).clone();
         for (volume, is_here) in volumes {
             if *is_here {
-                spec["Labels"][label(volume)] = json!(HERE);
-            } else if let Some(labels) = spec.get_mut("Labels").and_then(Value::as_object_mut) {
-                labels.remove(&label(volume));
+                SpecView::set_label(&mut spec, &label(volume), HERE);
+            } else {
+                SpecView::remove_label(&mut spec, &label(volume));
             }
         }
-        if spec == node["Spec"] {
+        if spec == *spec_of(node) {
             Ok(())
         } else {
             self.update_node(node, &spec).await
@@ -231,9 +232,10 @@ impl LocalEngine {
     /// Returns the IDs of the service's tasks that are waiting for a node.
     pub async fn pending_tasks(&self, service: &str) -> Result<BTreeSet<String>, EngineError> {
         let filter = Filter::services(&[service]).desired(&["running", "ready"]);
-        let all = self.list_tasks(filter).await?.into_iter();
-        let pending = all.filter(|task| TaskView::of(task).state() == TaskState::Pending);
-        Ok(pending.map(|task| text(&task["ID"])).collect())
+        let all = self.list_tasks(filter).await?;
+        let all = all.iter().map(TaskView::of);
+        let pending = all.filter(|task| task.state() == TaskState::Pending);
+        Ok(pending.map(|task| task.id().to_owned()).collect())
     }
 }
 
@@ -241,9 +243,9 @@ impl LocalEngine {
 fn with_volumes(listed: Vec<Value>) -> Vec<(Value, ServiceVolumes)> {
     let all = listed.into_iter().map(|raw| {
         let service = ServiceVolumes {
-            version: raw["Version"]["Index"].as_u64().unwrap_or(0),
-            created: unix_millis(&raw["CreatedAt"]),
-            ..ServiceVolumes::of(&text(&raw["Spec"]["Name"]), &raw["Spec"])
+            version: ServiceView(&raw).version(),
+            created: ServiceView(&raw).created(),
+            ..ServiceVolumes::of(ServiceView(&raw).name(), spec_of(&raw))
         };
         (raw, service)
     });

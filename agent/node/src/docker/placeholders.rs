@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::json;
-use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::views::ListedContainerView;
 use swarmer_runtime::http_client::{Request, escape, escape_path};
 
 use super::error::EngineError;
@@ -27,9 +27,9 @@ impl LocalEngine {
         let listed = self.polled.placeholders.list("container ls", body)?;
         let mut missing = volumes.clone();
         let mut result = Ok(());
-        for container in listed.iter() {
-            if !missing.remove(string(&container["Labels"][LABEL])) {
-                let path = format!("/containers/{}", escape_path(string(&container["Id"])));
+        for container in listed.iter().map(ListedContainerView) {
+            if !missing.remove(container.label(LABEL)) {
+                let path = format!("/containers/{}", escape_path(container.id()));
                 let removed = self.ask("container rm", Request::delete(&path)).await;
                 result = result.and(removed.map(drop));
             }

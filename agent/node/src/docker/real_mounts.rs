@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 use swarmer_plan::spec::json::{items, string};
+use swarmer_plan::spec::views::{ListedContainerView, VolumeView};
 use swarmer_plan::volumes::ImmovableMount;
 
 use super::volumes::{SERVICE, is_anonymous};
@@ -33,10 +34,10 @@ pub struct Directory {
 }
 
 impl Directory {
-    fn of(volume: &Value, target: &str, container: &Value) -> Self {
-        let path = PathBuf::from(string(&volume["Mountpoint"]));
-        let nested = items(&container["Mounts"]).filter_map(|mount| {
-            let below = Path::new(string(&mount["Destination"])).strip_prefix(target);
+    fn of(volume: VolumeView, target: &str, container: ListedContainerView) -> Self {
+        let path = PathBuf::from(volume.mountpoint());
+        let nested = container.mounts().filter_map(|mount| {
+            let below = Path::new(mount.destination()).strip_prefix(target);
             Some(path.join(below.ok()?))
         });
         Self {
@@ -86,11 +87,11 @@ impl RealMounts {
 
 pub(super) fn classify(volumes: &Value, containers: &Value) -> RealMounts {
     let mut found = RealMounts::default();
-    for volume in items(volumes) {
-        let name = string(&volume["Name"]);
-        let options = &volume["Options"];
-        let is_local = volume["Driver"] == "local";
-        let is_plain = is_local && options.as_object().is_none_or(|all| all.is_empty());
+    for volume in items(volumes).map(VolumeView) {
+        let name = volume.name();
+        let options = volume.options();
+        let is_local = volume.driver() == "local";
+        let is_plain = volume.is_plain();
         if !is_plain {
             found.with_options.insert(name.to_owned());
         }
@@ -99,15 +100,17 @@ pub(super) fn classify(volumes: &Value, containers: &Value) -> RealMounts {
         if !(device.is_some() || is_plain && is_anonymous(name)) {
             continue;
         }
-        for container in items(containers) {
-            let Some(service) = container["Labels"][SERVICE].as_str() else {
+        for container in items(containers).map(ListedContainerView) {
+            let Some(service) = container.find_label(SERVICE) else {
                 continue;
             };
-            let mounts = items(&container["Mounts"]).filter(|mount| mount["Name"] == name);
+            let mounts = container
+                .mounts()
+                .filter(|mount| mount.name() == Some(name));
             found.immovable.extend(mounts.map(|mount| {
                 let mount = ImmovableMount {
                     service: service.to_owned(),
-                    target: string(&mount["Destination"]).to_owned(),
+                    target: mount.destination().to_owned(),
                     device: device.map(str::to_owned),
                 };
                 let directory = Directory::of(volume, &mount.target, container);

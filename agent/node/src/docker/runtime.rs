@@ -17,8 +17,8 @@ use swarmer_core::model::facts;
 use swarmer_plan::daemon_json::{
     self, DaemonJson, MissingGuard, Obstacle, RUNTIME, RUNTIME_WRAPPER, supports_guard,
 };
-use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::task::START_CANCELLED;
+use swarmer_plan::spec::views::InfoView;
 use swarmer_plan::volumes::start_guard::DEADLINE;
 use swarmer_runtime::disk;
 use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
@@ -103,9 +103,9 @@ impl RuntimeLoop {
     async fn install(&self, info: &Value, containers: &ContainerFiles<'_>) -> Result<(), Problem> {
         // An old engine gets the script too, because its containers or a configuration tool may refer to it.
         let written = self.write_wrapper(containers.root);
-        if !supports_guard(string(&info["ServerVersion"])) {
+        if !supports_guard(InfoView(info).version()) {
             return Err(match self.remove(info, containers).await {
-                Err(Problem { cause, .. }) if info["DefaultRuntime"] == RUNTIME => Problem {
+                Err(Problem { cause, .. }) if is_default(info) => Problem {
                     obstacle: Obstacle::NotRemoved,
                     cause,
                 },
@@ -139,10 +139,9 @@ impl RuntimeLoop {
     /// Takes the guard that 0.6.0 has installed from an engine that it could crash.
     async fn remove(&self, info: &Value, containers: &ContainerFiles<'_>) -> Result<(), Problem> {
         edit_settings(|file| Ok(file.without_default_runtime()))?;
-        let is_default = info["DefaultRuntime"] == RUNTIME;
         // A reload can drop the runtime, and the containers that were created with it then do not start.
-        let is_dropped = info["Runtimes"][RUNTIME].is_null() && containers.uses_runtime(RUNTIME);
-        if !is_default && !is_dropped {
+        let is_dropped = !is_known(info) && containers.uses_runtime(RUNTIME);
+        if !is_default(info) && !is_dropped {
             return Ok(());
         }
         let (pid, command) = self
@@ -152,9 +151,7 @@ impl RuntimeLoop {
         let arguments: Vec<&str> = command.split('\0').collect();
         let lasting = edit_settings(|file| file.with_runtime_entry(&arguments))?;
         let temporary = edit_settings(|file| Ok(file.with_explicit_default_runtime()))?;
-        let is_removed = |info: &Value| {
-            info["DefaultRuntime"] != RUNTIME && !info["Runtimes"][RUNTIME].is_null()
-        };
+        let is_removed = |info: &Value| !is_default(info) && is_known(info);
         let reloaded = self.reload(pid, is_removed).await;
         // The explicit default would count as the operator's choice, and keep the guard from a newer engine.
         edit_settings(|file| {
@@ -253,8 +250,16 @@ impl RuntimeLoop {
     }
 }
 
+fn is_default(info: &Value) -> bool {
+    InfoView(info).default_runtime() == RUNTIME
+}
+
+fn is_known(info: &Value) -> bool {
+    !InfoView(info).runtimes()[RUNTIME].is_null()
+}
+
 fn is_guarded(info: &Value) -> bool {
-    info["DefaultRuntime"] == RUNTIME && info["Runtimes"][RUNTIME]["path"] == RUNTIME_WRAPPER
+    is_default(info) && InfoView(info).runtimes()[RUNTIME]["path"] == RUNTIME_WRAPPER
 }
 
 /// For `docker info`, the engine asks its default runtime for its version.
@@ -313,7 +318,7 @@ impl Round for RuntimeLoop {
         let Ok(info) = self.engine.get("info", "/info").await else {
             return Ok(Next::After(RETRY));
         };
-        let root = PathBuf::from(string(&info["DockerRootDir"]));
+        let root = PathBuf::from(InfoView(&info).data_root());
         let containers = ContainerFiles { root: &root };
         let problem = match Box::pin(self.install(&info, &containers)).await {
             Ok(()) => None,

@@ -7,8 +7,7 @@ use futures_util::{StreamExt as _, stream};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use swarmer_api::swarm::{LogLine, MAX_LOG_LINES, MAX_PERIOD_LINES, ServiceLog};
-use swarmer_plan::spec::json::string;
-use swarmer_plan::spec::node::NodeView;
+use swarmer_plan::spec::node::{NodeView, find_node};
 use swarmer_plan::spec::task::{TaskState, TaskView};
 use swarmer_runtime::task::clock;
 
@@ -80,26 +79,27 @@ impl LocalEngine {
             .into_iter()
             .filter(|task| !is_on_removed_node(task, &nodes))
             .partition(|task| is_down(task, &nodes, members));
-        for node in lost.iter().filter_map(|task| task["NodeID"].as_str()) {
+        for node in lost.iter().map(|task| TaskView::of(task).node_id()) {
             let node = names.get(node).copied().unwrap_or(node);
             log.unread
                 .push(format!("node {node} is down, so its log lines are missing"));
         }
         // They have no log, and Docker would write an error in its place.
-        let (unplaced, tasks): (Vec<Value>, Vec<Value>) =
-            tasks.into_iter().partition(|task| task["NodeID"].is_null());
+        let (unplaced, tasks): (Vec<Value>, Vec<Value>) = tasks
+            .into_iter()
+            .partition(|task| TaskView::of(task).node_id().is_empty());
         log.unread.extend(unplaced.iter().filter_map(why_unplaced));
         log.unread.sort();
         log.unread.dedup();
-        let read = tasks.into_iter().map(|task| {
-            let node = task["NodeID"].as_str().and_then(|id| names.get(id));
-            let node = node.copied().unwrap_or_default();
-            let id = string(&task["ID"]).to_owned();
-            let slot = task["Slot"].as_u64();
-            let service = services.get(string(&task["ServiceID"])).copied();
+        let read = tasks.into_iter().map(|json| {
+            let task = TaskView::of(&json);
+            let id = task.id().to_owned();
+            let slot = task.slot();
+            let node = names.get(task.node_id()).copied().unwrap_or_default();
+            let service = services.get(task.service_id()).copied();
             async move {
                 let read = self.read_task_log(&id, node, query).await;
-                (node, slot.unwrap_or(0), service.unwrap_or_default(), read)
+                (node, slot, service.unwrap_or_default(), read)
             }
         });
         let mut read = stream::iter(read).buffer_unordered(AT_ONCE);
@@ -185,14 +185,15 @@ fn why_unplaced(task: &Value) -> Option<String> {
 
 /// The logs of a node that has left the Swarm are gone with it.
 fn is_on_removed_node(task: &Value, nodes: &[Value]) -> bool {
-    !task["NodeID"].is_null() && nodes.iter().all(|node| node["ID"] != task["NodeID"])
+    let node = TaskView::of(task).node_id();
+    !node.is_empty() && find_node(nodes, node).is_none()
 }
 
 /// The cluster knows of a dead node long before the Swarm does.
 fn is_down(task: &Value, nodes: &[Value], members: &ClusterNodes) -> bool {
-    let member = members.get(string(&task["NodeID"]));
-    let mut nodes = nodes.iter().filter(|node| node["ID"] == task["NodeID"]);
-    member.is_some_and(|member| member.unreachable) || nodes.any(|node| NodeView(node).is_down())
+    let id = TaskView::of(task).node_id();
+    members.get(id).is_some_and(|member| member.unreachable)
+        || find_node(nodes, id).is_some_and(|node| NodeView(node).is_down())
 }
 
 /// Docker's timestamp ends at the first space.

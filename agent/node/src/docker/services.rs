@@ -14,11 +14,11 @@ use swarmer_plan::operations::stop::contested_data;
 use swarmer_plan::operations::{selection, task};
 use swarmer_plan::spec::image_copy::original;
 use swarmer_plan::spec::job_labels::is_template;
-use swarmer_plan::spec::json::string;
-use swarmer_plan::spec::node::NodeView;
+use swarmer_plan::spec::node::{NodeView, find_node};
 use swarmer_plan::spec::one_off::is_run_of;
 use swarmer_plan::spec::slow_stop::start_waits;
 use swarmer_plan::spec::task::{TaskState, TaskView, masked_error};
+use swarmer_plan::spec::views::{ServiceView, SpecView, spec_of};
 
 use super::error::EngineError;
 use super::failover;
@@ -106,15 +106,14 @@ impl LocalEngine {
         let ids = runs
             .iter()
             .chain([&service])
-            .map(|found| string(&found["ID"]));
+            .map(|found| ServiceView(found).id());
         let tasks = self.tasks_of_listed(&Vec::from_iter(ids)).await?;
         let tasks = task::Task::list(&tasks.into()).into_iter();
         let (tasks, run_tasks): (Vec<_>, Vec<_>) =
-            tasks.partition(|task| service["ID"] == task.service_id);
+            tasks.partition(|task| ServiceView(&service).id() == task.service_id);
         let is_reachable = |id: &str| {
             let is_alive = members.get(id).map(|member| !member.unreachable);
-            let mut same = nodes.iter().filter(|node| node["ID"] == id);
-            same.any(|node| NodeView(node).is_reachable(is_alive))
+            find_node(&nodes, id).is_some_and(|node| NodeView(node).is_reachable(is_alive))
         };
         let writers = match change.started_spec(&service) {
             Some(spec) => self.running_writers(spec, can_wait).await?,
@@ -137,22 +136,27 @@ impl LocalEngine {
         stopped: &Value,
         can_wait: bool,
     ) -> Result<Vec<Value>, EngineError> {
-        let is_awaited =
-            |other: &Value| can_wait && other["Name"] == stopped["Name"] && start_waits(stopped);
+        let is_awaited = |other: &Value| {
+            can_wait && SpecView(other).name() == SpecView(stopped).name() && start_waits(stopped)
+        };
         let mut others = self.list_services(Filter::ALL).await?;
         others.retain(|other| {
-            !is_awaited(&other["Spec"]) && !contested_data(stopped, &other["Spec"]).is_empty()
+            !is_awaited(spec_of(other)) && !contested_data(stopped, spec_of(other)).is_empty()
         });
         if others.is_empty() || is_template(stopped) {
             return Ok(Vec::new());
         }
-        let ids: Vec<&str> = others.iter().map(|other| string(&other["ID"])).collect();
+        let ids: Vec<&str> = others.iter().map(|other| ServiceView(other).id()).collect();
         let (tasks, nodes) = tokio::try_join!(self.tasks_of_listed(&ids), self.ready_nodes())?;
         let mut tasks = task::Task::list(&tasks.into());
         // Swarm lists the tasks of a dead node as running for a day.
         tasks.retain(|task| task.is_running() && nodes.contains(&task.node));
-        others.retain(|other| tasks.iter().any(|task| other["ID"] == task.service_id));
-        Ok(others.iter().map(|other| other["Spec"].clone()).collect())
+        others.retain(|other| {
+            tasks
+                .iter()
+                .any(|task| ServiceView(other).id() == task.service_id)
+        });
+        Ok(others.iter().map(|other| spec_of(other).clone()).collect())
     }
 }
 
@@ -162,11 +166,9 @@ fn image(service: Service) -> Option<String> {
 
 /// Hostnames by id.
 pub(super) fn names(nodes: &[Value]) -> HashMap<&str, &str> {
-    let names = nodes.iter().map(|node| {
-        let hostname = node["Description"]["Hostname"].as_str()?;
-        Some((node["ID"].as_str()?, hostname))
-    });
-    names.flatten().collect()
+    let nodes = nodes.iter().map(NodeView);
+    let named = nodes.filter(|node| !node.hostname().is_empty());
+    named.map(|node| (node.id(), node.hostname())).collect()
 }
 
 fn statuses(
@@ -178,7 +180,9 @@ fn statuses(
         .into_iter()
         .map(|service| {
             let id = service.id.as_deref();
-            let own = tasks.iter().filter(|task| task["ServiceID"].as_str() == id);
+            let own = tasks
+                .iter()
+                .filter(|task| Some(TaskView::of(task).service_id()) == id);
             let own = places(own, replicas(&service));
             let count = |fits: fn(&[&Value]) -> bool| {
                 let found = own.iter().filter(|tasks| fits(tasks));
@@ -243,21 +247,16 @@ fn places<'t>(
     replicas: Option<i64>,
 ) -> Vec<Vec<&'t Value>> {
     let mut places: BTreeMap<_, Vec<&Value>> = BTreeMap::new();
-    let has_place =
-        |task: &&Value| task["Slot"].as_i64().unwrap_or(0) <= replicas.unwrap_or(i64::MAX);
-    for task in tasks.filter(has_place) {
-        let node = match task["Slot"].as_i64() {
-            None | Some(0) => task["NodeID"].as_str(),
-            Some(_) => None,
-        };
-        places
-            .entry((task["Slot"].as_i64(), node))
-            .or_default()
-            .push(task);
+    for task in tasks.map(TaskView::of) {
+        let slot = task.slot();
+        if replicas.is_none_or(|replicas| slot.cast_signed() <= replicas) {
+            let node = (slot == 0).then(|| task.node_id());
+            places.entry((slot, node)).or_default().push(task.json);
+        }
     }
     let mut places: Vec<_> = places.into_values().collect();
     for tasks in &mut places {
-        tasks.sort_by_key(|task| std::cmp::Reverse(task["Version"]["Index"].as_u64()));
+        tasks.sort_by_key(|task| std::cmp::Reverse(TaskView::of(task).version()));
     }
     places
 }
@@ -289,11 +288,11 @@ fn errors(places: Vec<Vec<&Value>>, names: &HashMap<&str, &str>, lacks: bool) ->
             return None;
         }
         let mut same_version = tasks.iter().filter(|task| {
-            task["Spec"] == wanted["Spec"] && task["JobIteration"] == wanted["JobIteration"]
+            spec_of(task) == spec_of(wanted) && task["JobIteration"] == wanted["JobIteration"]
         });
         same_version.find_map(|task| {
             let error = masked_error(task);
-            let node = task["NodeID"].as_str().and_then(|id| names.get(id));
+            let node = names.get(TaskView::of(task).node_id());
             (!error.is_empty()).then(|| TaskError {
                 node: node.copied().unwrap_or_default().to_owned(),
                 error,

@@ -6,8 +6,9 @@ use futures_util::TryFutureExt as _;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use swarmer_plan::spec::image::ImageRef;
-use swarmer_plan::spec::json::{items, string};
+use swarmer_plan::spec::json::items;
 use swarmer_plan::spec::latency::MAX_EXTRA_TIME;
+use swarmer_plan::spec::views::{ServiceView, SpecView};
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};
 
 use super::error::{EngineError, without_tokens};
@@ -90,9 +91,7 @@ impl LocalEngine {
         spec: &mut Value,
         login: Option<&str>,
     ) -> Option<EngineError> {
-        let task = &mut spec["TaskTemplate"];
-        let named = string(&task["ContainerSpec"]["Image"]);
-        let image = with_tag(named);
+        let image = with_tag(SpecView(spec).image());
         let path = format!("/distribution/{}/json", escape_path(&image));
         let request = Request {
             login,
@@ -101,13 +100,13 @@ impl LocalEngine {
         let found = match self.ask("manifest inspect", request).await {
             Ok(found) => found,
             Err(error) => {
-                task["ContainerSpec"]["Image"] = json!(image);
+                SpecView::set_image(spec, image.as_str());
                 return Some(Box::pin(self.explain_registry_error(&image, error)).await);
             }
         };
         if let (false, Some(digest)) = (image.contains('@'), found["Descriptor"]["digest"].as_str())
         {
-            task["ContainerSpec"]["Image"] = json!(format!("{image}@{digest}"));
+            SpecView::set_image(spec, format!("{image}@{digest}"));
         }
         let platforms = items(&found["Platforms"]).map(|platform| {
             // Nodes call it armv7l, and would not match.
@@ -119,15 +118,15 @@ impl LocalEngine {
         });
         let platforms: Vec<Value> = platforms.collect();
         if !platforms.is_empty() {
-            task["Placement"]["Platforms"] = json!(platforms);
+            SpecView::set_platforms(spec, platforms);
         }
         None
     }
 }
 
 pub(super) fn update_path(found: &Value, more: &str) -> String {
-    let id = string(&found["ID"]);
-    let version = &found["Version"]["Index"];
+    let id = ServiceView(found).id();
+    let version = ServiceView(found).version();
     format!("/services/{id}/update?version={version}{more}")
 }
 

@@ -20,11 +20,15 @@ use swarmer_plan::access::visibility::mask_spec;
 use swarmer_plan::deploys::project::Command;
 use swarmer_plan::spec::image_copy::name_original;
 use swarmer_plan::spec::job_labels::is_template;
-use swarmer_plan::spec::json::{container_spec, items, string};
+use swarmer_plan::spec::json::container_spec;
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::replicas::is_half_way;
 use swarmer_plan::spec::slow_stop;
 use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::spec::views::{
+    AttachmentView, NetworkView, ServiceView, SpecView, find_service, network_names, spec_mut,
+    spec_of,
+};
 use swarmer_plan::stacks::deferred;
 use swarmer_plan::stacks::objects::Networks;
 use swarmer_plan::stacks::observation::Observation;
@@ -60,9 +64,7 @@ pub(super) struct Found {
 
 impl Found {
     pub(super) fn service(&self, name: &str) -> Option<&Value> {
-        self.services
-            .iter()
-            .find(|service| service["Spec"]["Name"] == name)
+        find_service(&self.services, name)
     }
 
     /// Compares a service as Docker has returned it with the stack's definition of it.
@@ -90,7 +92,7 @@ impl Found {
             };
             if options.command == Command::Up && options.context.back.is_none() {
                 plan.problems
-                    .extend(deferred::keep_keys_readable(&present["Spec"], spec));
+                    .extend(deferred::keep_keys_readable(spec_of(present), spec));
             }
             if !options.context.unedited.contains(name) {
                 continue;
@@ -98,9 +100,9 @@ impl Found {
             let changes = |wanted: &Value| {
                 let mut named = wanted.clone();
                 refer(&mut named, &self.files);
-                service_changes(name, Some(&present["Spec"]), &named)
+                service_changes(name, Some(spec_of(present)), &named)
             };
-            let kept = deferred::without_new_settings(&present["Spec"], spec);
+            let kept = deferred::without_new_settings(spec_of(present), spec);
             if changes(spec).replaces_tasks() && !changes(&kept).replaces_tasks() {
                 plan.problems.push(deferred::warning(&changes(spec)));
                 *spec = kept;
@@ -109,21 +111,21 @@ impl Found {
     }
 
     pub(super) fn of_stack(&self, stack: &str) -> impl Iterator<Item = &Value> {
-        let is_of = move |service: &&Value| service["Spec"]["Labels"][STACK_LABEL] == stack;
+        let is_of = move |service: &&Value| ServiceView(service).label(STACK_LABEL) == stack;
         self.services.iter().filter(is_of)
     }
 
     fn specs(&self, stack: &str) -> BTreeMap<String, Value> {
-        let specs = self.of_stack(stack).map(|service| &service["Spec"]);
-        let specs = specs.map(|spec| (text(&spec["Name"]), spec.clone()));
+        let specs = self.of_stack(stack).map(spec_of);
+        let specs = specs.map(|spec| (SpecView(spec).name().to_owned(), spec.clone()));
         specs.collect()
     }
 
     /// The ports that services of this stack have now and give up in this deploy.
     pub(super) fn freed(&self, stack: &Stack, options: &StackOptions) -> Vec<PublishedPort> {
         let freed = self.of_stack(&stack.name).flat_map(|service| {
-            let now = ports(&service["Spec"]);
-            let name = string(&service["Spec"]["Name"]);
+            let now = ports(spec_of(service));
+            let name = ServiceView(service).name();
             let later = match stack.services.get(name) {
                 Some(wanted) => ports(wanted),
                 None if options.removes(name) => Vec::new(),
@@ -154,7 +156,7 @@ impl LocalEngine {
             self.list_nodes(Filter::ALL),
         )?;
         for service in &mut services {
-            service["Spec"] = lasting_spec(service);
+            *spec_mut(service) = lasting_spec(service);
         }
         Ok(Observation {
             services,
@@ -186,10 +188,8 @@ impl LocalEngine {
         let services = self.list_services(Filter::ALL).await?;
 
         let mut stacks = BTreeMap::new();
-        for stack in services
-            .iter()
-            .filter_map(|service| service["Spec"]["Labels"][STACK_LABEL].as_str())
-        {
+        let specs = services.iter().map(|service| ServiceView(service).spec());
+        for stack in specs.filter_map(SpecView::stack) {
             *stacks.entry(stack.to_owned()).or_default() += 1;
         }
         Ok(stacks)
@@ -201,17 +201,17 @@ impl LocalEngine {
             self.inspect_service(name),
             self.get_all("network ls", NETWORKS),
         )?;
-        service["Spec"] = lasting_spec(&service);
+        *spec_mut(&mut service) = lasting_spec(&service);
         if is_masked {
-            mask_spec(&mut service["Spec"]);
+            mask_spec(spec_mut(&mut service));
         }
         let services = std::slice::from_ref(&service);
         let names = self.network_names(&networks, services).await;
-        name_networks(&mut service["Spec"], &names);
+        name_networks(spec_mut(&mut service), &names);
         let networks = networks
             .iter()
-            .map(|network| (text(&network["Name"]), network.clone()));
-        Ok(compose_file(&service["Spec"], &networks.collect()))
+            .map(|network| (NetworkView(network).name().to_owned(), network.clone()));
+        Ok(compose_file(spec_of(&service), &networks.collect()))
     }
 
     /// Returns the names of networks by their IDs. Docker does not list the Swarm's IDs of the networks `host` and
@@ -221,21 +221,17 @@ impl LocalEngine {
         listed: &[Value],
         services: &[Value],
     ) -> BTreeMap<String, String> {
-        let names = listed
-            .iter()
-            .map(|network| (text(&network["Id"]), text(&network["Name"])));
-        let mut names: BTreeMap<String, String> = names.collect();
-        let attached = services
-            .iter()
-            .flat_map(|service| items(&service["Spec"]["TaskTemplate"]["Networks"]));
-        let ids: BTreeSet<String> = attached.map(|network| text(&network["Target"])).collect();
+        let mut names = network_names(listed);
+        let specs = services.iter().map(|service| ServiceView(service).spec());
+        let attached = specs.flat_map(SpecView::networks);
+        let ids = BTreeSet::from_iter(attached.map(|network| network.target().to_owned()));
         for id in ids {
             let path = format!("/networks/{}?scope=swarm", escape_path(&id));
             if names.contains_key(&id) {
                 continue;
             }
             match self.get("network inspect", &path).await {
-                Ok(network) => _ = names.insert(id, text(&network["Name"])),
+                Ok(network) => _ = names.insert(id, NetworkView(&network).name().to_owned()),
                 Err(error) => tracing::debug!(network = id, %error, "cannot read a network's name"),
             }
         }
@@ -252,15 +248,16 @@ impl LocalEngine {
         )?;
         let network_names = self.network_names(&networks, &services).await;
         for service in &mut services {
-            service["Spec"] = lasting_spec(service);
-            name_networks(&mut service["Spec"], &network_names);
-            name_original(&mut service["Spec"]);
+            let mut spec = lasting_spec(service);
+            name_networks(&mut spec, &network_names);
+            name_original(&mut spec);
+            *spec_mut(service) = spec;
         }
         Ok(Found {
             services,
             networks: networks
                 .iter()
-                .map(|network| text(&network["Name"]))
+                .map(|network| NetworkView(network).name().to_owned())
                 .collect(),
             network_names,
             listed_networks: networks,
@@ -289,7 +286,7 @@ impl LocalEngine {
         self.pin_images(stack, found, options, &mut plan).await;
         found.defer_new_settings(stack, options, &mut plan);
         for (name, spec) in &stack.services {
-            let present = found.service(name).map(|service| &service["Spec"]);
+            let present = found.service(name).map(spec_of);
             let mut named = spec.clone();
             refer(&mut named, &found.files);
             let mut changes = service_changes(name, present, &named);
@@ -302,7 +299,7 @@ impl LocalEngine {
         let refusals = self.refusals(stack, found, &plan.services, options);
         plan.problems.extend(refusals.await?);
         for other in found.of_stack(&stack.name) {
-            let name = text(&other["Spec"]["Name"]);
+            let name = ServiceView(other).name().to_owned();
             if stack.services.contains_key(&name) {
                 continue;
             }
@@ -311,7 +308,7 @@ impl LocalEngine {
                     Act::Leave,
                     "The service is not in the Compose file, but keeps running.",
                 )
-            } else if is_template(&other["Spec"]) {
+            } else if is_template(spec_of(other)) {
                 (
                     Act::Remove,
                     "The schedule ends. A run that is in progress continues to its end.",
@@ -330,7 +327,7 @@ impl LocalEngine {
         // An unchanged service may still be waiting because of an earlier deploy.
         let stops = found
             .of_stack(&stack.name)
-            .filter_map(|service| slow_stop::stop_time(container_spec(&service["Spec"])));
+            .filter_map(|service| slow_stop::stop_time(container_spec(spec_of(service))));
         plan.stop_seconds = Some(stops.map(|time| time.as_secs()).sum());
         Ok(plan)
     }
@@ -353,7 +350,7 @@ impl LocalEngine {
             refer(&mut spec, &found.files);
             let present = found.service(&service.name);
             let later = &later;
-            if options.recreates(present.map(|service| &service["Spec"]), &spec) {
+            if options.recreates(present.map(spec_of), &spec) {
                 return None;
             }
             Some(async move { Ok((service, self.refusal(present, &spec, later).await?)) })
@@ -382,7 +379,10 @@ fn absent<'s>(stack: &'s Stack, found: &Found) -> Vec<&'s str> {
 fn made(stack: &Stack, found: &Found) -> Vec<String> {
     let replaced = found.networks_of(stack).replaced();
     let networks = stack.networks.keys().filter(|name| {
-        !found.networks.contains(*name) || replaced.iter().any(|network| network["Name"] == **name)
+        !found.networks.contains(*name)
+            || replaced
+                .iter()
+                .any(|network| NetworkView(network).name() == **name)
     });
     let networks = networks.map(|name| format!("network {name}"));
     let files = [("config", &stack.configs), ("secret", &stack.secrets)];
@@ -412,8 +412,8 @@ pub(super) fn lasting_spec(service: &Value) -> Value {
 pub(super) fn name_networks(spec: &mut Value, names: &BTreeMap<String, String>) {
     let attached = spec["TaskTemplate"]["Networks"].as_array_mut();
     for network in attached.into_iter().flatten() {
-        if let Some(name) = names.get(&text(&network["Target"])) {
-            network["Target"] = json!(name);
+        if let Some(name) = names.get(AttachmentView(network).target()) {
+            AttachmentView::set_target(network, name.as_str());
         }
     }
 }

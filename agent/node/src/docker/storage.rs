@@ -7,7 +7,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use swarmer_plan::disks::{Build, EngineImage, stopped_tasks};
-use swarmer_plan::spec::json::{container_spec, items, string};
+use swarmer_plan::spec::json::{items, string};
+use swarmer_plan::spec::views::{ListedContainerView, SpecView, both_specs};
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};
 use swarmer_runtime::task::clock;
 use tokio::sync::Notify;
@@ -94,10 +95,9 @@ impl LocalEngine {
     /// The images of all services, and those to which `docker service rollback` would return them.
     pub(crate) async fn wanted_images(&self) -> Result<Vec<String>, EngineError> {
         let services = self.list_services(Filter::ALL).await?;
-        let specs =
-            (services.iter()).flat_map(|service| [&service["Spec"], &service["PreviousSpec"]]);
-        let images = specs.filter_map(|spec| container_spec(spec)["Image"].as_str());
-        Ok(images.map(str::to_owned).collect())
+        let specs = services.iter().flat_map(both_specs);
+        let images = specs.map(|spec| SpecView(spec).image().to_owned());
+        Ok(images.filter(|image| !image.is_empty()).collect())
     }
 
     pub(crate) async fn engine_images(&self) -> Result<Vec<EngineImage>, EngineError> {
@@ -109,7 +109,8 @@ impl LocalEngine {
     pub(crate) async fn container_images(&self) -> Result<BTreeSet<String>, EngineError> {
         let path = "/containers/json?all=true";
         let listed = self.list_slowly("container ls", path).await?;
-        let ids = items(&listed).map(|container| string(&container["ImageID"]).to_owned());
+        let ids =
+            items(&listed).map(|container| ListedContainerView(container).image_id().to_owned());
         Ok(ids.collect())
     }
 

@@ -53,9 +53,10 @@ fn is_suspect(service: &Service) -> bool {
 
 /// Counts the slots in which Swarm wants a task to run. While a task is replaced, its slot has two.
 fn slots(tasks: &[Value], service: &str) -> u64 {
-    let own = tasks.iter().filter(|task| task["ServiceID"] == service);
-    let wanted = own.filter(|task| TaskView::of(task).desired_state() == TaskState::Running);
-    let slots: BTreeSet<_> = wanted.map(|task| task["Slot"].as_u64()).collect();
+    let all = tasks.iter().map(TaskView::of);
+    let own = all.filter(|task| task.service_id() == service);
+    let wanted = own.filter(|task| task.desired_state() == TaskState::Running);
+    let slots: BTreeSet<_> = wanted.map(TaskView::slot).collect();
     slots.len() as u64
 }
 

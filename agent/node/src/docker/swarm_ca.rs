@@ -1,33 +1,27 @@
 //! Reads and rotates the Swarm's own CA.
 
-use serde_json::Value;
-use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::views::{ClusterView, spec_of};
 
 use super::{EngineError, LocalEngine};
-
-fn counter_of(swarm: &Value) -> u64 {
-    swarm["Spec"]["CAConfig"]["ForceRotate"]
-        .as_u64()
-        .unwrap_or(0)
-}
 
 impl LocalEngine {
     /// Returns the CA's certificate, and its rotation counter unless a rotation is in progress.
     pub(crate) async fn swarm_ca(&self) -> Result<(String, Option<u64>), EngineError> {
         let swarm = self.get("swarm inspect", "/swarm").await?;
-        let counter = (swarm["RootRotationInProgress"] != true).then(|| counter_of(&swarm));
-        Ok((string(&swarm["TLSInfo"]["TrustRoot"]).to_owned(), counter))
+        let swarm = ClusterView(&swarm);
+        let counter = (!swarm.is_rotating_root()).then(|| swarm.rotation_counter());
+        Ok((swarm.trust_root().to_owned(), counter))
     }
 
     /// Begins a rotation, unless the counter already has this value.
     pub(crate) async fn set_ca_counter(&self, counter: u64) -> Result<(), EngineError> {
         let mut swarm = self.get("swarm inspect", "/swarm").await?;
-        if counter_of(&swarm) == counter {
+        if ClusterView(&swarm).rotation_counter() == counter {
             return Ok(());
         }
-        swarm["Spec"]["CAConfig"]["ForceRotate"] = counter.into();
-        let path = format!("/swarm/update?version={}", swarm["Version"]["Index"]);
-        self.post("swarm ca --rotate", &path, &swarm["Spec"])
+        ClusterView::set_rotation_counter(&mut swarm, counter);
+        let path = format!("/swarm/update?version={}", ClusterView(&swarm).version());
+        self.post("swarm ca --rotate", &path, spec_of(&swarm))
             .await
             .map(drop)
     }

@@ -7,8 +7,8 @@ use bollard::models::EventMessage;
 use bollard::query_parameters::EventsOptionsBuilder;
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
-use swarmer_plan::spec::json::items;
 use swarmer_plan::spec::pins::is_name;
+use swarmer_plan::spec::views::{ContainerView, MountPointView, VolumeView};
 use swarmer_runtime::http_client::{Request, escape_path};
 use swarmer_runtime::task::clock;
 
@@ -69,10 +69,11 @@ impl LocalEngine {
     /// The service of a task's container, and the named volumes that the container really mounts.
     pub async fn task_volumes(&self, id: &str) -> Result<Vec<(String, String)>, EngineError> {
         let container = self.inspect_container(id).await?;
-        let Some(service) = container["Config"]["Labels"][SERVICE].as_str() else {
+        let Some(service) = ContainerView(&container).find_label(SERVICE) else {
             return Ok(Vec::new());
         };
-        let names = items(&container["Mounts"]).filter_map(|mount| mount["Name"].as_str());
+        let mounts = ContainerView(&container).mounts();
+        let names = mounts.filter_map(MountPointView::name);
         let names = names.filter(|name| is_name(name) && !is_anonymous(name));
         Ok(names
             .map(|name| (service.to_owned(), name.to_owned()))
@@ -86,7 +87,6 @@ impl LocalEngine {
             Err(EngineError::Api { status: 404, .. }) => return Ok(false),
             other => other?,
         };
-        let options = found["Options"].as_object();
-        Ok(found["Driver"] != "local" || options.is_some_and(|all| !all.is_empty()))
+        Ok(!VolumeView(&found).is_plain())
     }
 }

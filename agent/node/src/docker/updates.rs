@@ -10,6 +10,7 @@ use futures_util::stream::BoxStream;
 use serde_json::{Value, json};
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::node::NodeView;
+use swarmer_plan::spec::views::{ClusterView, ServiceView, spec_of};
 use swarmer_runtime::task::clock;
 
 use super::error::EngineError;
@@ -78,22 +79,20 @@ impl LocalEngine {
         change: impl FnOnce(Duration) -> Option<Duration>,
     ) -> Result<(), EngineError> {
         let mut swarm = self.get("swarm inspect", "/swarm").await?;
-        let present = swarm["Spec"]["Dispatcher"]["HeartbeatPeriod"].as_u64();
+        let present = ClusterView(&swarm).heartbeat_period();
         let Some(period) = present.map(Duration::from_nanos).and_then(change) else {
             return Ok(());
         };
-        swarm["Spec"]["Dispatcher"]["HeartbeatPeriod"] = json!(period.as_nanos());
-        let path = format!("/swarm/update?version={}", swarm["Version"]["Index"]);
-        self.post("swarm update", &path, &swarm["Spec"]).await?;
+        ClusterView::set_heartbeat_period(&mut swarm, json!(period.as_nanos()));
+        let path = format!("/swarm/update?version={}", ClusterView(&swarm).version());
+        self.post("swarm update", &path, spec_of(&swarm)).await?;
         tracing::info!("set the Swarm's heartbeat period to {} s", period.as_secs());
         Ok(())
     }
 
     /// The IDs of the services whose update or rollback is in progress.
     pub async fn updating_services(&self) -> Result<BTreeSet<String>, EngineError> {
-        let is_updating = |service: &Value| {
-            ["updating", "rollback_started"].contains(&string(&service["UpdateStatus"]["State"]))
-        };
+        let is_updating = |service: &Value| ServiceView(service).is_updating();
         Ok(ids(&self.list_services(Filter::ALL).await?, is_updating))
     }
 

@@ -14,9 +14,9 @@ use swarmer_cluster::store::Store;
 use swarmer_core::model::{NewEvent, Requester, Subject};
 use swarmer_plan::deploys::exit_causes::ExitCause;
 use swarmer_plan::deploys::finished::{self, Exit};
-use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::task::{TaskState, TaskView};
+use swarmer_plan::spec::views::{ServiceView, spec_of};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
 use super::causes::cause_of;
@@ -56,27 +56,23 @@ impl Finisher {
             .await?;
         services.retain(|service| finished::is_watched(service, clock::unix_millis()));
         self.is_watching = !services.is_empty();
-        let ids = Vec::from_iter(services.iter().map(|service| string(&service["ID"])));
+        let ids = Vec::from_iter(services.iter().map(|service| ServiceView(service).id()));
         let mut tasks = self.engine.list_tasks(Filter::services(&ids)).await?;
         tasks.retain(|task| TaskView::of(task).raw_state() == TaskState::Complete);
-        let is_new = |task: &Value| !self.handled.contains(string(&task["ID"]));
-        let ended = services.iter().filter(|service| {
-            let mut own = tasks
-                .iter()
-                .filter(|task| task["ServiceID"] == service["ID"]);
-            own.any(is_new)
-        });
+        let is_new = |task: TaskView| !self.handled.contains(task.id());
+        let ended =
+            (services.iter()).filter(|service| TaskView::all_of(&tasks, service).any(is_new));
         let results = join_all(Vec::from_iter(ended.map(|service| self.finish(service)))).await;
         results.into_iter().collect::<Result<(), _>>()?;
-        let completed = tasks.iter().map(|task| string(&task["ID"]).to_owned());
+        let completed = tasks.iter().map(|task| TaskView::of(task).id().to_owned());
         self.handled = completed.collect();
         Ok(())
     }
 
     /// Repeats the update if it conflicts with another one, or if Swarm misses a task that changes at the same moment.
     async fn finish(&self, listed: &Value) -> Result<(), EngineError> {
-        let name = string(&listed["Spec"]["Name"]);
-        let stack = string(&listed["Spec"]["Labels"][STACK_LABEL]);
+        let name = ServiceView(listed).name();
+        let stack = ServiceView(listed).label(STACK_LABEL);
         let mut is_mine = false;
         for _ in 0..UPDATE_ATTEMPTS {
             let observation = self.engine.observe_stack(stack).await?;
@@ -91,7 +87,7 @@ impl Finisher {
                 break;
             }
             let is_written = self.engine.finish_service(service).await?;
-            is_mine |= is_written && !finished::is_finished(&service["Spec"]);
+            is_mine |= is_written && !finished::is_finished(spec_of(service));
             tokio::time::sleep(AFTER_AN_UPDATE).await;
         }
         if is_mine {

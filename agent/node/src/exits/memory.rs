@@ -7,7 +7,7 @@ use serde_json::Value;
 use swarmer_cluster::store::report::Report;
 use swarmer_core::model::facts;
 use swarmer_plan::health::crashes::{KILLED, MemoryKill};
-use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::views::{ContainerView, ListedContainerView};
 use swarmer_runtime::http_client::escape_path;
 use swarmer_runtime::task::clock;
 
@@ -50,11 +50,11 @@ impl MemoryKills {
 
 /// Docker's flag alone is no proof, because it is also set when the kernel kills another process.
 fn read_kill(container: &Value) -> Option<MemoryKill> {
-    let service = container["Config"]["Labels"][SERVICE_NAME].as_str()?;
-    (container["State"]["ExitCode"] == KILLED).then(|| MemoryKill {
+    let service = ContainerView(container).find_label(SERVICE_NAME)?;
+    (ContainerView(container).exit_code() == Some(KILLED)).then(|| MemoryKill {
         service: service.to_owned(),
         time: clock::unix_millis(),
-        is_confirmed: container["State"]["OOMKilled"] == true,
+        is_confirmed: ContainerView(container).is_oom_killed(),
         limit: container["HostConfig"]["Memory"]
             .as_u64()
             .filter(|limit| *limit > 0),
@@ -70,7 +70,7 @@ async fn largest(engine: &LocalEngine) -> Option<(String, u64)> {
     let mut measurements = Vec::new();
     for container in &containers {
         measurements.push(async move {
-            let id = escape_path(string(&container["Id"]));
+            let id = escape_path(ListedContainerView(container).id());
             let stats = engine
                 .get(
                     "stats",
@@ -78,9 +78,9 @@ async fn largest(engine: &LocalEngine) -> Option<(String, u64)> {
                 )
                 .await
                 .ok()?;
-            let name = container["Labels"][SERVICE_NAME]
-                .as_str()
-                .unwrap_or(string(&container["Names"][0]));
+            let container = ListedContainerView(container);
+            let name = container.find_label(SERVICE_NAME);
+            let name = name.or(container.names().next()).unwrap_or_default();
             Some((
                 name.trim_start_matches('/').to_owned(),
                 usage(&stats).memory_bytes?,

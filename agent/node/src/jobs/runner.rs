@@ -11,7 +11,7 @@ use swarmer_core::state::State;
 use swarmer_plan::jobs::{
     self, Action, EncryptedOutput, Ended, JOBS, OUTPUTS, Observation, Output,
 };
-use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::views::{ServiceView, SpecView, spec_of};
 use swarmer_plan::volumes::{PINS, VOLUMES};
 use swarmer_runtime::task::{Chain, clock};
 
@@ -40,7 +40,7 @@ impl Runner {
             swarm.busy_volumes = jobs::busy_volumes(&volumes);
         }
         let templates = swarm.templates.iter();
-        let templates = templates.map(|template| string(&template["Spec"]["Name"]));
+        let templates = templates.map(|template| ServiceView(template).name());
         let recorded = JOBS.entries(&state).map(|(name, ..)| name);
         let names: BTreeSet<&str> = recorded.chain(templates).collect();
         // The jobs advance side by side, so that a node that is slow to send a log delays no other job's step.
@@ -87,7 +87,7 @@ impl Runner {
             }
             Some(Action::Enable(service)) => {
                 let result = self.engine.enable_run(service).await;
-                (string(&service["Spec"]["Name"]), result.map_err(Into::into))
+                (ServiceView(service).name(), result.map_err(Into::into))
             }
         };
         match result {
@@ -106,7 +106,7 @@ impl Runner {
             volumes.volumes.contains_key(volume) && !pins.unpinning.contains(volume)
         });
         if let Some(copy) = self.deploys.copy_for_run(template).await {
-            spec["TaskTemplate"]["ContainerSpec"]["Image"] = copy.into();
+            SpecView::set_image(&mut spec, copy);
         }
         let login = self.deploys.job_login(template).await;
         Ok(self.engine.create_run(&spec, login.as_deref()).await?)
@@ -167,10 +167,10 @@ impl Runner {
         }
         let state = self.store.state();
         for service in &swarm.runs {
-            let name = jobs::job_of(&service["Spec"]).unwrap_or_default();
+            let name = jobs::job_of(spec_of(service)).unwrap_or_default();
             let (job, _) = JOBS.named(name).read(&state)?;
             if jobs::is_obsolete(service, job.as_ref()) {
-                match self.engine.remove_service(string(&service["ID"])).await {
+                match self.engine.remove_service(ServiceView(service).id()).await {
                     Ok(()) | Err(EngineError::Api { status: 404, .. }) => {}
                     Err(error) => return Err(error.into()),
                 }

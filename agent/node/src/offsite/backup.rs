@@ -12,6 +12,7 @@ use swarmer_plan::offsite::{
 };
 use swarmer_plan::registry::PREFIX;
 use swarmer_plan::restore::restore_warning;
+use swarmer_plan::spec::views::spec_of;
 use swarmer_plan::swarm::{self, CLUSTER, COPY};
 use swarmer_plan::volumes::VOLUMES;
 use swarmer_runtime::task::clock;
@@ -94,7 +95,7 @@ impl Job<'_> {
                 Ok(services) => lines.extend(
                     services
                         .iter()
-                        .filter_map(|service| restore_warning(&service["Spec"], &included)),
+                        .filter_map(|service| restore_warning(spec_of(service), &included)),
                 ),
                 Err(error) => lines.push(format!(
                     "It is not known whether every service has its data in the backup: {error}."

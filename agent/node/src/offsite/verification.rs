@@ -9,8 +9,8 @@ use swarmer_plan::offsite::backups;
 use swarmer_plan::registry::Digest;
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::image_copy::original_of;
-use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::one_off::is_run;
+use swarmer_plan::spec::views::SpecView;
 use swarmer_runtime::task::{Chain, clock};
 
 use super::job::Job;
@@ -88,11 +88,11 @@ impl Job<'_> {
         };
         let copies = Copies::of(state);
         specs.retain(|spec| {
-            !is_run(string(&spec["Name"])) && !copies.is_in_backup(spec, state, blobs)
+            !is_run(SpecView(spec).name()) && !copies.is_in_backup(spec, state, blobs)
         });
         let lines = specs.iter().map(|spec| {
             let image = original_of(spec);
-            format!("  {}: {}", string(&spec["Name"]), ImageRef(&image).short())
+            format!("  {}: {}", SpecView(spec).name(), ImageRef(&image).short())
         });
         let mut lines: Vec<String> = lines.collect();
         if !lines.is_empty() {

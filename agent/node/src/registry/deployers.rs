@@ -12,9 +12,9 @@ use swarmer_plan::registry::{
     Digest, ImageName, ProtectedService, StackContent, Target, UPLOADED_BLOBS, UploadedBlobs,
     check_push, check_request,
 };
-use swarmer_plan::spec::json::{container_spec, string};
-use swarmer_plan::spec::labels::{IMAGE_LABEL, STACK_LABEL};
+use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::one_off::RUN_STACK_LABEL;
+use swarmer_plan::spec::views::{SpecView, spec_of};
 
 use super::answer::{Answer, CONTENT_DIGEST, Refusal};
 use super::api::Query;
@@ -95,12 +95,12 @@ impl Deployer {
         for (name, image) in &privileged {
             add(name, image, true);
         }
-        for spec in all.iter().map(|service| &service["Spec"]) {
+        for spec in all.iter().map(spec_of) {
             // The runs of a job have their stack in a label of their own.
-            let stacks = [STACK_LABEL, RUN_STACK_LABEL].map(|key| string(&spec["Labels"][key]));
+            let stacks = [STACK_LABEL, RUN_STACK_LABEL].map(|key| SpecView(spec).label(key));
             if !stacks.contains(&self.stack.as_str()) {
-                for image in [&container_spec(spec)["Image"], &spec["Labels"][IMAGE_LABEL]] {
-                    add(string(&spec["Name"]), string(image), false);
+                for image in SpecView(spec).images() {
+                    add(SpecView(spec).name(), image, false);
                 }
             }
         }

@@ -12,7 +12,7 @@ use swarmer_plan::deploys::DEPLOYS;
 use swarmer_plan::image_copies::{Copies, ReturnDelay, expired, names_copy, without_copy};
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::image_copy::{COPIES, original_of};
-use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::views::{ServiceView, SpecView, spec_of};
 use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
 
 use super::images::Images;
@@ -62,12 +62,13 @@ impl ImageCopyLoop {
             self.engine.list_services(Filter::ALL),
             self.engine.list_nodes(Filter::ALL)
         )?;
-        (self.delays).retain(|id, _| services.iter().any(|service| service["ID"] == **id));
+        let listed = Vec::from_iter(services.iter().map(|service| ServiceView(service).id()));
+        self.delays.retain(|id, _| listed.contains(&id.as_str()));
         let copies = Copies::of(&self.images.peers.store().state());
         services.retain(|service| {
-            is_thorough && names_copy(&service["Spec"]) || copies.may_repair(service, &nodes)
+            is_thorough && names_copy(spec_of(service)) || copies.may_repair(service, &nodes)
         });
-        let ids = Vec::from_iter(services.iter().map(|service| string(&service["ID"])));
+        let ids = Vec::from_iter(services.iter().map(|service| ServiceView(service).id()));
         let tasks = self.engine.list_tasks(Filter::services(&ids)).await?;
         for service in &services {
             let mut spec = copies.repair(service, &tasks, &nodes);
@@ -88,7 +89,7 @@ impl ImageCopyLoop {
 
     /// An original that is gone must not replace the replicas that run from the copy.
     async fn unless_delayed(&mut self, service: &Value, original: Option<Value>) -> Option<Value> {
-        let id = string(&service["ID"]).to_owned();
+        let id = ServiceView(service).id().to_owned();
         let delay = self.delays.entry(id).or_default();
         let is_over = delay.is_over(original.is_some());
         if !is_over {
@@ -141,7 +142,7 @@ impl ImageCopyLoop {
 }
 
 fn repaired(spec: &Value) -> NewEvent {
-    let name = string(&spec["Name"]);
+    let name = SpecView(spec).name();
     let original = original_of(spec);
     let image = ImageRef(&original).short();
     let (what, seen) = if names_copy(spec) {

@@ -9,6 +9,7 @@ use swarmer_cluster::peers::inventory::{CONFIRM_TIMEOUT, Inventory};
 use swarmer_cluster::peers::messages::Open;
 use swarmer_plan::spec::health_output;
 use swarmer_plan::spec::image_copy::repository_of_copy;
+use swarmer_plan::spec::views::ContainerView;
 use swarmer_runtime::rpc::{Incoming, Peer};
 
 use super::{authorization, identify};
@@ -62,7 +63,7 @@ impl InventoryServer {
     async fn unconfirmed(&self, containers: Vec<String>) -> Vec<String> {
         let checks = containers.into_iter().map(|id| async move {
             let answer = tokio::time::timeout(CONFIRM_TIMEOUT, self.engine.inspect_container(&id));
-            let runs = matches!(answer.await, Ok(Ok(one)) if one["State"]["Running"] == true);
+            let runs = matches!(answer.await, Ok(Ok(one)) if ContainerView(&one).is_running());
             (!runs).then_some(id)
         });
         join_all(checks).await.into_iter().flatten().collect()

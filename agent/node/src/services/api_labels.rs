@@ -6,8 +6,8 @@ use std::time::Duration;
 use swarmer_cluster::store::{Answer, Question, Store};
 use swarmer_http::server::origin::LookUpLabels;
 use swarmer_plan::access::containers::{ApiLabels, LabelLookup, api_labels};
-use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::labels::API_LABEL;
+use swarmer_plan::spec::views::ServiceView;
 use swarmer_plan::upgrade::can_list_api_labels;
 
 use crate::docker::{EngineError, Filter, LocalEngine};
@@ -16,8 +16,8 @@ use crate::docker::{EngineError, Filter, LocalEngine};
 pub(crate) async fn list(engine: &LocalEngine) -> Result<ApiLabels, EngineError> {
     let services = engine.list_services(Filter::label(API_LABEL)).await?;
     let labels = services.iter().map(|service| {
-        let label = string(&service["Spec"]["Labels"][API_LABEL]);
-        (string(&service["ID"]).to_owned(), label.to_owned())
+        let label = ServiceView(service).label(API_LABEL);
+        (ServiceView(service).id().to_owned(), label.to_owned())
     });
     Ok(labels.collect())
 }

@@ -15,6 +15,7 @@ use swarmer_cluster::store::report::Report;
 use swarmer_core::model::{NodeId, Requester, Topic, facts};
 use swarmer_core::state::State;
 use swarmer_plan::spec::labels::REPLICATE_LABEL;
+use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::pins::{ServiceVolumes, label, misuse};
 use swarmer_plan::swarm::{NODES, Nodes};
 use swarmer_plan::volumes as plan;
@@ -247,7 +248,7 @@ impl Coordinator {
         let is_at_rest = |name: &String| view.volumes.is_at_rest(name, recorded);
         let is_recorded = |name: &str| recorded.volumes.contains_key(name);
         for node in listed {
-            let is_set = |name: &String| !node["Spec"]["Labels"][label(name)].is_null();
+            let is_set = |name: &String| NodeView(node).has_label(label(name));
             if view.stray_labels(node, is_at_rest).iter().any(is_set) {
                 let services = &engine.services_with_volumes(is_recorded).await?;
                 let stray = VolumesInput { services, ..*view }.stray_labels(node, is_at_rest);

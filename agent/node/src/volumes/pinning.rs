@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use swarmer_cluster::store::Store;
 use swarmer_core::model::{NewEvent, Requester, Subject};
+use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::pins::{HERE, ServiceVolumes, label};
 use swarmer_plan::volumes::{
     PINS, PinProgress, Pins, Review, Volume, VolumeJobKind, VolumeRequest, VolumesInput, review,
@@ -159,7 +160,7 @@ pub(crate) async fn progress(
     )?;
     let has_label = nodes
         .iter()
-        .any(|node| node["Spec"]["Labels"][label(name)] == HERE);
+        .any(|node| NodeView(node).label(label(name)) == HERE);
     let is_ready = |service: &ServiceVolumes| {
         let is_exempt = service.is_job
             || service.tasks.have_completed

@@ -12,7 +12,7 @@ use swarmer_cluster::store::Store;
 use swarmer_core::model::{Member, MemberStatus, NodeId, Role};
 use swarmer_core::state::State;
 use swarmer_plan::membership::returning::is_overdue;
-use swarmer_plan::spec::node::NodeView;
+use swarmer_plan::spec::node::{NodeView, find_node};
 use swarmer_plan::swarm::{NODES, Nodes};
 use swarmer_plan::upgrade::rolling::in_place::IN_PLACE;
 use swarmer_plan::volumes::{Holdings, Node, VOLUMES};
@@ -66,10 +66,7 @@ pub(super) fn nodes(
                 .filter(|member| !is_overdue(state, member))?
                 .role
                 == Role::Server,
-            swarm: listed
-                .iter()
-                .find(|node| node["ID"] == entry.swarm)?
-                .clone(),
+            swarm: find_node(listed, &entry.swarm)?.clone(),
             holdings: holdings(*id),
             images: BTreeSet::new(),
             keeps_volumes: upgrade
@@ -89,15 +86,13 @@ pub(super) fn unrecorded<'s>(
 ) -> Option<&'s Arc<Member>> {
     let known = nodes(state, members, listed, |_| None);
     let is_new = |node: &&Value| {
-        NodeView(node).is_ready()
-            && known
-                .iter()
-                .all(|candidate| candidate.swarm["ID"] != node["ID"])
+        let node = NodeView(node);
+        node.is_ready() && known.iter().all(|other| other.swarm_id() != node.id())
     };
     let new: Vec<&Value> = listed.iter().filter(is_new).collect();
     state.members().find(|member| {
         let address = member.address.to_string();
-        new.iter().any(|node| node["Status"]["Addr"] == address)
+        new.iter().any(|node| NodeView(node).address() == address)
             && known.iter().all(|node| node.id != member.id)
             && is_reachable(state, member.id)
     })

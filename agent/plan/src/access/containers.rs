@@ -12,6 +12,7 @@ use swarmer_core::config::ContainerAccess;
 use crate::spec::container::Container;
 use crate::spec::labels::API_LABEL;
 use crate::spec::swarm::SwarmService;
+use crate::spec::views::SpecView;
 
 /// After this many milliseconds, the leader's record and the registrator have the label of a new service.
 const RECORD_LAG: u64 = 10_000;
@@ -30,7 +31,7 @@ pub fn parse_access(value: &str) -> Option<ContainerAccess> {
 /// Whether the service with this specification may write through the API on every node.
 #[must_use]
 pub fn has_full_access(spec: &Value) -> bool {
-    spec["Labels"][API_LABEL].as_str().and_then(parse_access) == Some(ContainerAccess::Full)
+    SpecView(spec).find_label(API_LABEL).and_then(parse_access) == Some(ContainerAccess::Full)
 }
 
 /// Keeps a service's containers from sending packets with a neighbour's address.
@@ -48,8 +49,8 @@ pub fn drop_raw_sockets(spec: &mut Value) {
 
 /// Gives the temporary service of a run the access of the service from which it is made.
 pub fn inherit_access(run: &mut Value, original: &Value) {
-    if let Some(access) = original["Labels"].get(API_LABEL) {
-        run["Labels"][API_LABEL] = access.clone();
+    if let Some(access) = SpecView(original).labels().get(API_LABEL) {
+        SpecView::set_label(run, API_LABEL, access.clone());
     }
 }
 

@@ -7,9 +7,9 @@ use swarmer_core::model::{ClusterStatus, facts};
 
 use crate::spec::credentials::is_credential;
 use crate::spec::json::{container_spec, items, string};
-use crate::spec::labels::STACK_LABEL;
 use crate::spec::mask::{HIDDEN, PUBLIC_LABELS, Secrets, mask_urls, variables};
 use crate::spec::one_off::RUN_STACK_LABEL;
+use crate::spec::views::{SpecView, both_specs, spec_of};
 
 /// Fields of responses whose text comes from containers, checks or Docker, and may quote a secret.
 const FREE_TEXT_FIELDS: &str = "Output Notes What output evidence problem cause seen what decided error reason \
@@ -39,10 +39,8 @@ const DEPLOYER_FACTS: [&str; 6] = [
 /// The stack of a service or of a run, from its labels.
 #[must_use]
 pub fn stack_of(spec: &Value) -> Option<&str> {
-    let labels = &spec["Labels"];
-    labels[STACK_LABEL]
-        .as_str()
-        .or_else(|| labels[RUN_STACK_LABEL].as_str())
+    let spec = SpecView(spec);
+    spec.stack().or_else(|| spec.find_label(RUN_STACK_LABEL))
 }
 
 /// Masks the values of the services that one caller may see.
@@ -59,8 +57,7 @@ impl Mask {
     /// could otherwise print guesses and watch which ones are masked.
     #[must_use]
     pub fn of_stacks(is_visible: impl Fn(Option<&str>) -> bool, services: &Value) -> Self {
-        let specs =
-            items(services).flat_map(|service| [&service["Spec"], &service["PreviousSpec"]]);
+        let specs = items(services).flat_map(both_specs);
         let mut secrets = Secrets::default();
         for spec in specs.filter(|spec| is_visible(stack_of(spec))) {
             secrets.add(spec, container_spec(spec));
@@ -183,13 +180,13 @@ pub fn mask_spec(spec: &mut Value) {
 /// Removes from the status what is about other stacks. The findings about nodes and the cluster stay, because they
 /// explain why a deploy fails. `services` is Docker's list of services.
 pub fn limit_status(status: &mut ClusterStatus, stack: &str, services: &Value) {
-    let specs = items(services).map(|service| &service["Spec"]);
+    let specs = items(services).map(spec_of);
     let mut own = BTreeSet::new();
     for spec in specs.filter(|spec| stack_of(spec) == Some(stack)) {
         let registered = variables(container_spec(spec))
             .filter(|(name, _)| name.starts_with("SERVICE_") && name.ends_with("_NAME"));
         own.extend(registered.map(|(_, name)| name));
-        own.insert(string(&spec["Name"]));
+        own.insert(SpecView(spec).name());
     }
     status
         .failing

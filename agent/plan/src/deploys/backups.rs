@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 use swarmer_core::model::{duration, list};
 
 use super::History;
-use crate::spec::json::{container_spec, string};
 use crate::spec::pins::ServiceVolumes;
 use crate::spec::stack::Stack;
+use crate::spec::views::SpecView;
 use crate::stacks::stack_changes::{Act, ServiceChanges, StackPlan};
 use crate::volumes::{PlannedService, Volume, VolumeJobKind, VolumeRequest, Volumes};
 
@@ -121,7 +121,7 @@ impl NewDeploy<'_> {
             return service.changes.iter().any(|change| change.key == ["image"]);
         }
         let spec = self.stack.services.get(&service.name);
-        let image = spec.map(|spec| string(&container_spec(spec)["Image"]));
+        let image = spec.map(|spec| SpecView(spec).image());
         let last = self.history.deploys.last();
         image != (last.and_then(|deploy| deploy.images.get(&service.name))).map(String::as_str)
     }

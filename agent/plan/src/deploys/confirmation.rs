@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 
 use super::rollout::{Failure, RolloutStep};
-use crate::spec::json::string;
 use crate::spec::task::{TaskState, TaskView};
+use crate::spec::views::ServiceView;
 use crate::stacks::observation::Observation;
 
 /// The container of a task that Swarm wants to run, and lists as running.
@@ -20,7 +20,7 @@ impl<'o> Container<'o> {
     /// Returns the containers of the services whose names `is_chosen` accepts.
     pub fn all(observation: &'o Observation, is_chosen: impl Fn(&str) -> bool) -> Vec<Self> {
         let containers = observation.services.iter().flat_map(|json| {
-            let service = string(&json["Spec"]["Name"]);
+            let service = ServiceView(json).name();
             let tasks = observation.tasks_of(json);
             tasks.map(move |task| Self { service, task })
         });
@@ -32,13 +32,13 @@ impl<'o> Container<'o> {
 
     #[must_use]
     pub fn id(&self) -> &'o str {
-        string(&self.task.json["Status"]["ContainerStatus"]["ContainerID"])
+        self.task.container_id()
     }
 
     /// The ID of its node in the Swarm.
     #[must_use]
     pub fn node(&self) -> &'o str {
-        string(&self.task.json["NodeID"])
+        self.task.node_id()
     }
 }
 

@@ -9,13 +9,13 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::super::stacks::observation::Observation;
-use crate::spec::json::{endpoint_ports, string, unix_millis};
 use crate::spec::labels::FINISHED_LABEL;
 use crate::spec::stack::{Condition, Stack};
 use crate::spec::task::TaskState;
+use crate::spec::views::{ServiceView, SpecView, spec_of};
 use crate::stacks::stack_changes::{Act, StackPlan};
 
 /// Version 0.3.0 does not set this label, so its services are always restarted.
@@ -27,24 +27,24 @@ const SERVER_AFTER: u64 = 60_000;
 
 #[must_use]
 pub fn is_finished(spec: &Value) -> bool {
-    spec["Labels"][FINISHED_LABEL].is_string() && spec["Mode"]["Replicated"]["Replicas"] == 0
+    SpecView(spec).has_label(FINISHED_LABEL) && SpecView(spec).replicas() == Some(0)
 }
 
 pub fn set_finished(spec: &mut Value) {
-    spec["Labels"][FINISHED_LABEL] = json!("true");
-    spec["Mode"]["Replicated"]["Replicas"] = json!(0);
+    SpecView::set_label(spec, FINISHED_LABEL, "true");
+    SpecView::set_replicas(spec, 0);
     set_may_finish(spec, false);
 }
 
 fn has_may_finish(spec: &Value) -> bool {
-    spec["Labels"][MAY_FINISH].is_string()
+    SpecView(spec).has_label(MAY_FINISH)
 }
 
 fn set_may_finish(spec: &mut Value, may_finish: bool) {
     if may_finish {
-        spec["Labels"][MAY_FINISH] = json!("true");
-    } else if let Some(labels) = spec.get_mut("Labels").and_then(Value::as_object_mut) {
-        labels.remove(MAY_FINISH);
+        SpecView::set_label(spec, MAY_FINISH, "true");
+    } else {
+        SpecView::remove_label(spec, MAY_FINISH);
     }
 }
 
@@ -57,8 +57,8 @@ pub fn has_finished_meanwhile(present: &Value, wanted: &Value) -> bool {
 /// Whether an exit of this service may still mean that it has finished. `now` is in Unix milliseconds.
 #[must_use]
 pub fn is_watched(service: &Value, now: u64) -> bool {
-    has_may_finish(&service["Spec"])
-        && now.saturating_sub(unix_millis(&service["UpdatedAt"])) < FINISHES_WITHIN
+    has_may_finish(spec_of(service))
+        && now.saturating_sub(ServiceView(service).updated()) < FINISHES_WITHIN
 }
 
 /// A container that has exited with code 0.
@@ -78,8 +78,8 @@ pub fn last_exit(observation: &Observation, service: &Value) -> Option<Exit> {
     let started = tasks.filter(|task| task.has_ended() || task.state().is_started());
     let last = started.max_by_key(|task| task.created())?;
     (last.state() == TaskState::Complete && last.is_current(service)).then(|| Exit {
-        node: string(&last.json["NodeID"]).to_owned(),
-        container: string(&last.json["Status"]["ContainerStatus"]["ContainerID"]).to_owned(),
+        node: last.node_id().to_owned(),
+        container: last.container_id().to_owned(),
         lifetime: last.lifetime(),
     })
 }
@@ -87,7 +87,7 @@ pub fn last_exit(observation: &Observation, service: &Value) -> Option<Exit> {
 /// The exit that finishes a service after its deploy, unless the container was stopped.
 #[must_use]
 pub fn late_exit(observation: &Observation, service: &Value) -> Option<Exit> {
-    let spec = &service["Spec"];
+    let spec = spec_of(service);
     let may_finish = has_may_finish(spec) && is_single_command(spec);
     last_exit(observation, service).filter(|_| may_finish)
 }
@@ -95,16 +95,13 @@ pub fn late_exit(observation: &Observation, service: &Value) -> Option<Exit> {
 /// Whether Swarm still wants to run a task of a finished service.
 #[must_use]
 pub fn has_stray_task(observation: &Observation, service: &Value) -> bool {
-    is_finished(&service["Spec"]) && observation.tasks_of(service).any(|task| task.is_wanted())
+    is_finished(spec_of(service)) && observation.tasks_of(service).any(|task| task.is_wanted())
 }
 
 /// Whether the service has one replica, and neither ports nor a host name.
 fn is_single_command(spec: &Value) -> bool {
-    let mode = &spec["Mode"]["Replicated"];
-    mode.is_object()
-        && mode["Replicas"].as_u64().unwrap_or(1) == 1
-        && endpoint_ports(spec).next().is_none()
-        && !spec["Labels"]["swarmer.host"].is_string()
+    let spec = SpecView(spec);
+    spec.replicas_or_one() == Some(1) && !spec.is_public()
 }
 
 /// Whether nothing in the stack's definition shows that the service is a server.
@@ -121,7 +118,7 @@ pub fn keep_labels(stack: &mut Stack, candidates: &BTreeSet<String>, present: &O
             && looks_like_command(stack, name, spec)
             && present
                 .service(name)
-                .is_some_and(|service| has_may_finish(&service["Spec"]))
+                .is_some_and(|service| has_may_finish(spec_of(service)))
     };
     let kept = stack.services.iter().filter(keeps);
     let kept: BTreeSet<String> = kept.map(|(name, _)| name.clone()).collect();
@@ -143,12 +140,12 @@ pub fn may_finish(
     let has_served = |name: &str, service: &Value| {
         let tasks = || present.tasks_of(service);
         // A slow command may fail after its deploy has succeeded. Its corrected version must still run only once.
-        let has_failed = has_may_finish(&service["Spec"])
+        let has_failed = has_may_finish(spec_of(service))
             && tasks().any(|task| task.state() == TaskState::Failed && task.is_current(service));
         let runs_long = tasks().any(|task| {
             task.state() == TaskState::Running && task.unchanged_for(now) > SERVER_AFTER
         });
-        has_succeeded(name) && !is_finished(&service["Spec"]) && !has_failed || runs_long
+        has_succeeded(name) && !is_finished(spec_of(service)) && !has_failed || runs_long
     };
     let services = stack.services.iter().filter(|(name, spec)| {
         candidates.contains(*name)
@@ -165,7 +162,7 @@ pub fn before_plan(stack: &mut Stack, may_finish: &BTreeSet<String>, present: &O
     for (name, spec) in &mut stack.services {
         let has_finished = present
             .service(name)
-            .is_some_and(|service| is_finished(&service["Spec"]));
+            .is_some_and(|service| is_finished(spec_of(service)));
         if has_finished && may_finish.contains(name) {
             set_finished(spec);
         }
@@ -181,10 +178,8 @@ pub fn after_plan(stack: &mut Stack, may_finish: &BTreeSet<String>, plan: &mut S
         };
         set_may_finish(spec, may_finish.contains(&planned.name));
         if is_finished(spec) {
-            spec["Mode"]["Replicated"]["Replicas"] = json!(1);
-            if let Some(labels) = spec["Labels"].as_object_mut() {
-                labels.remove(FINISHED_LABEL);
-            }
+            SpecView::set_replicas(spec, 1);
+            SpecView::remove_label(spec, FINISHED_LABEL);
             "The service had finished, and runs again.".clone_into(&mut planned.how);
         }
     }

@@ -13,9 +13,9 @@ use swarmer_core::state::Record;
 use crate::policy::repository;
 use crate::spec::image_copy::original_of;
 use crate::spec::job_labels::is_template;
-use crate::spec::json::{replica_count, string};
 use crate::spec::pins::Tasks;
 use crate::spec::task::TaskView;
+use crate::spec::views::{ServiceView, SpecView};
 
 /// One record per stack, named after the stack.
 pub const LOGINS: Record<SealedLogins> = Record::new("registry-logins/");
@@ -63,7 +63,7 @@ impl Logins {
         if before.is_some_and(|before| before != login) {
             let users = services.filter(|spec| repository_of(spec) == repository);
             self.outdated
-                .extend(users.map(|spec| string(&spec["Name"]).to_owned()));
+                .extend(users.map(|spec| SpecView(spec).name().to_owned()));
         }
     }
 }
@@ -135,25 +135,18 @@ impl Refresh {
     /// `service` and `tasks` are as Docker lists them.
     #[must_use]
     pub fn of(service: &Value, tasks: &[Value]) -> Self {
-        let spec = &service["Spec"];
+        let spec = ServiceView(service).spec();
         let summary = Tasks::of(service, tasks);
-        let template = &spec["TaskTemplate"];
-        let own = || {
-            tasks
-                .iter()
-                .filter(|task| task["ServiceID"] == service["ID"])
+        let alive = || {
+            let own = TaskView::all_of(tasks, service);
+            own.filter(|task| task.is_wanted() && task.state().is_started())
         };
-        let is_job = replica_count(spec).is_none() && spec["Mode"]["Global"].is_null();
-        let may_end =
-            ["none", "on-failure"].contains(&string(&template["RestartPolicy"]["Condition"]));
-        let is_alive = |task: &&Value| {
-            TaskView::of(task).is_wanted() && TaskView::of(task).state().is_started()
-        };
-        let alive = own().filter(is_alive).count() as u64;
-        if is_job || is_template(spec) || may_end && alive < replica_count(spec).unwrap_or(1) {
+        let is_job = spec.replicas().is_none() && !spec.is_global();
+        let is_short = (alive().count() as u64) < spec.replicas().unwrap_or(1);
+        if is_job || is_template(spec.0) || spec.may_end() && is_short {
             return Self::Needless;
         }
-        let differs = |task: &Value| {
+        let differs = |task: TaskView| {
             let parts = [
                 "ContainerSpec",
                 "Placement",
@@ -164,9 +157,9 @@ impl Refresh {
             ];
             parts
                 .iter()
-                .any(|part| task["Spec"][part] != template[part])
+                .any(|part| task.template().0[part] != spec.template().0[part])
         };
-        if summary.are_updating || own().filter(is_alive).any(differs) {
+        if summary.are_updating || alive().any(differs) {
             Self::WouldRestart
         } else {
             Self::Possible

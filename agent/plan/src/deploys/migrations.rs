@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::spec::json::string;
 use crate::spec::pins::has_data;
 use crate::spec::stack::Stack;
 use crate::spec::task::TaskState;
+use crate::spec::views::{ServiceView, spec_of};
 use crate::stacks::observation::Observation;
 
 /// Rule D4: a sentence for each running job that a deploy must not interrupt. `changed` has the services that the
@@ -13,26 +13,26 @@ use crate::stacks::observation::Observation;
 #[must_use]
 pub fn waits(stack: &Stack, present: &Observation, changed: &BTreeSet<&str>) -> Vec<String> {
     let mut services = changed.iter().filter_map(|name| present.service(name));
-    let changes_data = services.any(|service| has_data(&service["Spec"]));
+    let changes_data = services.any(|service| has_data(spec_of(service)));
     let waits = present.services.iter().filter_map(|service| {
-        let name = string(&service["Spec"]["Name"]);
-        let is_job = !service["JobStatus"].is_null() || stack.is_awaited(name);
+        let name = ServiceView(service).name();
+        let is_job = !ServiceView(service).job_status().is_null() || stack.is_awaited(name);
         let is_running = present.tasks_of(service).any(|task| {
             let has_begun = task.state() == TaskState::Preparing || task.state().is_started();
             task.is_wanted() && task.is_on_ready_node() && has_begun
         });
         let is_affected = changes_data || stack.with_dependencies(name).iter().any(|dependency| changed.contains(dependency.as_str()));
         (is_job && is_running && is_affected).then(|| {
-            let stop = if service["JobStatus"].is_null() { "stop" } else { "job stop" };
+            let stop = if ServiceView(service).job_status().is_null() { "stop" } else { "job stop" };
             format!("the deploy waits until the running job {name} has ended. If the job hangs, end it with `swarmer {stop} {name}`")
         })
     });
     // `swarmer job stop` removes the job's service, whose container may take its grace period to stop.
     let is_stopping = present.all_tasks().any(|task| {
-        let is_removed = present
+        let is_removed = !present
             .services
             .iter()
-            .all(|service| service["ID"] != task.json["ServiceID"]);
+            .any(|service| task.belongs_to(service));
         is_removed && task.is_job() && task.state() == TaskState::Running && task.is_on_ready_node()
     });
     let stopping = (is_stopping && !changed.is_empty())

@@ -11,10 +11,11 @@ use swarmer_core::state::Record;
 use super::inputs::{Commit, ProjectInputs};
 use crate::spec::choices::{Choices, ImageFacts};
 use crate::spec::image::ImageRef;
-use crate::spec::json::{container_spec, items, string};
+use crate::spec::json::items;
 use crate::spec::labels::STACK_LABEL;
 use crate::spec::pins::{ServiceVolumes, has_data};
 use crate::spec::stack::Stack;
+use crate::spec::views::SpecView;
 use crate::stacks::stack_changes::{Act, StackPlan, StackProblem, name_in_file};
 
 /// One record per stack, named after the stack. It outlives the stack's services, as the stack's data does.
@@ -47,7 +48,7 @@ impl ProjectRecord {
     pub fn unedited<'s>(&self, present: impl Iterator<Item = &'s Value>) -> BTreeSet<String> {
         let names = present
             .filter(|spec| has_data(spec))
-            .map(|spec| string(&spec["Name"]).to_owned());
+            .map(|spec| SpecView(spec).name().to_owned());
         names.filter(|name| !self.edited.contains(name)).collect()
     }
 
@@ -255,9 +256,9 @@ pub fn own_volumes<'s>(stack: &str, specs: impl Iterator<Item = &'s Value>) -> B
     let mut volumes = BTreeSet::new();
     for spec in specs {
         let local = ServiceVolumes::of("", spec).mounts;
-        let mounts = items(&container_spec(spec)["Mounts"]);
-        let own = mounts.filter(|mount| mount["VolumeOptions"]["Labels"][STACK_LABEL] == stack);
-        let own = own.map(|mount| string(&mount["Source"]).to_owned());
+        let mounts = SpecView(spec).mounts();
+        let own = mounts.filter(|mount| mount.labels()[STACK_LABEL] == stack);
+        let own = own.map(|mount| mount.source().to_owned());
         volumes.extend(own.filter(|name| local.contains(name)));
     }
     volumes
@@ -348,8 +349,10 @@ pub fn validate(stack: &Stack, name: &str) -> Result<(), String> {
             "{name} asks to keep its content, which only a rollback may do"
         ));
     }
-    let is_valid =
-        |spec: &Value| spec.is_object() && (spec["Labels"].is_object() || spec["Labels"].is_null());
+    let is_valid = |spec: &Value| {
+        let labels = &spec["Labels"];
+        spec.is_object() && (labels.is_object() || labels.is_null())
+    };
     if let Some((name, _)) = others.find(|(_, spec)| !is_valid(spec)) {
         return Err(format!("the specification of {name} is malformed"));
     }
@@ -376,13 +379,13 @@ pub fn validate(stack: &Stack, name: &str) -> Result<(), String> {
 }
 
 fn validate_service(name: &str, spec: &Value, stack: &str) -> Result<(), String> {
-    if spec["Name"] != name || name_in_file(name, stack).is_none() {
+    if SpecView(spec).name() != name || name_in_file(name, stack).is_none() {
         return Err(format!("must have the Name {stack}_SERVICE"));
     }
-    if spec["Labels"][STACK_LABEL] != stack {
+    if SpecView(spec).labels()[STACK_LABEL] != stack {
         return Err(format!("lacks the label {STACK_LABEL}={stack}"));
     }
-    if string(&container_spec(spec)["Image"]).is_empty() {
+    if SpecView(spec).image().is_empty() {
         return Err("has no image".to_owned());
     }
     let part = |path: &str| spec.pointer(path).filter(|value| !value.is_null());

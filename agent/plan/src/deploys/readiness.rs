@@ -8,12 +8,12 @@ use serde_json::Value;
 use super::super::stacks::observation::Observation;
 use crate::spec::job_labels::is_template;
 use crate::spec::job_runs::{completions, failed_run};
-use crate::spec::json::{string, unix_millis};
 use crate::spec::node::NodeView;
 use crate::spec::one_off::is_one_shot;
 use crate::spec::pins::{ServiceVolumes, label};
 use crate::spec::slow_stop;
 use crate::spec::task::{TaskState, TaskView};
+use crate::spec::views::{ServiceView, SpecView, spec_of};
 /// How long a replica must run before it counts as stable, in milliseconds.
 pub(super) const STABLE: u64 = 5000;
 /// The same on a node whose agent is unreachable. If the whole node is dead, Swarm notices within this time.
@@ -88,8 +88,7 @@ impl Slot<'_> {
 
 impl<'c> Check<'c> {
     pub(super) fn is_job(&self) -> bool {
-        let mode = &self.service["Spec"]["Mode"];
-        self.is_awaited || !mode["ReplicatedJob"].is_null() || !mode["GlobalJob"].is_null()
+        self.is_awaited || ServiceView(self.service).spec().is_job()
     }
 
     pub(super) fn run(&self, observation: &'c Observation) -> Readiness {
@@ -97,8 +96,7 @@ impl<'c> Check<'c> {
         let wanted = self.replicas().unwrap_or(slots.len().max(1));
         let count = |stage| slots.iter().filter(|slot| slot.stage >= stage).count();
         let is_outdated = slots.iter().any(|slot| slot.is_outdated);
-        let update = string(&self.service["UpdateStatus"]["State"]);
-        let is_updating = ["updating", "rollback_started"].contains(&update) && !self.is_job();
+        let is_updating = ServiceView(self.service).is_updating() && !self.is_job();
         let is_reached = |stage: &Stage| {
             count(*stage) >= wanted && !is_outdated && !(*stage == Stage::Finished && is_updating)
         };
@@ -110,7 +108,7 @@ impl<'c> Check<'c> {
         let mut active = observation
             .tasks_of(self.service)
             .filter(|task| task.is_active());
-        let awaits_stop = active.any(|task| slow_stop::awaited(&task.json["Spec"]).is_some());
+        let awaits_stop = active.any(|task| slow_stop::awaited(task.template().0).is_some());
         let missing = match stage {
             _ if awaits_stop => slow_stop::WAITING.to_owned(),
             _ if slots.is_empty() && self.replicas().is_none() => {
@@ -138,33 +136,28 @@ impl<'c> Check<'c> {
 
     /// `None` for the global modes.
     fn replicas(&self) -> Option<usize> {
-        let spec = &self.service["Spec"];
-        let count = match &spec["Mode"]["Replicated"] {
-            Value::Null => completions(spec)?,
-            service => service["Replicas"].as_u64().unwrap_or(1),
-        };
-        usize::try_from(count).ok()
+        let spec = spec_of(self.service);
+        let count = SpecView(spec).replicas_or_one();
+        usize::try_from(count.or_else(|| completions(spec))?).ok()
     }
 
     fn slots(&self, observation: &'c Observation) -> Vec<Slot<'c>> {
         let is_global = self.replicas().is_none();
-        let is_job_mode = !self.service["JobStatus"].is_null();
-        let mut slots: BTreeMap<(Option<u64>, &str), Vec<TaskView<'_>>> = BTreeMap::new();
+        let is_job_mode = !ServiceView(self.service).job_status().is_null();
+        let mut slots: BTreeMap<(u64, &str), Vec<TaskView<'_>>> = BTreeMap::new();
         for task in observation.tasks_of(self.service) {
             // Swarm neither starts nor updates a global service's task on any other node.
-            let is_eligible = || {
-                !NodeView(task.node).is_down()
-                    && NodeView(task.node).is_active()
-                    && task.node_qualifies(self.service)
-            };
+            let node = NodeView(task.node);
+            let is_eligible =
+                || !node.is_down() && node.is_active() && task.node_qualifies(self.service);
             let is_ignored = task.desired_state() == TaskState::Remove
                 // Somebody has scaled a scheduled job by hand. Such a task says nothing about the job.
-                || task.has_ended() && is_template(&self.service["Spec"])
+                || task.has_ended() && is_template(spec_of(self.service))
                 || is_global && !is_eligible()
                 || is_job_mode && !task.is_current(self.service);
             if !is_ignored {
-                let node = is_global.then(|| string(&task.json["NodeID"]));
-                let key = (task.json["Slot"].as_u64(), node.unwrap_or_default());
+                let node = is_global.then(|| task.node_id());
+                let key = (task.slot(), node.unwrap_or_default());
                 slots.entry(key).or_default().push(task);
             }
         }
@@ -184,7 +177,7 @@ impl<'c> Check<'c> {
         let has_completed = if self.is_job() {
             history.iter().any(is_complete)
         } else {
-            is_one_shot(&self.service["Spec"]) && history.first().is_some_and(is_complete)
+            is_one_shot(spec_of(self.service)) && history.first().is_some_and(is_complete)
         };
         let stage = match task {
             _ if has_completed => Stage::Finished,
@@ -228,11 +221,10 @@ impl<'c> Check<'c> {
 
     /// Docker does not show a task's ports, but a task from before an unfinished change of ports has the old ones.
     fn has_old_ports(&self, task: TaskView<'_>) -> bool {
-        let ports = |spec: &str| &self.service[spec]["EndpointSpec"];
-        let update = &self.service["UpdateStatus"];
-        ["updating", "paused"].contains(&string(&update["State"]))
-            && ports("Spec") != ports("PreviousSpec")
-            && task.created() < unix_millis(&update["StartedAt"])
+        let service = ServiceView(self.service);
+        ["updating", "paused"].contains(&service.update_state())
+            && service.spec().endpoint() != service.previous_spec().endpoint()
+            && task.created() < service.update_started()
     }
 
     fn is_own(&self, task: TaskView<'_>) -> bool {
@@ -240,11 +232,11 @@ impl<'c> Check<'c> {
     }
 
     fn failure(&self, slots: &[Slot<'_>], wanted: usize) -> Option<&'static str> {
-        let update = string(&self.service["UpdateStatus"]["State"]);
+        let update = ServiceView(self.service).update_state();
         let is_short = slots.iter().filter(|slot| !slot.is_abandoned).count() < wanted;
         let mut abandoned = slots.iter().filter(|slot| slot.is_abandoned);
         let is_own = |slot: &Slot<'_>| slot.history.first().is_some_and(|task| self.is_own(*task));
-        if is_short && abandoned.any(is_own) || failed_run(&self.service["Spec"]).is_some() {
+        if is_short && abandoned.any(is_own) || failed_run(spec_of(self.service)).is_some() {
             return Some("has failed, and Docker will not restart it");
         }
         let is_overdue = |task: TaskView<'_>| {
@@ -290,12 +282,10 @@ impl<'c> Check<'c> {
     ) -> Option<(String, String)> {
         let mut tasks = slots.iter().filter_map(|slot| slot.task);
         let task = tasks.find(|task| task.state() == TaskState::Pending)?;
-        let pins = ServiceVolumes::of("", &self.service["Spec"]).pins;
+        let pins = ServiceVolumes::of("", spec_of(self.service)).pins;
         let has_node = |volume: &str| {
-            observation
-                .nodes
-                .iter()
-                .any(|node| !node["Spec"]["Labels"][label(volume)].is_null())
+            let mut nodes = observation.nodes.iter().map(NodeView);
+            nodes.any(|node| node.has_label(label(volume)))
         };
         let volume = pins.iter().find(|volume| !has_node(volume))?;
         Some((
@@ -305,9 +295,9 @@ impl<'c> Check<'c> {
     }
 
     fn error(&self, task: TaskView<'_>) -> Option<String> {
-        let error = match (string(&task.json["Status"]["Err"]), task.state()) {
+        let error = match (task.error(), task.state()) {
             _ if !self.is_own(task) => return None,
-            ("", TaskState::Complete) if !self.is_job() && !is_one_shot(&self.service["Spec"]) => {
+            ("", TaskState::Complete) if !self.is_job() && !is_one_shot(spec_of(self.service)) => {
                 "the service is not a job, but its container exited with code 0"
             }
             ("", _) | (_, TaskState::Running | TaskState::Complete) => return None,

@@ -7,9 +7,10 @@ use serde_json::Value;
 use super::Deploy;
 use super::verdict::Verdict;
 use crate::spec::job_labels::is_template;
-use crate::spec::json::{container_spec, endpoint_ports, items, replica_count, string};
+use crate::spec::json::{container_spec, items, string};
 use crate::spec::pins::{ServiceVolumes, has_data};
 use crate::spec::stack::{Condition, Stack};
+use crate::spec::views::{AttachmentView, ContainerSpecView, ServiceView, SpecView};
 use crate::stacks::observation::Observation;
 use crate::stacks::rollback::jobs;
 use crate::stacks::stack_changes::{Act, ServiceChanges, StackPlan, StackProblem, name_in_file};
@@ -92,7 +93,8 @@ impl Restarts<'_> {
 
     fn gets_new_tasks(&self, planned: &ServiceChanges) -> bool {
         let present = self.present.service(&planned.name);
-        let was_stopped = present.is_some_and(|service| replica_count(&service["Spec"]) == Some(0));
+        let was_stopped =
+            present.is_some_and(|service| ServiceView(service).spec().replicas() == Some(0));
         let is_scaled = planned
             .changes
             .iter()
@@ -110,7 +112,7 @@ impl Restarts<'_> {
     ) -> Option<String> {
         let spec = stack.services.get(name)?;
         let is_job = jobs.contains(name);
-        let is_off = is_template(spec) || replica_count(spec) == Some(0);
+        let is_off = is_template(spec) || SpecView(spec).replicas() == Some(0);
         if replaced.contains(name) || is_off || is_job && self.is_rollback {
             return None;
         }
@@ -194,19 +196,16 @@ fn cached_backends(
     );
     let is_front = FRONT_NAMES.iter().any(|word| label.contains(word))
         || FRONT_DIRECTIVES.iter().any(|word| words.contains(*word));
-    let is_public =
-        spec["Labels"]["swarmer.host"].is_string() || endpoint_ports(spec).next().is_some();
+    let is_public = SpecView(spec).is_public();
     let declared = stack.depends_on.get(name).filter(|all| !all.is_empty());
     let is_named = |other: &Value| {
-        let networks = items(&other["TaskTemplate"]["Networks"]);
-        networks
-            .flat_map(|network| items(&network["Aliases"]))
-            .any(|alias| words.contains(string(alias)))
+        let mut aliases = SpecView(other).networks().flat_map(AttachmentView::aliases);
+        aliases.any(|alias| words.contains(alias))
     };
     let mut others = stack.services.iter().filter(|(other, _)| *other != name);
     let is_opaque = is_public && declared.is_none() && !others.any(|(_, other)| is_named(other));
     let backends = stack.services.iter().filter(|(other, backend)| {
-        let moves = replaced.contains(*other) && backend["EndpointSpec"]["Mode"] == "dnsrr";
+        let moves = replaced.contains(*other) && SpecView(backend).endpoint_mode() == "dnsrr";
         let is_server = !jobs.contains(*other) && !is_template(backend);
         let is_declared = declared.is_some_and(|all| all.contains_key(*other));
         let volumes = ServiceVolumes::of(other, backend);
@@ -229,7 +228,7 @@ fn cached_backends(
 
 /// The last part of the image's repository, such as `nginx`.
 fn image_name(spec: &Value) -> &str {
-    let name = string(&container_spec(spec)["Image"]).rsplit('/').next();
+    let name = SpecView(spec).image().rsplit('/').next();
     name.and_then(|name| name.split([':', '@']).next())
         .unwrap_or_default()
 }
@@ -237,8 +236,8 @@ fn image_name(spec: &Value) -> &str {
 /// The words in a service's configuration files, variables and command.
 fn words(stack: &Stack, spec: &Value) -> BTreeSet<String> {
     let container = container_spec(spec);
-    let files = items(&container["Configs"])
-        .filter_map(|reference| stack.configs.get(string(&reference["ConfigName"])));
+    let files = ContainerSpecView(container).configs();
+    let files = files.filter_map(|config| stack.configs.get(config.name()));
     let files = files.filter_map(|file| str::from_utf8(&file.content).ok());
     let settings = ["Env", "Command", "Args"]
         .into_iter()

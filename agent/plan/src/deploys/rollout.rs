@@ -14,10 +14,10 @@ use super::super::stacks::observation::Observation;
 use super::finished;
 use super::readiness::{Check, Readiness, STABLE, Stage};
 use crate::spec::image_copy::name_original;
-use crate::spec::json::{replica_count, string};
 use crate::spec::stack::{Condition, Stack};
 use crate::spec::stopped::is_stopped;
 use crate::spec::task::{TaskState, TaskView};
+use crate::spec::views::{ServiceView, SpecView, spec_of};
 
 /// A failure must last this long, in milliseconds. Services and tasks are listed by separate requests, so
 /// one observation can be inconsistent.
@@ -121,7 +121,7 @@ impl Goal {
         let rolled_back = stack
             .services
             .iter()
-            .filter(|(_, spec)| spec["UpdateConfig"]["FailureAction"] == "rollback");
+            .filter(|(_, spec)| SpecView(spec).failure_action() == "rollback");
         let off = stack.services.iter().filter(|(_, spec)| is_off(spec));
         Self {
             services: services.collect(),
@@ -361,10 +361,10 @@ impl Rollout {
         let mut services = written.filter_map(|name| observation.service(name));
         services.find(|service| {
             let mut tasks = observation.tasks_of(service);
-            if finished::is_finished(&service["Spec"]) {
+            if finished::is_finished(spec_of(service)) {
                 return finished::has_stray_task(observation, service);
             }
-            service["Spec"]["Mode"]["Replicated"]["Replicas"] == 1
+            ServiceView(service).spec().replicas() == Some(1)
                 && tasks.any(|task| {
                     let is_own = !self.goal.earlier_tasks.contains(task.id());
                     task.state() == TaskState::Complete && is_own && task.is_current(service)
@@ -430,19 +430,19 @@ impl Rollout {
         let (Some(found), Some(service)) = (found, observation.service(name)) else {
             return (failed(REMOVED_OUTSIDE, None), false);
         };
-        let is_rolled_back = string(&service["UpdateStatus"]["State"]).starts_with("rollback");
+        let is_rolled_back = ServiceView(service).update_state().starts_with("rollback");
         if is_rolled_back && self.goal.updated.contains(name) {
             // The failed tasks are not of the service's present version any more.
             let tasks = observation.tasks_of(service);
             let tasks = tasks.filter(|task| !self.goal.earlier_tasks.contains(task.id()));
             let tasks = tasks.filter(|task| task.state().is_failure());
             let cause = tasks.max_by_key(|task| task.created()).map(|task| {
-                let error = string(&task.json["Status"]["Err"]);
+                let error = task.error();
                 (task.id().to_owned(), task.on_node(error))
             });
             return (failed("failed to update and was rolled back", cause), false);
         }
-        let spec = &service["Spec"];
+        let spec = spec_of(service);
         if is_off(spec) && !finished::is_finished(spec) && !self.goal.off.contains(name) {
             return (failed(STOPPED_OUTSIDE, None), false);
         }
@@ -469,13 +469,13 @@ impl Rollout {
 }
 
 fn is_off(spec: &Value) -> bool {
-    replica_count(spec) == Some(0) || is_stopped(spec)
+    SpecView(spec).replicas() == Some(0) || is_stopped(spec)
 }
 
 /// The task template without what an operator may change harmlessly: a restart, or the placement. An image
 /// and its copy count as the same.
 fn template(service: &Value) -> Value {
-    let mut spec = service["Spec"].clone();
+    let mut spec = spec_of(service).clone();
     name_original(&mut spec);
     let mut template = spec["TaskTemplate"].take();
     if let Some(keys) = template.as_object_mut() {

@@ -5,20 +5,21 @@
 
 use serde_json::Value;
 
-use crate::spec::json::{items, string};
+use crate::spec::json::items;
+use crate::spec::views::ListedContainerView;
 
 /// Returns the IDs of the stopped tasks in the answer to `GET /containers/json`.
 #[must_use]
 pub fn stopped_tasks(containers: &Value) -> Vec<&str> {
-    let is_task = |container: &Value| {
+    let is_stopped_task = |container: &ListedContainerView| {
         // `docker commit` copies the labels into an image, so a user's container can have them too.
-        let task = string(&container["Labels"]["com.docker.swarm.task.id"]);
-        let is_named = |name| string(name).rsplit('.').next() == Some(task);
-        !task.is_empty() && items(&container["Names"]).any(is_named)
+        let task = container.label("com.docker.swarm.task.id");
+        let is_named = |name: &str| name.rsplit('.').next() == Some(task);
+        container.state() == "exited" && !task.is_empty() && container.names().any(is_named)
     };
-    let stopped =
-        items(containers).filter(|container| container["State"] == "exited" && is_task(container));
-    stopped.map(|container| string(&container["Id"])).collect()
+    let all = items(containers).map(ListedContainerView);
+    let stopped = all.filter(is_stopped_task);
+    stopped.map(ListedContainerView::id).collect()
 }
 
 #[cfg(test)]

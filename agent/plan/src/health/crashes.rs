@@ -11,7 +11,6 @@ use crate::codes;
 use crate::deploys::exit_causes::{ExitCause, ExitCauses};
 use crate::spec::checksum::checksum;
 use crate::spec::health_output::is_unhealthy;
-use crate::spec::json::{string, unix_millis};
 use crate::spec::task::{TaskState, TaskView, masked_error};
 
 /// By the name of the service.
@@ -97,25 +96,24 @@ impl Crash {
     /// Reads a task as Docker lists it. `None` if the task has not ended within [`QUIET`], or was shut down.
     #[must_use]
     pub fn read(task: &Value, node: &str, now: u64) -> Option<Self> {
-        let status = &task["Status"];
-        let container = &task["Status"]["ContainerStatus"];
-        let time = unix_millis(&status["Timestamp"]);
-        let state = TaskView::of(task).state();
+        let task = TaskView::of(task);
+        let time = task.since();
+        let state = task.state();
         let has_crashed = matches!(state, TaskState::Failed | TaskState::Complete)
-            && !string(&container["ContainerID"]).is_empty()
-            && !string(&status["Err"]).starts_with(CONTAINER_LOST);
+            && !task.container_id().is_empty()
+            && !task.error().starts_with(CONTAINER_LOST);
         (has_crashed && now.saturating_sub(time) < QUIET).then(|| Self {
-            task: string(&task["ID"]).to_owned(),
+            task: task.id().to_owned(),
             node: node.to_owned(),
             time,
-            exit_code: container["ExitCode"].as_i64().unwrap_or(0),
+            exit_code: task.exit_code().unwrap_or(0),
             error: if state == TaskState::Complete {
                 UNHEALTHY_EXIT.to_owned()
             } else {
-                masked_error(task)
+                masked_error(task.json)
             },
-            version: u32::try_from(checksum(task["Spec"].to_string()) >> 32).unwrap_or(0),
-            container: string(&container["ContainerID"]).to_owned(),
+            version: u32::try_from(checksum(task.template().0.to_string()) >> 32).unwrap_or(0),
+            container: task.container_id().to_owned(),
         })
     }
 

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::stack_of;
 use crate::deploys::History;
 use crate::spec::image_copy::{copy_repository, is_copy_repository, repository_of_copy};
-use crate::spec::json::{container_spec, string};
+use crate::spec::views::{SpecView, both_specs};
 
 /// Returns the repositories of the copies that no history and no service needs. `services` is Docker's list, whose
 /// previous specifications count too. A deploy enters the history before it copies, so no copy expires half made.
@@ -24,10 +24,8 @@ pub fn expired<'r>(
             .flat_map(|deploy| deploy.images.values());
         images.map(move |image| (stack.as_str(), image.as_str()))
     });
-    let specs = services
-        .iter()
-        .flat_map(|service| [&service["Spec"], &service["PreviousSpec"]]);
-    let running = specs.map(|spec| (stack_of(spec), string(&container_spec(spec)["Image"])));
+    let specs = services.iter().flat_map(both_specs);
+    let running = specs.map(|spec| (stack_of(spec), SpecView(spec).image()));
     let needed = deployed.chain(running).filter_map(|(stack, image)| {
         let named = repository_of_copy(image).map(str::to_owned);
         named.or_else(|| copy_repository(stack, image))

@@ -28,13 +28,12 @@ use crate::spec::image::ImageRef;
 use crate::spec::image_copy::{
     COPIES, COPY_LABEL, copy_repository, original_of, repository_of_copy,
 };
-use crate::spec::json::{container_spec, items, string};
-use crate::spec::labels::STACK_LABEL;
+use crate::spec::json::{items, string};
 use crate::spec::node::NodeView;
-use crate::spec::one_off::RUN_STACK_LABEL;
 use crate::spec::pins::pinned_by;
 use crate::spec::placement::meets;
 use crate::spec::stack::Stack;
+use crate::spec::views::SpecView;
 use crate::stacks::stack_changes::StackProblem;
 use crate::swarm::NODES;
 
@@ -74,13 +73,12 @@ impl KeptImages {
     /// Gives a service the kept image in place of one that its registry does not provide, and returns whether there
     /// is one. Without platforms, the service could go to a node for which there is no copy.
     pub fn apply(&self, spec: &mut Value) -> bool {
-        let Some((image, has)) = self.entry(string(&container_spec(spec)["Image"])) else {
+        let Some((image, has)) = self.entry(SpecView(spec).image()) else {
             return false;
         };
-        let task = &mut spec["TaskTemplate"];
-        task["ContainerSpec"]["Image"] = json!(image);
-        if items(&task["Placement"]["Platforms"]).next().is_none() {
-            task["Placement"]["Platforms"] = platforms(has);
+        SpecView::set_image(spec, image.as_str());
+        if items(SpecView(spec).platforms()).next().is_none() {
+            SpecView::set_platforms(spec, platforms(has));
         }
         true
     }
@@ -179,7 +177,7 @@ impl Copies {
     /// must not send a service back to an original that may be gone.
     #[must_use]
     pub fn still_named(&self, present: &Value, wanted: &Value) -> Option<String> {
-        let image = string(&container_spec(present)["Image"]);
+        let image = SpecView(present).image();
         let exists = repository_of_copy(image)
             .is_some_and(|repository| self.indexes.contains_key(repository));
         let is_same = original_of(present) == original_of(wanted);
@@ -208,7 +206,7 @@ impl Copies {
     /// Whether a backup with these copies, this `state` and these `blobs` has the image of a service.
     #[must_use]
     pub fn is_in_backup(&self, spec: &Value, state: &State, blobs: &BTreeSet<Digest>) -> bool {
-        let image = string(&container_spec(spec)["Image"]);
+        let image = SpecView(spec).image();
         if is_own(state, image) {
             return stored_digest(state, image).is_some_and(|digest| blobs.contains(&digest));
         }
@@ -239,8 +237,7 @@ impl Copies {
     fn candidates<'n>(&self, spec: &Value, nodes: &'n [Value]) -> Vec<&'n Value> {
         let counts = |node: &&Value| self.is_member(node) || NodeView(node).is_ready();
         let qualifies = |node: &&Value| {
-            let mut constraints =
-                items(&spec["TaskTemplate"]["Placement"]["Constraints"]).map(string);
+            let mut constraints = SpecView(spec).constraints();
             constraints.all(|constraint| pinned_by(constraint).is_some() || meets(node, constraint))
         };
         let mut all: Vec<&Value> = nodes.iter().filter(counts).collect();
@@ -251,7 +248,7 @@ impl Copies {
     }
 
     fn is_member(&self, node: &Value) -> bool {
-        self.members.contains(string(&node["ID"]))
+        self.members.contains(NodeView(node).id())
     }
 
     fn has_only_members(&self, spec: &Value, nodes: &[Value]) -> bool {
@@ -261,7 +258,7 @@ impl Copies {
 
     /// The architectures that both the image and a node of the service have.
     fn architectures(&self, spec: &Value, nodes: &[Value]) -> Architectures {
-        let platforms = items(&spec["TaskTemplate"]["Placement"]["Platforms"]);
+        let platforms = items(SpecView(spec).platforms());
         let offered: Vec<&str> = platforms
             .map(|platform| string(&platform["Architecture"]))
             .collect();
@@ -294,7 +291,7 @@ fn registry_host(state: &State) -> Option<String> {
 
 /// A node's architecture, as images name it.
 fn architecture_of(node: &Value) -> &str {
-    match string(&node["Description"]["Platform"]["Architecture"]) {
+    match NodeView(node).architecture() {
         "x86_64" => "amd64",
         "aarch64" => "arm64",
         "armv6l" | "armv7l" => "arm",
@@ -320,9 +317,7 @@ fn platforms(architectures: &Architectures) -> Value {
 
 /// Runs have their stack in a label of their own.
 fn stack_of(spec: &Value) -> &str {
-    let labels = &spec["Labels"];
-    let stack = labels[STACK_LABEL].as_str();
-    stack.unwrap_or_else(|| string(&labels[RUN_STACK_LABEL]))
+    crate::access::visibility::stack_of(spec).unwrap_or_default()
 }
 
 /// The digest under which the cluster's registry has the image, whichever host its name has.
@@ -355,7 +350,7 @@ fn is_outside(state: &State, image: &str) -> bool {
 
 /// `None`: the label has an invalid value.
 fn label_value(spec: &Value) -> Option<bool> {
-    let value = spec["Labels"][COPY_LABEL].as_str().unwrap_or("true");
+    let value = SpecView(spec).find_label(COPY_LABEL).unwrap_or("true");
     match value.trim().to_ascii_lowercase().as_str() {
         "true" | "on" | "yes" => Some(true),
         "false" | "off" | "no" => Some(false),
@@ -372,7 +367,7 @@ pub fn label_problems(stack: &Stack) -> impl Iterator<Item = StackProblem> {
     let invalid = stack.services.iter();
     let invalid = invalid.filter(|(_, spec)| label_value(spec).is_none());
     invalid.map(|(name, spec)| {
-        let found = &spec["Labels"][COPY_LABEL];
+        let found = &SpecView(spec).labels()[COPY_LABEL];
         let what = format!("{name}: {COPY_LABEL}: expected true or false, found {found}");
         StackProblem {
             service: Some(name.clone()),

@@ -3,15 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::{Copies, architecture_of, is_opted_in, platforms, stack_of};
 use crate::spec::image_copy::{copy_repository, name_original, original, repository_of_copy};
-use crate::spec::json::{container_spec, replica_count, string, unix_millis};
-use crate::spec::node::NodeView;
+use crate::spec::node::{NodeView, find_node};
 use crate::spec::one_off::is_run;
 use crate::spec::replicas::is_half_way;
 use crate::spec::task::{TaskState, TaskView};
+use crate::spec::views::{ServiceView, SpecView, spec_of};
 
 /// What Docker says about a task whose image its node cannot get.
 const PULL_ERRORS: [&str; 3] = ["no such image", "pull", "failed to resolve"];
@@ -20,7 +20,7 @@ impl Copies {
     /// Whether a failed pull on any node could be repaired, so that the service's tasks are worth reading.
     #[must_use]
     pub fn may_repair(&self, service: &Value, nodes: &[Value]) -> bool {
-        let mut candidates = self.candidates(&service["Spec"], nodes).into_iter();
+        let mut candidates = self.candidates(spec_of(service), nodes).into_iter();
         candidates.any(|node| self.alternative(service, node, nodes).is_some())
     }
 
@@ -33,15 +33,15 @@ impl Copies {
 
     /// The specification with which `node` may be able to start the service.
     fn alternative(&self, service: &Value, node: &Value, nodes: &[Value]) -> Option<Value> {
-        let spec = &service["Spec"];
+        let spec = spec_of(service);
         if !may_change(service) {
             return None;
         }
-        let image = string(&container_spec(spec)["Image"]);
+        let image = SpecView(spec).image();
         let own = BTreeSet::from([architecture_of(node).to_owned()]);
         let with_image = |image: String| {
             let mut spec = spec.clone();
-            spec["TaskTemplate"]["ContainerSpec"]["Image"] = json!(image);
+            SpecView::set_image(&mut spec, image);
             spec
         };
         if let Some(repository) = repository_of_copy(image) {
@@ -59,40 +59,37 @@ impl Copies {
         let mut repaired = with_image(copy);
         if !has.is_superset(&self.architectures(spec, nodes)) {
             // Otherwise the nodes of the other architectures would send the service back to the original.
-            repaired["TaskTemplate"]["Placement"]["Platforms"] = platforms(has);
+            SpecView::set_platforms(&mut repaired, platforms(has));
         }
         Some(repaired)
     }
 }
 
 fn may_change(service: &Value) -> bool {
-    let spec = &service["Spec"];
+    let spec = ServiceView(service).spec();
     // An update would run a job again.
-    let keeps_running = replica_count(spec) > Some(0) || spec["Mode"]["Global"].is_object();
-    keeps_running && !is_run(string(&spec["Name"])) && !is_half_way(service)
+    let keeps_running = spec.replicas() > Some(0) || spec.is_global();
+    keeps_running && !is_run(spec.name()) && !is_half_way(service)
 }
 
 /// The nodes that have rejected the newest task of a slot because they could not pull the service's present image.
 fn lacking_nodes<'n>(service: &Value, tasks: &[Value], nodes: &'n [Value]) -> Vec<&'n Value> {
-    let image = &container_spec(&service["Spec"])["Image"];
+    let image = ServiceView(service).spec().image();
     let mut newest = BTreeMap::new();
-    let own = tasks
-        .iter()
-        .filter(|task| task["ServiceID"] == service["ID"]);
-    let mut own: Vec<&Value> = own.collect();
+    let mut own: Vec<_> = TaskView::all_of(tasks, service).collect();
     // A task in an earlier state has not finished its pull.
-    own.retain(|task| TaskView::of(task).state() > TaskState::Preparing);
-    own.sort_by_key(|task| unix_millis(&task["CreatedAt"]));
+    own.retain(|task| task.state() > TaskState::Preparing);
+    own.sort_by_key(|task| task.created());
     for task in own {
-        let slot = task["Slot"].as_u64().filter(|slot| *slot > 0);
-        newest.insert(slot.ok_or(string(&task["NodeID"])), task);
+        let slot = Some(task.slot()).filter(|slot| *slot > 0);
+        newest.insert(slot.ok_or(task.node_id()), task);
     }
     let lacking = newest.into_values().filter_map(|task| {
-        let error = string(&task["Status"]["Err"]).to_lowercase();
-        let lacks_image = TaskView::of(task).raw_state() == TaskState::Rejected
-            && task["Spec"]["ContainerSpec"]["Image"] == *image
+        let error = task.error().to_lowercase();
+        let lacks_image = task.raw_state() == TaskState::Rejected
+            && task.container().image() == image
             && PULL_ERRORS.iter().any(|word| error.contains(word));
-        let node = nodes.iter().find(|node| node["ID"] == task["NodeID"]);
+        let node = find_node(nodes, task.node_id());
         node.filter(|node| lacks_image && NodeView(node).is_schedulable())
     });
     lacking.collect()
@@ -100,16 +97,16 @@ fn lacking_nodes<'n>(service: &Value, tasks: &[Value], nodes: &'n [Value]) -> Ve
 
 #[must_use]
 pub fn names_copy(spec: &Value) -> bool {
-    repository_of_copy(string(&container_spec(spec)["Image"])).is_some()
+    repository_of_copy(SpecView(spec).image()).is_some()
 }
 
 /// The service's specification with its original image, if a node cannot pull the copy that it names.
 #[must_use]
 pub fn without_copy(service: &Value, tasks: &[Value], nodes: &[Value]) -> Option<Value> {
-    let is_failing = names_copy(&service["Spec"])
+    let is_failing = names_copy(spec_of(service))
         && may_change(service)
         && !lacking_nodes(service, tasks, nodes).is_empty();
-    let mut spec = is_failing.then(|| service["Spec"].clone())?;
+    let mut spec = is_failing.then(|| spec_of(service).clone())?;
     name_original(&mut spec);
     Some(spec)
 }

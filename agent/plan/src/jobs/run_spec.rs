@@ -7,11 +7,11 @@ use serde_json::{Value, json};
 
 use crate::access::containers::inherit_access;
 use crate::spec::checksum::checksum;
-use crate::spec::json::{items, string};
 use crate::spec::labels::STACK_LABEL;
 use crate::spec::one_off::{LONGEST_PREFIX, RUN_LABEL, RUN_STACK_LABEL, SCHEDULED, run_name_with};
 use crate::spec::pins::{ServiceVolumes, constraint, set_pin};
 use crate::spec::replicas::FAILOVER_LABEL;
+use crate::spec::views::{ContainerSpecView, SpecView, networks_without_aliases};
 
 /// The name of the run's template.
 pub const JOB_LABEL: &str = "swarmer:job";
@@ -19,7 +19,7 @@ pub const JOB_LABEL: &str = "swarmer:job";
 /// Returns the name of the template, if this is the specification of a run.
 #[must_use]
 pub fn job_of(spec: &Value) -> Option<&str> {
-    spec["Labels"][JOB_LABEL].as_str()
+    SpecView(spec).find_label(JOB_LABEL)
 }
 
 /// A name that must be shortened ends in a hash, because two jobs with the same prefix may be due at the same time.
@@ -34,13 +34,9 @@ pub fn service_name(job: &str, id: &str) -> String {
 /// The disabled service `name` for a run of `template`. `is_pinned` says whether a volume is pinned.
 #[must_use]
 pub fn run_spec(template: &Value, name: &str, is_pinned: impl Fn(&str) -> bool) -> Value {
-    let job = string(&template["Name"]);
-    let mut task = template["TaskTemplate"].clone();
-    // Without their aliases, so that the template's name never resolves to a run.
-    let networks = items(task.get("Networks").unwrap_or(&template["Networks"]));
-    let networks = networks
-        .map(|network| json!({ "Target": network["Target"], "DriverOpts": network["DriverOpts"] }));
-    task["Networks"] = networks.collect::<Vec<_>>().into();
+    let job = SpecView(template).name();
+    let mut task = SpecView(template).template().0.clone();
+    task["Networks"] = networks_without_aliases(template);
     task["RestartPolicy"] = json!({ "Condition": "none" });
     let container = &mut task["ContainerSpec"];
     // A volume such as `data-{{.Service.Name}}` must be the same in every run.
@@ -48,18 +44,16 @@ pub fn run_spec(template: &Value, name: &str, is_pinned: impl Fn(&str) -> bool) 
     let mounts = mounts.replace("{{.Service.Name}}", job);
     container["Mounts"] = serde_json::from_str(&mounts).unwrap_or_default();
     // The image's health check is meant for its server, and Swarm kills a task that fails it.
-    container["Healthcheck"] = json!({ "Test": ["NONE"] });
+    ContainerSpecView::set_health_check(container, json!({ "Test": ["NONE"] }));
     container["TTY"] = json!(false);
     container["OpenStdin"] = json!(false);
-    if let Some(labels) = container["Labels"].as_object_mut() {
-        labels.remove(STACK_LABEL);
-    }
+    SpecView::remove_label(container, STACK_LABEL);
     let mut spec = json!({
         "Name": name,
         "Labels": {
             JOB_LABEL: job,
             RUN_LABEL: SCHEDULED,
-            RUN_STACK_LABEL: string(&template["Labels"][STACK_LABEL]),
+            RUN_STACK_LABEL: SpecView(template).label(STACK_LABEL),
             FAILOVER_LABEL: "off",
             "SERVICE_IGNORE": "true",
         },
@@ -87,9 +81,10 @@ pub fn enable(spec: &mut Value) {
 }
 
 pub(super) fn is_enabled(spec: &Value) -> bool {
-    spec["Mode"]["ReplicatedJob"]["TotalCompletions"].as_u64() > Some(0)
+    SpecView(spec).total_completions() > Some(0)
 }
 
 fn set_completions(spec: &mut Value, count: u64) {
-    spec["Mode"] = json!({ "ReplicatedJob": { "MaxConcurrent": 1, "TotalCompletions": count } });
+    let job = json!({ "MaxConcurrent": 1, "TotalCompletions": count });
+    SpecView::set_mode(spec, json!({ "ReplicatedJob": job }));
 }

@@ -14,12 +14,12 @@ use super::run_spec::{is_enabled, job_of};
 use super::schedule::{Settings, run_id};
 use super::template;
 use crate::spec::job_labels::TIMEOUT_LABEL;
-use crate::spec::json::{container_spec, string, unix_millis};
-use crate::spec::labels::STACK_LABEL;
-use crate::spec::node::NodeView;
+use crate::spec::json::unix_millis;
+use crate::spec::node::{NodeView, find_node};
 use crate::spec::pins::ServiceVolumes;
 use crate::spec::stopped::is_stopped;
 use crate::spec::task::{TaskState, TaskView, masked_error};
+use crate::spec::views::{ServiceView, SpecView, find_service, spec_of};
 use crate::volumes::{VolumeJobKind, VolumeRequest, Volumes};
 
 const MINUTE: u64 = 60_000;
@@ -87,31 +87,28 @@ pub enum Action<'a> {
 
 impl Observation {
     fn template(&self, name: &str) -> Option<&Value> {
-        let mut all = self.templates.iter();
-        all.find(|template| template["Spec"]["Name"] == name)
+        find_service(&self.templates, name)
     }
 
     fn service(&self, job: &str, run: &Run) -> Option<&Value> {
         let mut all = self.runs.iter();
-        all.find(|service| job_of(&service["Spec"]) == Some(job) && is_service_of(run, service))
+        all.find(|service| job_of(spec_of(service)) == Some(job) && is_service_of(run, service))
     }
 
     /// Only the first task counts, because a new Swarm leader may replace a failed task.
     fn task(&self, service: &Value) -> Option<&Value> {
-        let own = self.tasks.iter();
-        let own = own.filter(|task| task["ServiceID"] == service["ID"]);
-        own.min_by_key(|task| unix_millis(&task["CreatedAt"]))
+        let first = TaskView::all_of(&self.tasks, service).min_by_key(|task| task.created());
+        first.map(|task| task.json)
     }
 
     fn node(&self, task: &Value) -> Option<&Value> {
-        let id = task["NodeID"].as_str()?;
-        self.nodes.iter().find(|node| node["ID"] == id)
+        find_node(&self.nodes, TaskView::of(task).node_id())
     }
 }
 
 fn is_service_of(run: &Run, service: &Value) -> bool {
-    let id = run.service_id.as_deref();
-    service["Spec"]["Name"] == run.service && id.is_none_or(|id| service["ID"] == id)
+    let service = ServiceView(service);
+    service.name() == run.service && run.service_id.as_ref().is_none_or(|id| service.id() == id)
 }
 
 /// Whether the service of a run is to be removed. `job` must have been read linearizably, after the service.
@@ -143,17 +140,17 @@ pub fn step<'a>(name: &str, stored: Option<&Job>, swarm: &'a Observation, now: u
 }
 
 fn adopt_template(name: &str, job: &mut Job, template: &Value, now: u64) {
-    let spec = &template["Spec"];
+    let spec = spec_of(template);
     let settings = Settings::of(spec);
     let error = template::error(name, spec);
     let old = &job.settings;
     let is_same = (&old.cron, &old.time_zone) == (&settings.cron, &settings.time_zone);
     // A deploy starts no run, so the earlier due times of a new schedule are not made up.
     if !is_same || job.error.is_some() && error.is_none() || job.is_stopped && !is_stopped(spec) {
-        let written = unix_millis(&template["UpdatedAt"]);
+        let written = ServiceView(template).updated();
         job.handled_until = written.clamp(now.saturating_sub(LONGEST_UNSEEN), now);
     }
-    let stack = spec["Labels"][STACK_LABEL].as_str().map(str::to_owned);
+    let stack = SpecView(spec).stack().map(str::to_owned);
     // Stacks `shop` and `shop_eu` can give a service the same name, and must not see each other's runs.
     if job.stack != stack {
         job.stack = stack;
@@ -217,16 +214,16 @@ fn start_run<'a>(
     let timeout = job.settings.timeout().ok().flatten();
     let run = job.active_mut().filter(|run| run.started.is_none())?;
     let service = swarm.service(name, run);
-    let mounts = ServiceVolumes::of(name, &service.or(swarm.template(name))?["Spec"]).mounts;
+    let mounts = ServiceVolumes::of(name, spec_of(service.or(swarm.template(name))?)).mounts;
     let busy = mounts.intersection(&swarm.busy_volumes).next();
     run.message = busy.map(|volume| format!("volume {volume} is being moved or restored"));
     if busy.is_some() {
         return None;
     }
     let Some(service) = service else {
-        let template = &swarm.template(name)?["Spec"];
+        let template = spec_of(swarm.template(name)?);
         // The container of a run that was stopped gets its grace period before the next one starts.
-        let grace = container_spec(template)["StopGracePeriod"].as_u64();
+        let grace = SpecView(template).container().stop_grace_period();
         let grace = grace.map_or(DEFAULT_GRACE, |nanos| nanos / 1_000_000) + AFTER_GRACE;
         if stopped.is_some_and(|stopped| now.abs_diff(stopped) < grace) {
             return None;
@@ -234,7 +231,7 @@ fn start_run<'a>(
         let name = run.service.clone();
         return Some(Action::Create { template, name });
     };
-    run.service_id = Some(string(&service["ID"]).to_owned());
+    run.service_id = Some(ServiceView(service).id().to_owned());
     run.timeout = timeout.map(duration::millis);
     Some(Action::Enable(service))
 }
@@ -245,7 +242,7 @@ fn follow_run(name: &str, job: &mut Job, swarm: &Observation, now: u64) -> Optio
     let run = job.active_mut()?;
     let mut readable = None;
     match swarm.service(name, run) {
-        Some(service) if run.started.is_some() || is_enabled(&service["Spec"]) => {
+        Some(service) if run.started.is_some() || is_enabled(spec_of(service)) => {
             let task = swarm.task(service).unwrap_or(&Value::Null);
             let first_seen = swarm_time(&task["CreatedAt"], run.created, now);
             let elapsed = now.saturating_sub(*run.started.get_or_insert(first_seen));
@@ -262,7 +259,7 @@ fn follow_run(name: &str, job: &mut Job, swarm: &Observation, now: u64) -> Optio
                 run.end(RunState::TimedOut, &message, now);
             }
             let has_log = task["Status"]["ContainerStatus"].is_object() && !is_down(node);
-            readable = has_log.then(|| string(&task["ID"]).to_owned());
+            readable = has_log.then(|| TaskView::of(task).id().to_owned());
         }
         _ if is_removed && run.started.is_none() => {
             let message = "the job was removed before the run had started";
@@ -294,24 +291,22 @@ fn is_down(node: Option<&Value>) -> bool {
 
 /// `task` is null if the service has none. `elapsed` counts from the run's start.
 fn follow_task(run: &mut Run, task: &Value, node: Option<&Value>, elapsed: u64, now: u64) {
-    let status = &task["Status"];
-    let state = string(&status["State"]);
+    let view = TaskView::of(task);
+    let state = view.raw_state_name();
     let error = &*masked_error(task);
     if let Some(node) = node {
-        run.node = Some(string(&node["Description"]["Hostname"]).to_owned());
+        run.node = Some(NodeView(node).hostname().to_owned());
     }
-    let has_just_changed =
-        |node: &Value| now.abs_diff(unix_millis(&node["UpdatedAt"])) < LONGEST_DOWN;
+    let has_just_changed = |node: &Value| now.abs_diff(NodeView(node).updated()) < LONGEST_DOWN;
     let is_lost = run.node.is_some() && is_down(node) && !node.is_some_and(has_just_changed);
-    let ended = swarm_time(&status["Timestamp"], now - elapsed, now);
-    match TaskView::of(task).raw_state() {
+    let ended = swarm_time(&task["Status"]["Timestamp"], now - elapsed, now);
+    match view.raw_state() {
         TaskState::Complete => {
             run.exit_code = Some(0);
             run.end(RunState::Succeeded, "", ended);
         }
         other if other.is_final() => {
-            let code = status["ContainerStatus"]["ExitCode"].as_i64();
-            run.exit_code = code.filter(|code| *code > 0);
+            run.exit_code = view.exit_code().filter(|code| *code > 0);
             let message = match (run.exit_code, error) {
                 (Some(code), _) if error.is_empty() || error.starts_with("task: non-zero exit") => {
                     format!("it exited with code {code}")

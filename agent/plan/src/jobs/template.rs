@@ -5,8 +5,8 @@ use swarmer_core::config::distance;
 
 use super::schedule::Settings;
 use crate::spec::job_labels::{CRON_LABEL, LABELS, is_template, move_labels};
-use crate::spec::json::{endpoint_ports, replica_count};
 use crate::spec::stack::{Condition, Stack};
+use crate::spec::views::SpecView;
 use crate::stacks::stack_changes::{Act, StackPlan, StackProblem};
 
 /// Turns the stack's scheduled jobs into templates that run no task, and returns their problems.
@@ -45,7 +45,7 @@ pub fn prepare(stack: &mut Stack) -> Vec<StackProblem> {
             let ignored = "the restart policy is ignored, because a scheduled job is never retried";
             add(StackProblem::warning, ignored.to_owned());
         }
-        spec["Mode"] = json!({ "Replicated": { "Replicas": 0 } });
+        SpecView::set_mode(spec, json!({ "Replicated": { "Replicas": 0 } }));
         spec["TaskTemplate"]["RestartPolicy"] = json!({ "Condition": "none" });
     }
     problems
@@ -53,8 +53,7 @@ pub fn prepare(stack: &mut Stack) -> Vec<StackProblem> {
 
 /// Finds a label that was meant for a job, but has no effect.
 fn label_error(spec: &Value) -> Option<String> {
-    let container = &spec["TaskTemplate"]["ContainerSpec"];
-    let labels = [&spec["Labels"], &container["Labels"]];
+    let labels = [SpecView(spec).labels(), SpecView(spec).container().labels()];
     let labels = labels.into_iter().filter_map(Value::as_object);
     labels.flat_map(|labels| labels.keys()).find_map(|key| {
         if LABELS.contains(&key.as_str()) {
@@ -72,18 +71,14 @@ fn label_error(spec: &Value) -> Option<String> {
 
 /// Finds a setting that a scheduled job cannot have.
 fn conflict(spec: &Value) -> Option<String> {
-    let mode = &spec["Mode"];
-    let counts = [
-        &mode["Replicated"]["Replicas"],
-        &mode["ReplicatedJob"]["TotalCompletions"],
-    ];
-    let conflict = if !mode["Global"].is_null() || !mode["GlobalJob"].is_null() {
+    let spec = SpecView(spec);
+    let conflict = if spec.is_global() || spec.is_global_job() {
         "runs one task, not one on each node: remove deploy.mode"
-    } else if counts.iter().any(|count| count.as_u64() > Some(1)) {
+    } else if spec.replicas().max(spec.total_completions()) > Some(1) {
         "runs one task: remove deploy.replicas"
-    } else if endpoint_ports(spec).next().is_some() {
+    } else if spec.ports().next().is_some() {
         "cannot publish ports: remove them, or define the job as a separate service"
-    } else if spec["Labels"]["swarmer.host"].is_string() {
+    } else if spec.has_label("swarmer.host") {
         "cannot serve requests: remove swarmer.host, or define the job as a separate service"
     } else {
         return None;
@@ -93,7 +88,7 @@ fn conflict(spec: &Value) -> Option<String> {
 
 /// Why a template in the Swarm cannot be scheduled.
 pub fn error(name: &str, spec: &Value) -> Option<String> {
-    let replicas = replica_count(spec);
+    let replicas = SpecView(spec).replicas();
     let unscheduled = match replicas {
         Some(0) => None,
         Some(_) => Some(format!(

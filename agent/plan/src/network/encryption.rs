@@ -5,6 +5,8 @@ use serde_json::{Value, json};
 use swarmer_core::model::{Member, Role, list};
 use swarmer_core::state::Record;
 
+use crate::spec::views::NetworkView;
+
 pub const ENCRYPTION: Record<Encryption> = Record::new("network/encryption");
 
 /// Docker encrypts a network that has this option, whatever its value.
@@ -34,10 +36,14 @@ impl OverlayDefaults {
     /// The defaults are not part of a stack's definition, so they never make a deploy report a change.
     pub fn apply(self, network: &mut Value) {
         let mtu = self.host_mtu.filter(|mtu| *mtu < DEFAULT_MTU);
-        if network["Driver"] != "overlay" || !self.encrypted && mtu.is_none() {
+        if NetworkView(network).driver() != "overlay" || !self.encrypted && mtu.is_none() {
             return;
         }
-        let mut options = network["Options"].as_object().cloned().unwrap_or_default();
+        let mut options = NetworkView(network)
+            .options()
+            .as_object()
+            .cloned()
+            .unwrap_or_default();
         let setting = options.get(ENCRYPTED).and_then(Value::as_str);
         if self.encrypted && setting.is_some_and(|text| text.eq_ignore_ascii_case("false")) {
             options.remove(ENCRYPTED);
@@ -47,20 +53,20 @@ impl OverlayDefaults {
         if let Some(mtu) = mtu {
             options.entry(MTU).or_insert_with(|| json!(mtu.to_string()));
         }
-        network["Options"] = options.into();
+        NetworkView::set_options(network, options);
     }
 }
 
 /// Whether a network, as Docker lists it, is encrypted.
 #[must_use]
 pub fn is_encrypted(network: &Value) -> bool {
-    network["Options"].get(ENCRYPTED).is_some()
+    NetworkView(network).options().get(ENCRYPTED).is_some()
 }
 
 /// The hosts' MTU that a network, as Docker lists it, was created for.
 #[must_use]
 pub fn mtu_of(network: &Value) -> u32 {
-    let option = network["Options"][MTU].as_str();
+    let option = NetworkView(network).options()[MTU].as_str();
     let option = option.and_then(|text| text.parse().ok());
     option.filter(|mtu| *mtu > 0).unwrap_or(DEFAULT_MTU)
 }

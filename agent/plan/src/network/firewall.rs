@@ -12,6 +12,8 @@ use serde_json::Value;
 use swarmer_core::proxy::protocol::PORT;
 
 use crate::spec::json::{items, string};
+use crate::spec::node::NodeView;
+use crate::spec::views::NetworkView;
 use crate::volumes::replication::TUNNEL_PORT;
 /// The name of the nftables table, in the family `inet`.
 pub const TABLE: &str = "swarmer-firewall";
@@ -85,11 +87,11 @@ impl SwarmPeers {
     pub fn observe(&mut self, observation: &Observation) {
         let found: BTreeSet<IpAddr> = match observation {
             Observation::Nodes(nodes) => items(nodes)
-                .flat_map(|node| [&node["Status"]["Addr"], &node["ManagerStatus"]["Addr"]])
-                .filter_map(|text| address(string(text)))
+                .flat_map(|node| [NodeView(node).address(), NodeView(node).manager_address()])
+                .filter_map(address)
                 .collect(),
             Observation::Networks(networks) => items(networks)
-                .flat_map(|network| items(&network["Peers"]))
+                .flat_map(|network| NetworkView(network).peers())
                 .filter_map(|peer| address(string(&peer["IP"])))
                 .collect(),
             Observation::Managers(managers) => {

@@ -13,7 +13,8 @@ use serde_json::Value;
 use swarmer_core::model::{Member, MemberStatus, NodeId, facts};
 
 use super::encryption::{DEFAULT_MTU, mtu_of};
-use crate::spec::json::{items, string};
+use crate::spec::json::items;
+use crate::spec::views::NetworkView;
 
 /// The name of the nftables table, in the family `inet`.
 pub const TABLE: &str = "swarmer-probes";
@@ -107,7 +108,7 @@ pub fn networks_by_mtu(listed: &Value) -> BTreeMap<u32, Vec<String>> {
     let mut grouped: BTreeMap<u32, Vec<String>> = BTreeMap::new();
     for network in items(listed) {
         let names = grouped.entry(mtu_of(network)).or_default();
-        names.push(string(&network["Name"]).to_owned());
+        names.push(NetworkView(network).name().to_owned());
     }
     for names in grouped.values_mut() {
         names.sort();

@@ -12,13 +12,13 @@ use super::start_check::{self, StartRisk};
 use super::task::{Task, written_data};
 use crate::deploys::finished::is_finished;
 use crate::spec::job_labels::is_template;
-use crate::spec::json::string;
 use crate::spec::node::NodeView;
 use crate::spec::one_off::{is_run, is_run_of};
 use crate::spec::pins::ServiceVolumes;
 use crate::spec::replicas::Replicas;
 use crate::spec::slow_stop;
 use crate::spec::stopped::is_stopped;
+use crate::spec::views::{ServiceView, SpecView, spec_of};
 
 /// A change of one service, outside a deploy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,8 +38,8 @@ impl ServiceChange {
     /// The specification with which this change starts a service that has no tasks, apart from its replica count.
     #[must_use]
     pub fn started_spec<'s>(&self, service: &'s Value) -> Option<&'s Value> {
-        let spec = &service["Spec"];
-        let previous = &service["PreviousSpec"];
+        let spec = spec_of(service);
+        let previous = ServiceView(service).previous_spec().0;
         match self {
             Self::Start => Some(spec),
             Self::Replicas(1..) => start_check::is_idle(spec).then_some(spec),
@@ -93,7 +93,7 @@ impl ServiceState<'_> {
     /// `writers` has the running services that write to the data of [`ServiceChange::started_spec`].
     #[must_use]
     pub fn check_beside(&self, change: &ServiceChange, mut writers: Vec<Value>) -> ChangeCheck {
-        let spec = &self.service["Spec"];
+        let spec = spec_of(self.service);
         let checked = match change {
             ServiceChange::Replicas(count) => self.scale(*count),
             ServiceChange::Restart => self.restart(),
@@ -109,7 +109,7 @@ impl ServiceState<'_> {
         if let Some(wanted) = change.started_spec(self.service) {
             if *change != ServiceChange::Start {
                 // `second_writer` has reported the runs.
-                writers.retain(|other| !is_run_of(string(&other["Name"]), name(self.service)));
+                writers.retain(|other| !is_run_of(SpecView(other).name(), name(self.service)));
             }
             let risks = start_check::risks(spec, wanted, &writers).into_iter();
             check.risks.extend(risks.map(StartRisk::into_text));
@@ -119,14 +119,14 @@ impl ServiceState<'_> {
 
     fn scale(&self, replicas: u64) -> Result<ChangeCheck, Obstacle> {
         let name = name(self.service);
-        let spec = &self.service["Spec"];
+        let spec = spec_of(self.service);
         // Scaling to 0 repairs a job to which plain Docker has given replicas. It never pauses the schedule.
-        let is_repair = replicas == 0 && spec["Mode"]["Replicated"]["Replicas"].as_u64() > Some(0);
+        let is_repair = replicas == 0 && SpecView(spec).replicas() > Some(0);
         if is_template(spec) && !is_repair {
             return Err(scheduled_job(name, "scaled"));
         }
         if Replicas::of_spec(spec).is_none() {
-            return Err(match spec["Mode"].get("Global") {
+            return Err(match SpecView(spec).mode().get("Global") {
                 Some(_) => Obstacle::new(
                     format!(
                         "{name} cannot be scaled: a global service runs one task on every node"
@@ -155,7 +155,7 @@ impl ServiceState<'_> {
 
     fn restart(&self) -> Result<ChangeCheck, Obstacle> {
         let name = name(self.service);
-        let spec = &self.service["Spec"];
+        let spec = spec_of(self.service);
         if is_template(spec) {
             return Err(scheduled_job(name, "restarted"));
         }
@@ -173,7 +173,7 @@ impl ServiceState<'_> {
 
     /// A stop has the risks of a restart, because the next start creates new tasks.
     fn stop(&self) -> Result<ChangeCheck, Obstacle> {
-        let spec = &self.service["Spec"];
+        let spec = spec_of(self.service);
         match unstoppable(spec) {
             Some(obstacle) => Err(obstacle),
             None => Ok(ChangeCheck {
@@ -185,9 +185,9 @@ impl ServiceState<'_> {
 
     /// Swarm restores the whole previous specification, with its replica count and its rollback policy.
     fn roll_back(&self) -> ChangeCheck {
-        let spec = &self.service["Spec"];
-        let previous = &self.service["PreviousSpec"];
-        let mut check = if spec["TaskTemplate"] == previous["TaskTemplate"] {
+        let spec = spec_of(self.service);
+        let previous = ServiceView(self.service).previous_spec().0;
+        let mut check = if SpecView(spec).template() == SpecView(previous).template() {
             ChangeCheck::default()
         } else {
             self.replace_tasks(previous, "RollbackConfig")
@@ -257,15 +257,14 @@ impl ServiceState<'_> {
 
     /// The IDs of the nodes that accept new tasks.
     fn usable_nodes(&self) -> impl Iterator<Item = &str> {
-        let active = self.nodes.iter().filter(|node| NodeView(node).is_active());
-        active
-            .map(|node| string(&node["ID"]))
-            .filter(|id| (self.is_reachable)(id))
+        let nodes = self.nodes.iter().map(NodeView);
+        let active = nodes.filter(|node| node.is_active()).map(NodeView::id);
+        active.filter(|id| (self.is_reachable)(id))
     }
 
     /// Describes data that a new task could not reach. The text lacks its subject, the service.
     fn stranded_data(&self) -> Option<String> {
-        let data = written_data(&self.service["Spec"]);
+        let data = written_data(spec_of(self.service));
         let mut running = self
             .tasks
             .iter()
@@ -284,7 +283,7 @@ impl ServiceState<'_> {
 #[must_use]
 pub fn nothing_to_restart(service: &Value, short: &str) -> Option<Obstacle> {
     let name = name(service);
-    let spec = &service["Spec"];
+    let spec = spec_of(service);
     if is_finished(spec) {
         let next = format!("Run it again with `swarmer run {short}`.");
         return Some(Obstacle::new(format!("{name} has finished"), next));
@@ -293,7 +292,7 @@ pub fn nothing_to_restart(service: &Value, short: &str) -> Option<Obstacle> {
         let next = format!("Start it with `swarmer start {short}`.");
         return Some(Obstacle::new(format!("{name} is stopped"), next));
     }
-    (spec["Mode"]["Replicated"]["Replicas"] == 0 && !is_template(spec)).then(|| {
+    (SpecView(spec).replicas() == Some(0) && !is_template(spec)).then(|| {
         let next = format!("Start it with `swarmer scale {short}=1`.");
         Obstacle::new(format!("{name} has no replicas"), next)
     })
@@ -302,8 +301,8 @@ pub fn nothing_to_restart(service: &Value, short: &str) -> Option<Obstacle> {
 /// Any update of a Swarm job would run it again, and so would one of a run.
 #[must_use]
 pub fn unstoppable(spec: &Value) -> Option<Obstacle> {
-    let name = string(&spec["Name"]);
-    let is_job = Replicas::of_spec(spec).is_none() && spec["Mode"].get("Global").is_none();
+    let name = SpecView(spec).name();
+    let is_job = Replicas::of_spec(spec).is_none() && !SpecView(spec).is_global();
     (is_job || is_run(name)).then(|| {
         Obstacle::new(
             format!("{name} cannot be stopped: it runs once, and ends by itself"),

@@ -25,6 +25,9 @@ use crate::spec::pins::{ServiceVolumes, constraint, set_pin};
 use crate::spec::replicas::FAILOVER_LABEL;
 use crate::spec::slow_stop;
 use crate::spec::stopped::NO_NODE;
+use crate::spec::views::{
+    ContainerSpecView, MountView, ServiceView, SpecView, networks_without_aliases, spec_of,
+};
 use crate::volumes::Summary;
 
 pub const SHELL: &str = "/bin/sh";
@@ -77,7 +80,7 @@ impl Run<'_> {
     #[must_use]
     pub fn risk(&self) -> Option<String> {
         let name = name(self.service);
-        let data = written_data(&self.service["Spec"]);
+        let data = written_data(spec_of(self.service));
         let is_own_command =
             self.overrides.command.is_empty() && self.overrides.entrypoint.is_none();
         let is_risky =
@@ -87,13 +90,8 @@ impl Run<'_> {
 
     /// The specification of the temporary service. `owner` is a session's ID or [`DETACHED`].
     pub fn spec(&self, name: &str, owner: &str, main: MainProcess) -> Result<Value, Obstacle> {
-        let original = &self.service["Spec"];
-        let task = &original["TaskTemplate"];
-        let networks = task.get("Networks").unwrap_or(&original["Networks"]);
-        // Without their aliases, so that the service's name never resolves to the run.
-        let networks = items(networks).map(
-            |network| json!({ "Target": network["Target"], "DriverOpts": network["DriverOpts"] }),
-        );
+        let original = spec_of(self.service);
+        let task = SpecView(original).template();
         let mut spec = json!({
             "Name": name,
             "Labels": {
@@ -107,14 +105,14 @@ impl Run<'_> {
             "EndpointSpec": { "Mode": "dnsrr" },
             "TaskTemplate": {
                 "ContainerSpec": self.container(main),
-                "Networks": networks.collect::<Vec<_>>(),
-                "Resources": { "Limits": task["Resources"]["Limits"] },
+                "Networks": networks_without_aliases(original),
+                "Resources": { "Limits": task.limits() },
                 "RestartPolicy": { "Condition": "none" },
                 "Placement": {
                     "Constraints": self.constraints()?,
-                    "Platforms": task["Placement"]["Platforms"],
+                    "Platforms": SpecView(original).platforms(),
                 },
-                "LogDriver": task["LogDriver"],
+                "LogDriver": task.log_driver(),
             },
         });
         inherit_access(&mut spec, original);
@@ -125,7 +123,7 @@ impl Run<'_> {
     }
 
     fn container(&self, main: MainProcess) -> Map<String, Value> {
-        let original = &self.service["Spec"]["TaskTemplate"]["ContainerSpec"];
+        let original = ServiceView(self.service).spec().container().0;
         // A volume such as `data-{{.Service.Name}}` must be that of the original service.
         let expanded = original
             .to_string()
@@ -141,9 +139,16 @@ impl Run<'_> {
         set("Env", json!(self.environment(&original["Env"])));
         if !self.overrides.mounts.is_empty() {
             let added = &self.overrides.mounts;
-            let is_kept = |own: &&Value| added.iter().all(|mount| mount["Target"] != own["Target"]);
-            let kept = items(&original["Mounts"]).filter(is_kept);
-            set("Mounts", kept.chain(added).cloned().collect());
+            let is_kept = |own: &MountView| {
+                added
+                    .iter()
+                    .all(|new| MountView(new).target() != own.target())
+            };
+            let kept = ContainerSpecView(&original).mounts().filter(is_kept);
+            set(
+                "Mounts",
+                kept.map(|own| own.0).chain(added).cloned().collect(),
+            );
         }
         for (key, value) in [
             ("User", &self.overrides.user),
@@ -185,7 +190,7 @@ impl Run<'_> {
     /// The entrypoint with its arguments, by Docker's rules. `image` is the image's configuration.
     #[must_use]
     pub fn command(&self, image: &Value) -> Vec<String> {
-        let container = &self.service["Spec"]["TaskTemplate"]["ContainerSpec"];
+        let container = ServiceView(self.service).spec().container().0;
         let (entrypoint, default) = match (&self.overrides.entrypoint, words(&container["Command"]))
         {
             (Some(entrypoint), _) => (Some(entrypoint.clone()), None),
@@ -205,11 +210,12 @@ impl Run<'_> {
 
     /// The pinned volumes that the run uses. A job may lack their constraints.
     fn pins(&self) -> impl Iterator<Item = &Summary> {
-        let service = ServiceVolumes::of(name(self.service), &self.service["Spec"]);
+        let service = ServiceVolumes::of(name(self.service), spec_of(self.service));
         let all = self.pinned_volumes.iter();
         let added = &self.overrides.mounts;
         all.filter(move |volume| {
-            service.uses(&volume.name) || added.iter().any(|mount| mount["Source"] == volume.name)
+            let mut added = added.iter().map(MountView);
+            service.uses(&volume.name) || added.any(|mount| mount.source() == volume.name)
         })
     }
 
@@ -246,11 +252,10 @@ impl Run<'_> {
     /// Without a pinned volume, the run goes to the node of a task, which has the image and any unpinned data.
     fn constraints(&self) -> Result<Vec<String>, Obstacle> {
         let name = name(self.service);
-        let spec = &self.service["Spec"];
-        let mut constraints =
-            words(&spec["TaskTemplate"]["Placement"]["Constraints"]).unwrap_or_default();
-        constraints
-            .retain(|constraint| constraint != NO_NODE && !slow_stop::is_constraint(constraint));
+        let spec = spec_of(self.service);
+        let own = SpecView(spec).constraints();
+        let own = own.filter(|text| *text != NO_NODE && !slow_stop::is_constraint(text));
+        let mut constraints: Vec<String> = own.map(str::to_owned).collect();
         constraints.extend(
             self.overrides
                 .node
@@ -339,9 +344,9 @@ pub fn is_abandoned(
     let is_over = |task: &Task| task.has_ended() && now.saturating_sub(task.since) > DETACHED_KEPT;
     let mut own = tasks
         .iter()
-        .filter(|task| service["ID"] == task.service_id)
+        .filter(|task| ServiceView(service).id() == task.service_id)
         .peekable();
-    match service["Spec"]["Labels"][RUN_LABEL].as_str() {
+    match ServiceView(service).find_label(RUN_LABEL) {
         _ if !is_run(name(service)) => false,
         Some(DETACHED) => own.peek().is_some() && own.all(is_over),
         Some(SCHEDULED) | None => false,

@@ -4,20 +4,19 @@ use serde_json::Value;
 use swarmer_core::config::distance;
 
 use super::Obstacle;
-use crate::spec::json::string;
-use crate::spec::labels::STACK_LABEL;
 use crate::spec::one_off::is_run;
+use crate::spec::views::ServiceView;
 
 const LIST_ALL: &str = "Run `swarmer ps` to list all services.";
 
 #[must_use]
 pub fn name(service: &Value) -> &str {
-    string(&service["Spec"]["Name"])
+    ServiceView(service).name()
 }
 
 #[must_use]
 pub fn stack(service: &Value) -> Option<&str> {
-    service["Spec"]["Labels"][STACK_LABEL].as_str()
+    ServiceView(service).spec().stack()
 }
 
 /// The name in the Compose file.

@@ -5,9 +5,9 @@ use serde_json::Value;
 use super::stop::second_writer;
 use crate::deploys::finished::is_finished;
 use crate::spec::job_labels::is_template;
-use crate::spec::json::{replica_count, string};
 use crate::spec::stack::Stack;
 use crate::spec::stopped::{MISSING_DATA_LABEL, NOT_RESTORED, is_held_by_restore, is_stopped};
+use crate::spec::views::{ServiceView, SpecView, spec_of};
 use crate::stacks::observation::Observation;
 
 /// Each risk has a sentence for the operator.
@@ -30,14 +30,14 @@ impl StartRisk {
 #[must_use]
 pub fn is_idle(spec: &Value) -> bool {
     let is_scaled_to_zero =
-        replica_count(spec) == Some(0) && !is_template(spec) && !is_finished(spec);
+        SpecView(spec).replicas() == Some(0) && !is_template(spec) && !is_finished(spec);
     is_stopped(spec) || is_held_by_restore(spec) || is_scaled_to_zero
 }
 
 /// The command that starts an idle service.
 #[must_use]
 pub fn start_command(spec: &Value) -> String {
-    let name = string(&spec["Name"]);
+    let name = SpecView(spec).name();
     if is_held_by_restore(spec) {
         format!("docker service update --constraint-rm {NOT_RESTORED} {name}")
     } else if is_stopped(spec) {
@@ -50,11 +50,11 @@ pub fn start_command(spec: &Value) -> String {
 /// The risk of starting the service, or a run of it, after a restore that has not brought back its data.
 #[must_use]
 pub fn missing_data(present: &Value) -> Option<String> {
-    let reasons = present["Labels"][MISSING_DATA_LABEL].as_str()?;
+    let reasons = SpecView(present).find_label(MISSING_DATA_LABEL)?;
     is_idle(present).then(|| {
         format!(
             "{} may start without its data, which the restore has not brought back: {reasons}.",
-            string(&present["Name"])
+            SpecView(present).name()
         )
     })
 }
@@ -79,10 +79,10 @@ pub fn risks(present: &Value, wanted: &Value, writers: &[Value]) -> Vec<StartRis
 pub fn keep_missing_data_labels(stack: &mut Stack, present: &Observation) {
     for (name, spec) in stack.services.iter_mut().filter(|(_, spec)| is_idle(spec)) {
         if let Some(service) = present.service(name)
-            && let Some(reasons) = service["Spec"]["Labels"].get(MISSING_DATA_LABEL)
-            && is_idle(&service["Spec"])
+            && let Some(reasons) = ServiceView(service).labels().get(MISSING_DATA_LABEL)
+            && is_idle(spec_of(service))
         {
-            spec["Labels"][MISSING_DATA_LABEL] = reasons.clone();
+            SpecView::set_label(spec, MISSING_DATA_LABEL, reasons.clone());
         }
     }
 }

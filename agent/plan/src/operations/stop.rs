@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::task::{Task, written_data};
-use crate::spec::json::string;
 use crate::spec::one_off::is_run_of;
 use crate::spec::pins::ServiceVolumes;
+use crate::spec::views::SpecView;
 
 /// For each service, the services that it depends on.
 pub type Dependencies = BTreeMap<String, BTreeSet<String>>;
@@ -61,8 +61,8 @@ impl StopProgress {
 /// whose previous container is still stopping.
 #[must_use]
 pub fn contested_data<'s>(stopped: &'s Value, other: &Value) -> Vec<&'s str> {
-    let name = string(&stopped["Name"]);
-    let other_name = string(&other["Name"]);
+    let name = SpecView(stopped).name();
+    let other_name = SpecView(other).name();
     let volumes = ServiceVolumes::of(name, stopped);
     let theirs = written_data(other);
     let is_copy = other_name == name || is_run_of(other_name, name);
@@ -75,9 +75,9 @@ pub fn contested_data<'s>(stopped: &'s Value, other: &Value) -> Vec<&'s str> {
 /// Describes what [`contested_data`] has found for a service that is running.
 #[must_use]
 pub fn second_writer(stopped: &Value, other: &Value) -> String {
-    let name = string(&stopped["Name"]);
+    let name = SpecView(stopped).name();
     let data = contested_data(stopped, other);
-    let writer = match string(&other["Name"]) {
+    let writer = match SpecView(other).name() {
         other if other == name => "its previous container",
         other => other,
     };

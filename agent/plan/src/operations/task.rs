@@ -3,9 +3,9 @@
 use serde_json::Value;
 
 use super::Obstacle;
-use crate::spec::json::{container_spec, items, string, unix_millis};
-use crate::spec::labels::CACHE_LABEL;
+use crate::spec::json::items;
 use crate::spec::task::{TaskState, TaskView};
+use crate::spec::views::{MountView, SpecView};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Task {
@@ -38,20 +38,19 @@ impl Task {
     }
 
     fn of(task: &Value) -> Self {
-        let status = &task["Status"];
-        let text = |value: &Value| string(value).to_owned();
+        let task = TaskView::of(task);
         Self {
-            id: text(&task["ID"]),
-            service_id: text(&task["ServiceID"]),
-            slot: task["Slot"].as_u64().unwrap_or(0),
-            node: text(&task["NodeID"]),
-            container: text(&status["ContainerStatus"]["ContainerID"]),
-            state: text(&status["State"]),
-            is_wanted: TaskView::of(task).is_wanted(),
-            has_tty: task["Spec"]["ContainerSpec"]["TTY"] == true,
-            error: text(&status["Err"]),
-            created: unix_millis(&task["CreatedAt"]),
-            since: unix_millis(&status["Timestamp"]),
+            id: task.id().to_owned(),
+            service_id: task.service_id().to_owned(),
+            slot: task.slot(),
+            node: task.node_id().to_owned(),
+            container: task.container_id().to_owned(),
+            state: task.raw_state_name().to_owned(),
+            is_wanted: task.is_wanted(),
+            has_tty: task.container().has_tty(),
+            error: task.error().to_owned(),
+            created: task.created(),
+            since: task.since(),
         }
     }
 
@@ -113,10 +112,10 @@ pub fn choose_replica<'t>(
 /// The named volumes and the host directories that a service's containers may write to, except for caches.
 #[must_use]
 pub fn written_data(spec: &Value) -> Vec<&str> {
-    let mounts = items(&container_spec(spec)["Mounts"]);
-    let is_cache = |mount: &Value| mount["VolumeOptions"]["Labels"][CACHE_LABEL] == "true";
-    let writable = mounts.filter(|mount| mount["ReadOnly"] != true && !is_cache(mount));
-    let sources = writable.map(|mount| string(&mount["Source"]));
+    let mounts = SpecView(spec).mounts();
+    let sources = mounts
+        .filter(|mount| mount.writes_data())
+        .map(MountView::source);
     sources
         .filter(|source| !source.is_empty() && !source.ends_with(".sock"))
         .collect()

@@ -8,10 +8,9 @@ use serde_json::Value;
 use super::owners::{Admission, Owners, lasting_uses};
 use super::resources::{Kind, Resource, claims, driver_volumes, stack_claims, uses};
 use crate::access::containers::has_full_access;
-use crate::spec::json::string;
-use crate::spec::labels::STACK_LABEL;
 use crate::spec::one_off::RUN_STACK_LABEL;
 use crate::spec::stack::Stack;
+use crate::spec::views::SpecView;
 
 /// A named volume on one node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -72,9 +71,9 @@ impl Cluster {
     #[must_use]
     pub fn new(mut services: Vec<Value>, owners: Owners) -> Self {
         // A run is a copy of its service, and has no stack label.
-        services.retain(|spec| spec["Labels"][RUN_STACK_LABEL].is_null());
+        services.retain(|spec| SpecView(spec).labels()[RUN_STACK_LABEL].is_null());
         let claims = services.iter().flat_map(|spec| {
-            let stack = spec["Labels"][STACK_LABEL].as_str();
+            let stack = SpecView(spec).stack();
             claims(spec)
                 .into_iter()
                 .map(move |claim| (stack.map(str::to_owned), claim))
@@ -89,7 +88,7 @@ impl Cluster {
 
     pub(super) fn services_of<'s>(&'s self, stack: &'s str) -> impl Iterator<Item = &'s Value> {
         let all = self.services.iter();
-        all.filter(move |spec| spec["Labels"][STACK_LABEL] == stack)
+        all.filter(move |spec| SpecView(spec).stack() == Some(stack))
     }
 
     pub(super) fn objects_named<'s>(
@@ -122,10 +121,8 @@ impl Cluster {
     }
 
     pub(super) fn is_used_outside(&self, stack: &str, resource: &Resource) -> bool {
-        let mut others = self
-            .services
-            .iter()
-            .filter(|spec| spec["Labels"][STACK_LABEL] != stack);
+        let all = self.services.iter();
+        let mut others = all.filter(|spec| SpecView(spec).stack() != Some(stack));
         others.any(|spec| uses(spec).contains(resource))
     }
 
@@ -210,7 +207,7 @@ impl Cluster {
             .filter(|object| object.stack.as_ref() == Some(&stack.name));
         let running = self
             .services_of(&stack.name)
-            .map(|spec| (string(&spec["Name"]), spec));
+            .map(|spec| (SpecView(spec).name(), spec));
         let running = running.filter(|(name, _)| !is_protected(name));
         Admission {
             running: running

@@ -31,11 +31,12 @@ use self::cluster::Owner;
 use self::resources::{files, uses};
 use super::stacks::stack_changes::{Act, StackPlan};
 use crate::spec::image_copy::repository_of_copy;
-use crate::spec::json::{container_spec, string};
+use crate::spec::json::container_spec;
 use crate::spec::labels::{IMAGE_LABEL, STACK_LABEL};
 use crate::spec::one_off::is_run;
 use crate::spec::pins::is_name;
 use crate::spec::stack::Stack;
+use crate::spec::views::SpecView;
 
 /// Programs of the host, such as SSH and the proxy, listen below this port.
 const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
@@ -58,7 +59,7 @@ impl<'a> Policy<'a> {
             protected: BTreeMap::new(),
         };
         for spec in cluster.services_of(stack) {
-            let name = string(&spec["Name"]);
+            let name = SpecView(spec).name();
             if let Some(why) = policy.reason_to_protect(name, spec) {
                 policy.protected.insert(name, why);
             }
@@ -162,7 +163,7 @@ impl<'a> Policy<'a> {
     #[must_use]
     pub fn image_check(&self, service: &str, image: &str) -> Option<ImageCheck> {
         let present = self.present(service);
-        if present.is_some_and(|spec| container_spec(spec)["Image"] == image) {
+        if present.is_some_and(|spec| SpecView(spec).image() == image) {
             return None;
         }
         if self.is_internal(image) {
@@ -225,7 +226,7 @@ impl<'a> Policy<'a> {
 
     fn present(&self, service: &str) -> Option<&'a Value> {
         let mut all = self.cluster.services_of(self.stack);
-        all.find(|spec| spec["Name"] == service)
+        all.find(|spec| SpecView(spec).name() == service)
     }
 
     fn refusal_to(&self, action: &str, service: &str) -> Option<String> {
@@ -283,7 +284,7 @@ impl<'a> Policy<'a> {
             return vec![format!("{why}, {ONLY_OPERATORS}")];
         }
         let mut problems = Vec::from_iter(self.name_problem(name, spec));
-        let image = string(&container_spec(spec)["Image"]);
+        let image = SpecView(spec).image();
         problems.extend(self.image_problem(name, image));
         if self.cluster.unverified_images.contains(image) {
             problems.extend(
@@ -303,7 +304,7 @@ impl<'a> Policy<'a> {
     }
 
     fn name_problem(&self, name: &str, spec: &Value) -> Option<String> {
-        if spec["Name"] != name
+        if SpecView(spec).name() != name
             || !is_name(name)
             || is_run(name)
             || !specs::is_labelled(spec, self.stack)
@@ -318,7 +319,7 @@ impl<'a> Policy<'a> {
         let resource = Resource::new(Kind::ServiceName, name);
         // Swarm ignores the case of names.
         let mut all = self.cluster.services.iter();
-        if all.any(|other| string(&other["Name"]).eq_ignore_ascii_case(name)) {
+        if all.any(|other| SpecView(other).name().eq_ignore_ascii_case(name)) {
             return Some(format!(
                 "has the name of a service outside stack {}: rename it",
                 self.stack
@@ -448,9 +449,9 @@ impl<'a> Policy<'a> {
 fn keep_image(spec: &mut Value, present: &Value) -> bool {
     let wanted = &container_spec(spec)["Image"];
     let running = &container_spec(present)["Image"];
-    let is_same = wanted == running || *wanted == present["Labels"][IMAGE_LABEL];
+    let is_same = wanted == running || *wanted == SpecView(present).labels()[IMAGE_LABEL];
     if is_same {
-        spec["TaskTemplate"]["ContainerSpec"]["Image"] = running.clone();
+        SpecView::set_image(spec, running.clone());
     }
     is_same
 }

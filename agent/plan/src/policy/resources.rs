@@ -10,7 +10,7 @@ use super::images;
 use super::specs::{entries, has_driver_options, is_empty, is_reserved_label};
 use crate::proxy::{auth_service_names, misspelled, of_traefik, sites};
 use crate::services::registrator::{given_names, given_routes};
-use crate::spec::json::{container_spec, endpoint_ports, items, string};
+use crate::spec::json::{container_spec, items, string};
 use crate::spec::labels::{
     ALLOWED_NAMES, ALLOWED_ROUTES, API_LABEL, CACHE_LABEL, IMAGE_LABEL, REPLICATE_LABEL,
     SHARED_LABEL, STACK_LABEL,
@@ -19,6 +19,7 @@ use crate::spec::pins::pinned_by;
 use crate::spec::stack::Stack;
 use crate::spec::stopped::STOPPED_LABEL;
 use crate::spec::swarm::SwarmService;
+use crate::spec::views::{MountView, SpecView};
 
 /// Separates an alias from its network.
 pub(super) const ON_NETWORK: &str = " on the network ";
@@ -163,29 +164,26 @@ impl fmt::Display for Resource {
 
 /// Everything that a service uses.
 pub(super) fn uses(spec: &Value) -> BTreeSet<Resource> {
-    let task = &spec["TaskTemplate"];
-    let container = container_spec(spec);
+    let view = SpecView(spec);
     let mut all = claims(spec);
     let mut add = |kind, name: &str| all.extend([Resource::new(kind, name)]);
     for mount in volume_mounts(spec) {
-        add(Kind::Volume, string(&mount["Source"]));
+        add(Kind::Volume, mount.source());
     }
     // A pin makes the agent move and stop the service together with that volume's other services.
-    for volume in items(&task["Placement"]["Constraints"])
-        .filter_map(|constraint| pinned_by(string(constraint)))
-    {
+    for volume in view.constraints().filter_map(pinned_by) {
         add(Kind::Volume, volume);
     }
-    for network in items(&task["Networks"]) {
-        let target = string(&network["Target"]);
+    for network in view.networks() {
+        let target = network.target();
         add(Kind::Network, target);
-        let aliases = items(&network["Aliases"]).chain([&container["Hostname"]]);
-        for alias in aliases.map(string).filter(|alias| !alias.is_empty()) {
+        let aliases = network.aliases().chain([view.container().hostname()]);
+        for alias in aliases.filter(|alias| !alias.is_empty()) {
             add(Kind::Alias, &format!("{alias}{ON_NETWORK}{target}"));
         }
     }
     for (kind, list, key, _) in FILE_REFERENCES {
-        for reference in items(&container[list]) {
+        for reference in items(&view.container().0[list]) {
             add(kind, string(&reference[key]));
         }
     }
@@ -200,21 +198,25 @@ pub(super) fn uses(spec: &Value) -> BTreeSet<Resource> {
 
 /// The resources that a service's stack owns because of this specification.
 pub(super) fn claims(spec: &Value) -> BTreeSet<Resource> {
-    let mut all = BTreeSet::from([Resource::image(string(&container_spec(spec)["Image"]))]);
+    let mut all = BTreeSet::from([Resource::image(SpecView(spec).image())]);
     let mut add = |kind, name: &str| all.extend([Resource::new(kind, name)]);
-    add(Kind::ServiceName, string(&spec["Name"]));
+    add(Kind::ServiceName, SpecView(spec).name());
     for (_, name) in given_names(metadata(spec)).filter(|(key, _)| *key == "name") {
         add(Kind::ServiceName, name);
     }
     // An external volume has no labels.
-    let is_declared = |mount: &&Value| mount["VolumeOptions"]["Labels"][STACK_LABEL].is_string();
-    for mount in volume_mounts(spec).filter(is_declared) {
-        add(Kind::Volume, string(&mount["Source"]));
+    for mount in volume_mounts(spec).filter(|mount| mount.has_label(STACK_LABEL)) {
+        add(Kind::Volume, mount.source());
     }
-    for port in endpoint_ports(spec).filter(|port| !is_empty(&port["PublishedPort"])) {
-        let protocol = port["Protocol"].as_str().filter(|name| !name.is_empty());
+    for port in SpecView(spec).ports() {
+        // A deployer's specification may have a value of any type here.
+        let number = &port.0["PublishedPort"];
+        if is_empty(number) {
+            continue;
+        }
+        let protocol = port.protocol().filter(|name| !name.is_empty());
         let protocol = protocol.unwrap_or("tcp").to_lowercase();
-        add(Kind::Port, &format!("{}/{protocol}", port["PublishedPort"]));
+        add(Kind::Port, &format!("{number}/{protocol}"));
     }
     let service = [as_service(spec)];
     for site in sites(&service, None)
@@ -262,20 +264,20 @@ pub fn files(stack: &Stack) -> impl Iterator<Item = (Resource, &Value)> {
 
 /// The volumes that a service mounts with a driver or driver options.
 pub(super) fn driver_volumes(spec: &Value) -> impl Iterator<Item = Resource> {
-    let mounts = volume_mounts(spec).filter(|mount| has_driver_options(mount));
-    mounts.map(|mount| Resource::new(Kind::Volume, string(&mount["Source"])))
+    let mounts = volume_mounts(spec).filter(|mount| has_driver_options(*mount));
+    mounts.map(|mount| Resource::new(Kind::Volume, mount.source()))
 }
 
-fn volume_mounts(spec: &Value) -> impl Iterator<Item = &Value> {
-    let mounts = items(&container_spec(spec)["Mounts"]);
-    mounts.filter(|mount| mount["Type"] == "volume" && !string(&mount["Source"]).is_empty())
+fn volume_mounts(spec: &Value) -> impl Iterator<Item = MountView<'_>> {
+    let mounts = SpecView(spec).mounts();
+    mounts.filter(|mount| mount.is_volume() && !mount.source().is_empty())
 }
 
 fn settings(spec: &Value) -> Vec<String> {
-    let task = &spec["TaskTemplate"];
+    let task = SpecView(spec).template();
     let container = container_spec(spec);
     let mut found = Vec::new();
-    let volumes = items(&container["Mounts"]).map(|mount| &mount["VolumeOptions"]);
+    let volumes = SpecView(spec).mounts().map(MountView::volume_options);
     for (key, value) in volumes.chain([spec, container]).flat_map(labels) {
         let is_below = |own: &&str| {
             key.strip_prefix(*own)
@@ -297,7 +299,7 @@ fn settings(spec: &Value) -> Vec<String> {
     for tag in given_routes(metadata(spec)) {
         found.push(format!("a tag for Traefik or Fabio in SERVICE_TAGS={tag}"));
     }
-    let logging = &task["LogDriver"];
+    let logging = task.log_driver();
     let is_known = entries(logging).all(|(key, _)| key == "Name" || key == "Options");
     let name = string(&logging["Name"]);
     // Without a name, the options are for the node's default driver, which may be any.
@@ -311,29 +313,27 @@ fn settings(spec: &Value) -> Vec<String> {
             "the log driver {name:?} with these options={is_known} {options:?}"
         ));
     }
-    for network in items(&task["Networks"]).filter(|network| !is_empty(&network["DriverOpts"])) {
-        let name = string(&network["Target"]);
-        found.push(format!(
-            "driver options for the network {name}={}",
-            network["DriverOpts"]
-        ));
+    for network in task.networks() {
+        let options = network.driver_options();
+        if !is_empty(options) {
+            let name = network.target();
+            found.push(format!("driver options for the network {name}={options}"));
+        }
     }
-    for device in items(&task["Resources"]["Reservations"]["GenericResources"]) {
+    for device in task.reservations().generic() {
         found.push(format!("a generic resource={device}"));
     }
     found
 }
 
 fn labels(spec: &Value) -> impl Iterator<Item = (&str, &str)> {
-    entries(&spec["Labels"]).map(|(key, value)| (key, string(value)))
+    entries(SpecView(spec).labels()).map(|(key, value)| (key, string(value)))
 }
 
 /// The variables and labels of a service's containers.
 pub(super) fn container_metadata(spec: &Value) -> impl Iterator<Item = (&str, &str)> {
     let container = container_spec(spec);
-    let variables =
-        items(&container["Env"]).filter_map(|variable| string(variable).split_once('='));
-    variables.chain(labels(container))
+    crate::spec::mask::variables(container).chain(labels(container))
 }
 
 /// Everything that the registrator reads.

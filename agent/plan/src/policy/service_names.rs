@@ -8,9 +8,9 @@ use swarmer_core::model::{Member, Role, version_of};
 
 use super::resources;
 use crate::services::registrator::{given_names, given_routes, is_route_tag};
-use crate::spec::json::container_spec;
 use crate::spec::labels::{ALLOWED_NAMES, ALLOWED_ROUTES};
 use crate::spec::stack::Stack;
+use crate::spec::views::{ServiceView, SpecView, find_service};
 use crate::stacks::stack_changes::{StackPlan, StackProblem};
 
 /// An image can set `SERVICE_NAME` too, which the policy does not see. The containers that a deployer starts
@@ -27,12 +27,12 @@ pub fn limit_service_names(
         let Some(spec) = stack.services.get_mut(&planned.name) else {
             continue;
         };
-        let present = present
-            .iter()
-            .find(|service| service["Spec"]["Name"] == *planned.name);
+        let present = find_service(present, &planned.name);
         let kept = present.filter(|_| !planned.replaces_tasks());
         let names = match kept {
-            Some(service) => container_spec(&service["Spec"])["Labels"][ALLOWED_NAMES].clone(),
+            Some(service) => {
+                ServiceView(service).spec().container().labels()[ALLOWED_NAMES].clone()
+            }
             None if is_deployer => {
                 let names = given_names(resources::container_metadata(spec)).map(|(_, name)| name);
                 // The parts of a name with a comma have not been checked.
@@ -64,20 +64,17 @@ pub fn limit_route_tags(
         let Some(spec) = stack.services.get_mut(name) else {
             continue;
         };
-        let present = present
-            .iter()
-            .find(|service| service["Spec"]["Name"] == **name);
-        let labels = present.map_or(
-            &Value::Null,
-            |service| &container_spec(&service["Spec"])["Labels"],
-        );
+        let present = find_service(present, name);
+        let labels = present.map_or(&Value::Null, |service| {
+            ServiceView(service).spec().container().labels()
+        });
         if present.is_some() && !planned.replaces_tasks() {
             set_label(spec, ALLOWED_ROUTES, labels[ALLOWED_ROUTES].clone());
             continue;
         }
         if !is_deployer {
             // An operator's rollback or change of variables repeats a deployer's image, which stays limited.
-            let stored = container_spec(spec)["Labels"][ALLOWED_ROUTES].as_str();
+            let stored = SpecView(spec).container().find_label(ALLOWED_ROUTES);
             if let Some(stored) = stored {
                 allow_routes(spec, serde_json::from_str(stored).unwrap_or_default());
             }

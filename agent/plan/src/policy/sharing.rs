@@ -7,8 +7,8 @@ use super::resources::{FILE_REFERENCES, Kind, ON_NETWORK, Resource, files, uses}
 use super::specs::host_access;
 use super::{ONLY_OPERATORS, Policy};
 use crate::spec::json::{container_spec, items, string};
-use crate::spec::labels::STACK_LABEL;
 use crate::spec::stack::Stack;
+use crate::spec::views::SpecView;
 use crate::stacks::stack_changes::StackPlan;
 
 impl Policy<'_> {
@@ -21,7 +21,7 @@ impl Policy<'_> {
             return Some(format!("has {alias}, {ONLY_OPERATORS}"));
         }
         let mut all = self.cluster.services.iter();
-        all.any(|spec| spec["Labels"][STACK_LABEL] != self.stack && self.has(spec, &network))
+        all.any(|spec| SpecView(spec).stack() != Some(self.stack) && self.has(spec, &network))
             .then(|| format!(
                 "has {alias}, and a service outside stack {} uses that network: an operator must deploy that name once",
                 self.stack
@@ -40,12 +40,12 @@ impl Policy<'_> {
         let mut present = cluster.services_of(self.stack);
         let mut given = cluster.owners.given(self.stack);
         let is_shared = present
-            .any(|spec| is_ordinary(string(&spec["Name"])) && self.has(spec, resource))
+            .any(|spec| is_ordinary(SpecView(spec).name()) && self.has(spec, resource))
             || given
                 .any(|(name, given)| is_ordinary(name) && cluster.is_same_object(given, resource));
         (!is_shared).then(|| format!(
             "shares {resource} with {}, which has access to its host: an operator must deploy that once",
-            string(&user["Name"])
+            SpecView(user).name()
         ))
     }
 
@@ -57,7 +57,7 @@ impl Policy<'_> {
             let user = self
                 .protected_services()
                 .find(|spec| self.has(spec, &file))?;
-            self.refusal_to(&format!("change {file}"), string(&user["Name"]))
+            self.refusal_to(&format!("change {file}"), SpecView(user).name())
         });
         refusals.collect()
     }

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::resources::{Kind, claims};
-use crate::spec::json::{items, string};
 use crate::spec::labels::STACK_LABEL;
 use crate::spec::stack::Stack;
+use crate::spec::views::{SpecView, spec_of};
 use crate::stacks::stack_changes::StackProblem;
 
 pub const HOST_DROPPED: &str = "host_dropped";
@@ -18,17 +18,17 @@ pub const NAME_AMBIGUOUS: &str = "name_ambiguous";
 pub fn side_effects(stack: &Stack, services: &[Value]) -> Vec<StackProblem> {
     let before: Vec<&Value> = services
         .iter()
-        .map(|service| &service["Spec"])
-        .filter(|spec| spec["Labels"][STACK_LABEL].is_string())
+        .map(spec_of)
+        .filter(|spec| SpecView(spec).has_label(STACK_LABEL))
         .collect();
     let (replaced, mut after): (Vec<&Value>, Vec<&Value>) = before
         .iter()
-        .partition(|spec| stack.services.contains_key(string(&spec["Name"])));
+        .partition(|spec| stack.services.contains_key(SpecView(spec).name()));
     after.extend(stack.services.values());
     let served = BTreeSet::from_iter(stack.services.values().flat_map(hosts));
     let mut problems = Vec::new();
     for spec in replaced {
-        let name = string(&spec["Name"]);
+        let name = SpecView(spec).name();
         problems.extend(hosts(spec).difference(&served).map(|host| StackProblem {
             service: Some(name.to_owned()),
             ..StackProblem::warning(HOST_DROPPED, format!("{name} stops serving {host}. To add a host name, list the old one too. For a separate stack, add --name"))
@@ -56,17 +56,17 @@ fn ambiguous<'s>(stack: &str, specs: &[&'s Value]) -> BTreeSet<(&'s str, &'s str
     let mut by_network = BTreeMap::<&str, Vec<(&str, &str)>>::new();
     let mut views = BTreeSet::new();
     for spec in specs {
-        let networks = || items(&spec["TaskTemplate"]["Networks"]);
+        let networks = || SpecView(spec).networks();
         for network in networks() {
-            let names = items(&network["Aliases"])
-                .map(|alias| (string(alias), string(&spec["Labels"][STACK_LABEL])));
+            let stack = SpecView(spec).label(STACK_LABEL);
+            let names = network.aliases().map(|alias| (alias, stack));
             by_network
-                .entry(string(&network["Target"]))
+                .entry(network.target())
                 .or_default()
                 .extend(names);
         }
         views.insert(BTreeSet::from_iter(
-            networks().map(|network| string(&network["Target"])),
+            networks().map(|network| network.target()),
         ));
     }
     let mut found = BTreeSet::new();

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use crate::spec::json::{container_spec, items, string};
 use crate::spec::labels::STACK_LABEL;
+use crate::spec::views::{AttachmentView, MountView, SpecView};
 
 /// The keys of each object in a service's specification, by the object's path. Lists do not count in a path. The
 /// objects below that are not named here, such as `Resources`, have nothing that reaches the host.
@@ -49,15 +50,15 @@ const NODE_NETWORKS: [&str; 2] = ["host", "bridge"];
 /// How a service has access to its host. The answer completes "The service". Networks must have their names.
 #[must_use]
 pub fn host_access(spec: &Value) -> Option<String> {
-    let task = &spec["TaskTemplate"];
+    let task = SpecView(spec).template();
     let container = container_spec(spec);
-    if let Some(why) = items(&container["Mounts"]).find_map(mount_problem) {
+    if let Some(why) = task.container().mounts().find_map(mount_problem) {
         return Some(why);
     }
     if let Some(name) = items(&container["CapabilityAdd"]).next() {
         return Some(format!("adds the capability {}", string(name)));
     }
-    let mut networks = items(&task["Networks"]).map(|network| string(&network["Target"]));
+    let mut networks = task.networks().map(AttachmentView::target);
     if let Some(name) = networks.find(|name| NODE_NETWORKS.contains(name)) {
         return Some(format!("uses the node's {name} network"));
     }
@@ -71,23 +72,20 @@ pub fn host_access(spec: &Value) -> Option<String> {
     if let Some((name, _)) = entries(&container["Sysctls"]).find(|(name, _)| !is_namespaced(name)) {
         return Some(format!("sets the kernel parameter {name}"));
     }
-    if !["", "container"].contains(&string(&task["Runtime"])) {
+    if !["", "container"].contains(&task.runtime()) {
         return Some("is not an ordinary container".to_owned());
     }
     unlisted_key(spec, "", &SERVICE_KEYS)
 }
 
-fn mount_problem(mount: &Value) -> Option<String> {
-    let source = string(&mount["Source"]);
-    match string(&mount["Type"]) {
+fn mount_problem(mount: MountView) -> Option<String> {
+    let source = mount.source();
+    match mount.kind() {
         "volume" if has_driver_options(mount) => Some(format!(
             "mounts the volume {source} with a driver or driver options"
         )),
         "volume" | "tmpfs" => None,
-        "bind"
-            if mount["ReadOnly"] == true
-                && ["/etc/localtime", "/etc/timezone"].contains(&source) =>
-        {
+        "bind" if mount.is_read_only() && ["/etc/localtime", "/etc/timezone"].contains(&source) => {
             None
         }
         _ if source.ends_with("docker.sock") => Some(format!("mounts the Docker socket {source}")),
@@ -96,8 +94,8 @@ fn mount_problem(mount: &Value) -> Option<String> {
 }
 
 /// The options of the driver `local` can bind any directory of the host.
-pub(super) fn has_driver_options(mount: &Value) -> bool {
-    let mut settings = entries(&mount["VolumeOptions"]["DriverConfig"]);
+pub(super) fn has_driver_options(mount: MountView) -> bool {
+    let mut settings = entries(mount.driver_config());
     settings.any(|(key, value)| match (key, value) {
         (_, Value::Null) => false,
         ("Name", name) => name != "" && name != "local",
@@ -119,7 +117,7 @@ pub(super) fn network_problem(spec: &Value, stack: &str) -> Option<String> {
 
 /// Why a deployer may not create this config or secret. The answer completes "The secret".
 pub(super) fn file_problem(name: &str, spec: &Value, stack: &str) -> Option<String> {
-    if spec["Name"] != name {
+    if SpecView(spec).name() != name {
         return Some(format!(
             "has the name {} in its specification",
             spec["Name"]
@@ -129,22 +127,21 @@ pub(super) fn file_problem(name: &str, spec: &Value, stack: &str) -> Option<Stri
 }
 
 fn label_problem(spec: &Value, stack: &str) -> Option<String> {
-    if spec["Labels"][STACK_LABEL] != stack {
+    if SpecView(spec).stack() != Some(stack) {
         return Some(format!("lacks the label {STACK_LABEL}={stack}"));
     }
-    let mut keys = entries(&spec["Labels"]).map(|(key, _)| key);
+    let mut keys = entries(SpecView(spec).labels()).map(|(key, _)| key);
     let key = keys.find(|key| *key != STACK_LABEL && is_reserved_label(key))?;
     Some(format!("has the label {key}"))
 }
 
 /// Whether the service has the stack's label, and neither its containers nor its volumes have another stack's.
 pub(super) fn is_labelled(spec: &Value, stack: &str) -> bool {
-    let container = container_spec(spec);
-    let volumes = items(&container["Mounts"]).map(|mount| &mount["VolumeOptions"]);
-    let mut labels = volumes
-        .chain([container])
-        .map(|part| &part["Labels"][STACK_LABEL]);
-    spec["Labels"][STACK_LABEL] == stack && labels.all(|label| label.is_null() || label == stack)
+    let spec = SpecView(spec);
+    let volumes = spec.mounts().map(MountView::labels);
+    let parts = volumes.chain([spec.container().labels()]);
+    let mut labels = parts.map(|labels| &labels[STACK_LABEL]);
+    spec.stack() == Some(stack) && labels.all(|label| label.is_null() || label == stack)
 }
 
 /// Whether Docker, Swarmer or another reverse proxy acts on this label.

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use swarmer_core::state::Record;
 
-use crate::spec::json::{items, string, unix_millis};
+use crate::spec::json::items;
 use crate::spec::task::{TaskState, TaskView};
 
 pub const DRAINING: Record<Draining> = Record::new("entry/draining");
@@ -45,25 +45,21 @@ impl Draining {
 /// milliseconds.
 #[must_use]
 pub fn stopping_containers(tasks: &[Value], now: u64) -> BTreeMap<String, String> {
-    let has_grace = |task: &Value| {
-        let age = now.checked_sub(unix_millis(&task["UpdatedAt"]));
-        has_overlay(task)
+    let has_grace = |task: &TaskView| {
+        let age = now.checked_sub(task.updated());
+        has_overlay(*task)
             && age.is_some_and(|age| age < LAST_TASK_GRACE)
-            && !running(tasks).any(|other| {
-                other["ServiceID"] == task["ServiceID"] && TaskView::of(other).is_wanted()
-            })
+            && !running(tasks)
+                .any(|other| other.service_id() == task.service_id() && other.is_wanted())
     };
-    let stopping =
-        running(tasks).filter(|task| !TaskView::of(task).is_wanted() && !has_grace(task));
-    let stopping = stopping.filter_map(|task| {
-        let container = task["Status"]["ContainerStatus"]["ContainerID"].as_str()?;
-        Some((container.to_owned(), string(&task["NodeID"]).to_owned()))
-    });
+    let stopping = running(tasks).filter(|task| !task.is_wanted() && !has_grace(task));
+    let stopping = stopping.filter(|task| !task.container_id().is_empty());
+    let stopping = stopping.map(|task| (task.container_id().to_owned(), task.node_id().to_owned()));
     stopping.collect()
 }
 
-fn has_overlay(task: &Value) -> bool {
-    let mut networks = items(&task["NetworksAttachments"]);
+fn has_overlay(task: TaskView) -> bool {
+    let mut networks = items(&task.json["NetworksAttachments"]);
     networks.any(|network| network["Network"]["Spec"]["Name"] != "bridge")
 }
 
@@ -77,9 +73,9 @@ pub fn drain_poll_interval(tasks: &[Value], unchanged: Duration) -> Duration {
     }
 }
 
-fn running(tasks: &[Value]) -> impl Iterator<Item = &Value> {
-    let all = tasks.iter();
-    all.filter(|task| TaskView::of(task).state() == TaskState::Running)
+fn running(tasks: &[Value]) -> impl Iterator<Item = TaskView<'_>> {
+    let all = tasks.iter().map(TaskView::of);
+    all.filter(|task| task.state() == TaskState::Running)
 }
 
 #[cfg(test)]

@@ -8,9 +8,10 @@ use super::labels::{
 use super::setting::Setting;
 use super::sites::{auth_service_names, sites};
 use crate::access::containers::parse_access;
-use crate::spec::json::{container_spec, endpoint_ports};
+use crate::spec::json::container_spec;
 use crate::spec::labels::API_LABEL;
 use crate::spec::swarm::SwarmService;
+use crate::spec::views::{PortView, SpecView};
 use crate::stacks::stack_changes::StackProblem;
 use semver::Version;
 use serde_json::Value;
@@ -74,7 +75,7 @@ impl Outlook {
         let is_traefik = setting.is_some_and(|setting| setting.certificates_only);
         for (name, spec) in wanted {
             outlook.check_ignored_labels(name, spec, is_traefik);
-            let access = spec["Labels"][API_LABEL].as_str();
+            let access = SpecView(spec).find_label(API_LABEL);
             if let Some(value) = access.filter(|value| parse_access(value).is_none()) {
                 let what =
                     format!("{name}: {API_LABEL}: expected full, read or off, found {value:?}");
@@ -143,7 +144,7 @@ impl Outlook {
 
     /// Reports labels that look like the proxy's, but have no effect.
     fn check_ignored_labels(&mut self, name: &str, spec: &Value, is_traefik: bool) {
-        let is_public = spec["Labels"][HOST].is_string();
+        let is_public = SpecView(spec).has_label(HOST);
         let mut report = |known: &str, what: String| {
             let would_be_open = is_public && !is_traefik && ACCESS_LABELS.contains(&known);
             let problem = about(
@@ -155,7 +156,9 @@ impl Outlook {
             self.problems.push(problem);
         };
         for (key, _) in labels(container_spec(spec)) {
-            if let Some(known) = misspelled(key).filter(|known| spec["Labels"][*known].is_null()) {
+            if let Some(known) =
+                misspelled(key).filter(|known| SpecView(spec).labels()[*known].is_null())
+            {
                 let what = format!(
                     "the label {key} has no effect on containers: put {known} below deploy.labels"
                 );
@@ -195,9 +198,10 @@ impl Outlook {
     /// Docker sends all traffic for a published port to the service, so the proxy would silently get none.
     fn check_ports(&mut self, present: &[SwarmService], wanted: &BTreeMap<String, Value>) {
         for (name, spec) in wanted {
-            let tcp = endpoint_ports(spec)
-                .filter(|port| port["Protocol"].as_str().unwrap_or("tcp") == "tcp");
-            let taken = tcp.filter_map(|port| port["PublishedPort"].as_u64());
+            let tcp = SpecView(spec)
+                .ports()
+                .filter(|port| port.protocol_or_tcp() == "tcp");
+            let taken = tcp.filter_map(PortView::published);
             for port in taken.filter(|port| PORTS.contains(port)) {
                 let mut had = present.iter().filter(|service| service.name == *name);
                 let has_it = had.any(|service| {
@@ -227,7 +231,7 @@ fn about(code: &str, service: &str, what: String, fails: bool) -> StackProblem {
 
 /// The labels of a service's or a container's specification.
 fn labels(spec: &Value) -> impl Iterator<Item = (&str, &str)> {
-    let labels = spec["Labels"].as_object().into_iter().flatten();
+    let labels = SpecView(spec).labels().as_object().into_iter().flatten();
     labels.filter_map(|(key, value)| Some((key.as_str(), value.as_str()?)))
 }
 

@@ -15,9 +15,9 @@ use crate::operations::change_check::unstoppable;
 use crate::operations::start_check::start_command;
 use crate::proxy::zone::ZONE;
 use crate::spec::job_labels::is_template;
-use crate::spec::json::string;
 use crate::spec::replicas::Replicas;
 use crate::spec::stopped;
+use crate::spec::views::SpecView;
 
 pub const READ_ONLY: &str =
     "this cluster is the rehearsal of a restore, so it writes to no repository outside itself";
@@ -56,7 +56,7 @@ pub(super) fn changes(state: &State) -> Result<Vec<Op>, RecordError> {
 
 /// Stops a service that a restore would start, or pauses its schedule.
 pub fn stop_service(spec: &mut Value) -> Option<StoppedService> {
-    let name = string(&spec["Name"]).to_owned();
+    let name = SpecView(spec).name().to_owned();
     let replicas = Replicas::of_spec(spec).map_or(1, |count| count.asked);
     if crate::jobs::job_of(spec).is_some()
         || stopped::is_stopped(spec)

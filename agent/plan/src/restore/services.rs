@@ -9,12 +9,13 @@ use crate::deploys::finished::is_finished;
 use crate::operations::start_check::start_command;
 use crate::spec::job_labels::is_template;
 use crate::spec::job_runs::retirement;
-use crate::spec::json::{container_spec, items, string};
+use crate::spec::json::{items, string};
 use crate::spec::one_off::is_run;
 use crate::spec::pins::ServiceVolumes;
 use crate::spec::slow_stop;
 use crate::spec::stopped::{self, MISSING_DATA_LABEL, NOT_RESTORED};
 use crate::spec::task::{TaskState, TaskView};
+use crate::spec::views::{MountView, SpecView};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoppedService {
@@ -27,7 +28,7 @@ pub struct StoppedService {
 /// Changes a service's specification for the restored Swarm, and returns why the service stays stopped, if it does.
 /// `restored` has the pinned volumes that have a backup. Their constraints keep a service waiting for them.
 pub fn prepare_service(spec: &mut Value, restored: &BTreeSet<String>) -> Option<StoppedService> {
-    let service = ServiceVolumes::of(string(&spec["Name"]), spec);
+    let service = ServiceVolumes::of(SpecView(spec).name(), spec);
     // The restored Swarm would start an interrupted run of a scheduled job again.
     if crate::jobs::job_of(spec).is_some() {
         crate::jobs::disable(spec);
@@ -35,7 +36,7 @@ pub fn prepare_service(spec: &mut Value, restored: &BTreeSet<String>) -> Option<
     }
     // A one-off command must not run a second time.
     if is_run(&service.name) && service.replicas.is_some() {
-        spec["Mode"]["Replicated"]["Replicas"] = json!(0);
+        SpecView::set_replicas(spec, 0);
         return None;
     }
     // A command that has ended does not run again by itself.
@@ -48,16 +49,15 @@ pub fn prepare_service(spec: &mut Value, restored: &BTreeSet<String>) -> Option<
             return None;
         }
         // The tasks on the lost machines count as failed attempts.
-        let task = &mut spec["TaskTemplate"];
-        let policy = &task["RestartPolicy"];
-        let is_limited = policy["Condition"] == "none" || policy["MaxAttempts"].as_u64() > Some(0);
+        let task = SpecView(spec).template();
+        let is_limited = task.restart_condition() == "none" || task.max_attempts() > 0;
         if is_limited && !service.is_job {
-            task["ForceUpdate"] = json!(task["ForceUpdate"].as_u64().unwrap_or(0) + 1);
+            SpecView::set_force_update(spec, task.force_update() + 1);
         }
         return None;
     }
     let start = keep_stopped(spec, &service);
-    spec["Labels"][MISSING_DATA_LABEL] = json!(reasons.join(", and "));
+    SpecView::set_label(spec, MISSING_DATA_LABEL, reasons.join(", and "));
     Some(StoppedService {
         name: service.name,
         reasons,
@@ -74,7 +74,7 @@ fn keep_stopped(spec: &mut Value, service: &ServiceVolumes) -> String {
         // A constraint would not stop a replicated service: its update waits for the first new task, and the other
         // replicas keep the previous specification.
         Some(replicas) => {
-            spec["Mode"]["Replicated"]["Replicas"] = json!(0);
+            SpecView::set_replicas(spec, 0);
             return format!("docker service scale {}={replicas}", service.name);
         }
         None if service.is_job => stop_by_constraint(spec),
@@ -118,7 +118,7 @@ fn missing_data(
             )),
         }
     });
-    let bound = items(&container_spec(spec)["Mounts"]).filter_map(bound_path);
+    let bound = SpecView(spec).mounts().filter_map(bound_path);
     let paths = service.binds.iter().map(String::as_str).chain(bound);
     let paths = paths.map(|path| format!("it writes to the host path {path}"));
     let is_own =
@@ -131,12 +131,11 @@ fn missing_data(
 }
 
 /// The host path or device behind a writable volume of the local driver. Network shares are not on the host.
-fn bound_path(mount: &Value) -> Option<&str> {
-    let driver = &mount["VolumeOptions"]["DriverConfig"];
-    let device = driver["Options"]["device"].as_str()?;
-    let is_local = matches!(string(&driver["Name"]), "" | "local");
+fn bound_path(mount: MountView<'_>) -> Option<&str> {
+    let device = mount.driver_options()["device"].as_str()?;
+    let is_local = matches!(mount.driver(), "" | "local");
     let is_path = device.starts_with('/') && !device.starts_with("//");
-    (is_local && is_path && mount["ReadOnly"] != true).then_some(device)
+    (is_local && is_path && !mount.is_read_only()).then_some(device)
 }
 
 /// Whether the constraint selects particular machines. Node labels are lost with the machines that had them.
@@ -153,27 +152,23 @@ fn names_nodes(constraint: &str) -> bool {
 /// `stopped` were stopped. `tasks` is as Docker lists them.
 #[must_use]
 pub fn is_at_rest(tasks: &[Value], own: &str, stopped: &BTreeSet<String>) -> bool {
-    let is_here =
-        |task: &Value| task["NodeID"] == own && TaskView::of(task).state().occupies_node();
-    !tasks.iter().any(is_here) && could_start(tasks, stopped).is_empty()
+    let is_here = |task: TaskView| task.node_id() == own && task.state().occupies_node();
+    !tasks.iter().map(TaskView::of).any(is_here) && could_start(tasks, stopped).is_empty()
 }
 
 /// The IDs of the `stopped` services that have a task which waits for a node, or which Swarm will replace.
 #[must_use]
 pub fn could_start<'t>(tasks: &'t [Value], stopped: &BTreeSet<String>) -> BTreeSet<&'t str> {
-    let is_left = |task: &&Value| {
-        let view = TaskView::of(task);
-        let is_waiting = [TaskState::New, TaskState::Pending].contains(&view.state());
+    let is_left = |task: &TaskView| {
+        let is_waiting = [TaskState::New, TaskState::Pending].contains(&task.state());
         // Swarm still wants the tasks of a job after they have ended.
-        let will_run = view.is_wanted() && (is_waiting || !view.is_job());
-        let mut constraints = items(&task["Spec"]["Placement"]["Constraints"]);
+        let will_run = task.is_wanted() && (is_waiting || !task.is_job());
+        let mut constraints = task.template().constraints();
         will_run
             && !constraints
                 .any(|constraint| constraint == NOT_RESTORED || constraint == stopped::NO_NODE)
     };
-    let services = tasks
-        .iter()
-        .filter(is_left)
-        .map(|task| string(&task["ServiceID"]));
+    let left = tasks.iter().map(TaskView::of).filter(is_left);
+    let services = left.map(TaskView::service_id);
     services.filter(|id| stopped.contains(*id)).collect()
 }

@@ -26,7 +26,7 @@ pub struct StoppingContainer {
 /// The grace period of a task in Docker's JSON.
 #[must_use]
 pub fn of_task(task: &Value) -> Duration {
-    let nanos = task["Spec"]["ContainerSpec"]["StopGracePeriod"].as_u64();
+    let nanos = TaskView::of(task).container().stop_grace_period();
     nanos.map_or(DEFAULT_GRACE, Duration::from_nanos)
 }
 

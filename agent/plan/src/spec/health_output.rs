@@ -6,6 +6,7 @@ use super::json::{items, string, unix_millis};
 use super::mask::Secrets;
 use super::stack::Stack;
 use super::task::{TaskState, TaskView};
+use super::views::ContainerView;
 
 /// Docker cuts the output at 4,096 bytes, possibly within a secret, so only the beginning is kept.
 const MOST_BYTES: usize = 1000;
@@ -21,11 +22,8 @@ pub fn is_unhealthy(error: &str) -> bool {
 /// container obeys its stop signal with exit code 0.
 #[must_use]
 pub fn explains(task: &Value) -> bool {
-    is_unhealthy(string(&task["Status"]["Err"]))
-        || matches!(
-            TaskView::of(task).state(),
-            TaskState::Starting | TaskState::Complete
-        )
+    let task = TaskView::of(task);
+    is_unhealthy(task.error()) || matches!(task.state(), TaskState::Starting | TaskState::Complete)
 }
 
 /// The failed checks in `docker inspect`. Checks continue while the container is being stopped, so those that ended
@@ -36,7 +34,7 @@ pub fn failed_checks(container: &Value) -> impl Iterator<Item = &Value> {
     let retries = retries
         .filter(|retries| *retries > 0)
         .unwrap_or(DEFAULT_RETRIES);
-    let streak = state["Health"]["FailingStreak"].as_u64().unwrap_or(0);
+    let streak = ContainerView(container).failing_streak().unwrap_or(0);
     let has_ended_healthy = state["Running"] == false && state["ExitCode"] == 0 && streak < retries;
     let is_in_time = |check: &Value| {
         state["Running"] == true || unix_millis(&check["End"]) <= unix_millis(&state["FinishedAt"])

@@ -6,7 +6,7 @@
 use serde_json::Value;
 
 use super::image::ImageRef;
-use super::json::{container_spec, string};
+use super::views::SpecView;
 
 /// The beginning of every copy's repository.
 pub const COPIES: &str = "swarmer-copies/";
@@ -86,7 +86,7 @@ pub fn original(image: &str) -> String {
 /// The user's name for the image of a service's specification.
 #[must_use]
 pub fn original_of(spec: &Value) -> String {
-    original(string(&container_spec(spec)["Image"]))
+    original(SpecView(spec).image())
 }
 
 /// Replaces a copy in a service's specification with its original.

@@ -3,14 +3,15 @@
 use serde_json::Value;
 
 use super::labels::FINISHED_LABEL;
+use super::views::SpecView;
 
 /// The value of [`FINISHED_LABEL`] after a failure is this prefix and the number of the run.
 pub(crate) const FAILED: &str = "failed:";
 
 /// The value of [`FINISHED_LABEL`], if the job is retired.
 pub(crate) fn retirement(spec: &Value) -> Option<&str> {
-    let label = spec["Labels"][FINISHED_LABEL].as_str();
-    label.filter(|_| spec["Mode"]["ReplicatedJob"]["TotalCompletions"] == 0)
+    let label = SpecView(spec).find_label(FINISHED_LABEL);
+    label.filter(|_| SpecView(spec).total_completions() == Some(0))
 }
 
 /// The number of the run after whose failure the job was retired.
@@ -27,9 +28,8 @@ pub(crate) fn run_of(json: &Value) -> u64 {
 /// `None` unless the service is a replicated job.
 #[must_use]
 pub fn completions(spec: &Value) -> Option<u64> {
-    let job = &spec["Mode"]["ReplicatedJob"];
-    let total = job["TotalCompletions"].as_u64();
+    let total = SpecView(spec).total_completions();
     let total = total.filter(|_| failed_run(spec).is_none());
-    let count = total.or(job["MaxConcurrent"].as_u64()).unwrap_or(1);
-    job.is_object().then_some(count)
+    let count = total.or(SpecView(spec).max_concurrent()).unwrap_or(1);
+    SpecView(spec).is_replicated_job().then_some(count)
 }

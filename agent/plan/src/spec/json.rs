@@ -6,6 +6,9 @@ use serde_json::Value;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
+use crate::spec::task::TaskView;
+use crate::spec::views::{ServiceView, SpecView};
+
 /// The elements of an array.
 pub fn items(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
@@ -27,18 +30,7 @@ pub fn unix_millis(timestamp: &Value) -> u64 {
 /// The container settings in a service's specification.
 #[must_use]
 pub fn container_spec(spec: &Value) -> &Value {
-    &spec["TaskTemplate"]["ContainerSpec"]
-}
-
-/// The replica count in a service's specification, with temporary replicas. `None` in the other modes.
-#[must_use]
-pub fn replica_count(spec: &Value) -> Option<u64> {
-    spec["Mode"]["Replicated"]["Replicas"].as_u64()
-}
-
-/// The ports in a service's specification.
-pub fn endpoint_ports(spec: &Value) -> impl Iterator<Item = &Value> {
-    items(&spec["EndpointSpec"]["Ports"])
+    SpecView(spec).container().0
 }
 
 /// Tasks, grouped so that finding those of each service does not read all tasks again.
@@ -48,7 +40,7 @@ impl<'t> TasksByService<'t> {
     pub fn new(tasks: impl IntoIterator<Item = &'t Value>) -> Self {
         let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for task in tasks {
-            let service = string(&task["ServiceID"]);
+            let service = TaskView::of(task).service_id();
             groups.entry(service).or_default().push(task);
         }
         Self(groups)
@@ -56,7 +48,7 @@ impl<'t> TasksByService<'t> {
 
     /// Returns the tasks of a service, in the order in which Docker has listed them.
     pub fn of(&self, service: &Value) -> impl Iterator<Item = &'t Value> {
-        let own = self.0.get(string(&service["ID"]));
+        let own = self.0.get(ServiceView(service).id());
         own.into_iter().flatten().copied()
     }
 }

@@ -10,8 +10,9 @@ use serde_json::Value;
 use swarmer_core::model::CheckDefinition;
 
 use super::credentials::{is_credential, query, url_password};
-use super::json::{items, string};
+use super::json::string;
 use super::labels::{IMAGE_LABEL, STACK_LABEL};
+use super::views::ContainerSpecView;
 
 /// Replaces a masked value.
 pub const HIDDEN: &str = "(hidden)";
@@ -52,7 +53,8 @@ impl fmt::Debug for Secrets {
 }
 
 pub(crate) fn variables(container: &Value) -> impl Iterator<Item = (&str, &str)> {
-    items(&container["Env"]).filter_map(|entry| string(entry).split_once('='))
+    let entries = ContainerSpecView(container).env();
+    entries.filter_map(|entry| entry.split_once('='))
 }
 
 impl Secrets {
@@ -84,7 +86,7 @@ impl Secrets {
         let assigned = variables(container).filter(|(_, value)| !value.is_empty());
         self.assignments
             .extend(assigned.map(|(name, value)| format!("{name}={value}")));
-        let labels = [&owner["Labels"], &container["Labels"]];
+        let labels = [&owner["Labels"], ContainerSpecView(container).labels()];
         let labels = labels.into_iter().filter_map(Value::as_object).flatten();
         let labels = labels.map(|(name, value)| (name.as_str(), string(value)));
         let labels = labels.filter(|(name, _)| !PUBLIC_LABELS.contains(name));
@@ -92,7 +94,7 @@ impl Secrets {
         let credentials = values.filter(|(name, value)| is_credential(name, value));
         let parts = credentials.flat_map(|(_, value)| value.lines().chain(url_password(value)));
         // Masking a part of the service's name or image would reveal the value.
-        let public = [string(&owner["Name"]), string(&container["Image"])];
+        let public = [string(&owner["Name"]), ContainerSpecView(container).image()];
         self.extend(parts.filter(|part| !public.iter().any(|name| name.contains(part))));
     }
 

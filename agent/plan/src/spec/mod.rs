@@ -27,3 +27,4 @@ pub mod stack;
 pub mod stopped;
 pub mod swarm;
 pub mod task;
+pub mod views;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::json::{endpoint_ports, items, string};
+use super::views::SpecView;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -22,21 +22,18 @@ pub struct Needs {
 impl Needs {
     #[must_use]
     pub fn of(spec: &Value) -> Self {
-        let task = &spec["TaskTemplate"];
-        let reserved = |key: &str| task["Resources"]["Reservations"][key].as_u64().unwrap_or(0);
-        let on_host = endpoint_ports(spec).filter(|port| port["PublishMode"] == "host");
+        let task = SpecView(spec).template();
+        let on_host = SpecView(spec).ports().filter(|port| port.is_host_mode());
         let host_ports = on_host.filter_map(|port| {
-            let number = port["PublishedPort"]
-                .as_u64()
-                .filter(|number| *number > 0)?;
-            let protocol = Some(string(&port["Protocol"])).filter(|protocol| !protocol.is_empty());
+            let number = port.published().filter(|number| *number > 0)?;
+            let protocol = port.protocol().filter(|protocol| !protocol.is_empty());
             Some(format!("{number}/{}", protocol.unwrap_or("tcp")))
         });
         Self {
-            memory: reserved("MemoryBytes"),
-            nano_cpus: reserved("NanoCPUs"),
+            memory: task.reservations().memory(),
+            nano_cpus: task.reservations().nano_cpus(),
             host_ports: host_ports.collect(),
-            spreads: items(&task["Placement"]["Preferences"]).next().is_some(),
+            spreads: task.preferences().next().is_some(),
         }
     }
 

@@ -2,7 +2,9 @@
 
 use serde_json::Value;
 
-use super::json::string;
+use super::json::unix_millis;
+use super::views::ResourcesView;
+use super::views::field::{Field, fields, labeled, views};
 
 /// Whether a node of the Swarm takes tasks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -30,16 +32,32 @@ impl Availability {
     }
 }
 
-/// A node as Docker lists it. Null stands for a missing node, which has no state and no availability.
-#[derive(Clone, Copy)]
-pub struct NodeView<'n>(pub &'n Value);
-
-impl<'n> NodeView<'n> {
-    /// The state in Docker's words.
-    pub fn state_name(self) -> &'n str {
-        string(&self.0["Status"]["State"])
+views! {
+    /// A node as Docker lists it. Null stands for a missing node, which has no state and no availability.
+    NodeView {
+        id: &'j str = ID;
+        version: u64 = Version.Index;
+        /// In Unix milliseconds.
+        updated: u64 = UpdatedAt with unix_millis;
+        labels: &'j Value = Spec.Labels;
+        role_name: &'j str = Spec.Role;
+        availability_name: &'j str = Spec.Availability;
+        state_name: &'j str = Status.State;
+        address: &'j str = Status.Addr;
+        manager_address: &'j str = ManagerStatus.Addr;
+        is_leader: bool = ManagerStatus.Leader;
+        hostname: &'j str = Description.Hostname;
+        os: &'j str = Description.Platform.OS;
+        architecture: &'j str = Description.Platform.Architecture;
+        resources: ResourcesView<'j> = Description.Resources;
+        engine_version: &'j str = Description.Engine.EngineVersion;
+        engine_labels: &'j Value = Description.Engine.Labels;
     }
+}
 
+labeled!(NodeView);
+
+impl NodeView<'_> {
     /// Whether the node is connected to the Swarm's leader.
     pub fn is_ready(self) -> bool {
         self.state_name() == "ready"
@@ -62,7 +80,7 @@ impl<'n> NodeView<'n> {
     }
 
     pub fn has_availability(self, availability: Availability) -> bool {
-        self.0["Spec"]["Availability"] == availability.name()
+        self.availability_name() == availability.name()
     }
 
     pub fn is_active(self) -> bool {
@@ -83,6 +101,10 @@ impl<'n> NodeView<'n> {
     }
 }
 
+pub fn find_node<'j>(nodes: &'j [Value], id: &str) -> Option<&'j Value> {
+    nodes.iter().find(|node| NodeView(node).id() == id)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -98,7 +120,7 @@ mod tests {
             ("down", Some(true), false),
         ] {
             let node = serde_json::json!({ "Status": { "State": state } });
-            let found = NodeView(&node).is_reachable(is_alive);
+            let found = NodeView(node).is_reachable(is_alive);
             assert_eq!(found, expected, "{state}, {is_alive:?}");
         }
     }

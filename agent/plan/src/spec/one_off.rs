@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::job_labels::is_template;
-use super::json::{container_spec, endpoint_ports};
+use super::views::SpecView;
 
 /// The ID of the session that keeps the service alive, [`DETACHED`] or [`SCHEDULED`].
 pub const RUN_LABEL: &str = "swarmer:run";
@@ -61,16 +61,14 @@ pub fn is_one_shot(spec: &Value) -> bool {
 /// Whether the service has ports, a health check or a host name.
 #[must_use]
 pub fn is_server(spec: &Value) -> bool {
-    let check = &container_spec(spec)["Healthcheck"]["Test"][0];
-    endpoint_ports(spec).next().is_some()
-        || check.is_string() && check != "NONE"
-        || spec["Labels"]["swarmer.host"].is_string()
+    let check = SpecView(spec).container().health_test().next();
+    SpecView(spec).is_public() || check.is_some_and(|kind| kind != "NONE")
 }
 
 /// Writing the template of a scheduled job runs nothing, so it does not count.
 #[must_use]
 pub fn is_never_restarted(spec: &Value) -> bool {
-    spec["TaskTemplate"]["RestartPolicy"]["Condition"] == "none" && !is_template(spec)
+    SpecView(spec).restart_condition() == "none" && !is_template(spec)
 }
 
 #[cfg(test)]

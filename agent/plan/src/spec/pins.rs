@@ -2,15 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use crate::spec::json::{items, string};
-use crate::spec::labels::{CACHE_LABEL, REPLICATE_LABEL, SHARED_LABEL, STACK_LABEL};
+use crate::spec::json::string;
+use crate::spec::labels::{CACHE_LABEL, REPLICATE_LABEL, SHARED_LABEL};
 use crate::spec::needs::Needs;
 use crate::spec::one_off::{is_one_shot, is_run};
 use crate::spec::replicas::is_half_way;
 use crate::spec::slow_stop;
 use crate::spec::task::{TaskState, TaskView};
+use crate::spec::views::{MountView, ServiceView, SpecView};
 
 /// The value of the label on a volume's owner.
 pub const HERE: &str = "here";
@@ -47,12 +48,12 @@ pub fn pinned_by(constraint: &str) -> Option<&str> {
 
 /// Replaces the constraints that pin a service's specification to the volume with `text`, or removes them.
 pub fn set_pin(spec: &mut Value, volume: &str, text: Option<&str>) {
-    let present = &spec["TaskTemplate"]["Placement"]["Constraints"];
-    let others = items(present).filter(|constraint| pinned_by(string(constraint)) != Some(volume));
-    let wanted: Vec<&str> = others.map(string).chain(text).collect();
-    if text.is_some() || wanted.len() < items(present).count() {
-        let wanted = json!(wanted);
-        spec["TaskTemplate"]["Placement"]["Constraints"] = wanted;
+    let present = SpecView(spec).constraints();
+    let count = present.len();
+    let others = present.filter(|constraint| pinned_by(constraint) != Some(volume));
+    let wanted: Vec<String> = others.chain(text).map(str::to_owned).collect();
+    if text.is_some() || wanted.len() < count {
+        SpecView::set_constraints(spec, wanted);
     }
 }
 
@@ -70,8 +71,9 @@ pub fn may_have_database(spec: &Value) -> bool {
 
 /// Whether the name of a mount's directory is a usual one for uploads or static files.
 #[must_use]
-pub fn holds_served_files(mount: &Value) -> bool {
-    let name = string(&mount["Target"])
+pub fn holds_served_files(mount: MountView) -> bool {
+    let name = mount
+        .target()
         .trim_end_matches('/')
         .rsplit('/')
         .next()
@@ -87,12 +89,11 @@ pub fn holds_served_files(mount: &Value) -> bool {
     .contains(&name)
 }
 
-fn data_mounts(spec: &Value) -> impl Iterator<Item = &Value> {
-    items(&spec["TaskTemplate"]["ContainerSpec"]["Mounts"]).filter(|mount| {
-        let source = string(&mount["Source"]);
+fn data_mounts(spec: &Value) -> impl Iterator<Item = MountView<'_>> {
+    SpecView(spec).mounts().filter(|mount| {
+        let source = mount.source();
         let is_storage = !source.is_empty() && !source.ends_with(".sock");
-        let is_cache = mount["VolumeOptions"]["Labels"][CACHE_LABEL] == "true";
-        is_storage && !is_cache && mount["ReadOnly"] != true
+        is_storage && mount.writes_data()
     })
 }
 
@@ -115,30 +116,22 @@ impl Tasks {
     /// `service` and `tasks` are as Docker lists them. The tasks of other services are ignored.
     #[must_use]
     pub fn of<'t>(service: &Value, tasks: impl IntoIterator<Item = &'t Value>) -> Self {
-        let is_own = |task: &&Value| task["ServiceID"] == service["ID"];
-        let own: Vec<&Value> = tasks.into_iter().filter(is_own).collect();
-        let own = || own.iter().copied();
-
-        let wanted = own().filter(|task| TaskView::of(task).is_active());
-        let wanted: Vec<&Value> = wanted.collect();
-        let nodes = wanted.iter().filter_map(|task| task["NodeID"].as_str());
-        let started = wanted
+        let own: Vec<_> = TaskView::all_of(tasks, service).collect();
+        let wanted = || own.iter().filter(|task| task.is_active());
+        let nodes = wanted().map(|task| task.node_id().to_owned());
+        let started = wanted().filter(|task| task.state().is_started());
+        // The text is more precise than milliseconds.
+        let newest = own
             .iter()
-            .filter(|task| TaskView::of(task).state().is_started());
-        let newest = own().max_by_key(|task| string(&task["CreatedAt"]));
-        let restart = &service["Spec"]["TaskTemplate"]["RestartPolicy"]["Condition"];
-        let update = string(&service["UpdateStatus"]["State"]);
+            .max_by_key(|task| string(&task.json["CreatedAt"]));
         Self {
-            nodes: nodes.map(str::to_owned).collect(),
-            started: started.map(|task| string(&task["ID"]).to_owned()).collect(),
-            have_pending: wanted
-                .iter()
-                .any(|task| TaskView::of(task).state() == TaskState::Pending),
-            have_completed: wanted.is_empty()
-                && ["none", "on-failure"].contains(&string(restart))
-                && newest.is_some_and(|task| TaskView::of(task).raw_state() == TaskState::Complete),
-            are_updating: ["updating", "rollback_started"].contains(&update)
-                || is_half_way(service),
+            nodes: nodes.filter(|node| !node.is_empty()).collect(),
+            started: started.map(|task| task.id().to_owned()).collect(),
+            have_pending: wanted().any(|task| task.state() == TaskState::Pending),
+            have_completed: wanted().next().is_none()
+                && ServiceView(service).spec().may_end()
+                && newest.is_some_and(|task| task.raw_state() == TaskState::Complete),
+            are_updating: ServiceView(service).is_updating() || is_half_way(service),
         }
     }
 }
@@ -186,48 +179,40 @@ pub struct ServiceVolumes {
 impl ServiceVolumes {
     #[must_use]
     pub fn of(name: &str, spec: &Value) -> Self {
-        let task = &spec["TaskTemplate"];
-        let container = &task["ContainerSpec"];
-        let replicated = spec["Mode"].get("Replicated");
-        let orders = ["UpdateConfig", "RollbackConfig"].map(|key| &spec[key]["Order"]);
-        let grace = container["StopGracePeriod"].as_u64();
+        let view = SpecView(spec);
+        let grace = view.container().stop_grace_period();
         let mut service = Self {
             name: name.to_owned(),
-            stack: spec["Labels"][STACK_LABEL].as_str().map(str::to_owned),
-            image: string(&container["Image"]).to_owned(),
+            stack: view.stack().map(str::to_owned),
+            image: view.image().to_owned(),
             needs: Needs::of(spec),
-            replicas: replicated.map(|mode| mode["Replicas"].as_u64().unwrap_or(1)),
-            starts_first: orders.iter().any(|order| *order == "start-first"),
+            replicas: view.replicas_or_one(),
+            starts_first: view.starts_first() || view.rollback_order() == "start-first",
             grace: grace.map_or(10, |nanos| nanos.div_ceil(1_000_000_000)),
-            is_job: is_one_shot(spec)
-                || ["ReplicatedJob", "GlobalJob"]
-                    .iter()
-                    .any(|mode| !spec["Mode"][mode].is_null()),
+            is_job: is_one_shot(spec) || view.is_job(),
             ..Self::default()
         };
-        for text in items(&task["Placement"]["Constraints"]).filter_map(Value::as_str) {
+        for text in view.constraints() {
             match pinned_by(text) {
                 Some(volume) => drop(service.pins.insert(volume.to_owned())),
                 None if slow_stop::is_constraint(text) => service.awaits_stop = true,
                 None => service.constraints.push(text.to_owned()),
             }
         }
-        for mount in items(&container["Mounts"]) {
-            let driver = &mount["VolumeOptions"]["DriverConfig"];
-            let is_local = matches!(driver["Name"].as_str(), None | Some("" | "local"))
-                && driver["Options"]
-                    .as_object()
-                    .is_none_or(|all| all.is_empty());
-            let source = string(&mount["Source"]);
-            if mount["Type"] == "bind" && mount["ReadOnly"] != true && !source.ends_with(".sock") {
+        for mount in view.mounts() {
+            let options = mount.driver_options().as_object();
+            let is_local =
+                matches!(mount.driver(), "" | "local") && options.is_none_or(|all| all.is_empty());
+            let source = mount.source();
+            if mount.kind() == "bind" && !mount.is_read_only() && !source.ends_with(".sock") {
                 service.binds.push(source.to_owned());
             }
-            if mount["Type"] == "volume" && is_local && is_name(source) {
+            if mount.is_volume() && is_local && is_name(source) {
                 service.mounts.insert(source.to_owned());
-                let labels = &mount["VolumeOptions"]["Labels"];
+                let labels = mount.labels();
                 if labels[CACHE_LABEL] == "true" {
                     service.caches.insert(source.to_owned());
-                } else if mount["ReadOnly"] != true {
+                } else if !mount.is_read_only() {
                     service.writes.insert(source.to_owned());
                 }
                 if labels[REPLICATE_LABEL] == "true" {

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use serde_json::Value;
 
 use super::json::{items, string};
+use super::views::SpecView;
 use crate::spec::address::network;
 use crate::spec::node::NodeView;
 use crate::spec::pins::pinned_by;
@@ -12,8 +13,7 @@ use crate::spec::pins::pinned_by;
 /// The service's constraints, if no node that takes tasks meets all of them. `nodes`: as Docker lists them.
 #[must_use]
 pub fn unmet(spec: &Value, nodes: &Value) -> Option<String> {
-    let wanted = spec["TaskTemplate"]["Placement"]["Constraints"].as_array()?;
-    let mut wanted: Vec<&str> = wanted.iter().filter_map(Value::as_str).collect();
+    let mut wanted: Vec<&str> = SpecView(spec).constraints().collect();
     // The agents give a node that label when they see the service, and then the rest must fit that node.
     let all = nodes.as_array()?;
     wanted.retain(|constraint| {
@@ -34,27 +34,27 @@ pub(crate) fn meets(node: &Value, constraint: &str) -> bool {
         return true;
     };
     let key = key.trim();
-    let about = &node["Description"];
+    let node = NodeView(node);
     let has = match key.to_ascii_lowercase().as_str() {
-        "node.id" => &node["ID"],
-        "node.hostname" => &about["Hostname"],
+        "node.id" => node.id(),
+        "node.hostname" => node.hostname(),
         "node.ip" => {
-            let address = string(&node["Status"]["Addr"]).parse::<IpAddr>().ok();
+            let address = node.address().parse::<IpAddr>().ok();
             let both = address.zip(network(value.trim()).ok());
             return both.is_none_or(|(address, network)| network.contains(&address) == is_equal);
         }
-        "node.role" => &node["Spec"]["Role"],
-        "node.platform.os" => &about["Platform"]["OS"],
-        "node.platform.arch" => &about["Platform"]["Architecture"],
+        "node.role" => node.role_name(),
+        "node.platform.os" => node.os(),
+        "node.platform.arch" => node.architecture(),
         lower => match (key.get(12..), key.get(14..)) {
-            (Some(label), _) if lower.starts_with("node.labels.") => &node["Spec"]["Labels"][label],
+            (Some(label), _) if lower.starts_with("node.labels.") => node.label(label),
             (_, Some(label)) if lower.starts_with("engine.labels.") => {
-                &about["Engine"]["Labels"][label]
+                string(&node.engine_labels()[label])
             }
             _ => return true,
         },
     };
-    let has = has.as_str().unwrap_or_default();
+
     has.eq_ignore_ascii_case(value.trim()) == is_equal
 }
 

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::spec::json::{replica_count, string};
+use crate::spec::views::{ServiceView, SpecView};
 
 /// A service's label, `ASKED+TEMPORARY`.
 pub const TEMPORARY_REPLICAS: &str = "swarmer:stand-ins";
@@ -42,20 +42,20 @@ impl Replicas {
     /// Reads a service's specification. `None`: the service is not replicated.
     #[must_use]
     pub fn of_spec(spec: &Value) -> Option<Self> {
-        let all = replica_count(spec)?;
-        Some(Self::read(all, spec["Labels"][TEMPORARY_REPLICAS].as_str()))
+        let label = SpecView(spec).find_label(TEMPORARY_REPLICAS);
+        Some(Self::read(SpecView(spec).replicas()?, label))
     }
 
     /// Reads a whole service. Its previous specification also reveals an operator who scaled the service to
     /// exactly the raised count: that update keeps the label, and changes either the count or nothing at all.
     #[must_use]
     pub fn of_service(service: &Value) -> Option<Self> {
-        let spec = &service["Spec"];
-        let previous = &service["PreviousSpec"];
-        let replicas = Self::of_spec(spec)?;
-        let was_scaled = spec["Labels"][TEMPORARY_REPLICAS]
-            == previous["Labels"][TEMPORARY_REPLICAS]
-            && (spec["Mode"] != previous["Mode"] || spec == previous)
+        let spec = ServiceView(service).spec();
+        let previous = ServiceView(service).previous_spec();
+        let replicas = Self::of_spec(spec.0)?;
+        let was_scaled = spec.find_label(TEMPORARY_REPLICAS)
+            == previous.find_label(TEMPORARY_REPLICAS)
+            && (spec.mode() != previous.mode() || spec == previous)
             && !is_rolled_back(service);
         Some(if was_scaled {
             Self::read(replicas.all(), None)
@@ -79,14 +79,15 @@ impl Replicas {
 /// after a rollback, and after an operator's update that follows a rollback.
 #[must_use]
 pub fn is_half_way(service: &Value) -> bool {
-    let label = &service["Spec"]["Labels"][PASSING];
-    label.is_string()
-        && service["PreviousSpec"].is_object()
-        && *label != service["PreviousSpec"]["Labels"][PASSING]
+    let label = ServiceView(service).find_label(PASSING);
+    let previous = ServiceView(service).previous_spec();
+    label.is_some()
+        && previous.0.is_object()
+        && label != previous.find_label(PASSING)
         && !is_rolled_back(service)
 }
 
 #[must_use]
 pub fn is_rolled_back(service: &Value) -> bool {
-    string(&service["UpdateStatus"]["State"]).starts_with("rollback")
+    ServiceView(service).update_state().starts_with("rollback")
 }

@@ -5,13 +5,14 @@
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::json::{container_spec, items, replica_count, string, unix_millis};
-use super::labels::{CACHE_LABEL, SHARED_LABEL};
-use super::node::NodeView;
+use super::json::container_spec;
+use super::labels::SHARED_LABEL;
+use super::node::{NodeView, find_node};
 use super::one_off::is_run;
 use super::task::{TaskState, TaskView};
+use super::views::{ContainerSpecView, MountView, ServiceView, SpecView, TemplateView, both_specs};
 
 /// The IDs of the container's node and of the container follow.
 const CONSTRAINT: &str = "node.id == swarmer-awaits-";
@@ -24,57 +25,48 @@ pub fn is_constraint(text: &str) -> bool {
     text.starts_with(CONSTRAINT)
 }
 
-/// A Compose file may leave the count out.
-fn replicas(spec: &Value) -> Option<u64> {
-    replica_count(spec).or(spec["Mode"]["Replicated"].is_object().then_some(1))
-}
-
-fn constraints(template: &Value) -> impl Iterator<Item = &str> {
-    items(&template["Placement"]["Constraints"]).map(string)
-}
-
 /// The node and the container that a task, or a service's task template, waits for.
 #[must_use]
 pub fn awaited(template: &Value) -> Option<(&str, &str)> {
-    constraints(template)
+    TemplateView(template)
+        .constraints()
         .find_map(|constraint| constraint.strip_prefix(CONSTRAINT)?.split_once('-'))
 }
 
 /// Whether a service waits for its previous container, and no longer than that may take to stop.
 #[must_use]
 pub fn is_within_grace(service: &Value, now: u64) -> bool {
-    let grace = |key: &str| stop_time(container_spec(&service[key])).unwrap_or(SLOW);
-    let waited = Duration::from_millis(now.saturating_sub(unix_millis(&service["UpdatedAt"])));
-    awaited(&service["Spec"]["TaskTemplate"]).is_some()
-        && waited < grace("Spec").max(grace("PreviousSpec")) + SLOW
+    let [grace, earlier] =
+        both_specs(service).map(|spec| stop_time(container_spec(spec)).unwrap_or(SLOW));
+    let service = ServiceView(service);
+    let waited = Duration::from_millis(now.saturating_sub(service.updated()));
+    awaited(service.spec().template().0).is_some() && waited < grace.max(earlier) + SLOW
 }
 
 pub fn set_awaited(spec: &mut Value, awaited: Option<(&str, &str)>) {
-    if awaited != self::awaited(&spec["TaskTemplate"]) {
-        let others =
-            constraints(&spec["TaskTemplate"]).filter(|constraint| !is_constraint(constraint));
+    if awaited != self::awaited(SpecView(spec).template().0) {
+        let others = SpecView(spec)
+            .constraints()
+            .filter(|text| !is_constraint(text));
         let own = awaited.map(|(node, container)| format!("{CONSTRAINT}{node}-{container}"));
         let all: Vec<String> = others.map(str::to_owned).chain(own).collect();
-        spec["TaskTemplate"]["Placement"]["Constraints"] = json!(all);
+        SpecView::set_constraints(spec, all);
     }
 }
 
 /// The volumes and host paths that a container expects to have for itself.
 pub fn exclusive_data(container: &Value) -> impl Iterator<Item = &str> {
-    let is_exclusive = |mount: &&Value| {
-        let labels = &mount["VolumeOptions"]["Labels"];
-        mount["ReadOnly"] != true && labels[CACHE_LABEL] != "true" && labels[SHARED_LABEL] != "true"
-    };
-    let sources = items(&container["Mounts"])
-        .filter(is_exclusive)
-        .map(|mount| string(&mount["Source"]));
+    let is_exclusive =
+        |mount: &MountView| mount.writes_data() && mount.label(SHARED_LABEL) != "true";
+    let mounts = ContainerSpecView(container).mounts();
+    let sources = mounts.filter(is_exclusive).map(MountView::source);
     sources.filter(|source| !source.is_empty() && !source.ends_with(".sock"))
 }
 
 /// The grace period of a container with data, if it may outlast Swarm's wait.
 #[must_use]
 pub fn stop_time(container: &Value) -> Option<Duration> {
-    let grace = Duration::from_nanos(container["StopGracePeriod"].as_u64()?);
+    let grace = Duration::from_nanos(ContainerSpecView(container).stop_grace_period()?);
     (grace > SLOW && exclusive_data(container).next().is_some()).then_some(grace)
 }
 
@@ -83,32 +75,32 @@ pub fn stop_time(container: &Value) -> Option<Duration> {
 pub fn warning(spec: &Value, can_wait: bool) -> Option<String> {
     stop_time(container_spec(spec))?;
     let has_own_data = exclusive_data(container_spec(spec)).any(|source| source.contains("{{"));
-    let condition = match replicas(spec) {
+    let condition = match SpecView(spec).replicas_or_one() {
         Some(1) if !can_wait => "while a server is older than version 0.5.0",
         Some(2..) if has_own_data => "because the service has several replicas",
-        None if spec["Mode"]["Global"].is_object() => {
+        None if SpecView(spec).is_global() => {
             "if it runs on several nodes, or a server is older than version 0.5.0"
         }
         _ => return None,
     };
     Some(format!(
         "two containers of {0} can write to its data if the old one needs more than a minute to stop, {condition}. `swarmer stop {0}` before the change prevents that",
-        string(&spec["Name"])
+        SpecView(spec).name()
     ))
 }
 
 /// Whether [`Writers::protect`] makes the task of a stopped service wait for its previous container when it starts.
 #[must_use]
 pub fn start_waits(spec: &Value) -> bool {
-    let count = super::stopped::stopped_replicas(spec).or_else(|| replicas(spec));
+    let count = super::stopped::stopped_replicas(spec).or(SpecView(spec).replicas_or_one());
     count == Some(1)
-        && spec["Mode"]["Replicated"].is_object()
+        && SpecView(spec).is_replicated()
         && may_wait(spec)
         && exclusive_data(container_spec(spec)).next().is_some()
 }
 
 fn may_wait(spec: &Value) -> bool {
-    spec["UpdateConfig"]["Order"] != "start-first" && !is_run(string(&spec["Name"]))
+    !SpecView(spec).starts_first() && !is_run(SpecView(spec).name())
 }
 
 /// Docker's lists of the tasks of a service or its stack, and of all nodes.
@@ -122,9 +114,7 @@ impl Writers {
     /// Rule S5 covers the containers on a node that is down.
     #[must_use]
     pub fn is_up(&self, node: &str) -> bool {
-        self.nodes
-            .iter()
-            .any(|candidate| candidate["ID"] == node && !NodeView(candidate).is_down())
+        find_node(&self.nodes, node).is_some_and(|node| !NodeView(node).is_down())
     }
 
     /// The newest running task that has data of `spec`. It belongs to `service`, or to a service that was removed.
@@ -132,38 +122,28 @@ impl Writers {
     pub fn of(&self, service: &Value, spec: &Value) -> Option<TaskView<'_>> {
         let is_needed = |source| exclusive_data(container_spec(spec)).any(|own| own == source);
         let writers = self.tasks.iter().map(TaskView::of).filter(|task| {
-            (task.json["ServiceID"] == service["ID"] || task.desired_state() == TaskState::Remove)
+            (task.belongs_to(service) || task.desired_state() == TaskState::Remove)
                 && task.state().is_started()
-                && self.is_up(string(&task.json["NodeID"]))
-                && exclusive_data(&task.json["Spec"]["ContainerSpec"]).any(is_needed)
+                && self.is_up(task.node_id())
+                && exclusive_data(task.container().0).any(is_needed)
         });
         writers.max_by_key(|task| (task.is_wanted(), task.created()))
     }
 
     /// Adds the constraint to the `wanted` specification if it needs it. `present` is the service, or null.
     pub fn protect(&self, present: &Value, wanted: &mut Value, replaces_tasks: bool) {
-        let own = self
-            .tasks
-            .iter()
-            .filter(|task| task["ServiceID"] == present["ID"]);
+        let own = TaskView::all_of(&self.tasks, present);
         // Stopping several tasks at once would turn a rolling update into an outage.
-        let can_wait = own.filter(|task| TaskView::of(task).is_active()).count() <= 1
-            && (replicas(wanted) == Some(1) || wanted["Mode"]["Global"].is_object())
+        let can_wait = own.filter(|task| task.is_active()).count() <= 1
+            && (SpecView(wanted).replicas_or_one() == Some(1) || SpecView(wanted).is_global())
             && may_wait(wanted);
         let writer = self.of(present, wanted).filter(|task| {
-            let is_slow = stop_time(&task.json["Spec"]["ContainerSpec"]).is_some();
+            let is_slow = stop_time(task.container().0).is_some();
             can_wait && (!task.is_wanted() || replaces_tasks && is_slow)
         });
-        let container = writer.map(|TaskView { json, .. }| {
-            (
-                string(&json["NodeID"]),
-                string(&json["Status"]["ContainerStatus"]["ContainerID"]),
-            )
-        });
-        set_awaited(
-            wanted,
-            container.or(awaited(&present["Spec"]["TaskTemplate"])),
-        );
+        let container = writer.map(|task| (task.node_id(), task.container_id()));
+        let earlier = awaited(ServiceView(present).spec().template().0);
+        set_awaited(wanted, container.or(earlier));
     }
 }
 
@@ -171,9 +151,9 @@ impl Writers {
 #[must_use]
 pub fn differ_in_tasks(one: &Value, other: &Value) -> bool {
     let [one, other] = [one, other].map(|spec| {
-        let mut template = spec["TaskTemplate"].clone();
+        let mut template = SpecView(spec).template().0.clone();
         template["Placement"] = Value::Null;
-        (template, &spec["EndpointSpec"])
+        (template, SpecView(spec).endpoint())
     });
     one != other
 }

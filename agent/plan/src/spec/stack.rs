@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::environment::{EnvironmentTemplate, TemplateAuthor};
 use super::json::{container_spec, items};
+use super::views::SpecView;
 
 /// The last word of the health check that `swarmer up` adds to a web server or its backend.
 pub const PORT_CHECK: &str = "swarmer-port-check";
@@ -115,8 +116,8 @@ impl Stack {
         });
         let specs = || self.services.values();
         let has_network = |name: &str| {
-            let mut attached = specs().flat_map(|spec| items(&spec["TaskTemplate"]["Networks"]));
-            attached.any(|network| network["Target"] == name)
+            let mut attached = specs().flat_map(|spec| SpecView(spec).networks());
+            attached.any(|network| network.target() == name)
         };
         let has_file = |list: &str, key: &str, name: &str| {
             let mut references = specs().flat_map(|spec| items(&container_spec(spec)[list]));

@@ -3,10 +3,10 @@
 //! Swarm has no stopped state. A replicated service is scaled to 0, and a global one gets a constraint that no node
 //! meets. A deploy starts the service again, because the Compose file has neither the label nor the constraint.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::json::{items, replica_count};
 use super::replicas::TEMPORARY_REPLICAS;
+use super::views::SpecView;
 
 /// The number of replicas before the stop. On a scheduled job, the label pauses the schedule.
 pub const STOPPED_LABEL: &str = "swarmer:stopped";
@@ -16,16 +16,12 @@ pub(crate) const NO_NODE: &str = "node.id == swarmer-stopped";
 /// No node meets this constraint either. A restore stops Swarm's jobs with it, which `swarmer start` does not accept.
 pub(crate) const NOT_RESTORED: &str = "node.labels.swarmer.data==restored";
 
-fn constraints(spec: &Value) -> impl Iterator<Item = &Value> {
-    items(&spec["TaskTemplate"]["Placement"]["Constraints"])
-}
-
 /// The earlier replica count of a stopped service. Plain Docker may have started the service, and left the label.
 #[must_use]
 pub fn stopped_replicas(spec: &Value) -> Option<u64> {
-    let count = spec["Labels"][STOPPED_LABEL].as_str()?.parse().ok()?;
-    (replica_count(spec) == Some(0) || constraints(spec).any(|constraint| constraint == NO_NODE))
-        .then_some(count)
+    let count = SpecView(spec).find_label(STOPPED_LABEL)?.parse().ok()?;
+    let is_off = SpecView(spec).replicas() == Some(0) || SpecView(spec).has_constraint(NO_NODE);
+    is_off.then_some(count)
 }
 
 #[must_use]
@@ -34,7 +30,7 @@ pub fn is_stopped(spec: &Value) -> bool {
 }
 
 pub(crate) fn is_held_by_restore(spec: &Value) -> bool {
-    constraints(spec).any(|constraint| constraint == NOT_RESTORED)
+    SpecView(spec).has_constraint(NOT_RESTORED)
 }
 
 /// `replicas` is the count that [`start`] restores. A stopped service keeps the count that it has stored.
@@ -42,41 +38,36 @@ pub fn stop(spec: &mut Value, replicas: u64) {
     if is_stopped(spec) {
         return;
     }
-    if replica_count(spec) != Some(0) {
+    if SpecView(spec).replicas() != Some(0) {
         // Plain Docker has started the service after a restore, and left the label.
-        remove_label(spec, MISSING_DATA_LABEL);
+        SpecView::remove_label(spec, MISSING_DATA_LABEL);
     }
-    spec["Labels"][STOPPED_LABEL] = json!(replicas.to_string());
+    SpecView::set_label(spec, STOPPED_LABEL, replicas.to_string());
     // A Compose file may leave the count out.
-    if spec["Mode"]["Replicated"].is_object() {
-        spec["Mode"]["Replicated"]["Replicas"] = json!(0);
-        remove_label(spec, TEMPORARY_REPLICAS);
+    if SpecView(spec).is_replicated() {
+        SpecView::set_replicas(spec, 0);
+        SpecView::remove_label(spec, TEMPORARY_REPLICAS);
     } else {
-        let all: Value = constraints(spec).cloned().chain([json!(NO_NODE)]).collect();
-        spec["TaskTemplate"]["Placement"]["Constraints"] = all;
+        let all: Value = SpecView(spec).constraints().chain([NO_NODE]).collect();
+        SpecView::set_constraints(spec, all);
     }
 }
 
 /// Undoes [`stop`].
 pub fn start(spec: &mut Value) {
     if let Some(count) = stopped_replicas(spec) {
-        if replica_count(spec).is_some() {
-            spec["Mode"]["Replicated"]["Replicas"] = json!(count);
+        if SpecView(spec).replicas().is_some() {
+            SpecView::set_replicas(spec, count);
         }
         // Version 0.5.0 may have given a replicated service the constraint too.
-        if constraints(spec).any(|constraint| constraint == NO_NODE) {
-            let others = constraints(spec).filter(|constraint| *constraint != NO_NODE);
-            spec["TaskTemplate"]["Placement"]["Constraints"] = others.cloned().collect();
+        if SpecView(spec).has_constraint(NO_NODE) {
+            let others = SpecView(spec).constraints().filter(|text| *text != NO_NODE);
+            let others: Value = others.collect();
+            SpecView::set_constraints(spec, others);
         }
     }
-    remove_label(spec, STOPPED_LABEL);
-    remove_label(spec, MISSING_DATA_LABEL);
-}
-
-fn remove_label(spec: &mut Value, label: &str) {
-    if let Some(labels) = spec.get_mut("Labels").and_then(Value::as_object_mut) {
-        labels.remove(label);
-    }
+    SpecView::remove_label(spec, STOPPED_LABEL);
+    SpecView::remove_label(spec, MISSING_DATA_LABEL);
 }
 
 #[cfg(test)]

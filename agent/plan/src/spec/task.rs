@@ -5,10 +5,12 @@ use serde::de::value::{Error, StrDeserializer};
 use serde_json::Value;
 
 use super::job_runs::{failed_run, run_of};
-use super::json::{items, string, unix_millis};
+use super::json::unix_millis;
 use super::mask::Secrets;
 use super::node::NodeView;
 use super::placement::meets;
+use super::views::field::{Field, fields};
+use super::views::{ContainerSpecView, List, PortView, ServiceView, TemplateView, spec_of};
 
 /// A change of one of these parts of a task's specification always replaces the task.
 const REPLACING: [&str; 5] = [
@@ -80,6 +82,33 @@ pub struct TaskView<'o> {
     pub(crate) is_suspect: bool,
 }
 
+// The times are Unix milliseconds.
+fields!(TaskView.json {
+    id: &'j str = ID;
+    version: u64 = Version.Index;
+    service_id: &'j str = ServiceID;
+    /// Empty until the task has a node.
+    node_id: &'j str = NodeID;
+    /// Zero for a task of a global service.
+    slot: u64 = Slot;
+    created: u64 = CreatedAt with unix_millis;
+    updated: u64 = UpdatedAt with unix_millis;
+    is_job: bool = JobIteration with Value::is_object;
+    template: TemplateView<'j> = Spec;
+    container: ContainerSpecView<'j> = Spec.ContainerSpec;
+    desired_state_name: &'j str = DesiredState;
+    /// The state without the corrections of [`Self::state_name`].
+    raw_state_name: &'j str = Status.State;
+    /// When the task entered its state.
+    since: u64 = Status.Timestamp with unix_millis;
+    error: &'j str = Status.Err;
+    message: &'j str = Status.Message;
+    container_id: &'j str = Status.ContainerStatus.ContainerID;
+    pid: Option<u64> = Status.ContainerStatus.PID;
+    exit_code: Option<i64> = Status.ContainerStatus.ExitCode;
+    host_ports: List<'j, PortView<'j>> = Status.PortStatus.Ports;
+});
+
 impl<'o> TaskView<'o> {
     /// A view of the task without its node.
     pub fn of(json: &'o Value) -> Self {
@@ -90,12 +119,18 @@ impl<'o> TaskView<'o> {
         }
     }
 
-    pub fn id(self) -> &'o str {
-        string(&self.json["ID"])
+    /// The tasks of one service.
+    pub fn all_of(
+        tasks: impl IntoIterator<Item = &'o Value>,
+        service: &Value,
+    ) -> impl Iterator<Item = Self> {
+        let id = ServiceView(service).id();
+        let all = tasks.into_iter().map(Self::of);
+        all.filter(move |task| task.service_id() == id)
     }
 
-    pub(crate) fn is_job(self) -> bool {
-        !self.json["JobIteration"].is_null()
+    pub fn belongs_to(self, service: &Value) -> bool {
+        self.service_id() == ServiceView(service).id()
     }
 
     /// Swarm reports `running` only after the container has passed its health check.
@@ -107,27 +142,25 @@ impl<'o> TaskView<'o> {
     /// label, and Swarm then calls even a job's task that had completed there rejected. Swarm also calls a task failed
     /// whose start the guard has cancelled.
     pub fn state_name(self) -> &'o str {
-        let status = &self.json["Status"];
-        if string(&status["Err"]).contains(START_CANCELLED) {
+        if self.error().contains(START_CANCELLED) {
             return "shutdown";
         }
-        let container = &status["ContainerStatus"];
-        let has_exited = !string(&container["ContainerID"]).is_empty() && container["PID"] == 0;
-        let is_evicted = status["Message"] == "task rejected by constraint enforcer";
-        if is_evicted && has_exited && container["ExitCode"] == 0 && self.is_job() {
+        let has_exited = !self.container_id().is_empty() && self.pid() == Some(0);
+        let is_evicted = self.message() == "task rejected by constraint enforcer";
+        if is_evicted && has_exited && self.exit_code() == Some(0) && self.is_job() {
             "complete"
         } else {
-            string(&status["State"])
+            self.raw_state_name()
         }
     }
 
     /// The state without the corrections of [`Self::state_name`].
     pub fn raw_state(self) -> TaskState {
-        TaskState::parse(string(&self.json["Status"]["State"]))
+        TaskState::parse(self.raw_state_name())
     }
 
     pub fn desired_state(self) -> TaskState {
-        TaskState::parse(string(&self.json["DesiredState"]))
+        TaskState::parse(self.desired_state_name())
     }
 
     pub fn has_ended(self) -> bool {
@@ -137,8 +170,7 @@ impl<'o> TaskView<'o> {
     /// Whether Docker has cancelled the creation of the container. With the containerd image store, it does so if the
     /// previous task stops meanwhile. Docker reports no code for that error.
     pub(crate) fn was_cancelled(self) -> bool {
-        self.state() == TaskState::Rejected
-            && string(&self.json["Status"]["Err"]).contains("context canceled")
+        self.state() == TaskState::Rejected && self.error().contains("context canceled")
     }
 
     /// Whether Swarm wants this task, and it has not ended.
@@ -170,24 +202,20 @@ impl<'o> TaskView<'o> {
 
     /// `text`, followed by the name of the task's node if it has one.
     pub(crate) fn on_node(self, text: &str) -> String {
-        match string(&self.node["Description"]["Hostname"]) {
+        match NodeView(self.node).hostname() {
             "" => text.to_owned(),
             node => format!("{text} on {node}"),
         }
     }
 
-    pub(crate) fn created(self) -> u64 {
-        unix_millis(&self.json["CreatedAt"])
-    }
-
     /// The time from its creation to its last change of state, in milliseconds.
     pub(crate) fn lifetime(self) -> u64 {
-        unix_millis(&self.json["Status"]["Timestamp"]).saturating_sub(self.created())
+        self.since().saturating_sub(self.created())
     }
 
     /// The time since the Swarm's leader last recorded a change, in milliseconds.
     pub(crate) fn unchanged_for(self, now: u64) -> u64 {
-        now.saturating_sub(unix_millis(&self.json["UpdatedAt"]))
+        now.saturating_sub(self.updated())
     }
 }
 
@@ -196,32 +224,31 @@ impl<'o> TaskView<'o> {
 #[must_use]
 pub fn is_current(task: &Value, node: &Value, service: &Value) -> bool {
     // Swarm has counted the retirement of a failed job, and each update since then, as a run without tasks.
-    if let Some(run) = failed_run(&service["Spec"]) {
+    if let Some(run) = failed_run(spec_of(service)) {
         return run_of(task) == run;
     }
-    let number = |value: &Value| value.as_u64().unwrap_or(0);
-    let own = &task["Spec"];
-    let wanted = &service["Spec"]["TaskTemplate"];
+    let own = TaskView::of(task).template();
+    let wanted = ServiceView(service).spec().template();
     // Swarm keeps a task if only the placement has changed and its node still qualifies.
-    let is_placed = own["Placement"] == wanted["Placement"] || qualifies(node, service);
+    let is_placed = own.placement() == wanted.placement() || qualifies(node, service);
     is_placed
-        && REPLACING.iter().all(|key| own[key] == wanted[key])
-        && number(&own["ForceUpdate"]) == number(&wanted["ForceUpdate"])
-        && run_of(task) == run_of(&service["JobStatus"])
+        && REPLACING.iter().all(|key| own.0[key] == wanted.0[key])
+        && own.force_update() == wanted.force_update()
+        && run_of(task) == run_of(ServiceView(service).job_status())
 }
 
 fn qualifies(node: &Value, service: &Value) -> bool {
-    let mut constraints = items(&service["Spec"]["TaskTemplate"]["Placement"]["Constraints"]);
-    !node.is_null() && constraints.all(|constraint| meets(node, string(constraint)))
+    let mut constraints = ServiceView(service).spec().constraints();
+    !node.is_null() && constraints.all(|constraint| meets(node, constraint))
 }
 
 /// Docker's error for a task, with the task's secrets masked. It quotes a command that cannot be started.
 #[must_use]
 pub fn masked_error(task: &Value) -> String {
-    let error = string(&task["Status"]["Err"]);
+    let error = TaskView::of(task).error();
     let mut secrets = Secrets::default();
     if error.contains(['"', '=']) {
-        secrets.add(task, &task["Spec"]["ContainerSpec"]);
+        secrets.add(task, TaskView::of(task).container().0);
     }
     secrets.mask(error)
 }

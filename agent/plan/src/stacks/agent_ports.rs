@@ -11,11 +11,12 @@ use swarmer_core::model::Ports;
 use swarmer_core::proxy::protocol::PORT;
 
 use super::stack_changes::{StackPlan, StackProblem};
-use crate::spec::json::endpoint_ports;
-use crate::spec::json::{items, string};
+use crate::spec::json::items;
+use crate::spec::node::NodeView;
 use crate::spec::pins::pinned_by;
 use crate::spec::placement::meets;
 use crate::spec::stack::Stack;
+use crate::spec::views::{ClusterView, PortView, SpecView};
 
 const SSH_PORT: u16 = 22;
 const GOSSIP_PORT: u16 = 7946;
@@ -53,8 +54,8 @@ impl UsedPorts<'_> {
             let allowed = allowed_nodes(spec, self.nodes);
             let everywhere = self.listeners(all);
             let where_it_runs = self.listeners(allowed.into_iter());
-            for port in endpoint_ports(spec) {
-                let listeners = if port["PublishMode"] == "host" {
+            for port in SpecView(spec).ports() {
+                let listeners = if port.is_host_mode() {
                     &where_it_runs
                 } else {
                     &everywhere
@@ -76,7 +77,7 @@ impl UsedPorts<'_> {
     /// The listeners on these nodes, each with its node's host name.
     fn listeners<'n>(&self, nodes: impl Iterator<Item = &'n Value>) -> Vec<(&'n str, Listener)> {
         let on_each = nodes.flat_map(|node| {
-            let name = string(&node["Description"]["Hostname"]);
+            let name = NodeView(node).hostname();
             let listeners = self.listeners_on(node).into_iter();
             listeners.map(move |listener| (name, listener))
         });
@@ -86,15 +87,15 @@ impl UsedPorts<'_> {
     fn listeners_on(&self, node: &Value) -> Vec<Listener> {
         const TCP: &[&str] = &["tcp"];
         const BOTH: &[&str] = &["tcp", "udp"];
-        let manager: Option<SocketAddr> = string(&node["ManagerStatus"]["Addr"]).parse().ok();
+        let manager: Option<SocketAddr> = NodeView(node).manager_address().parse().ok();
         // Docker may list a manager's own address as 0.0.0.0.
         let address = manager.map_or_else(
-            || string(&node["Status"]["Addr"]).to_owned(),
+            || NodeView(node).address().to_owned(),
             |manager| manager.ip().to_string(),
         );
         let agent = self.agents.iter().find(|(known, _)| *known == address);
         let ports = agent.map(|(_, ports)| *ports).unwrap_or_default();
-        let data_port = self.swarm["DataPathPort"].as_u64().filter(|port| *port > 0);
+        let data_port = ClusterView(self.swarm).data_port().filter(|port| *port > 0);
         let data_port = data_port.and_then(|port| u16::try_from(port).ok());
         let data_port = data_port.unwrap_or(DEFAULT_DATA_PORT);
         let manager_port = manager.map_or(0, |manager| manager.port());
@@ -130,7 +131,7 @@ impl UsedPorts<'_> {
 /// The nodes that meet the service's placement constraints, whether or not they are available now.
 #[must_use]
 pub fn allowed_nodes<'n>(spec: &Value, nodes: &'n Value) -> Vec<&'n Value> {
-    let constraints = items(&spec["TaskTemplate"]["Placement"]["Constraints"]).map(string);
+    let constraints = SpecView(spec).constraints();
     // A volume that is not pinned yet may be placed on any node.
     let is_decided = |constraint: &&str| {
         pinned_by(constraint).is_none() || items(nodes).any(|node| meets(node, constraint))
@@ -151,13 +152,9 @@ pub fn node_list(names: &BTreeSet<&str>) -> String {
     }
 }
 
-fn protocol(port: &Value) -> &str {
-    port["Protocol"].as_str().unwrap_or("tcp")
-}
-
-fn conflict(service: &str, port: &Value, listeners: &[(&str, Listener)]) -> Option<String> {
-    let number = port["PublishedPort"].as_u64()?;
-    let protocol = protocol(port);
+fn conflict(service: &str, port: PortView, listeners: &[(&str, Listener)]) -> Option<String> {
+    let number = port.published()?;
+    let protocol = port.protocol_or_tcp();
     let mut taken = listeners.iter().filter(|(_, listener)| {
         u64::from(listener.port) == number && listener.protocols.contains(&protocol)
     });
@@ -173,9 +170,9 @@ fn conflict(service: &str, port: &Value, listeners: &[(&str, Listener)]) -> Opti
 }
 
 /// This is no refusal, because sshd may use another port. With a host port, only the task would fail.
-fn ssh_warning(service: &str, port: &Value) -> Option<StackProblem> {
-    let is_ssh = port["PublishedPort"] == SSH_PORT && protocol(port) == "tcp";
-    (is_ssh && port["PublishMode"] != "host").then(|| {
+fn ssh_warning(service: &str, port: PortView) -> Option<StackProblem> {
+    let is_ssh = port.published() == Some(SSH_PORT.into()) && port.protocol_or_tcp() == "tcp";
+    (is_ssh && !port.is_host_mode()).then(|| {
         let what = format!(
             "service {service} publishes port {SSH_PORT}/tcp through the routing mesh, which takes over that port on every node: if sshd uses it, publish another port"
         );
@@ -187,8 +184,8 @@ fn ssh_warning(service: &str, port: &Value) -> Option<StackProblem> {
 }
 
 /// Whether the plan adds or changes this port. A plan shows ports as `53:53/udp` or `8080:80 (host)`.
-fn is_added(plan: &StackPlan, service: &str, port: &Value) -> bool {
-    let start = format!("{}:", port["PublishedPort"]);
+fn is_added(plan: &StackPlan, service: &str, port: PortView) -> bool {
+    let start = format!("{}:", port.published().unwrap_or_default());
     let services = plan
         .services
         .iter()
@@ -196,5 +193,7 @@ fn is_added(plan: &StackPlan, service: &str, port: &Value) -> bool {
     let changes = services.flat_map(|planned| &planned.changes);
     let ports = changes.filter(|change| change.key == ["ports"]);
     let mut added = ports.filter_map(|change| change.to.as_deref());
-    added.any(|text| text.starts_with(&start) && text.contains("/udp") == (protocol(port) == "udp"))
+    added.any(|text| {
+        text.starts_with(&start) && text.contains("/udp") == (port.protocol_or_tcp() == "udp")
+    })
 }

@@ -8,6 +8,7 @@ use super::stack_changes::{ServiceChanges, StackProblem};
 use crate::spec::json::{container_spec, items, string};
 use crate::spec::labels::SHARED_LABEL;
 use crate::spec::stack::PORT_CHECK;
+use crate::spec::views::{ContainerSpecView, MountView, SpecView};
 
 /// The lists of words whose quotes version 0.3.0 did not compare.
 const COMMANDS: [&str; 3] = ["/Command", "/Args", "/Healthcheck/Test"];
@@ -29,13 +30,14 @@ pub fn without_new_settings(present: &Value, wanted: &Value) -> Value {
     let new = &mut spec["TaskTemplate"]["ContainerSpec"];
     if let Some(variables) = new.get_mut("Env").and_then(Value::as_array_mut) {
         variables.retain(|variable| {
-            string(variable).contains('=') || items(&old["Env"]).any(|had| had == variable)
+            string(variable).contains('=')
+                || ContainerSpecView(old).env().any(|had| had == variable)
         });
     }
     if let Some(labels) = new.get_mut("Labels").and_then(Value::as_object_mut) {
-        labels.retain(|key, value| value != "" || old["Labels"][key] == "");
+        labels.retain(|key, value| value != "" || ContainerSpecView(old).labels()[key] == "");
     }
-    if new["StopGracePeriod"] == 0 && old["StopGracePeriod"].is_null() {
+    if ContainerSpecView(new).stop_grace_period() == Some(0) && old["StopGracePeriod"].is_null() {
         new["StopGracePeriod"] = Value::Null;
     }
     let line = |words: &Value| items(words).map(string).collect::<Vec<_>>().join(" ");
@@ -54,10 +56,10 @@ pub fn without_new_settings(present: &Value, wanted: &Value) -> Value {
 /// Keeps a deployed key readable for all users of its container, unless the service names its user. Many images start
 /// as root and then switch to a user who could no longer read it. Returns a warning if a mode was kept.
 pub fn keep_keys_readable(present: &Value, wanted: &mut Value) -> Option<StackProblem> {
-    let name = string(&wanted["Name"]).to_owned();
+    let name = SpecView(wanted).name().to_owned();
     let new = wanted
         .pointer_mut("/TaskTemplate/ContainerSpec")
-        .filter(|new| string(&new["User"]).is_empty())?;
+        .filter(|new| ContainerSpecView(new).user().is_empty())?;
     let kept = keep_file_modes(container_spec(present), new, |file| file["UID"] == "0").join(", ");
     let what = format!(
         "all users of {name} can still read {kept}, because the program may not run as root. For a private mode, set `user:`"
@@ -101,18 +103,19 @@ fn keep_file_modes(old: &Value, new: &mut Value, is_meant: impl Fn(&Value) -> bo
 /// Leaves out what `swarmer up` adds to a web server's backend, so that its new container can start first.
 fn leave_out_backend_settings(present: &Value, spec: &mut Value) {
     let old = container_spec(present);
-    let starts_first = spec["UpdateConfig"]["Order"] == "start-first";
+    let starts_first = SpecView(spec).starts_first();
     let new = &mut spec["TaskTemplate"]["ContainerSpec"];
-    let is_added = items(&new["Healthcheck"]["Test"]).any(|word| word == PORT_CHECK);
-    if is_added && old["Healthcheck"]["Test"][0].is_null() {
-        new["Healthcheck"] = old["Healthcheck"].clone();
+    let is_added = ContainerSpecView(new)
+        .health_test()
+        .any(|word| word == PORT_CHECK);
+    if is_added && ContainerSpecView(old).health_test().next().is_none() {
+        ContainerSpecView::set_health_check(new, ContainerSpecView(old).health_check().clone());
     }
     let mounts = new.get_mut("Mounts").and_then(Value::as_array_mut);
     let mut has_exclusive_data = false;
     for mount in mounts.filter(|_| starts_first).into_iter().flatten() {
-        let was_exclusive = items(&old["Mounts"]).any(|had| {
-            had["Source"] == mount["Source"]
-                && had["VolumeOptions"]["Labels"][SHARED_LABEL].is_null()
+        let was_exclusive = ContainerSpecView(old).mounts().any(|had| {
+            had.source() == MountView(mount).source() && had.labels()[SHARED_LABEL].is_null()
         });
         let labels = mount.pointer_mut("/VolumeOptions/Labels");
         if was_exclusive && let Some(labels) = labels.and_then(Value::as_object_mut) {
@@ -120,7 +123,7 @@ fn leave_out_backend_settings(present: &Value, spec: &mut Value) {
         }
     }
     if has_exclusive_data {
-        spec["UpdateConfig"]["Order"] = present["UpdateConfig"]["Order"].clone();
+        SpecView::set_update_order(spec, present["UpdateConfig"]["Order"].clone());
     }
 }
 

@@ -11,6 +11,7 @@ use crate::spec::credentials::is_credential;
 use crate::spec::job_labels;
 pub use crate::spec::mask::HIDDEN;
 use crate::spec::stack::Stack;
+use crate::spec::views::SpecView;
 
 /// How a plan shows a variable without a value, and one with an empty value.
 const NO_VALUE: [&str; 2] = ["(none)", "\"\""];
@@ -187,7 +188,7 @@ impl<'s> Source<'s> {
         let images = self.values.iter().filter(|value| value.key == ["image"]);
         let images = images.filter_map(|value| value.to.as_deref());
         let specs = self.stack.iter().flat_map(|stack| stack.services.values());
-        let hosts = specs.filter_map(|spec| spec["Labels"]["swarmer.host"].as_str());
+        let hosts = specs.filter_map(|spec| SpecView(spec).find_label("swarmer.host"));
         let mut urls = hosts
             .flat_map(|hosts| hosts.split([' ', ',']))
             .map(|place| format!("https://{place}/"));

@@ -8,11 +8,12 @@ use serde_json::Value;
 
 use super::stack_changes::StackProblem;
 use crate::spec::checksum::checksum;
-use crate::spec::json::{container_spec, items, string};
+use crate::spec::json::{items, string};
 use crate::spec::labels::STACK_LABEL;
 use crate::spec::one_off::is_run;
 use crate::spec::pins::ServiceVolumes;
 use crate::spec::stack::Stack;
+use crate::spec::views::{MountView, NetworkView, ServiceView, SpecView, spec_of};
 
 /// Decides whether a setting that cannot be applied refuses the deploy, or only causes a warning.
 #[derive(Clone, Copy)]
@@ -38,7 +39,7 @@ fn network_differences(present: &Value, wanted: &Value) -> Vec<String> {
     let flags = flags.filter(|flag| (present[*flag] == true) != (wanted[*flag] == true));
     let mut keys: Vec<String> = flags.map(str::to_lowercase).collect();
     let subnets = |network: &Value| -> BTreeSet<IpNet> {
-        let pools = items(&network["IPAM"]["Config"]);
+        let pools = items(NetworkView(network).pools());
         pools
             .filter_map(|pool| Some(string(&pool["Subnet"]).parse::<IpNet>().ok()?.trunc()))
             .collect()
@@ -46,13 +47,17 @@ fn network_differences(present: &Value, wanted: &Value) -> Vec<String> {
     if !subnets(wanted).is_subset(&subnets(present)) {
         keys.push("ipam".to_owned());
     }
-    for (option, value) in wanted["Options"].as_object().into_iter().flatten() {
+    for (option, value) in NetworkView(wanted)
+        .options()
+        .as_object()
+        .into_iter()
+        .flatten()
+    {
+        let had = &NetworkView(present).options()[option];
         let differs = match option.as_str() {
             // Docker encrypts a network that has this option, whatever its value.
-            "encrypted" => {
-                present["Options"][option].is_null() && !string(value).eq_ignore_ascii_case("false")
-            }
-            _ => present["Options"][option] != *value,
+            "encrypted" => had.is_null() && !string(value).eq_ignore_ascii_case("false"),
+            _ => had != value,
         };
         keys.extend(differs.then(|| format!("driver_opts.{option}")));
     }
@@ -72,19 +77,18 @@ impl<'n> Networks<'n> {
         let stack = self.stack;
         let services = self.services;
         self.present.iter().filter_map(move |network| {
-            let name = string(&network["Name"]);
+            let name = NetworkView(network).name();
             let keys = network_differences(network, stack.networks.get(name)?);
-            let specs = services.iter().map(|service| &service["Spec"]);
-            let users = specs.filter(|spec| {
-                items(&spec["TaskTemplate"]["Networks"]).any(|network| network["Target"] == name)
-            });
-            let users = users.map(|spec| string(&spec["Name"])).collect();
+            let specs = services.iter().map(|service| ServiceView(service).spec());
+            let users =
+                specs.filter(|spec| spec.networks().any(|network| network.target() == name));
+            let users = users.map(SpecView::name).collect();
             (!keys.is_empty()).then_some((network, keys, users))
         })
     }
 
     fn is_own(&self, network: &Value) -> bool {
-        network["Labels"][STACK_LABEL] == self.stack.name
+        NetworkView(network).label(STACK_LABEL) == self.stack.name
     }
 
     /// The stack's own changed networks that no service uses. The deploy creates them again.
@@ -99,7 +103,7 @@ impl<'n> Networks<'n> {
     #[must_use]
     pub fn problems(&self, strictness: Strictness<'_>) -> Vec<StackProblem> {
         let problems = self.changed().filter_map(|(network, keys, users)| {
-            let name = string(&network["Name"]);
+            let name = NetworkView(network).name();
 let keys = keys.join(", ");
             let what = format!("network {name} exists with other settings ({keys}), and Docker cannot change a network");
             if !self.is_own(network) {
@@ -140,11 +144,13 @@ pub struct PresentVolume<'v> {
 }
 
 /// The mounts of the volumes that a stack declares, each with its service.
-pub fn declared_mounts(stack: &Stack) -> impl Iterator<Item = (&str, &Value)> {
+pub fn declared_mounts(stack: &Stack) -> impl Iterator<Item = (&str, MountView<'_>)> {
     let mounts = stack.services.iter().flat_map(|(name, spec)| {
-        items(&container_spec(spec)["Mounts"]).map(move |mount| (name.as_str(), mount))
+        SpecView(spec)
+            .mounts()
+            .map(move |mount| (name.as_str(), mount))
     });
-    mounts.filter(|(_, mount)| mount["VolumeOptions"]["Labels"][STACK_LABEL].is_string())
+    mounts.filter(|(_, mount)| mount.has_label(STACK_LABEL))
 }
 
 #[must_use]
@@ -155,9 +161,9 @@ pub fn volume_problems(
 ) -> Vec<StackProblem> {
     let mut problems = Vec::new();
     for (_, mount) in declared_mounts(stack) {
-        let name = string(&mount["Source"]);
-        let driver = &mount["VolumeOptions"]["DriverConfig"];
-        let wanted = volume_settings(string(&driver["Name"]), &driver["Options"]);
+        let name = mount.source();
+        let driver = mount.driver_config();
+        let wanted = volume_settings(mount.driver(), mount.driver_options());
         // Swarm expands templates for each task, and a volume that was created by hand needs no options in the file.
         let differing = present.iter().filter(|volume| {
             let is_described = !driver.is_null() || volume.stack == Some(&stack.name);
@@ -167,7 +173,7 @@ pub fn volume_problems(
         if nodes.is_empty() || driver.to_string().contains("{{") {
             continue;
         }
-        let users = declared_mounts(stack).filter(|(_, other)| other["Source"] == name);
+        let users = declared_mounts(stack).filter(|(_, other)| other.source() == name);
         let users: Vec<&str> = users.map(|(service, _)| service).collect();
         let problem = strictness.problem("volume_changed", &users, format!(
             "volume {name} exists on {} with another driver or other driver_opts, and Docker cannot change a volume: give the volume another name in the Compose file. The old volume and its data stay",
@@ -183,9 +189,9 @@ pub fn volume_problems(
 /// Finds the local volumes to which a service of this stack would begin to write beside a service of another one.
 #[must_use]
 pub fn other_writers(stack: &Stack, services: &[Value]) -> Vec<StackProblem> {
-    let specs = services.iter().map(|service| &service["Spec"]);
+    let specs = services.iter().map(spec_of);
     let present: Vec<_> = specs
-        .map(|spec| ServiceVolumes::of(string(&spec["Name"]), spec))
+        .map(|spec| ServiceVolumes::of(SpecView(spec).name(), spec))
         .collect();
     let (own, others): (Vec<_>, Vec<_>) = present
         .iter()

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use crate::spec::json::string;
+use crate::spec::node::find_node;
 use crate::spec::task::{TaskState, TaskView};
+use crate::spec::views::find_service;
 
 /// The objects are in Docker's JSON. The services' replica counts exclude temporary replicas.
 #[derive(Clone, Debug, Default)]
@@ -26,9 +27,7 @@ impl Observation {
     }
 
     pub fn service(&self, name: &str) -> Option<&Value> {
-        self.services
-            .iter()
-            .find(|service| service["Spec"]["Name"] == name)
+        find_service(&self.services, name)
     }
 
     /// The ID of a running task of this service.
@@ -44,14 +43,13 @@ impl Observation {
     }
 
     pub(crate) fn tasks_of<'o>(&'o self, service: &'o Value) -> impl Iterator<Item = TaskView<'o>> {
-        let is_own = |task: &&Value| task["ServiceID"] == service["ID"];
-        self.tasks.iter().filter(is_own).map(|json| self.task(json))
+        TaskView::all_of(&self.tasks, service).map(|task| self.task(task.json))
     }
 
     fn task<'o>(&'o self, json: &'o Value) -> TaskView<'o> {
-        let node = self.nodes.iter().find(|node| node["ID"] == json["NodeID"]);
-        let node = node.unwrap_or(&Value::Null);
-        let is_suspect = self.suspect_nodes.contains(string(&json["NodeID"]));
+        let id = TaskView::of(json).node_id();
+        let node = find_node(&self.nodes, id).unwrap_or(&Value::Null);
+        let is_suspect = self.suspect_nodes.contains(id);
         TaskView {
             json,
             node,

@@ -4,14 +4,14 @@
 //! completed task as rejected, and replaces it. The job is therefore *retired* first: it asks for no completions,
 //! and a label says when it had completed, or which run has failed.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::spec::job_runs::{FAILED, failed_run, retirement, run_of};
-use crate::spec::json::{string, unix_millis};
 use crate::spec::labels::FINISHED_LABEL;
 use crate::spec::one_off::is_run;
 use crate::spec::stack::Stack;
 use crate::spec::task::{TaskState, TaskView};
+use crate::spec::views::{ServiceView, SpecView, spec_of};
 use crate::stacks::observation::Observation;
 use crate::stacks::stack_changes::StackPlan;
 
@@ -23,25 +23,22 @@ pub fn retired_at(spec: &Value) -> Option<u64> {
 
 /// The number of tasks of a job that runs all of them at once, as the jobs of Compose files do.
 fn task_count(spec: &Value) -> Option<u64> {
-    let job = &spec["Mode"]["ReplicatedJob"];
-    let at_once = job["MaxConcurrent"].as_u64().unwrap_or(1);
-    let total = job["TotalCompletions"].as_u64().unwrap_or(at_once);
-    (job.is_object() && total == at_once && total > 0).then_some(total)
+    let spec = SpecView(spec);
+    let at_once = spec.max_concurrent().unwrap_or(1);
+    let total = spec.total_completions().unwrap_or(at_once);
+    (spec.is_replicated_job() && total == at_once && total > 0).then_some(total)
 }
 
 fn retire(spec: &mut Value, label: &str) {
-    spec["Labels"][FINISHED_LABEL] = json!(label);
-    spec["Mode"]["ReplicatedJob"]["TotalCompletions"] = json!(0);
+    SpecView::set_label(spec, FINISHED_LABEL, label);
+    SpecView::set_total_completions(spec, 0);
 }
 
 /// Lets a retired job run again.
 pub fn reactivate(spec: &mut Value) {
     if retirement(spec).is_some() {
-        let job = &mut spec["Mode"]["ReplicatedJob"];
-        job["TotalCompletions"] = job["MaxConcurrent"].clone();
-        if let Some(labels) = spec["Labels"].as_object_mut() {
-            labels.remove(FINISHED_LABEL);
-        }
+        SpecView::set_total_completions(spec, SpecView(spec).max_concurrent());
+        SpecView::remove_label(spec, FINISHED_LABEL);
     }
 }
 
@@ -49,9 +46,9 @@ pub fn reactivate(spec: &mut Value) {
 #[must_use]
 pub fn end(task: &Value) -> u64 {
     if TaskView::of(task).raw_state() == TaskState::Complete {
-        unix_millis(&task["Status"]["Timestamp"])
+        TaskView::of(task).since()
     } else {
-        unix_millis(&task["CreatedAt"])
+        TaskView::of(task).created()
     }
 }
 
@@ -59,12 +56,12 @@ pub fn end(task: &Value) -> u64 {
 /// and its tasks are as Docker lists them.
 #[must_use]
 pub fn retired<'t>(service: &Value, tasks: impl IntoIterator<Item = &'t Value>) -> Option<Value> {
-    let spec = &service["Spec"];
-    if is_run(string(&spec["Name"])) {
+    let spec = spec_of(service);
+    if is_run(SpecView(spec).name()) {
         return None;
     }
     let count = task_count(spec)?;
-    let run = run_of(&service["JobStatus"]);
+    let run = run_of(ServiceView(service).job_status());
     let tasks = tasks.into_iter().filter(|task| run_of(task) == run);
     let (completed, others): (Vec<_>, Vec<_>) =
         tasks.partition(|task| TaskView::of(task).state() == TaskState::Complete);
@@ -87,7 +84,7 @@ pub fn retired<'t>(service: &Value, tasks: impl IntoIterator<Item = &'t Value>) 
 #[must_use]
 pub fn retired_after_restore(service: &Value, mut tasks: Vec<Value>, begun: u64) -> Option<Value> {
     for task in &mut tasks {
-        if unix_millis(&task["Status"]["Timestamp"]) >= begun {
+        if TaskView::of(task).since() >= begun {
             task["Status"]["Timestamp"] = task["CreatedAt"].clone();
         }
     }
@@ -101,9 +98,7 @@ pub fn failed(present: &Observation) -> Vec<&str> {
         let tasks = present.tasks_of(service).map(|task| task.json);
         retired(service, tasks).is_some_and(|spec| failed_run(&spec).is_some())
     });
-    failed
-        .map(|service| string(&service["Spec"]["Name"]))
-        .collect()
+    failed.map(|service| ServiceView(service).name()).collect()
 }
 
 /// Runs before the stack is compared with the Swarm, so that the retirement of a job is no change.
@@ -113,7 +108,7 @@ pub fn before_plan(stack: &mut Stack, present: &Observation) {
         reactivate(spec);
         let label = present
             .service(name)
-            .and_then(|service| retirement(&service["Spec"]));
+            .and_then(|service| retirement(spec_of(service)));
         if let Some(label) = label
             && task_count(spec).is_some()
         {
@@ -192,7 +187,7 @@ mod tests {
         let mut spec = retired(&active, [&failure]).unwrap();
         assert_eq!(spec["Mode"]["ReplicatedJob"]["TotalCompletions"], 0);
         assert_eq!(retired_at(&spec), None);
-        assert!(TaskView::of(&failure).is_current(&service(&spec, 3)));
+        assert!(TaskView::of(failure).is_current(&service(&spec, 3)));
         // Swarm may have deleted the failed task by the time of the next deploy.
         let present = Observation {
             services: vec![service(&spec, 3)],

@@ -8,20 +8,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use crate::spec::job_labels::is_template;
-use crate::spec::json::{container_spec, items};
 use crate::spec::one_off::{is_never_restarted, is_one_shot};
 use crate::spec::stack::Stack;
 use crate::spec::stopped::{MISSING_DATA_LABEL, start, stop, stopped_replicas};
+use crate::spec::views::{MountView, SpecView};
 use crate::stacks::stack_changes::{Act, service_changes};
 
 /// The services that end by themselves, and whose effects a rollback neither undoes nor repeats.
 #[must_use]
 pub fn jobs(stack: &Stack) -> BTreeSet<String> {
     let is_job = |(name, spec): &(&String, &Value)| {
-        !spec["Mode"]["ReplicatedJob"].is_null()
-            || !spec["Mode"]["GlobalJob"].is_null()
-            || is_one_shot(spec)
-            || stack.is_awaited(name)
+        SpecView(spec).is_job() || is_one_shot(spec) || stack.is_awaited(name)
     };
     let jobs = stack.services.iter().filter(is_job);
     jobs.map(|(name, _)| name.clone()).collect()
@@ -40,9 +37,10 @@ pub fn is_same_version(one: &Stack, other: &Stack) -> bool {
 
 /// The named volumes that a service keeps data in.
 pub fn volumes(spec: &Value) -> impl Iterator<Item = &str> {
-    let volumes = items(&container_spec(spec)["Mounts"]).filter(|mount| mount["Type"] == "volume");
-    let names = volumes.filter_map(|mount| mount["Source"].as_str());
-    names.filter(|name| !name.is_empty())
+    let volumes = SpecView(spec).mounts().filter(|mount| mount.is_volume());
+    volumes
+        .map(MountView::source)
+        .filter(|name| !name.is_empty())
 }
 
 /// What going back does not undo, once these services of the stack have been written.
@@ -91,8 +89,9 @@ pub fn as_today(
     for (name, spec) in &mut stack.services {
         data.extend(volumes(spec).map(str::to_owned));
         let count = |spec: &Value| {
-            let mode = &spec["Mode"]["Replicated"];
-            (mode.is_object() && !is_template(spec)).then(|| mode["Replicas"].as_u64().unwrap_or(1))
+            SpecView(spec)
+                .replicas_or_one()
+                .filter(|_| !is_template(spec))
         };
         let Some(today) = present.get(name).filter(|_| !rescaled.contains(name)) else {
             continue;
@@ -104,13 +103,13 @@ pub fn as_today(
             // The earlier deploy may have been made while the service was stopped.
             start(spec);
         }
-        if let Some(reasons) = today["Labels"].get(MISSING_DATA_LABEL) {
-            spec["Labels"][MISSING_DATA_LABEL] = reasons.clone();
+        if let Some(reasons) = SpecView(today).labels().get(MISSING_DATA_LABEL) {
+            SpecView::set_label(spec, MISSING_DATA_LABEL, reasons.clone());
         }
         if let (Some(then), Some(now)) = (count(spec), count(today))
             && then != now
         {
-            spec["Mode"]["Replicated"]["Replicas"] = now.into();
+            SpecView::set_replicas(spec, now);
             notes.push(format!(
                 "{name} keeps its current {now} replicas; the earlier deploy had {then}"
             ));

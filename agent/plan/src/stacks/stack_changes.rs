@@ -14,6 +14,7 @@ use serde_json::Value;
 use crate::spec::json::string;
 use crate::spec::slow_stop;
 use crate::spec::stack::Stack;
+use crate::spec::views::SpecView;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StackPlan {
@@ -251,7 +252,7 @@ pub fn name_in_file<'n>(full: &'n str, stack: &str) -> Option<&'n str> {
 #[must_use]
 pub fn changes_mode(present: &Value, wanted: &Value) -> bool {
     let modes = ["Global", "ReplicatedJob", "GlobalJob"];
-    let has = |spec: &Value| modes.map(|mode| !spec["Mode"][mode].is_null());
+    let has = |spec: &Value| modes.map(|mode| !SpecView(spec).mode()[mode].is_null());
     has(present) != has(wanted)
 }
 
@@ -287,7 +288,7 @@ pub fn service_changes(name: &str, present: Option<&Value>, wanted: &Value) -> S
 /// every service a start period of at least 30 minutes, and always a start interval with it. Without this check, each
 /// deploy on such an engine would plan to replace all tasks.
 fn has_lost_start_interval(spec: &Value) -> bool {
-    let check = &spec["TaskTemplate"]["ContainerSpec"]["Healthcheck"];
+    let check = SpecView(spec).container().health_check();
     let period = Duration::from_nanos(check["StartPeriod"].as_u64().unwrap_or(0));
     period >= Duration::from_mins(30) && check["StartInterval"].is_null()
 }
@@ -358,15 +359,14 @@ fn images<'f>(old: Option<&'f Fact>, new: Option<&'f Fact>) -> (Option<String>, 
 
 /// Describes how often a job runs. Returns `None` for a service that is not a job.
 fn how_a_job_runs(act: Act, wanted: &Value) -> Option<String> {
-    let job = &wanted["Mode"]["ReplicatedJob"];
-    let on_each = &wanted["Mode"]["GlobalJob"];
-    if job.is_null() && on_each.is_null() {
+    let wanted = SpecView(wanted);
+    if !wanted.is_job() {
         return None;
     }
     // A retired job asks for no completions until the deploy reactivates it.
-    let completions = job["TotalCompletions"].as_u64().filter(|count| *count > 0);
-    let times = match completions.or(job["MaxConcurrent"].as_u64()) {
-        _ if !on_each.is_null() => "once on each node".to_owned(),
+    let completions = wanted.total_completions().filter(|count| *count > 0);
+    let times = match completions.or(wanted.max_concurrent()) {
+        _ if wanted.is_global_job() => "once on each node".to_owned(),
         None | Some(1) => "once".to_owned(),
         Some(times) => format!("{times} times"),
     };
@@ -392,10 +392,7 @@ fn changes_only_placement(changes: &[Change]) -> bool {
 }
 
 fn how(act: Act, changes: &[Change], present: Option<&Value>, wanted: &Value) -> String {
-    let count = |spec: &Value| match &spec["Mode"]["Replicated"] {
-        Value::Null => None,
-        mode => Some(mode["Replicas"].as_u64().unwrap_or(1)),
-    };
+    let count = |spec: &Value| SpecView(spec).replicas_or_one();
     let new = count(wanted);
     if let Some(job) = how_a_job_runs(act, wanted) {
         return if act == Act::Keep { String::new() } else { job };
@@ -411,14 +408,13 @@ fn how(act: Act, changes: &[Change], present: Option<&Value>, wanted: &Value) ->
     let stays = old.zip(new).map(|(old, new)| old.min(new));
     let mut parts = Vec::new();
     if replaces_tasks(changes) && stays != Some(0) {
-        let update = &wanted["UpdateConfig"];
-        let pace = match update["Parallelism"].as_u64() {
+        let pace = match SpecView(wanted).update_parallelism() {
             Some(0) => "all at once".to_owned(),
             Some(several @ 2..) => format!("{several} at a time"),
             _ => "one at a time".to_owned(),
         };
-        let order = match update["Order"].as_str() {
-            Some("start-first") => "the new one starts first",
+        let order = match SpecView(wanted).update_order() {
+            "start-first" => "the new one starts first",
             _ => "the old one stops first",
         };
         parts.push(match stays {

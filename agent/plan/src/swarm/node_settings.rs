@@ -13,7 +13,7 @@ use swarmer_core::state::{Record, RecordError, State};
 use super::records::NODES;
 use crate::membership::returning::ABSENT;
 use crate::spec::json::string;
-use crate::spec::node::NodeView;
+use crate::spec::node::{NodeView, find_node};
 use crate::spec::pins::label;
 
 /// By the ID of the member.
@@ -75,28 +75,21 @@ pub fn is_urgent(state: &State) -> bool {
 pub fn steps(state: &State, listed: &[Value]) -> Result<Vec<Step>, RecordError> {
     let recorded = NODES.read_or_default(state)?.0.nodes;
     let absent = ABSENT.read_or_default(state)?.0;
-    let swarm_node = |id: NodeId| {
-        listed.iter().find(|node| {
-            recorded
-                .get(&id)
-                .is_some_and(|entry| node["ID"] == entry.swarm)
-        })
-    };
+    let swarm_node = |id: NodeId| find_node(listed, &recorded.get(&id)?.swarm);
     let mut steps = Vec::new();
     for member in state.members() {
         let Some(node) = swarm_node(member.id) else {
             continue;
         };
-        let spec = &node["Spec"];
-        let labels = spec["Labels"].as_object().into_iter().flatten();
+        let labels = NodeView(node).labels().as_object().into_iter().flatten();
         let labels = labels.filter(|(key, _)| !key.starts_with(&label("")));
         let saved = NODE_SETTINGS.named(&member.id.to_string()).read(state)?.0;
         let before = saved.clone().unwrap_or_default();
         let is_leaving = member.status == MemberStatus::Leaving;
-        let is_drained = spec["Availability"] == "drain";
+        let is_drained = NodeView(node).is_drained();
         let settings = NodeSettings {
             name: member.name.to_string(),
-            node: string(&node["ID"]).to_owned(),
+            node: NodeView(node).id().to_owned(),
             labels: labels
                 .map(|(key, value)| (key.clone(), string(value).to_owned()))
                 .collect(),
@@ -129,8 +122,8 @@ pub fn steps(state: &State, listed: &[Value]) -> Result<Vec<Step>, RecordError> 
             // A member that has stayed gets a new Swarm node too if its Swarm certificate has expired.
             Some(member) if member.id == id || settings.is_returning => match swarm_node(member.id)
             {
-                Some(node) if node["ID"] != settings.node => {
-                    Some(Step::Apply(id, string(&node["ID"]).to_owned(), settings))
+                Some(node) if NodeView(node).id() != settings.node => {
+                    Some(Step::Apply(id, NodeView(node).id().to_owned(), settings))
                 }
                 Some(node) if member.id != id && NodeView(node).is_ready() => {
                     Some(Step::Delete(id))

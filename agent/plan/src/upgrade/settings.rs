@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use swarmer_core::state::Record;
 
-use crate::spec::json::{items, string};
+use crate::spec::json::items;
+use crate::spec::views::{SpecView, spec_of};
 
 pub const SETTINGS: Record<Settings> = Record::new("upgrade/settings");
 /// The record may have so many bytes: more than a thousand services.
@@ -51,10 +52,10 @@ impl Settings {
             ..Self::default()
         };
         for service in items(services) {
-            let spec = &service["Spec"];
+            let spec = spec_of(service);
             let mut fields = BTreeSet::new();
             collect(spec, "", &mut fields);
-            let name = string(&spec["Name"]).to_owned();
+            let name = SpecView(spec).name().to_owned();
             settings.services.insert(name, fields);
         }
         settings

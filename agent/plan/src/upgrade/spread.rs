@@ -3,34 +3,30 @@
 
 use serde_json::Value;
 
-use crate::spec::json::{container_spec, items, replica_count};
+use crate::spec::json::items;
+use crate::spec::views::{ServiceView, SpecView};
 
 /// The names of those that may, of Docker's own list: replicated ones that keep nothing on their node, and of
 /// which an instance runs all the time.
 #[must_use]
 pub fn may_spread(services: &Value) -> Vec<String> {
-    let specs = items(services).map(|service| &service["Spec"]);
-    let specs = specs.filter(|spec| {
-        let replicas = replica_count(spec);
-        let replicas = replicas.unwrap_or(0);
-        replicas > 0 && !keeps_data(spec) && stays_up(&spec["UpdateConfig"], replicas)
-    });
-    let mut names: Vec<String> = specs
-        .filter_map(|spec| spec["Name"].as_str().map(str::to_owned))
-        .collect();
+    let specs = items(services).map(|service| ServiceView(service).spec());
+    let specs = specs.filter(|spec| !keeps_data(*spec) && stays_up(*spec));
+    let mut names: Vec<String> = specs.map(|spec| spec.name().to_owned()).collect();
     names.sort();
     names
 }
 
-fn keeps_data(spec: &Value) -> bool {
-    items(&container_spec(spec)["Mounts"]).any(|mount| mount["Type"] != "tmpfs")
+fn keeps_data(spec: SpecView) -> bool {
+    spec.mounts().any(|mount| mount.kind() != "tmpfs")
 }
 
 /// Whether an update leaves an instance running. Docker replaces one at a time unless it is told otherwise; 0
 /// means all at once.
-fn stays_up(update: &Value, replicas: u64) -> bool {
-    let at_once = update["Parallelism"].as_u64().unwrap_or(1);
-    update["Order"] == "start-first" || (at_once > 0 && at_once < replicas)
+fn stays_up(spec: SpecView) -> bool {
+    let replicas = spec.replicas().unwrap_or(0);
+    let at_once = spec.update_parallelism().unwrap_or(1);
+    replicas > 0 && (spec.starts_first() || (at_once > 0 && at_once < replicas))
 }
 
 #[cfg(test)]

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use crate::spec::json::{container_spec, items, string};
 use crate::spec::labels::CACHE_LABEL;
 use crate::spec::pins::ServiceVolumes;
 use crate::spec::stack::Stack;
+use crate::spec::views::{MountView, SpecView};
 use crate::stacks::stack_changes::{StackProblem, name_in_file};
 
 /// The paths of each image's `VOLUME` instructions, by the image's name in a service's specification.
@@ -34,14 +34,10 @@ fn long_running(stack: &Stack) -> impl Iterator<Item = (&String, &Value)> {
     })
 }
 
-fn image(spec: &Value) -> &str {
-    string(&container_spec(spec)["Image"])
-}
-
 /// The images whose `VOLUME` paths [`anonymous_volume_warnings`] needs.
 #[must_use]
 pub fn images_to_inspect(stack: &Stack) -> BTreeSet<String> {
-    let images = long_running(stack).map(|(_, spec)| image(spec).to_owned());
+    let images = long_running(stack).map(|(_, spec)| SpecView(spec).image().to_owned());
     images.collect()
 }
 
@@ -51,18 +47,18 @@ pub fn images_to_inspect(stack: &Stack) -> BTreeSet<String> {
 pub fn anonymous_volume_warnings(stack: &Stack, images: &ImageVolumes) -> Vec<StackProblem> {
     let mut problems = Vec::new();
     for (name, spec) in long_running(stack) {
-        let mounts = || items(&container_spec(spec)["Mounts"]);
-        let target = |mount: &Value| normalized(string(&mount["Target"]));
+        let mounts = || SpecView(spec).mounts();
+        let target = |mount: MountView| normalized(mount.target());
         let in_file = mounts().filter(|mount| {
-            mount["Type"] == "volume"
-                && string(&mount["Source"]).is_empty()
-                && mount["ReadOnly"] != true
-                && mount["VolumeOptions"]["DriverConfig"]["Options"]["type"] != "tmpfs"
-                && mount["VolumeOptions"]["Labels"][CACHE_LABEL] != "true"
+            mount.is_volume()
+                && mount.source().is_empty()
+                && !mount.is_read_only()
+                && mount.driver_options()["type"] != "tmpfs"
+                && mount.label(CACHE_LABEL) != "true"
         });
         let in_file = in_file.map(|mount| (target(mount), "the Compose file gives it no name"));
         // Only a mount at exactly the same path replaces a `VOLUME`. One above or below it does not.
-        let declared = images.get(image(spec)).into_iter().flatten();
+        let declared = images.get(SpecView(spec).image()).into_iter().flatten();
         let declared = declared.filter(|path| mounts().all(|mount| target(mount) != **path));
         let declared = declared.map(|path| (path.clone(), "its image declares that VOLUME"));
         for (path, reason) in in_file.chain(declared) {

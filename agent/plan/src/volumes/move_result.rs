@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::spec::json::{container_spec, items, string};
 use crate::spec::task::{TaskState, TaskView, masked_error};
+use crate::spec::views::SpecView;
 
 /// The longest wait for a task that is still being prepared, or whose health check has not passed yet.
 pub const LONGEST_START: Duration = Duration::from_mins(10);
@@ -46,16 +46,16 @@ pub fn prevents_start(image: &str, error: &str) -> bool {
 /// The sources of a service's bind mounts that must exist on its node, as far as an agent can check them.
 #[must_use]
 pub fn required_host_paths(spec: &Value) -> Vec<String> {
-    let binds = items(&container_spec(spec)["Mounts"]).filter(|mount| {
-        mount["Type"] == "bind" && mount["BindOptions"]["CreateMountpoint"] != true
-    });
+    let binds = SpecView(spec)
+        .mounts()
+        .filter(|mount| mount.kind() == "bind" && !mount.creates_source());
     let is_private = |path: &str| {
         PRIVATE
             .iter()
             .any(|prefix| Path::new(path).starts_with(prefix))
     };
     binds
-        .map(|mount| string(&mount["Source"]))
+        .map(|mount| mount.source())
         .filter(|path| !path.contains("{{") && !is_private(path))
         .map(str::to_owned)
         .collect()
@@ -73,17 +73,13 @@ pub fn task_start(
     let mut failures = 0;
     let mut is_starting = false;
     let mut reason = None;
-    for task in tasks {
-        if earlier.contains(string(&task["ID"])) {
+    for task in tasks.iter().map(TaskView::of) {
+        if earlier.contains(task.id()) {
             continue;
         }
-        let state = TaskView::of(task).raw_state();
-        let error = Some(masked_error(task)).filter(|error| !error.is_empty());
-        let is_wanted = matches!(
-            TaskView::of(task).desired_state(),
-            TaskState::Running | TaskState::Ready
-        );
-        match (task["NodeID"] == node, state) {
+        let error = Some(masked_error(task.json)).filter(|error| !error.is_empty());
+        let is_wanted = matches!(task.desired_state(), TaskState::Running | TaskState::Ready);
+        match (task.node_id() == node, task.raw_state()) {
             (true, TaskState::Running) if is_wanted => return TaskStart::Running,
             (true, TaskState::Complete) => return TaskStart::Running,
             (true, TaskState::Failed | TaskState::Rejected) => {

@@ -6,10 +6,10 @@ use serde_json::Value;
 
 use super::pin_records::Pins;
 use super::records::Volumes;
-use crate::spec::json::{items, string};
 use crate::spec::node::NodeView;
 use crate::spec::pins::{ServiceVolumes, Tasks, constraint, label, pinned_by, set_pin};
 use crate::spec::stack::Stack;
+use crate::spec::views::{ServiceView, find_service, spec_of};
 use crate::stacks::observation::Observation;
 use crate::stacks::rollback::jobs;
 use crate::stacks::stack_changes::{Change, StackPlan, StackProblem};
@@ -39,9 +39,8 @@ impl StackPins<'_> {
             let present = self.service(name);
             for volume in self.missing(name, spec, &pinned) {
                 // The present spelling is kept, because another one would count as a change.
-                let constraints = present
-                    .map(|service| &service["Spec"]["TaskTemplate"]["Placement"]["Constraints"]);
-                let mut constraints = constraints.into_iter().flat_map(items).map(string);
+                let deployed = ServiceView(present.unwrap_or(&Value::Null));
+                let mut constraints = deployed.spec().constraints();
                 match constraints.find(|constraint| pinned_by(constraint) == Some(&volume)) {
                     Some(text) => set_pin(spec, &volume, Some(text)),
                     None if present.is_some() && jobs.contains(name) => {}
@@ -100,8 +99,7 @@ impl StackPins<'_> {
     }
 
     fn service(&self, name: &str) -> Option<&Value> {
-        let mut all = self.present.services.iter();
-        all.find(|service| service["Spec"]["Name"] == name)
+        find_service(&self.present.services, name)
     }
 
     /// The volumes that are pinned already, or that this stack pins.
@@ -137,17 +135,14 @@ impl StackPins<'_> {
         }
         let present = self.service(service);
         let unconstrained = present.filter(|present| {
-            !ServiceVolumes::of(service, &present["Spec"])
+            !ServiceVolumes::of(service, spec_of(present))
                 .pins
                 .contains(volume)
         });
         unconstrained.is_some_and(|present| {
             let used = Tasks::of(present, &self.present.tasks).nodes;
-            let mut nodes = self.present.nodes.iter();
-            nodes.any(|node| {
-                used.contains(string(&node["ID"]))
-                    && node["Spec"]["Labels"][label(volume)].is_null()
-            })
+            let mut nodes = self.present.nodes.iter().map(NodeView);
+            nodes.any(|node| used.contains(node.id()) && !node.has_label(label(volume)))
         })
     }
 
@@ -155,16 +150,15 @@ impl StackPins<'_> {
     /// update, and could not start the next one, because that node is paused.
     fn on_unreachable_node(&self, name: &str) -> Option<StackProblem> {
         let present = self.service(name)?;
-        let volume = ServiceVolumes::of(name, &present["Spec"])
+        let volume = ServiceVolumes::of(name, spec_of(present))
             .pins
             .pop_first()?;
         let used = Tasks::of(present, &self.present.tasks).nodes;
-        let node = self.present.nodes.iter().find(|node| {
-            let id = string(&node["ID"]);
-            let is_paused = NodeView(node).is_paused() && NodeView(node).is_ready();
-            is_paused && used.contains(id) && self.present.suspect_nodes.contains(id)
+        let node = self.present.nodes.iter().map(NodeView).find(|node| {
+            let is_paused = node.is_paused() && node.is_ready();
+            is_paused && used.contains(node.id()) && self.present.suspect_nodes.contains(node.id())
         })?;
-        let node = string(&node["Description"]["Hostname"]);
+        let node = node.hostname();
         Some(StackProblem {
             service: Some(name.to_owned()),
             ..StackProblem::failure(

@@ -20,7 +20,6 @@ const SERVICE: &str = "com.docker.swarm.service.name";
 const TASK: &str = "com.docker.swarm.task.id";
 /// `SERVICE.SLOT.TASK`. A global service has the node's ID instead of a slot.
 const TASK_NAME: &str = "com.docker.swarm.task.name";
-const DEFAULT_GRACE: Duration = Duration::from_secs(10);
 /// Docker kills a container at the end of its grace period, but begins that period some seconds late.
 const KILL_MARGIN: Duration = Duration::from_secs(15);
 /// How long Swarm gets to send the stop signal itself. Some programs skip their clean shutdown at a second signal.
@@ -65,7 +64,7 @@ pub enum StartVerdict {
 /// `tasks` has the tasks `own` and `others`, unless Swarm has deleted them.
 #[must_use]
 pub fn verdict(own: &str, others: &[String], tasks: &[Value]) -> StartVerdict {
-    let find = |id: &str| tasks.iter().find(|task| task["ID"] == id).map(TaskView::of);
+    let find = |id: &str| tasks.iter().map(TaskView::of).find(|task| task.id() == id);
     let Some(own) = find(own) else {
         return StartVerdict::Unknown;
     };
@@ -79,11 +78,7 @@ pub fn verdict(own: &str, others: &[String], tasks: &[Value]) -> StartVerdict {
     {
         return StartVerdict::Start;
     }
-    let grace = |id: &String| {
-        let container = &find(id).unwrap_or(own).json["Spec"]["ContainerSpec"];
-        let nanos = container["StopGracePeriod"].as_u64();
-        nanos.map_or(DEFAULT_GRACE, Duration::from_nanos)
-    };
+    let grace = |id: &String| crate::spec::grace::of_task(find(id).unwrap_or(own).json);
     let longest = others.iter().map(grace).max();
     longest.map_or(StartVerdict::Start, |grace| {
         StartVerdict::Wait(grace + KILL_MARGIN)
@@ -266,7 +261,7 @@ mod tests {
         ] {
             let error = format!("OCI runtime create failed: {error}: unknown");
             let task = json!({ "Status": { "State": "failed", "Err": error } });
-            assert_eq!(TaskView::of(&task).state(), expected);
+            assert_eq!(TaskView::of(task).state(), expected);
         }
     }
 

@@ -6,6 +6,7 @@ use super::records::Volumes;
 use super::restores::Restores;
 use crate::spec::stack::Stack;
 use crate::spec::task::TaskState;
+use crate::spec::views::spec_of;
 use crate::stacks::observation::Observation;
 use crate::stacks::retired_jobs::{end, retired_at};
 use crate::stacks::rollback;
@@ -23,7 +24,7 @@ pub fn undone_jobs(
     let undone = awaited.filter_map(|job| {
         let service = present.service(job)?;
         let runs = (present.tasks_of(service)).filter(|task| task.state() == TaskState::Complete);
-        let ended = retired_at(&service["Spec"]).or(runs.map(|task| end(task.json)).max())?;
+        let ended = retired_at(spec_of(service)).or(runs.map(|task| end(task.json)).max())?;
         let related = stack.with_dependencies(job);
         let mounted = |is_related: &dyn Fn(&String) -> bool| -> BTreeSet<&str> {
             let services = stack.services.iter().filter(|(name, _)| is_related(name));

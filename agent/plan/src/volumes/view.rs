@@ -11,7 +11,6 @@ use super::holdings::{Holding, Holdings, ImmovableMount};
 use super::pin_records::Pins;
 use super::placement::Placement;
 use super::records::{Volume, VolumeJobKind, Volumes};
-use crate::spec::json::string;
 use crate::spec::node::NodeView;
 use crate::spec::pins::{HERE, ServiceVolumes, label};
 use crate::spec::placement::meets;
@@ -63,7 +62,7 @@ pub fn unresolved_images(volumes: &Volumes, services: &[ServiceVolumes]) -> Vec<
 impl Node {
     #[must_use]
     pub fn swarm_id(&self) -> &str {
-        string(&self.swarm["ID"])
+        NodeView(&self.swarm).id()
     }
 
     #[must_use]
@@ -81,7 +80,7 @@ impl Node {
 
     #[must_use]
     pub fn has_label(&self, volume: &str) -> bool {
-        self.swarm["Spec"]["Labels"][label(volume)] == HERE
+        NodeView(&self.swarm).label(label(volume)) == HERE
     }
 
     #[must_use]
@@ -176,7 +175,7 @@ impl<'a> VolumesInput<'a> {
         };
         let owner = self
             .node(owner.node)
-            .filter(|owner| owner.swarm["ID"] == swarm["ID"]);
+            .filter(|owner| NodeView(&owner.swarm).id() == NodeView(swarm).id());
         !volume.is_rolled_back
             && self.active_users(name).next().is_some()
             && owner.is_some_and(|owner| owner.holdings.is_none() || owner.has(name, volume))

@@ -8,6 +8,7 @@ use swarmer_cli::hosts::changes::needs_start;
 use swarmer_cli::hosts::facts::{Container, Docker, Engine, Swarm};
 use swarmer_core::config::encode_like;
 use swarmer_plan::daemon_json::{self, Additions, DaemonJson};
+use swarmer_plan::spec::views::{ContainerView, InfoView, ListedContainerView};
 use swarmer_runtime::disk;
 use swarmer_runtime::http_client::{AgentClient, Answer, Request, Target};
 use swarmer_runtime::task;
@@ -71,8 +72,8 @@ fn engine(runtime: &Runtime, record: &Record) -> Result<Engine, Failure> {
     let pid = program::property(UNIT, "MainPID");
     let command = files::lossy(format!("/proc/{pid}/cmdline"));
     Ok(Engine {
-        version: text(&info["ServerVersion"]),
-        data_root: text(&info["DockerRootDir"]),
+        version: InfoView(&info).version().to_owned(),
+        data_root: InfoView(&info).data_root().to_owned(),
         live_restore: info["LiveRestoreEnabled"] == true,
         arguments: command.split_terminator('\0').map(str::to_owned).collect(),
         swarm: swarm(&info["Swarm"]),
@@ -103,17 +104,18 @@ pub(super) fn containers(runtime: &Runtime) -> Result<Vec<Container>, Failure> {
     let list = get(runtime, "/containers/json")?;
     let mut containers = Vec::new();
     for listed in list.as_array().into_iter().flatten().rev() {
-        let id = text(&listed["Id"]);
+        let id = ListedContainerView(listed).id().to_owned();
         let answer = send(runtime, Request::get(&format!("/containers/{id}/json")))?;
         if !answer.is_success() {
             // The container was removed in the meantime.
             continue;
         }
         let details: Value = answer.json().unwrap_or_default();
+        let name = ContainerView(&details).name();
         containers.push(Container {
             id,
-            name: text(&details["Name"]).trim_start_matches('/').to_owned(),
-            is_task: listed["Labels"]["com.docker.swarm.task.id"].is_string(),
+            name: name.trim_start_matches('/').to_owned(),
+            is_task: ListedContainerView(listed).has_label("com.docker.swarm.task.id"),
             auto_remove: details["HostConfig"]["AutoRemove"] == true,
         });
     }

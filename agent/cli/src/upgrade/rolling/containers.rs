@@ -8,7 +8,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use swarmer_core::model::{ClusterStatus, MemberSummary};
 use swarmer_plan::spec::grace::{self, DEFAULT_GRACE, StoppingContainer, UNKNOWN_GRACE};
-use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::task::TaskView;
+use swarmer_plan::spec::views::ListedContainerView;
 use swarmer_plan::upgrade::rolling::UpgradeStep;
 use swarmer_runtime::http_client::escape;
 use swarmer_runtime::task::clock;
@@ -128,7 +129,7 @@ async fn stopping(
     let stopping = containers.iter().filter_map(|container| {
         let task = tasks
             .iter()
-            .find(|task| task["ID"] == label(container, "task.id"));
+            .find(|task| TaskView::of(task).id() == label(container, "task.id"));
         let stops = task.is_none_or(|task| grace::is_stopped_by_swarm(task, is_drained));
         stops.then(|| StoppingContainer {
             service: label(container, "service.name").to_owned(),
@@ -140,5 +141,5 @@ async fn stopping(
 
 /// One of the labels that Swarm gives a task's container.
 fn label<'c>(container: &'c Value, key: &str) -> &'c str {
-    string(&container["Labels"][format!("com.docker.swarm.{key}")])
+    ListedContainerView(container).label(format!("com.docker.swarm.{key}"))
 }

@@ -4,10 +4,10 @@ use serde_json::{Value, json};
 use swarmer_plan::operations::change_check::{ServiceChange, unstoppable};
 use swarmer_plan::operations::start_check::is_idle;
 use swarmer_plan::spec::job_labels::is_template;
-use swarmer_plan::spec::json::container_spec;
 use swarmer_plan::spec::replicas::Replicas;
 use swarmer_plan::spec::slow_stop::{Writers, differ_in_tasks};
 use swarmer_plan::spec::stopped::{self, MISSING_DATA_LABEL};
+use swarmer_plan::spec::views::{SpecView, spec_of};
 use swarmer_plan::stacks::retired_jobs;
 
 use crate::docker::{Edit, EngineError, LocalEngine};
@@ -34,14 +34,14 @@ impl LocalEngine {
         match &change {
             ServiceChange::RollBack => return self.roll_back(name, writers).await,
             ServiceChange::Image(image) => {
-                pinned["TaskTemplate"]["ContainerSpec"]["Image"] = json!(image);
+                SpecView::set_image(&mut pinned, image.as_str());
                 self.pin_image(&mut pinned, None).await;
             }
             _ => {}
         }
         let edited = self.edit_service(name, |found, spec| {
             let edit = apply(name, &change, &pinned, found, spec)?;
-            let replaces_tasks = differ_in_tasks(&found["Spec"], spec);
+            let replaces_tasks = differ_in_tasks(spec_of(found), spec);
             writers.protect(found, spec, replaces_tasks);
             Ok(edit)
         });
@@ -77,7 +77,6 @@ fn apply(
     if matches!(change, ServiceChange::Restart | ServiceChange::Image(_)) {
         retired_jobs::reactivate(spec);
     }
-    let task = &mut spec["TaskTemplate"];
     match change {
         ServiceChange::Stop => {
             let replicas = Replicas::of_service(found).map_or(1, |count| count.asked);
@@ -85,10 +84,10 @@ fn apply(
         }
         ServiceChange::Start => stopped::start(spec),
         ServiceChange::Replicas(count) => {
-            let missing_data = spec["Labels"].get(MISSING_DATA_LABEL).cloned();
+            let missing_data = SpecView(spec).labels().get(MISSING_DATA_LABEL).cloned();
             stopped::start(spec);
-            if let Some(reasons) = missing_data.filter(|_| *count == 0 && is_idle(&found["Spec"])) {
-                spec["Labels"][MISSING_DATA_LABEL] = reasons;
+            if let Some(reasons) = missing_data.filter(|_| *count == 0 && is_idle(spec_of(found))) {
+                SpecView::set_label(spec, MISSING_DATA_LABEL, reasons);
             }
             let replicated = spec["Mode"].get_mut("Replicated");
             let replicated = replicated.ok_or_else(|| {
@@ -100,14 +99,13 @@ fn apply(
             *replicated = json!({ "Replicas": count });
         }
         ServiceChange::Image(_) => {
-            task["ContainerSpec"]["Image"] = container_spec(pinned)["Image"].clone();
+            SpecView::set_image(spec, SpecView(pinned).image());
             if let Some(platforms) = pinned.pointer("/TaskTemplate/Placement/Platforms") {
-                task["Placement"]["Platforms"] = platforms.clone();
+                SpecView::set_platforms(spec, platforms.clone());
             }
         }
         ServiceChange::Restart => {
-            let times = task["ForceUpdate"].as_u64().unwrap_or(0);
-            task["ForceUpdate"] = json!(times + 1);
+            SpecView::set_force_update(spec, SpecView(spec).force_update() + 1)
         }
         ServiceChange::RollBack => return Ok(Edit::Skip),
     }

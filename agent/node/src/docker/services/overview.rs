@@ -18,8 +18,7 @@ use swarmer_plan::jobs::job_of;
 use swarmer_plan::spec::image_copy::original;
 use swarmer_plan::spec::job_labels::{CRON_LABEL, is_template};
 use swarmer_plan::spec::job_runs::completions;
-use swarmer_plan::spec::json::{TasksByService, items, string, unix_millis};
-use swarmer_plan::spec::labels::STACK_LABEL;
+use swarmer_plan::spec::json::{TasksByService, items};
 use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::one_off::{RUN_LABEL, is_never_restarted, is_server};
 use swarmer_plan::spec::pins::pinned_by;
@@ -27,6 +26,7 @@ use swarmer_plan::spec::replicas::Replicas;
 use swarmer_plan::spec::slow_stop;
 use swarmer_plan::spec::stopped::is_stopped;
 use swarmer_plan::spec::task::{TaskView, is_current, masked_error};
+use swarmer_plan::spec::views::{ServiceView, SpecView, spec_of};
 use swarmer_plan::stacks::retired_jobs::retired_at;
 use swarmer_plan::swarm::{Records, crowded};
 use swarmer_runtime::http_client::Request;
@@ -117,15 +117,14 @@ impl LocalEngine {
                 .collect(),
             ..ServiceProblems::default()
         };
-        let is_recent =
-            |task: &Value| now.saturating_sub(unix_millis(&task["Status"]["Timestamp"])) < SETTLING;
+        let is_recent = |task: &Value| now.saturating_sub(TaskView::of(task).since()) < SETTLING;
         let is_changing = items(&tasks).any(is_recent);
         let tasks = TasksByService::new(items(&tasks));
         let nodes = node_states(&nodes, members);
         for found in items(&services) {
-            let spec = &found["Spec"];
-            let name = string(&found["Spec"]["Name"]);
-            if spec["Labels"][RUN_LABEL].is_string() || is_template(spec) {
+            let spec = spec_of(found);
+            let name = ServiceView(found).name();
+            if SpecView(spec).has_label(RUN_LABEL) || is_template(spec) {
                 continue;
             }
             let mut service = service(found, &tasks, &nodes);
@@ -152,7 +151,7 @@ impl LocalEngine {
                     .filter_map(|(task, read)| Crash::read(task, &read.node, now));
                 problems.crashes.insert(
                     name.to_owned(),
-                    (string(&found["ID"]).to_owned(), crashes.collect()),
+                    (ServiceView(found).id().to_owned(), crashes.collect()),
                 );
             }
         }
@@ -167,7 +166,7 @@ impl LocalEngine {
         members: &ClusterNodes,
     ) -> Result<(String, Vec<TaskOverview>), EngineError> {
         let found = self.inspect_service(name).await?;
-        let id = string(&found["ID"]);
+        let id = ServiceView(&found).id();
         let tasks = self.list_tasks(Filter::services(&[id]));
         let (tasks, nodes) = tokio::try_join!(tasks, self.list_nodes(Filter::ALL))?;
         let tasks = TasksByService::new(&tasks);
@@ -189,12 +188,12 @@ fn overviews(
     let statuses = statuses(typed("service ls", services)?, tasks, &names(nodes));
     let nodes = node_states(nodes, members);
     let tasks = TasksByService::new(tasks);
-    let by_name = items(services).map(|service| (string(&service["Spec"]["Name"]), service));
+    let by_name = items(services).map(|service| (ServiceView(service).name(), service));
     let by_name: HashMap<&str, &Value> = by_name.collect();
     let overviews = statuses.into_iter().filter_map(|status| {
         let found = *by_name.get(status.name.as_str())?;
         // The runs of a scheduled job are shown as part of that job.
-        if job_of(&found["Spec"]).is_some() {
+        if job_of(spec_of(found)).is_some() {
             return None;
         }
         let mut service = service(found, &tasks, &nodes);
@@ -204,7 +203,7 @@ fn overviews(
             .find(|finding| finding.subject == status.name);
         service.failing_requests = route.map(|finding| finding.problem.clone());
         let mut verdict = service.verdict(now);
-        if is_finished(&found["Spec"]) || retired_at(&found["Spec"]).is_some() {
+        if is_finished(spec_of(found)) || retired_at(spec_of(found)).is_some() {
             verdict.health = Health::Completed;
             verdict.reason = None;
         }
@@ -212,9 +211,9 @@ fn overviews(
             verdict.health = Health::Starting;
             verdict.reason = Some(slow_stop::WAITING.to_owned());
         }
-        let schedule = found["Spec"]["Labels"][CRON_LABEL].as_str();
+        let schedule = ServiceView(found).find_label(CRON_LABEL);
         if schedule.is_some() {
-            verdict.health = if is_stopped(&found["Spec"]) {
+            verdict.health = if is_stopped(spec_of(found)) {
                 Health::Stopped
             } else {
                 Health::Scheduled
@@ -223,7 +222,7 @@ fn overviews(
         }
         let available = || service.tasks.iter().filter(|task| task.is_available());
         let nodes: BTreeSet<String> = available().map(|task| task.node.clone()).collect();
-        let stack = found["Spec"]["Labels"][STACK_LABEL].as_str();
+        let stack = ServiceView(found).spec().stack();
         Some(ServiceOverview {
             status,
             stack: stack.map(str::to_owned),
@@ -243,11 +242,12 @@ fn overviews(
 
 /// Unlike the specification, the endpoint has the numbers that Swarm has chosen.
 fn published_ports(service: &Value) -> Vec<PublishedPort> {
-    let ports = items(&service["Endpoint"]["Ports"]).map(|port| PublishedPort {
-        published: port["PublishedPort"].as_u64(),
-        target: port["TargetPort"].as_u64().unwrap_or_default(),
-        protocol: string(&port["Protocol"]).to_owned(),
-        is_host_mode: port["PublishMode"] == "host",
+    let ports = ServiceView(service).published_ports();
+    let ports = ports.map(|port| PublishedPort {
+        published: port.published(),
+        target: port.target(),
+        protocol: port.protocol().unwrap_or_default().to_owned(),
+        is_host_mode: port.is_host_mode(),
     });
     ports.collect()
 }
@@ -258,7 +258,7 @@ type NodeStates<'n> = HashMap<&'n str, (&'n str, NodeState, &'n Value)>;
 fn node_states<'n>(nodes: &'n [Value], members: &'n ClusterNodes) -> NodeStates<'n> {
     let hostnames = names(nodes);
     let states = nodes.iter().filter_map(|node| {
-        let id = node["ID"].as_str()?;
+        let id = Some(NodeView(node).id()).filter(|id| !id.is_empty())?;
         let member = members.get(id);
         let state = if NodeView(node).is_down() || member.is_some_and(|member| member.unreachable) {
             NodeState::Unreachable
@@ -275,52 +275,51 @@ fn node_states<'n>(nodes: &'n [Value], members: &'n ClusterNodes) -> NodeStates<
 }
 
 fn service(found: &Value, tasks: &TasksByService<'_>, nodes: &NodeStates<'_>) -> Service {
-    let modes = &found["Spec"]["Mode"];
-    let (mode, replicas) = if let Some(count) = completions(&found["Spec"]) {
+    let spec = ServiceView(found).spec();
+    let (mode, replicas) = if let Some(count) = completions(spec.0) {
         (Mode::ReplicatedJob, Some(count))
-    } else if modes.get("GlobalJob").is_some() {
+    } else if spec.is_global_job() {
         (Mode::GlobalJob, None)
-    } else if modes.get("Global").is_some() {
+    } else if spec.is_global() {
         (Mode::Global, None)
     } else {
-        (Mode::Replicated, modes["Replicated"]["Replicas"].as_u64())
+        (Mode::Replicated, spec.replicas())
     };
     let own = tasks.of(found).map(|listed| task(listed, found, nodes));
     Service {
         mode,
         replicas: replicas.unwrap_or(1),
-        update: string(&found["UpdateStatus"]["State"]).to_owned(),
+        update: ServiceView(found).update_state().to_owned(),
         tasks: own.collect(),
-        is_never_restarted: is_never_restarted(&found["Spec"]),
-        is_server: is_server(&found["Spec"]),
+        is_never_restarted: is_never_restarted(spec_of(found)),
+        is_server: is_server(spec_of(found)),
         failing_requests: None,
     }
 }
 
 fn task(found: &Value, service: &Value, nodes: &NodeStates<'_>) -> Task {
-    let id = string(&found["NodeID"]);
+    let task = TaskView::of(found);
+    let id = task.node_id();
     let (node, node_state, description) = match nodes.get(id) {
         Some(known) => *known,
         None if id.is_empty() => ("", NodeState::Ready, &Value::Null),
         // A node that is not listed was removed from the Swarm.
         None => (id, NodeState::Unreachable, &Value::Null),
     };
-    let status = &found["Status"];
-    let state = TaskView::of(found).state_name();
+    let state = task.state_name();
     let error = Some(masked_error(found)).filter(|error| !error.is_empty() && state != "complete");
     Task {
-        id: string(&found["ID"]).to_owned(),
-        slot: found["Slot"].as_u64().unwrap_or(0),
+        id: task.id().to_owned(),
+        slot: task.slot(),
         node: node.to_owned(),
         node_state,
         state: state.to_owned(),
-        desired_state: string(&found["DesiredState"]).to_owned(),
+        desired_state: task.desired_state_name().to_owned(),
         up_to_date: is_current(found, description, service),
-        created: unix_millis(&found["CreatedAt"]),
-        since: unix_millis(&status["Timestamp"]),
-        image: original(string(&found["Spec"]["ContainerSpec"]["Image"])),
-        is_pinned: items(&found["Spec"]["Placement"]["Constraints"])
-            .any(|constraint| pinned_by(string(constraint)).is_some()),
+        created: task.created(),
+        since: task.since(),
+        image: original(task.container().image()),
+        is_pinned: (task.template().constraints()).any(|text| pinned_by(text).is_some()),
         error,
     }
 }

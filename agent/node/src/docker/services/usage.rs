@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use rustls::ClientConfig;
 use serde_json::Value;
 use swarmer_api::swarm::Usage;
-use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::views::ListedContainerView;
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape_path};
 
 use crate::docker::specs::with_label;
@@ -42,8 +42,8 @@ impl UsageReader {
     }
 
     async fn container(&self, container: &Value) -> Option<(String, Usage)> {
-        let task = container["Labels"][TASK_ID].as_str()?;
-        let id = escape_path(string(&container["Id"]));
+        let task = ListedContainerView(container).find_label(TASK_ID)?;
+        let id = escape_path(ListedContainerView(container).id());
         let path = format!("/containers/{id}/stats?stream=false");
         let stats = tokio::time::timeout(CONTAINER_TIMEOUT, self.engine.get("stats", &path));
         Some((task.to_owned(), usage(&stats.await.ok()?.ok()?)))

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::stack::StackFile;
+use swarmer_plan::spec::views::{FileView, SpecView, spec_of};
 use swarmer_runtime::http_client::Request;
 
 use super::super::error::EngineError;
@@ -57,8 +58,8 @@ impl LocalEngine {
         let all: Vec<&Value> = all.iter().collect();
         let mut found = BTreeMap::new();
         for one in &all {
-            let name = text(&one["Spec"]["Name"]);
-            let id = Some(text(&one["ID"]));
+            let name = FileView(one).name().to_owned();
+            let id = Some(FileView(one).id().to_owned());
             found.insert(name.clone(), PlacedFile { name, id });
         }
         for (name, file) in files {
@@ -70,8 +71,8 @@ impl LocalEngine {
                 },
                 Some((_, newest)) if file.keeps || self.has_content(kind, newest, file).await? => {
                     PlacedFile {
-                        name: text(&newest["Spec"]["Name"]),
-                        id: Some(text(&newest["ID"])),
+                        name: FileView(newest).name().to_owned(),
+                        id: Some(FileView(newest).id().to_owned()),
                     }
                 }
                 Some((version, _)) => PlacedFile {
@@ -93,12 +94,12 @@ impl LocalEngine {
         file: &StackFile,
     ) -> Result<bool, EngineError> {
         let content = base64(&file.content);
-        if let (FileKind::Config, Some(known)) = (kind, present["Spec"]["Data"].as_str()) {
+        if let (FileKind::Config, Some(known)) = (kind, FileView(present).data()) {
             return Ok(known == content);
         }
-        let mut spec = present["Spec"].clone();
+        let mut spec = spec_of(present).clone();
         spec["Data"] = json!(content);
-        let id = text(&present["ID"]);
+        let id = FileView(present).id();
         let path = format!("{}/{id}/update?version=1", kind.path());
         match self.post("secret inspect", &path, &spec).await {
             Ok(_) => Ok(true),
@@ -121,8 +122,8 @@ impl LocalEngine {
             let mut spec = file.spec.clone();
             spec["Data"] = json!(base64(&file.content));
             if place.name != *name {
-                spec["Name"] = json!(place.name);
-                spec["Labels"][VERSION_OF] = json!(name);
+                SpecView::set_name(&mut spec, place.name.as_str());
+                SpecView::set_label(&mut spec, VERSION_OF, name.as_str());
             }
             let path = format!("{}/create", kind.path());
             let made = self.post("config create", &path, &spec).await?;
@@ -141,15 +142,15 @@ impl LocalEngine {
         let path = format!("{}?filters={}", kind.path(), with_label(STACK_LABEL, stack));
         let all = self.get_all("config ls", &path).await?;
         let all: Vec<&Value> = all.iter().collect();
-        let names = all.iter().map(|file| &file["Spec"]["Labels"][VERSION_OF]);
-        let mut names: Vec<String> = names.map(text).filter(|name| !name.is_empty()).collect();
+        let names = all.iter().map(|file| FileView(file).label(VERSION_OF));
+        let mut names: Vec<&str> = names.filter(|name| !name.is_empty()).collect();
         names.sort();
         names.dedup();
         for name in names {
             let mut versions = versions(&all, &name);
             versions.truncate(versions.len().saturating_sub(2));
             for (_, old) in versions {
-                let path = format!("{}/{}", kind.path(), text(&old["ID"]));
+                let path = format!("{}/{}", kind.path(), FileView(old).id());
                 match self.ask("config rm", Request::delete(&path)).await {
                     Ok(_) => tracing::info!(stack, name, "removed an old config or secret"),
                     // A service has it.
@@ -167,10 +168,9 @@ impl LocalEngine {
 /// With their numbers, the newest last.
 fn versions<'v>(all: &[&'v Value], name: &str) -> Vec<(u64, &'v Value)> {
     let number = |file: &Value| {
-        let own = &file["Spec"]["Name"];
-        let of = &file["Spec"]["Labels"][VERSION_OF];
-        match of.as_str() {
-            Some(of) if of == name => own.as_str()?.rsplit_once('_')?.1.parse().ok(),
+        let own = FileView(file).name();
+        match FileView(file).find_label(VERSION_OF) {
+            Some(of) if of == name => own.rsplit_once('_')?.1.parse().ok(),
             _ => (own == name).then_some(1),
         }
     };

@@ -9,9 +9,9 @@ use futures_util::future::join_all;
 use serde_json::Value;
 use swarmer_plan::deploys::project::{Command, is_in_cluster_registry};
 use swarmer_plan::outbound::Obstacle;
-use swarmer_plan::spec::json::{container_spec, string};
 use swarmer_plan::spec::labels::IMAGE_LABEL;
 use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::spec::views::{InfoView, SpecView, spec_of};
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 use swarmer_plan::volumes::declared_volumes;
 use swarmer_runtime::http_client::escape_path;
@@ -19,7 +19,6 @@ use swarmer_runtime::http_client::escape_path;
 use super::super::error::EngineError;
 use super::super::local::LocalEngine;
 use super::super::specs::registry_of;
-use super::files::text;
 use super::{Found, StackOptions};
 use crate::docker::Filter;
 
@@ -35,18 +34,18 @@ impl LocalEngine {
         let is_asked = |(name, spec): &(&String, &mut Value)| {
             let stays = found
                 .service(name)
-                .is_some_and(|service| service["Spec"] == **spec);
-            let image = &container_spec(spec)["Image"];
+                .is_some_and(|service| *spec_of(service) == **spec);
+            let image = SpecView(spec).image();
             // The executor of a deploy keeps the digest that the plan has resolved.
-            let is_known = options.context.may_continue.is_some() && text(image).contains('@');
+            let is_known = options.context.may_continue.is_some() && image.contains('@');
             // The image of an earlier deploy may be gone from its registry.
             let is_kept = options.context.back.is_some()
-                && options.context.kept_images.find(string(image)) == Some(string(image));
+                && options.context.kept_images.find(image) == Some(image);
             !stays && !is_known && !is_kept && !options.context.unbuilt.contains(*name)
         };
         let asked = stack.services.iter_mut().filter(is_asked);
         let pinned = asked.map(async |(name, spec)| {
-            let present = found.service(name).map(|service| &service["Spec"]);
+            let present = found.service(name).map(spec_of);
             if keeps_image(name, spec, present, options) {
                 keep_digest(spec, present);
                 return (name, spec, None);
@@ -56,7 +55,7 @@ impl LocalEngine {
         });
         let pinned = join_all(pinned).await;
         for (name, spec, failure) in pinned {
-            let host = registry_of(string(&spec["Labels"][IMAGE_LABEL]));
+            let host = registry_of(SpecView(spec).label(IMAGE_LABEL));
             if options.logins.contains_key(host) {
                 plan.logins.insert(host.to_owned());
             }
@@ -84,10 +83,10 @@ impl LocalEngine {
         login: Option<&str>,
     ) -> Option<Failure> {
         let why = self.pin_image(spec, login).await?.reason();
-        let image = text(&container_spec(spec)["Image"]);
+        let image = SpecView(spec).image().to_owned();
         let mut is_missing = is_missing(&image, &why, login.is_some());
         keep_digest(spec, present);
-        if is_missing && container_spec(spec)["Image"] != image {
+        if is_missing && SpecView(spec).image() != image {
             // The tag was deleted, but nodes pull by digest, which the registry may still have.
             is_missing = self.pin_image(&mut spec.clone(), login).await.is_some();
         }
@@ -121,7 +120,8 @@ impl LocalEngine {
 
     /// This engine's node ID in the Swarm.
     pub async fn swarm_node_id(&self) -> Result<String, EngineError> {
-        Ok(text(&self.get("info", "/info").await?["Swarm"]["NodeID"]))
+        let info = self.get("info", "/info").await?;
+        Ok(InfoView(&info).node_id().to_owned())
     }
 
     /// The Swarm's nodes as Docker lists them, and the Swarm as Docker inspects it.
@@ -229,22 +229,22 @@ fn is_missing(image: &str, why: &str, has_login: bool) -> bool {
 /// Like `docker compose up`, `swarmer up` does not look up a tag that a service already runs, so it needs no
 /// Internet. The cluster's own registry corresponds to Compose's local images, and is always asked.
 fn keeps_image(name: &str, spec: &Value, present: Option<&Value>, options: &StackOptions) -> bool {
-    let image = &spec["Labels"][IMAGE_LABEL];
+    let image = SpecView(spec).find_label(IMAGE_LABEL);
     options.command == Command::Up
         && options.context.back.is_none()
         && !options.context.pull.contains(name)
-        && !is_in_cluster_registry(string(image))
-        && present.is_some_and(|present| present["Labels"][IMAGE_LABEL] == *image)
+        && !is_in_cluster_registry(image.unwrap_or_default())
+        && present.is_some_and(|present| SpecView(present).find_label(IMAGE_LABEL) == image)
 }
 
 /// Keeps the digest and platforms of the running service, if its image name has not changed.
 fn keep_digest(spec: &mut Value, present: Option<&Value>) {
-    let Some(present) = present else { return };
-    if present["Labels"][IMAGE_LABEL] == spec["Labels"][IMAGE_LABEL] {
-        let image = &container_spec(present)["Image"];
-        spec["TaskTemplate"]["ContainerSpec"]["Image"] = image.clone();
-        let platforms = &present["TaskTemplate"]["Placement"]["Platforms"];
-        spec["TaskTemplate"]["Placement"]["Platforms"] = platforms.clone();
+    let Some(present) = present.map(SpecView) else {
+        return;
+    };
+    if present.find_label(IMAGE_LABEL) == SpecView(spec).find_label(IMAGE_LABEL) {
+        SpecView::set_image(spec, present.image());
+        SpecView::set_platforms(spec, present.platforms().clone());
     }
 }
 

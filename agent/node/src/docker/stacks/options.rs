@@ -10,8 +10,8 @@ use swarmer_plan::deploys::project::{Command, Settings};
 use swarmer_plan::image_copies::KeptImages;
 use swarmer_plan::network::encryption::OverlayDefaults;
 use swarmer_plan::policy::Admission;
-use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::spec::views::SpecView;
 use swarmer_plan::stacks::objects::Strictness;
 use swarmer_plan::stacks::stack_changes::changes_mode;
 
@@ -125,8 +125,8 @@ impl StackOptions {
     }
 
     pub(crate) fn login(&self, spec: &Value) -> Option<&str> {
-        let image = spec["TaskTemplate"]["ContainerSpec"]["Image"].as_str()?;
-        let is_withheld = self.withheld_logins.contains(string(&spec["Name"]));
+        let image = SpecView(spec).image();
+        let is_withheld = self.withheld_logins.contains(SpecView(spec).name());
         let login = self.logins.get(registry_of(image)).filter(|_| !is_withheld);
         login.map(String::as_str)
     }

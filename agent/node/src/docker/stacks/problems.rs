@@ -2,12 +2,13 @@
 
 use serde_json::Value;
 use swarmer_plan::policy::side_effects::side_effects;
-use swarmer_plan::spec::json::{container_spec, items, string};
+use swarmer_plan::spec::json::{container_spec, items};
 use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::pins::ServiceVolumes;
 use swarmer_plan::spec::placement::unmet;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::spec::stopped::is_stopped;
+use swarmer_plan::spec::views::{NetworkView, SpecView, spec_of};
 use swarmer_plan::stacks::objects::other_writers;
 use swarmer_plan::stacks::stack_changes::StackProblem;
 use swarmer_plan::volumes;
@@ -58,7 +59,7 @@ pub(in crate::docker) fn problems(
         }
     }
     for (name, spec) in &stack.networks {
-        let driver = string(&spec["Driver"]);
+        let driver = NetworkView(spec).driver();
         if OF_ONE_NODE.contains(&driver) {
             fails.push(format!(
                 "the network {name} has the driver {driver}, which only connects containers of one node: use overlay"
@@ -110,7 +111,7 @@ fn late_ports(stack: &Stack, found: &Found) -> Vec<StackProblem> {
     for (giver, conditions) in &stack.depends_on {
         let held = found
             .service(giver)
-            .map(|service| wanted_ports(&service["Spec"]));
+            .map(|service| wanted_ports(spec_of(service)));
         let takers = stack.services.iter().filter(|(taker, _)| {
             let own = stack.depends_on.get(*taker);
             !conditions.is_empty()
@@ -134,8 +135,8 @@ fn late_ports(stack: &Stack, found: &Found) -> Vec<StackProblem> {
 
 /// What it publishes, and whether only on the nodes that run it: then the scheduler keeps services apart.
 fn wanted_ports(spec: &Value) -> Vec<(PublishedPort, bool)> {
-    let ports = items(&spec["EndpointSpec"]["Ports"])
-        .filter_map(|port| Some((published(port)?, port["PublishMode"] == "host")));
+    let ports = SpecView(spec).ports();
+    let ports = ports.filter_map(|port| Some((published(port)?, port.is_host_mode())));
     ports.collect()
 }
 
@@ -146,19 +147,21 @@ pub(in crate::docker) fn ports(spec: &Value) -> Vec<PublishedPort> {
 
 /// Swarm starts a task only where the memory that it reserves is free.
 fn memory(stack: &Stack, found: &Found) -> Option<StackProblem> {
-    let active = items(&found.nodes).filter(|node| NodeView(node).is_schedulable());
-    let sizes = active.filter_map(|node| node["Description"]["Resources"]["MemoryBytes"].as_u64());
-    let sizes: Vec<u64> = sizes.collect();
+    let active = items(&found.nodes)
+        .map(NodeView)
+        .filter(|node| node.is_schedulable());
+    let sizes = active.map(|node| node.resources().memory());
+    let sizes: Vec<u64> = sizes.filter(|size| *size > 0).collect();
     let reserved = |spec: &Value| {
-        let task = &spec["TaskTemplate"]["Resources"]["Reservations"]["MemoryBytes"];
-        let count = match &spec["Mode"]["Replicated"] {
-            Value::Null => u64::try_from(sizes.len()).unwrap_or(u64::MAX),
-            mode => mode["Replicas"].as_u64().unwrap_or(1),
-        };
-        task.as_u64().unwrap_or(0).saturating_mul(count)
+        let spec = SpecView(spec);
+        let count = spec.replicas_or_one().unwrap_or(sizes.len() as u64);
+        spec.template()
+            .reservations()
+            .memory()
+            .saturating_mul(count)
     };
-    let others = found.services.iter().map(|service| &service["Spec"]);
-    let others = others.filter(|spec| !stack.services.contains_key(&text(&spec["Name"])));
+    let others = found.services.iter().map(spec_of);
+    let others = others.filter(|spec| !stack.services.contains_key(SpecView(spec).name()));
     let needed: u64 = others.chain(stack.services.values()).map(reserved).sum();
     let has: u64 = sizes.iter().sum();
     let own: u64 = stack.services.values().map(reserved).sum();

@@ -1,13 +1,13 @@
 //! Asks the engine whether a service is possible, without effect: Docker knows best what it refuses.
 
 use serde_json::{Value, json};
-use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::views::{AttachmentView, PortView, ServiceView};
 use swarmer_runtime::http_client::{Request, escape_path};
 
 use super::super::error::{EngineError, plain_reason};
 use super::super::local::LocalEngine;
 use super::super::sequence::Outdated as _;
-use super::files::{FileKind, text};
+use super::files::FileKind;
 
 /// A config that nobody has. Older engines log each question as an error, so its name explains it.
 const ABSENT: &str = "swarmer-only-asks-whether-this-service-is-possible";
@@ -34,7 +34,7 @@ impl LocalEngine {
         let mut spec = without(wanted, later);
         let path = match present {
             Some(present) => {
-                let id = escape_path(&text(&present["ID"]));
+                let id = escape_path(ServiceView(present).id());
                 format!("/services/{id}/update?version={OLD}")
             }
             None => {
@@ -74,11 +74,11 @@ fn without(wanted: &Value, later: &Later<'_>) -> Value {
         }
     };
     keep("/TaskTemplate/Networks", &|attachment| {
-        let name = string(&attachment["Target"]);
+        let name = AttachmentView(attachment).target();
         !later.networks.contains(&name)
     });
     keep("/EndpointSpec/Ports", &|port_config| {
-        published(port_config).is_none_or(|port| !later.ports.contains(&port))
+        published(PortView(port_config)).is_none_or(|port| !later.ports.contains(&port))
     });
     for kind in [FileKind::Config, FileKind::Secret] {
         let (list, _, id) = kind.keys();
@@ -89,10 +89,9 @@ fn without(wanted: &Value, later: &Later<'_>) -> Value {
 }
 
 /// `None`: Docker chooses one.
-pub(in crate::docker) fn published(port: &Value) -> Option<PublishedPort> {
-    let number = port["PublishedPort"].as_u64().filter(|port| *port > 0)?;
-    let protocol = port["Protocol"].as_str().unwrap_or("tcp");
-    Some((number, protocol.to_owned()))
+pub(in crate::docker) fn published(port: PortView) -> Option<PublishedPort> {
+    let number = port.published().filter(|port| *port > 0)?;
+    Some((number, port.protocol_or_tcp().to_owned()))
 }
 
 #[cfg(test)]

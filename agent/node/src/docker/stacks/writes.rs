@@ -7,10 +7,11 @@ use serde_json::{Value, json};
 use swarmer_plan::deploys::finished::{has_finished_meanwhile, set_finished};
 use swarmer_plan::deploys::project::Command;
 use swarmer_plan::policy::repository;
-use swarmer_plan::spec::json::{container_spec, string};
+use swarmer_plan::spec::grace;
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::spec::task::TaskView;
+use swarmer_plan::spec::views::{NetworkView, ServiceView, SpecView, spec_of};
 use swarmer_plan::stacks::rollback::{jobs, volumes};
 use swarmer_plan::stacks::stack_changes::Act;
 use swarmer_runtime::http_client::{Request, escape_path};
@@ -20,7 +21,7 @@ use super::super::error::EngineError;
 use super::super::local::LocalEngine;
 use super::super::sequence::{Outdated as _, in_sequence};
 use super::super::specs::update_path;
-use super::files::{FileKind, text};
+use super::files::FileKind;
 use super::problems::ports;
 use super::{FILES, Found, StackOptions, lasting_spec, refer};
 use crate::docker::Filter;
@@ -30,8 +31,6 @@ const POLL: Duration = Duration::from_millis(100);
 const PORT_IS_FREE: Duration = Duration::from_secs(5);
 /// The network of a stack that was removed is in the way until its last container has stopped.
 const NETWORK_IS_GONE: Duration = Duration::from_secs(40);
-/// Docker's default time between the stop signal and SIGKILL.
-const DEFAULT_GRACE: Duration = Duration::from_secs(10);
 const AFTER_GRACE: Duration = Duration::from_secs(10);
 /// An empty registry login: `{}` in base64.
 pub(in crate::docker) const NO_LOGIN: &str = "e30=";
@@ -69,7 +68,7 @@ impl LocalEngine {
         options.may_write().await?;
         for network in found.networks_of(stack).replaced() {
             self.remove_unused_network(network).await?;
-            self.make_network(stack, string(&network["Name"]), options)
+            self.make_network(stack, NetworkView(network).name(), options)
                 .await?;
         }
         for name in stack.networks.keys() {
@@ -83,8 +82,8 @@ impl LocalEngine {
         self.create_files(FileKind::Secret, &stack.secrets, secrets)
             .await?;
         for obsolete in found.of_stack(&stack.name) {
-            let name = string(&obsolete["Spec"]["Name"]);
-            let is_due = is_last || is_in_the_way(&obsolete["Spec"], stack, services);
+            let name = ServiceView(obsolete).name();
+            let is_due = is_last || is_in_the_way(spec_of(obsolete), stack, services);
             if is_due && options.removes(name) && !stack.services.contains_key(name) {
                 self.remove_listed(obsolete, options).await?;
             }
@@ -108,19 +107,16 @@ impl LocalEngine {
         options: &StackOptions,
     ) -> Result<(), EngineError> {
         options.may_write().await?;
-        let path = format!("/services/{}", escape_path(string(&service["ID"])));
+        let path = format!("/services/{}", escape_path(ServiceView(service).id()));
         match self.ask("service rm", Request::delete(&path)).await {
-            Ok(_) => tracing::info!(
-                service = string(&service["Spec"]["Name"]),
-                "removed a service"
-            ),
+            Ok(_) => tracing::info!(service = ServiceView(service).name(), "removed a service"),
             Err(EngineError::Api { status: 404, .. }) => {}
             Err(error) => return Err(error),
         }
         // A renamed database must not start on the volume while its former container still writes to it.
-        if options.command == Command::Up && volumes(&service["Spec"]).next().is_some() {
-            let stack = string(&service["Spec"]["Labels"][STACK_LABEL]);
-            self.wait_for_removed_tasks(stack, service["ID"].as_str())
+        if options.command == Command::Up && volumes(spec_of(service)).next().is_some() {
+            let stack = ServiceView(service).label(STACK_LABEL);
+            self.wait_for_removed_tasks(stack, Some(ServiceView(service).id()))
                 .await?;
         }
         Ok(())
@@ -137,11 +133,10 @@ impl LocalEngine {
         loop {
             let tasks = self.list_tasks(Filter::stack(stack)).await?;
             let may_run = |task: &Value| {
-                let grace = task["Spec"]["ContainerSpec"]["StopGracePeriod"].as_u64();
-                service.is_none_or(|id| task["ServiceID"] == id)
-                    && TaskView::of(task).state().is_started()
-                    && begun.elapsed()
-                        < grace.map_or(DEFAULT_GRACE, Duration::from_nanos) + AFTER_GRACE
+                let task = TaskView::of(task);
+                service.is_none_or(|id| task.service_id() == id)
+                    && task.state().is_started()
+                    && begun.elapsed() < grace::of_task(task.json) + AFTER_GRACE
             };
             if !tasks.iter().any(may_run) {
                 return Ok(());
@@ -152,7 +147,7 @@ impl LocalEngine {
 
     /// Marks an observed service as finished. Returns `false` if the service has changed since the observation.
     pub async fn finish_service(&self, service: &Value) -> Result<bool, EngineError> {
-        let mut spec = service["Spec"].clone();
+        let mut spec = spec_of(service).clone();
         set_finished(&mut spec);
         match self.update_listed(service, &spec).await {
             Err(error) if error.is_outdated() => Ok(false),
@@ -162,8 +157,8 @@ impl LocalEngine {
 
     /// Docker refuses if a container is attached. A node still lists a removed network while its containers stop.
     async fn remove_unused_network(&self, network: &Value) -> Result<(), EngineError> {
-        let path = format!("/networks/{}", escape_path(string(&network["Id"])));
-        let name = string(&network["Name"]);
+        let path = format!("/networks/{}", escape_path(NetworkView(network).id()));
+        let name = NetworkView(network).name();
         match self.ask("network rm", Request::delete(&path)).await {
             Ok(_) => tracing::info!(network = name, "removed a network to create it again"),
             Err(error) if error.is_not_found() || error.has_active_endpoints() => {
@@ -181,7 +176,7 @@ impl LocalEngine {
         options: &StackOptions,
     ) -> Result<(), EngineError> {
         let mut spec = stack.networks.get(name).cloned().unwrap_or_default();
-        spec["Name"] = json!(name);
+        SpecView::set_name(&mut spec, name);
         options.context.overlay.apply(&mut spec);
         match self.post("network create", "/networks/create", &spec).await {
             Ok(_) => tracing::info!(stack = stack.name, network = name, "created a network"),
@@ -203,14 +198,14 @@ impl LocalEngine {
         refer(&mut spec, &found.files);
         let mut planned = found.service(name);
         if let Some(old) =
-            planned.take_if(|service| options.recreates(Some(&service["Spec"]), &spec))
+            planned.take_if(|service| options.recreates(Some(spec_of(service)), &spec))
         {
             self.remove_listed(old, options).await?;
         }
         // Swarm would send the stored login, which may be an operator's, to whichever registry the image names.
-        let source = |spec: &Value| repository(string(&container_spec(spec)["Image"]));
+        let source = |spec: &Value| repository(SpecView(spec).image());
         let drops_login = options.by_deployer
-            && planned.is_some_and(|service| source(&service["Spec"]) != source(&spec));
+            && planned.is_some_and(|service| source(spec_of(service)) != source(&spec));
         let login = options.login(&spec).or(drops_login.then_some(NO_LOGIN));
         let mut image = options.context.copies.get(name).map(|copy| json!(copy));
         let mut present = Value::Null;
@@ -218,35 +213,35 @@ impl LocalEngine {
         let (act, path) = match planned {
             None => ("service create", "/services/create".to_owned()),
             Some(planned) => {
-                present = self.editable_service(&text(&planned["ID"])).await?;
-                let forced = present["Spec"]["TaskTemplate"]["ForceUpdate"].as_u64();
-                let forced = forced.unwrap_or(0);
+                present = self.editable_service(ServiceView(planned).id()).await?;
+                let forced = ServiceView(&present).spec().force_update();
                 let retry = options.retries.get(name);
                 let wanted = forced.max(retry.copied().unwrap_or(0));
                 // Any update runs a job again, and an earlier attempt may have been written after all.
                 let changes = found.changes(stack, name, &present);
                 let is_done =
-                    has_finished_meanwhile(&present["Spec"], &spec) && !changes.replaces_tasks();
+                    has_finished_meanwhile(spec_of(&present), &spec) && !changes.replaces_tasks();
                 let resumes = options.context.resumed.contains(name)
-                    && present["UpdateStatus"]["State"] == "paused";
+                    && ServiceView(&present).update_state() == "paused";
                 if wanted == forced && (changes.act == Act::Keep && !resumes || is_done) {
                     return Ok(());
                 }
                 // Swarm replaces the tasks even if their template only has another order, or spells out a default.
                 if wanted == forced && !changes.replaces_tasks() {
-                    spec["TaskTemplate"] = lasting_spec(&present)["TaskTemplate"].take();
+                    let lasting = lasting_spec(&present);
+                    SpecView::set_template(&mut spec, SpecView(&lasting).template().0.clone());
                 }
                 // Changing between an image and its copy must not be the only reason for a restart.
                 replaces_tasks = wanted != forced || changes.restarts_tasks();
                 if !replaces_tasks {
-                    image = Some(container_spec(&lasting_spec(&present))["Image"].clone());
+                    image = Some(SpecView(&lasting_spec(&present)).image().into());
                 }
-                spec["TaskTemplate"]["ForceUpdate"] = json!(wanted);
+                SpecView::set_force_update(&mut spec, wanted);
                 ("service update", update_path(&present, ""))
             }
         };
         if let Some(image) = image {
-            spec["TaskTemplate"]["ContainerSpec"]["Image"] = image;
+            SpecView::set_image(&mut spec, image);
         }
         if options.context.can_await_stops {
             self.writers(&spec)
@@ -329,7 +324,7 @@ fn in_order<'s>(
     let freed = found.freed(stack, options);
     let mut names: Vec<&str> = services.iter().map(String::as_str).collect();
     names.sort_by_cached_key(|name| match found.service(name) {
-        Some(one) if ports(&one["Spec"]).iter().any(|port| freed.contains(port)) => 0,
+        Some(one) if ports(spec_of(one)).iter().any(|port| freed.contains(port)) => 0,
         Some(_) => 1,
         None => 2,
     });

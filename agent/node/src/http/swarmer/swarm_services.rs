@@ -11,6 +11,7 @@ use swarmer_plan::jobs::{self, JOBS};
 use swarmer_plan::operations::change_check::ServiceChange;
 use swarmer_plan::operations::run::request::{RunRequest, validate};
 use swarmer_plan::spec::slow_stop::Writers;
+use swarmer_plan::spec::views::spec_of;
 use swarmer_plan::swarm::Availability;
 use swarmer_plan::upgrade::can_await_stops;
 use swarmer_plan::volumes::VOLUMES;
@@ -128,7 +129,7 @@ pub(crate) async fn check(api: Api, request: Request) -> Outcome {
     let mut check = Box::pin(check).await?;
     let state = api.store().state();
     let service = api.parts().manager()?.inspect_service(name).await?;
-    check.warnings = Some(change.warnings(&service["Spec"], can_wait));
+    check.warnings = Some(change.warnings(spec_of(&service), can_wait));
     if change == ServiceChange::Stop && JOBS.named(name).index(&state) != 0 {
         check.risks.extend(
             jobs::pause_obstacle(state.members())
@@ -176,7 +177,7 @@ pub(crate) async fn update(api: Api, request: Request) -> Outcome {
     };
     let engine = api.parts().manager()?;
     let writers = if can_await_stops(&api.store().state()) {
-        Box::pin(engine.writers(&engine.inspect_service(name).await?["Spec"])).await?
+        Box::pin(engine.writers(spec_of(&engine.inspect_service(name).await?))).await?
     } else {
         Writers::default()
     };

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::views::ContainerView;
 use swarmer_plan::volumes::{AfterPause, after_pause};
 use swarmer_runtime::task::{Next, Round, clock};
 use time::OffsetDateTime;
@@ -51,10 +52,10 @@ impl HealthWatch {
         let decision = after_pause(&container, uptime.unwrap_or_default());
         if decision == AfterPause::Stop {
             tracing::warn!(
-                container = string(&container["Name"]).trim_start_matches('/'),
+                container = ContainerView(&container).name().trim_start_matches('/'),
                 "stopping a container that has failed its health checks since a backup paused it"
             );
-            let grace = container["Config"]["StopTimeout"].as_u64();
+            let grace = ContainerView(&container).stop_timeout();
             self.engine
                 .stop_container(id, grace.unwrap_or(STOP_GRACE))
                 .await?;

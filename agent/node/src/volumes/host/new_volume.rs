@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use serde_json::{Value, json};
 use swarmer_copier::Mirror;
+use swarmer_plan::spec::views::VolumeView;
 
 use super::volume_dir::{has_content, rename};
 use super::{Host, blocking};
@@ -16,7 +17,7 @@ const ORIGIN: &str = "swarmer.restored-from";
 const REQUEST: &str = "swarmer.restore-request";
 
 fn directory(volume: &Value) -> PathBuf {
-    volume["Mountpoint"].as_str().unwrap_or_default().into()
+    VolumeView(volume).mountpoint().into()
 }
 
 impl Host {
@@ -26,7 +27,7 @@ impl Host {
             return Ok(None);
         };
         let name = &new.name;
-        let labels = &found["Labels"];
+        let labels = VolumeView(&found).labels();
         let has_data = has_content(&directory(&found));
         match labels[ORIGIN].as_str() {
             Some(_) if has_data && labels[REQUEST] == new.request => Ok(Some(directory(&found))),

@@ -4,8 +4,8 @@ use serde_json::Value;
 use swarmer_cluster::peers::inventory;
 use swarmer_core::model::NodeId;
 use swarmer_plan::image_copies::Copies;
-use swarmer_plan::spec::json::container_spec;
 use swarmer_plan::spec::pins::ServiceVolumes;
+use swarmer_plan::spec::views::{ServiceView, SpecView, spec_of};
 
 use super::Work;
 use crate::docker::{EngineError, in_sequence};
@@ -23,9 +23,9 @@ impl Work {
         }
         let service = self.context.engine.editable_service(name).await?;
         let nodes: Vec<Value> = self.nodes.iter().map(|node| node.swarm.clone()).collect();
-        let copy = copies.for_service(&service["Spec"], &nodes);
+        let copy = copies.for_service(spec_of(&service), &nodes);
         let mut copy = Vec::from_iter(copy);
-        copy.retain(|copy| container_spec(&service["Spec"])["Image"] != **copy);
+        copy.retain(|copy| ServiceView(&service).spec().image() != copy);
         if copy.is_empty() {
             return Ok(None);
         }
@@ -63,8 +63,8 @@ impl Work {
         let Some((service, copy)) = self.unused_copy(name, owner.node).await? else {
             return Ok(false);
         };
-        let mut spec = service["Spec"].clone();
-        spec["TaskTemplate"]["ContainerSpec"]["Image"] = copy.into();
+        let mut spec = spec_of(&service).clone();
+        SpecView::set_image(&mut spec, copy);
         self.context.engine.update_listed(&service, &spec).await?;
         Ok(true)
     }

@@ -39,7 +39,7 @@ impl Work {
             .into_iter();
         let node = self.nodes.iter().find(|node| node.id == link.node);
         let now = node.and_then(|node| {
-            let swarm = listed.find(|swarm_node| swarm_node["ID"] == node.swarm["ID"])?;
+            let swarm = listed.find(|other| NodeView(other).id() == node.swarm_id())?;
             Some(Node {
                 swarm,
                 ..node.clone()
@@ -202,7 +202,7 @@ impl Work {
             let member = self
                 .nodes
                 .iter()
-                .find(|candidate| candidate.swarm["ID"] == node["ID"]);
+                .find(|candidate| candidate.swarm_id() == NodeView(node).id());
             let labels = self.volumes.iter().filter_map(|(name, volume)| {
                 let is_owner = member.is_some_and(|member| volume.is_on(member.id));
                 let is_here = is_owner && on_owner == OwnerLabel::Set;

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use swarmer_core::model::NodeId;
 use swarmer_plan::spec::image_copy::original;
-use swarmer_plan::spec::json::{replica_count, string};
 use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::spec::pins::ServiceVolumes;
 use swarmer_plan::spec::task::{TaskState, TaskView};
+use swarmer_plan::spec::views::SpecView;
 use swarmer_plan::volumes::{
     LONGEST_START, Node, TaskStart, Volume, prevents_start, required_host_paths, task_start,
 };
@@ -130,7 +130,7 @@ impl Work {
                 .iter()
                 .filter(|task| TaskView::of(task).desired_state() == TaskState::Running);
             if wanted.any(|task| TaskView::of(task).state() == TaskState::Running) {
-                let ids = tasks.iter().map(|task| string(&task["ID"]).to_owned());
+                let ids = tasks.iter().map(|task| TaskView::of(task).id().to_owned());
                 running.insert(service.name.clone(), ids.collect());
             }
         }
@@ -155,7 +155,7 @@ impl Work {
                     .list_tasks(Filter::services(&[name]))
                     .await
                 {
-                    Ok(tasks) => task_start(&tasks, earlier, string(&node.swarm["ID"]), waited),
+                    Ok(tasks) => task_start(&tasks, earlier, node.swarm_id(), waited),
                     // A service that an operator has removed meanwhile is not waited for.
                     Err(EngineError::Api { status: 404, .. }) => TaskStart::Running,
                     Err(_) if waited < LONGEST_START => TaskStart::Waiting,
@@ -184,7 +184,7 @@ impl Work {
     /// Whether an operator has stopped the service, or scaled it to 0, during the move.
     async fn is_stopped(&self, name: &str) -> bool {
         let spec = self.context.engine.inspect_service_spec(name).await;
-        spec.is_ok_and(|spec| replica_count(&spec) == Some(0))
+        spec.is_ok_and(|spec| SpecView(&spec).replicas() == Some(0))
     }
 
     /// Returns the volumes to their `previous` owner, which still has its directories. Returns false, and leaves

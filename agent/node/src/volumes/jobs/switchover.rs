@@ -130,7 +130,8 @@ impl Work {
     /// The enforcer skips a task that an update of its service has already told to stop.
     async fn wait_for_rejection(&self, node: &str) -> Result {
         let deadline = clock::now() + ENFORCED_WITHIN;
-        let is_left = |task: &Value| task["NodeID"] == node && TaskView::of(task).is_active();
+        let is_left =
+            |task: &Value| TaskView::of(task).node_id() == node && TaskView::of(task).is_active();
         for service in &self.services {
             let names = [service.name.as_str()];
             let tasks = || self.context.engine.tasks_of_listed(&names);

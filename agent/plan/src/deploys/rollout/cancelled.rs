@@ -1,9 +1,9 @@
 //! Resumes an update that has failed only because Docker cancelled one of its tasks.
 
 use super::{Rollout, RolloutStep, Services};
-use crate::spec::json::string;
 use crate::spec::one_off::is_one_shot;
 use crate::spec::task::{TaskState, TaskView};
+use crate::spec::views::{ServiceView, spec_of};
 use crate::stacks::observation::Observation;
 
 /// The limit for one service.
@@ -32,13 +32,13 @@ impl Rollout {
             let resumed = self.resumed.entry(name.clone()).or_default();
             if failed.is_empty()
                 || !failed.iter().all(|task| task.was_cancelled())
-                || (*is_job || is_one_shot(&service["Spec"])) && may_have_run
+                || (*is_job || is_one_shot(spec_of(service))) && may_have_run
                 || *resumed >= MOST_RESUMES
             {
                 continue;
             }
             let rolls_back = self.goal.rolled_back_by_docker.contains(name);
-            let is_due = match string(&service["UpdateStatus"]["State"]) {
+            let is_due = match ServiceView(service).update_state() {
                 "rollback_started" if rolls_back => false,
                 "rollback_completed" | "rollback_paused" if rolls_back => true,
                 _ if one.is_abandoned => true,
@@ -53,9 +53,7 @@ impl Rollout {
                     .earlier_tasks
                     .extend(failed.iter().map(|task| task.id().to_owned()));
                 self.applied.remove(name);
-                let forced = service["Spec"]["TaskTemplate"]["ForceUpdate"]
-                    .as_u64()
-                    .unwrap_or(0);
+                let forced = ServiceView(service).spec().force_update();
                 return Some(RolloutStep::Resume(
                     name.clone(),
                     forced + u64::from(one.is_abandoned),

@@ -12,6 +12,7 @@ use crate::spec::json::{container_spec, items, string};
 use crate::spec::labels::IMAGE_LABEL;
 use crate::spec::one_off::{RUN_LABEL, is_run, run_name_with};
 use crate::spec::stack::{Stack, StackFile};
+use crate::spec::views::{AttachmentView, SpecView};
 use crate::stacks::stack_changes::service_changes;
 
 /// Where a container lists its configs and secrets, the keys of a reference's name and ID, and their path in the API.
@@ -53,8 +54,8 @@ pub fn validate(stack: &Stack, name: &str) -> Result<(), String> {
             items(&container_spec(spec)[list]).all(Value::is_object)
         };
         key == name
-            && spec["Name"] == name
-            && spec["Labels"][RUN_LABEL].is_string()
+            && SpecView(spec).name() == name
+            && SpecView(spec).has_label(RUN_LABEL)
             && container_spec(spec).is_object()
             && FILES.iter().all(has_files)
     };
@@ -83,7 +84,7 @@ fn is_own_file(file: &str, run: &str) -> bool {
 pub fn own_files(run: &Value) -> Vec<String> {
     let paths = FILES.iter().flat_map(|(list, key, _, path)| {
         let names = items(&container_spec(run)[list]).map(move |reference| string(&reference[key]));
-        let own = names.filter(|name| is_own_file(name, string(&run["Name"])));
+        let own = names.filter(|name| is_own_file(name, SpecView(run).name()));
         own.map(move |name| format!("/{path}/{name}"))
     });
     paths.collect()
@@ -92,7 +93,7 @@ pub fn own_files(run: &Value) -> Vec<String> {
 /// The stack that creates the run `spec`. `project` has the files that the run refers to, and the missing networks.
 #[must_use]
 pub fn run_stack(mut spec: Value, project: &Stack) -> Stack {
-    let name = string(&spec["Name"]).to_owned();
+    let name = SpecView(&spec).name().to_owned();
     let [configs, secrets] = [(FILES[0], &project.configs), (FILES[1], &project.secrets)].map(
         |((list, key, id, _), defined)| {
             let mut copies = BTreeMap::new();
@@ -107,7 +108,7 @@ pub fn run_stack(mut spec: Value, project: &Stack) -> Stack {
                 };
                 let mut copy = file.clone();
                 let own = format!("{}{}", file_prefix(&name), copies.len());
-                copy.spec["Name"] = json!(own);
+                SpecView::set_name(&mut copy.spec, own.as_str());
                 reference[key] = json!(own);
                 reference[id] = Value::Null;
                 copies.insert(own, copy);
@@ -130,7 +131,7 @@ pub fn run_stack(mut spec: Value, project: &Stack) -> Stack {
 
 /// The names or IDs of a service's networks.
 fn targets(spec: &Value) -> impl Iterator<Item = &str> {
-    items(&spec["TaskTemplate"]["Networks"]).map(|network| string(&network["Target"]))
+    SpecView(spec).networks().map(AttachmentView::target)
 }
 
 /// What a run of the deployed service would get, as far as the service's specification has only its ID.
@@ -183,7 +184,7 @@ impl Deployed<'_> {
         for (key, differs) in [
             (
                 "image",
-                self.spec["Labels"][IMAGE_LABEL] != wanted["Labels"][IMAGE_LABEL],
+                SpecView(self.spec).label(IMAGE_LABEL) != SpecView(wanted).label(IMAGE_LABEL),
             ),
             ("networks", networks != targets(wanted).collect()),
             ("configs", has_other_paths("Configs") || has_other_content),

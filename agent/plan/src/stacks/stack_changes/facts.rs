@@ -9,8 +9,9 @@ use swarmer_core::model::duration;
 
 use super::canonical::{canonical, default, join};
 use super::name_in_file;
-use crate::spec::json::{items, string};
+use crate::spec::json::items;
 use crate::spec::labels::STACK_LABEL;
+use crate::spec::views::{AttachmentView, MountView, PortView, SpecView};
 
 /// Where Docker's API keeps the keys of Compose files; a longer path stands before a shorter one.
 /// What is not here has the same name in snake case.
@@ -101,8 +102,8 @@ impl Fact {
 pub(super) type Facts = BTreeMap<Vec<String>, Vec<Fact>>;
 
 pub(super) fn facts(spec: &Value) -> Facts {
-    let name = string(&spec["Name"]);
-    let name = name_in_file(name, string(&spec["Labels"][STACK_LABEL])).unwrap_or(name);
+    let name = SpecView(spec).name();
+    let name = name_in_file(name, SpecView(spec).label(STACK_LABEL)).unwrap_or(name);
     let mut facts = Facts::new();
     walk("", &canonical(spec), name, &mut facts);
     for list in facts.values_mut() {
@@ -242,10 +243,10 @@ pub fn port_line(port: &Value) -> String {
     if !published.is_empty() {
         text = format!("{published}:{text}");
     }
-    if let Some(protocol) = port["Protocol"].as_str().filter(|name| *name != "tcp") {
+    if let Some(protocol) = PortView(port).protocol().filter(|name| *name != "tcp") {
         text.push_str(&format!("/{protocol}"));
     }
-    if port["PublishMode"] == "host" {
+    if PortView(port).is_host_mode() {
         text.push_str(" (host)");
     }
     text
@@ -277,7 +278,7 @@ fn privileges_line(privileges: &Value) -> String {
 /// Leaves out the alias that every service has: its own name.
 fn network_line(network: &Value, service: &str) -> String {
     let aliases = items(&network["Aliases"]).filter(|alias| *alias != service);
-    let options = line(&network["DriverOpts"]);
+    let options = line(AttachmentView(network).driver_options());
     let more = [line(&aliases.cloned().collect()), options].join(" ");
     format!("{} {}", line(&network["Target"]), more.trim())
         .trim()
@@ -290,7 +291,7 @@ fn mount_line(mount: &Value) -> String {
     if !source.is_empty() {
         text = format!("{source}:{text}");
     }
-    if mount["ReadOnly"] == true {
+    if MountView(mount).is_read_only() {
         text.push_str(":ro");
     }
     for options in ["BindOptions", "VolumeOptions", "TmpfsOptions"] {

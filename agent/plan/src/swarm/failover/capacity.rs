@@ -7,8 +7,10 @@ use serde_json::Value;
 
 use super::service::ReplicatedService;
 use crate::spec::json::{items, string};
+use crate::spec::node::NodeView;
 use crate::spec::placement::{has_platform, meets};
 use crate::spec::task::{TaskState, TaskView};
+use crate::spec::views::{List, PortView, TemplateView};
 use crate::swarm::SwarmNode;
 
 /// What one task takes from its node.
@@ -23,18 +25,16 @@ pub(super) struct Demand {
 }
 
 impl Demand {
-    pub(super) fn read(task_spec: &Value, ports: &Value) -> Self {
-        let reserved = &task_spec["Resources"]["Reservations"];
-        let on_host = items(ports).filter(|port| port["PublishMode"] == "host");
-        let host_ports = on_host.filter_map(|port| {
-            let protocol = port["Protocol"].as_str().unwrap_or("tcp");
-            let number = port["PublishedPort"].as_u64().filter(|port| *port != 0)?;
-            Some((protocol.to_owned(), number))
+    pub(super) fn read(template: TemplateView, ports: List<PortView>) -> Self {
+        let reserved = template.reservations();
+        let host_ports = ports.filter(|port| port.is_host_mode()).filter_map(|port| {
+            let number = port.published().filter(|port| *port != 0)?;
+            Some((port.protocol_or_tcp().to_owned(), number))
         });
         Self {
-            nano_cpus: reserved["NanoCPUs"].as_u64().unwrap_or(0),
-            memory: reserved["MemoryBytes"].as_u64().unwrap_or(0),
-            generic_resources: items(&reserved["GenericResources"]).next().is_some(),
+            nano_cpus: reserved.nano_cpus(),
+            memory: reserved.memory(),
+            generic_resources: reserved.generic().next().is_some(),
             host_ports: host_ports.collect(),
         }
     }
@@ -57,16 +57,17 @@ impl WantedTask {
     /// Reads a task as Docker lists it. `service` is its service, which has the ports before the task starts.
     #[must_use]
     pub fn read(task: &Value, service: Option<&ReplicatedService>, overdue: bool) -> Self {
-        let mut demand = Demand::read(&task["Spec"], &task["Status"]["PortStatus"]["Ports"]);
+        let task = TaskView::of(task);
+        let mut demand = Demand::read(task.template(), task.host_ports());
         let ports = service
             .iter()
             .flat_map(|service| &service.demand.host_ports);
         demand.host_ports.extend(ports.cloned());
         Self {
-            service: string(&task["ServiceID"]).to_owned(),
-            slot: task["Slot"].as_u64().unwrap_or(0),
-            node: string(&task["NodeID"]).to_owned(),
-            is_running: TaskView::of(task).state() == TaskState::Running,
+            service: task.service_id().to_owned(),
+            slot: task.slot(),
+            node: task.node_id().to_owned(),
+            is_running: task.state() == TaskState::Running,
             overdue,
             demand,
         }
@@ -176,17 +177,14 @@ impl Load<'_> {
     fn fits(&self, service: &ReplicatedService) -> bool {
         let placement = &service.placement;
         let demand = &service.demand;
-        let free = |resource: &str, used: u64| {
-            let total = self.node["Description"]["Resources"][resource].as_u64();
-            total.unwrap_or(0).saturating_sub(used)
-        };
+        let total = NodeView(self.node).resources();
         let limit = placement["MaxReplicas"].as_u64().filter(|most| *most > 0);
         items(&placement["Constraints"]).all(|constraint| meets(self.node, string(constraint)))
             && has_platform(self.node, &placement["Platforms"])
             && limit.is_none_or(|most| self.count(&service.id) < most)
             && demand.host_ports.is_disjoint(&self.used.host_ports)
-            && demand.nano_cpus <= free("NanoCPUs", self.used.nano_cpus)
-            && demand.memory <= free("MemoryBytes", self.used.memory)
+            && demand.nano_cpus <= total.nano_cpus().saturating_sub(self.used.nano_cpus)
+            && demand.memory <= total.memory().saturating_sub(self.used.memory)
             && !demand.generic_resources
     }
 }

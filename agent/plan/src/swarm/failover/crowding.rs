@@ -5,9 +5,10 @@ use serde_json::Value;
 
 use super::capacity::{Capacity, WantedTask};
 use super::service::{ReplicatedService, UpdateState};
-use crate::spec::json::{TasksByService, items, string, unix_millis};
+use crate::spec::json::{TasksByService, items};
 use crate::spec::node::NodeView;
 use crate::spec::task::{TaskState, TaskView};
+use crate::spec::views::ServiceView;
 use crate::swarm::SwarmNode;
 
 /// The tasks must have run for this many milliseconds.
@@ -24,23 +25,21 @@ pub fn crowded<'l>(
     let wanted = || items(tasks).filter(|task| TaskView::of(task).is_wanted());
     let by_service = TasksByService::new(wanted());
     let found = items(services).filter_map(|listed| {
-        let own: Vec<&Value> = by_service.of(listed).collect();
+        let own: Vec<_> = by_service.of(listed).map(TaskView::of).collect();
         let [first, _, ..] = own[..] else { return None };
-        let is_there = |task: &&Value| {
-            let age = now.saturating_sub(unix_millis(&task["Status"]["Timestamp"]));
-            task["NodeID"] == first["NodeID"]
-                && TaskView::of(task).state() == TaskState::Running
-                && age >= STEADY
+        let is_there = |task: &TaskView| {
+            let age = now.saturating_sub(task.since());
+            task.node_id() == first.node_id() && task.state() == TaskState::Running && age >= STEADY
         };
         let service = ReplicatedService::read(listed, true).filter(|_| own.iter().all(is_there))?;
         if service.obstacle.is_some() || service.update != UpdateState::Settled {
             return None;
         }
-        let others = items(nodes)
-            .filter(|node| NodeView(node).is_schedulable() && node["ID"] != first["NodeID"]);
+        let others = items(nodes).map(NodeView);
+        let others = others.filter(|node| node.is_schedulable() && node.id() != first.node_id());
         let others = others.map(|node| SwarmNode {
-            id: string(&node["ID"]).to_owned(),
-            inspect: node.clone(),
+            id: node.id().to_owned(),
+            inspect: node.0.clone(),
             ..SwarmNode::default()
         });
         let others: Vec<SwarmNode> = others.collect();
@@ -48,7 +47,7 @@ pub fn crowded<'l>(
             .map(|task| WantedTask::read(task, None, false))
             .collect();
         let has_capacity = Capacity::new(others.iter(), &load).reserve(&service, 1) == 1;
-        has_capacity.then(|| (string(&listed["Spec"]["Name"]), string(&first["NodeID"])))
+        has_capacity.then(|| (ServiceView(listed).name(), first.node_id()))
     });
     found.collect()
 }

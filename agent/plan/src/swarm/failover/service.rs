@@ -5,8 +5,8 @@ use serde_json::Value;
 use super::NoFailover;
 use super::capacity::Demand;
 use super::image_volumes::image_key;
-use crate::spec::json::{container_spec, items, string};
 use crate::spec::replicas::{FAILOVER_LABEL, PASSING, Replicas, TEMPORARY_REPLICAS, is_half_way};
+use crate::spec::views::{MountView, ServiceView, SpecView};
 
 /// The state of a service's rolling update or rollback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,18 +52,18 @@ impl ReplicatedService {
     #[must_use]
     pub fn read(service: &Value, quiet: bool) -> Option<Self> {
         let replicas = Replicas::of_service(service)?;
-        let id = service["ID"].as_str()?;
-        let spec = &service["Spec"];
-        let previous = &service["PreviousSpec"]["Labels"];
+        let view = ServiceView(service);
+        let id = Some(view.id()).filter(|id| !id.is_empty())?;
+        let spec = view.spec();
+        let previous = view.previous_spec();
         let follows_failover =
-            previous[TEMPORARY_REPLICAS].is_string() || previous[PASSING].is_string();
-        let counts = &service["ServiceStatus"];
+            previous.has_label(TEMPORARY_REPLICAS) || previous.has_label(PASSING);
         Some(Self {
             id: id.to_owned(),
-            name: string(&spec["Name"]).to_owned(),
-            version: service["Version"]["Index"].as_u64().unwrap_or(0),
+            name: spec.name().to_owned(),
+            version: view.version(),
             replicas,
-            update: match string(&service["UpdateStatus"]["State"]) {
+            update: match view.update_state() {
                 "" | "completed" | "rollback_completed" => UpdateState::Settled,
                 "updating" | "rollback_started" => UpdateState::Running,
                 _ => UpdateState::Paused,
@@ -72,30 +72,30 @@ impl ReplicatedService {
             is_recent: false,
             surplus: false,
             obstacle: obstacle(spec),
-            scaled: spec["Labels"][TEMPORARY_REPLICAS].is_string() && replicas.stand_ins == 0,
+            scaled: spec.has_label(TEMPORARY_REPLICAS) && replicas.stand_ins == 0,
             half_way: is_half_way(service),
             follows_failover,
-            counts_differ: counts["RunningTasks"] != counts["DesiredTasks"],
-            image_key: image_key(id, string(&container_spec(spec)["Image"])),
-            placement: spec["TaskTemplate"]["Placement"].clone(),
-            demand: Demand::read(&spec["TaskTemplate"], &spec["EndpointSpec"]["Ports"]),
+            counts_differ: view.running_tasks() != view.desired_tasks(),
+            image_key: image_key(id, spec.image()),
+            placement: spec.template().placement().clone(),
+            demand: Demand::read(spec.template(), spec.ports()),
         })
     }
 }
 
-fn obstacle(spec: &Value) -> Option<NoFailover> {
+fn obstacle(spec: SpecView) -> Option<NoFailover> {
     let is_on = |value: &str| ["on", "true"].contains(&value.trim().to_lowercase().as_str());
     // A read-only volume counts too, because it would be empty on another node.
-    let keeps_data = |mount: &Value| match string(&mount["Type"]) {
+    let keeps_data = |mount: MountView| match mount.kind() {
         "tmpfs" | "image" => false,
-        "bind" | "npipe" => mount["ReadOnly"] != true,
+        "bind" | "npipe" => !mount.is_read_only(),
         _ => true,
     };
-    if !spec["Labels"][FAILOVER_LABEL].as_str().is_none_or(is_on) {
+    if !spec.find_label(FAILOVER_LABEL).is_none_or(is_on) {
         Some(NoFailover::TurnedOff)
-    } else if items(&container_spec(spec)["Mounts"]).any(keeps_data) {
+    } else if spec.mounts().any(keeps_data) {
         Some(NoFailover::Volume)
-    } else if spec["TaskTemplate"]["RestartPolicy"]["Condition"] == "none" {
+    } else if spec.restart_condition() == "none" {
         Some(NoFailover::RunsOnce)
     } else {
         None

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use swarmer_core::model::NodeId;
 
 use super::pair::{Pair, PairState};
-use crate::spec::json::unix_millis;
 use crate::spec::node::NodeView;
 use crate::spec::one_off::is_run;
 use crate::volumes::records::{Volume, VolumeJobKind, VolumeRequest, Volumes};
@@ -151,7 +150,7 @@ fn needs_standby(view: &VolumesInput<'_>, pair: &Pair) -> bool {
     node.holdings.as_ref().is_some_and(|all| all.leaving)
         || pair.has_lost_standby() && pair.owner.report.is_mounted
         || is_stuck && has_lasted(pair.progressed)
-        || pair.obstacle.is_some() && has_lasted(unix_millis(&node.swarm["UpdatedAt"]))
+        || pair.obstacle.is_some() && has_lasted(NodeView(&node.swarm).updated())
 }
 
 fn job(

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde_json::{Value, json};
 use swarmer_plan::operations::selection::name;
-use swarmer_plan::spec::json::replica_count;
 use swarmer_plan::spec::stopped::is_stopped;
+use swarmer_plan::spec::views::{SpecView, spec_of};
 
 use super::archive::{Source, Stamps};
 use super::runner::in_temporary_container;
@@ -91,7 +91,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let services = Services::load(&arguments.project, connect).await?;
     let service = services.one(wanted)?;
     let name = name(service);
-    let spec = &service["Spec"];
+    let spec = spec_of(service);
     let copy = async |containers: &[Container]| match (is_upload, containers) {
         (false, [container, ..]) => Box::pin(download(arguments, container, path)).await,
         _ if from == STREAM => Box::pin(upload_stream(containers, path)).await,
@@ -106,7 +106,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         })
     };
     progress::set(&format!("Copying {from} to {to}"));
-    if !is_stopped(spec) && replica_count(spec) != Some(0) {
+    if !is_stopped(spec) && SpecView(spec).replicas() != Some(0) {
         copy(&containers(&services, service, arguments.index, is_upload).await?).await?;
     } else if is_upload && !is_mounted(spec, path) {
         return Err(Failure::not(

@@ -16,7 +16,7 @@ use swarmer_plan::deploys::finished::is_finished;
 use swarmer_plan::operations::logs::{Line, keep_tails, parse_time};
 use swarmer_plan::operations::selection::{display_name, name};
 use swarmer_plan::spec::job_labels::is_template;
-use swarmer_plan::spec::json::{string, unix_millis};
+use swarmer_plan::spec::views::{ServiceView, spec_of};
 use swarmer_runtime::task::clock;
 
 use super::log_streams::{LogStream, Range};
@@ -56,7 +56,7 @@ impl Arguments {
     /// Describes the last period of the requested log for which the service has no container any more.
     fn gap(&self, service: &Value, sources: &[Source]) -> Option<String> {
         let name = name(service);
-        let created = unix_millis(&service["CreatedAt"]);
+        let created = ServiceView(service).created();
         let mut covered = created;
         let mut gap = None;
         for Source { task, .. } in sources.iter().filter(|source| source.service == name) {
@@ -116,9 +116,9 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     for service in &selected {
         let name = name(service);
         let has_log = sources.iter().any(|source| source.service == name);
-        if is_template(&service["Spec"]) {
+        if is_template(spec_of(service)) {
             printer.scheduled_job(name);
-        } else if !has_log && is_finished(&service["Spec"]) {
+        } else if !has_log && is_finished(spec_of(service)) {
             printer.note(format!(
                 "{name} has finished, and its container was removed together with its log."
             ));
@@ -157,10 +157,7 @@ async fn sources(
     selected: &[&Value],
     index: Option<u64>,
 ) -> Result<Vec<Source>, Failure> {
-    let ids: Vec<&str> = selected
-        .iter()
-        .map(|service| string(&service["ID"]))
-        .collect();
+    let ids = Vec::from_iter(selected.iter().map(|service| ServiceView(service).id()));
     let mut tasks = services.tasks(&ids).await?;
     tasks.retain(|task| !task.container.is_empty() && index.is_none_or(|index| task.slot == index));
     // The logs of a node that has left the cluster are gone with it.
@@ -170,11 +167,11 @@ async fn sources(
     let sources = tasks.into_iter().filter_map(|task| {
         let service = selected
             .iter()
-            .find(|service| service["ID"] == task.service_id)?;
+            .find(|service| ServiceView(service).id() == task.service_id)?;
         let short = display_name(service, services.project());
         let node = services.engines.node_name(&task.node);
         let replica = match task.slot {
-            _ if service["Spec"]["Mode"]["ReplicatedJob"].is_object() => {
+            _ if ServiceView(service).spec().is_replicated_job() => {
                 format!("{short}-{}", task.slot + 1)
             }
             0 => format!("{short}-{node}"),

@@ -15,12 +15,13 @@ use swarmer_plan::operations::selection::{self, display_name, name};
 use swarmer_plan::operations::stop::StopProgress;
 use swarmer_plan::operations::task::Task;
 use swarmer_plan::spec::job_labels::is_template;
-use swarmer_plan::spec::json::{container_spec, string};
+use swarmer_plan::spec::json::container_spec;
 use swarmer_plan::spec::one_off::is_run_of;
 use swarmer_plan::spec::pins::ServiceVolumes;
 use swarmer_plan::spec::replicas::is_half_way;
 use swarmer_plan::spec::slow_stop::stop_time;
 use swarmer_plan::spec::stopped::is_stopped;
+use swarmer_plan::spec::views::{ServiceView, SpecView, spec_of};
 use swarmer_runtime::http_client::{Request, escape_path};
 use swarmer_runtime::task::clock;
 
@@ -128,14 +129,14 @@ pub(crate) async fn restart(
             .services
             .iter()
             .any(|candidate| candidate == name || candidate == short);
-        let summary = ServiceVolumes::of(name, &service["Spec"]);
+        let summary = ServiceVolumes::of(name, spec_of(service));
         let previous = services.tasks(&[name]).await?;
         let has_finished = previous.last().is_some_and(|task| task.state == "complete");
         if let Some(obstacle) = nothing_to_restart(service, short) {
             output::note(&format!("{}. {}", obstacle.problem, obstacle.next));
             continue;
         }
-        if !is_named && is_template(&service["Spec"]) {
+        if !is_named && is_template(spec_of(service)) {
             output::note(&format!(
                 "{name} is skipped, because it is a scheduled job."
             ));
@@ -263,7 +264,7 @@ pub(super) async fn check(
     for warning in check
         .warnings
         .clone()
-        .unwrap_or_else(|| change.warnings(&service["Spec"], false))
+        .unwrap_or_else(|| change.warnings(spec_of(service), false))
     {
         output::note(&format!("warning: {warning}."));
     }
@@ -310,7 +311,7 @@ pub(super) async fn carry_out(
                     .iter()
                     .find(|service| name(service) == change.name);
                 let stop_time =
-                    service.and_then(|service| stop_time(container_spec(&service["Spec"])));
+                    service.and_then(|service| stop_time(container_spec(spec_of(service))));
                 let extra = stop_time
                     .filter(|_| timeout == DEFAULT_TIMEOUT)
                     .unwrap_or_default();
@@ -367,10 +368,10 @@ async fn set_order(services: &Services, name: &str, order: &str) -> Result<(), F
         if is_half_way(&found) {
             return Ok(Poll::Waiting(format!("a failover is changing {name}")));
         }
-        let mut spec = found["Spec"].clone();
-        spec["UpdateConfig"]["Order"] = json!(order);
-        let id = string(&found["ID"]);
-        let version = &found["Version"]["Index"];
+        let mut spec = spec_of(&found).clone();
+        SpecView::set_update_order(&mut spec, order);
+        let id = ServiceView(&found).id();
+        let version = ServiceView(&found).version();
         let path = format!("/services/{id}/update?version={version}");
         engines.manager(Request::json("POST", &path, &spec)).await?;
         Ok(Poll::Done(()))
@@ -450,7 +451,7 @@ async fn wait(services: &Services, change: &Change<'_>, timeout: Duration) -> Re
         let health = match (change.until, health) {
             (Until::Stopped | Until::Written, _) => Health::Stopped,
             (Until::Running, Health::Stopped)
-                if is_stopped(&services.inspect(name).await?["Spec"]) =>
+                if is_stopped(spec_of(&services.inspect(name).await?)) =>
             {
                 let problem = format!("{}, but another command has stopped it again", change.done);
                 return Err(Failure::not(problem, &next));

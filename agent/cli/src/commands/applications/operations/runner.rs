@@ -7,10 +7,10 @@ use swarmer_plan::operations::run::{MainProcess, Overrides, Run, SHELL, Start, s
 use swarmer_plan::operations::selection::{name, stack};
 use swarmer_plan::operations::task::Task;
 use swarmer_plan::spec::image::ImageRef;
-use swarmer_plan::spec::json::{container_spec, string};
 use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::one_off::run_name;
 use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::spec::views::{ServiceView, SpecView};
 use swarmer_plan::volumes::Summary;
 use swarmer_runtime::http_client::Request;
 use swarmer_runtime::pki::random;
@@ -44,7 +44,7 @@ impl Placement {
         let tasks = services.tasks(&Vec::from_iter(deployed)).await?;
         let nodes = services.list("/nodes").await?;
         let active = nodes.iter().filter(|node| NodeView(node).is_active());
-        let active = active.map(|node| string(&node["ID"]).to_owned());
+        let active = active.map(|node| NodeView(node).id().to_owned());
         Ok(Self {
             tasks,
             usable_nodes: active.filter(|id| services.is_reachable(id)).collect(),
@@ -88,7 +88,7 @@ impl<'a> Runner<'a> {
 
     /// The name of the temporary service.
     pub(super) fn created(&self) -> Option<String> {
-        Some(string(&self.created.lock().as_ref()?["Name"]).to_owned())
+        Some(SpecView(self.created.lock().as_ref()?).name().to_owned())
     }
 
     /// Does the work within a session, whose ID it gets, and then removes the temporary service.
@@ -133,7 +133,7 @@ impl<'a> Runner<'a> {
                     return Ok(Some(container));
                 }
             };
-            let image = ImageRef(string(&container_spec(&self.plan.service["Spec"])["Image"]));
+            let image = ImageRef(ServiceView(self.plan.service).spec().image());
             let host = image.host().unwrap_or("docker.io");
             let own = docker_logins::of(&[host.to_owned()].into())?.remove(host);
             if login.is_some() || own.is_none() {
@@ -238,7 +238,7 @@ impl<'a> Runner<'a> {
         let created = self.created.lock().take();
         let started = self.started.lock().take();
         let Some(spec) = created else { return };
-        let service = format!("/services/{}", string(&spec["Name"]));
+        let service = format!("/services/{}", SpecView(&spec).name());
         for path in [service].into_iter().chain(own_files(&spec)) {
             match Box::pin(self.services.engines.manager(Request::delete(&path))).await {
                 Ok(_) | Err(Failure::Refused { status: 404, .. }) => {}

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use swarmer_plan::operations::task::{Task, choose_replica};
 use swarmer_plan::operations::{Obstacle, selection};
 use swarmer_plan::spec::one_off::RUN_STACK_LABEL;
+use swarmer_plan::spec::views::{ContainerView, ServiceView};
 use swarmer_runtime::http_client::{Request, escape};
 
 use crate::client::connect::Connect;
@@ -46,7 +47,7 @@ impl Services {
         let mut all = self.list("/services").await?;
         all.retain(|service| {
             let stack =
-                selection::stack(service).or(service["Spec"]["Labels"][RUN_STACK_LABEL].as_str());
+                selection::stack(service).or(ServiceView(service).find_label(RUN_STACK_LABEL));
             !self.is_confined || stack == self.project()
         });
         Ok(all)
@@ -113,7 +114,7 @@ impl Services {
             };
             let path = container.path("/json");
             left = left.max(match container.engine.call(Request::get(&path)).await {
-                Ok(found) if found["State"]["Running"] == true => ContainersLeft::Running,
+                Ok(found) if ContainerView(&found).is_running() => ContainersLeft::Running,
                 Ok(_) | Err(Failure::Refused { status: 404, .. }) => ContainersLeft::None,
                 Err(failure) => ContainersLeft::Unknown(failure.to_string()),
             });

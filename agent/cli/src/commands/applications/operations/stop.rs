@@ -10,8 +10,8 @@ use swarmer_plan::operations::selection::{display_name, name};
 use swarmer_plan::operations::stop::{Dependencies, start_rank, with_dependencies};
 use swarmer_plan::operations::task::Task;
 use swarmer_plan::spec::job_labels::is_template;
-use swarmer_plan::spec::json::replica_count;
 use swarmer_plan::spec::stopped::is_stopped;
+use swarmer_plan::spec::views::{SpecView, spec_of};
 use swarmer_runtime::http_client::Request;
 
 use super::restart::{Change, Options, Until, carry_out, check, confirm, report};
@@ -62,7 +62,7 @@ pub(crate) async fn stop(arguments: &StopArguments, connect: &Connect<'_>) -> Re
             .services
             .iter()
             .any(|candidate| candidate == name || candidate == short);
-        let spec = &service["Spec"];
+        let spec = spec_of(service);
         let previous = services.tasks(&[name]).await?;
         if !is_active(spec, &previous) {
             output::note(&format!("{name} is not running."));
@@ -127,12 +127,12 @@ pub(crate) async fn abort_job(
     };
     let found = services.one(wanted).ok();
     let Some(service) = found.filter(|service| {
-        !is_template(&service["Spec"]) && unstoppable(&service["Spec"]).is_some()
+        !is_template(spec_of(service)) && unstoppable(spec_of(service)).is_some()
     }) else {
         return Ok(false);
     };
     let name = name(service);
-    let is_running = is_active(&service["Spec"], &services.tasks(&[name]).await?);
+    let is_running = is_active(spec_of(service), &services.tasks(&[name]).await?);
     if is_running {
         Box::pin(
             services
@@ -154,12 +154,10 @@ fn is_active(spec: &Value, tasks: &[Task]) -> bool {
     let has_task = tasks
         .iter()
         .any(|task| task.is_running() || task.is_wanted && !task.has_ended());
-    let is_restarted = spec["TaskTemplate"]["RestartPolicy"]["Condition"]
-        .as_str()
-        .is_none_or(|when| when == "any");
-    let has_completed = !is_restarted && tasks.last().is_some_and(|task| task.state == "complete");
+    let has_completed =
+        SpecView(spec).may_end() && tasks.last().is_some_and(|task| task.state == "complete");
     let is_idle = is_stopped(spec)
-        || replica_count(spec) == Some(0) && !is_template(spec)
+        || SpecView(spec).replicas() == Some(0) && !is_template(spec)
         || has_completed
         || unstoppable(spec).is_some();
     has_task || !is_idle
@@ -183,7 +181,7 @@ pub(crate) async fn start(
         .filter(|service| needed.contains(name(service)))
     {
         let name = name(service);
-        let spec = &service["Spec"];
+        let spec = spec_of(service);
         if !is_stopped(spec) {
             if selected.contains(name) {
                 output::note(&not_stopped(service, services.project()));
@@ -233,8 +231,8 @@ pub(crate) async fn start(
 
 fn not_stopped(service: &Value, project: Option<&str>) -> String {
     let name = name(service);
-    let spec = &service["Spec"];
-    if replica_count(spec) == Some(0) && !is_template(spec) && !is_finished(spec) {
+    let spec = spec_of(service);
+    if SpecView(spec).replicas() == Some(0) && !is_template(spec) && !is_finished(spec) {
         format!(
             "{name} was scaled to 0 replicas. Start it with `swarmer scale {}=1`.",
             display_name(service, project)

@@ -16,7 +16,7 @@ use hyper::header::{CONTENT_TYPE, HOST};
 use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 use serde_json::Value;
-use swarmer_plan::spec::json::{container_spec, items, string};
+use swarmer_plan::spec::views::SpecView;
 use swarmer_runtime::http_client::{Request, escape};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -45,9 +45,8 @@ struct Stat {
 /// Whether a path in the service's containers is in a volume or a directory of the host.
 pub(super) fn is_mounted(spec: &Value, path: &str) -> bool {
     let path = Path::new("/").join(path);
-    let mut mounts = items(&container_spec(spec)["Mounts"]);
-    let is_lasting = |mount: &Value| !string(&mount["Source"]).is_empty();
-    mounts.any(|mount| is_lasting(mount) && path.starts_with(string(&mount["Target"])))
+    let mut mounts = SpecView(spec).mounts();
+    mounts.any(|mount| !mount.source().is_empty() && path.starts_with(mount.target()))
 }
 
 fn failed(error: impl std::fmt::Display) -> Failure {

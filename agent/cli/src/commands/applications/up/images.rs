@@ -8,8 +8,8 @@ use serde_json::json;
 use swarmer_compose::{Note, Translation, set_image};
 use swarmer_plan::deploys::project::{ImageAnswer, ImageRequest, is_in_cluster_registry};
 use swarmer_plan::spec::choices::ImageFacts;
-use swarmer_plan::spec::json::{items, string};
 use swarmer_plan::spec::labels::IMAGE_LABEL;
+use swarmer_plan::spec::views::SpecView;
 use swarmer_runtime::http_client::{AgentClient, Request};
 
 use super::build::{self, BuildOptions, BuiltImage};
@@ -52,12 +52,8 @@ pub(super) async fn prepare(
     let builds = &translation.builds;
     let services = translation.stack.services.iter();
     let named = services.filter(|(name, _)| !builds.iter().any(|it| it.services.contains(*name)));
-    let named = named.map(|(service, spec)| {
-        (
-            service.clone(),
-            string(&spec["Labels"][IMAGE_LABEL]).to_owned(),
-        )
-    });
+    let image = |spec| SpecView(spec).label(IMAGE_LABEL).to_owned();
+    let named = named.map(|(service, spec)| (service.clone(), image(spec)));
     let named: BTreeMap<String, String> = named.collect();
     if options.pull && !dry_run {
         images.pull = named.keys().cloned().collect();
@@ -163,8 +159,8 @@ impl Images {
             set_image(&mut translation.stack, service, &image.reference);
             let spec = translation.stack.services.get_mut(service);
             if let Some((spec, constraint)) = spec.zip(image.constraint.as_ref()) {
-                let present = &mut spec["TaskTemplate"]["Placement"]["Constraints"];
-                *present = items(present).cloned().chain([json!(constraint)]).collect();
+                let all = SpecView(spec).constraints().chain([constraint.as_str()]);
+                SpecView::set_constraints(spec, Vec::from_iter(all.map(str::to_owned)));
             }
         }
         if self.dry_run && !(self.unknown.is_empty() && self.unbuilt.is_empty()) {

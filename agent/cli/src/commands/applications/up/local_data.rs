@@ -10,6 +10,7 @@ use swarmer_compose::{Note, PinnedVolume, Translation};
 use swarmer_copier::read_parts;
 use swarmer_core::model::size;
 use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::spec::views::VolumeView;
 use swarmer_plan::volumes::ImportPosition;
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};
 use tokio::sync::mpsc;
@@ -224,8 +225,8 @@ async fn compose_volume(name: &str) -> Option<String> {
     let volume: Value = connect::read(&client, &format!("/volumes/{}", escape_path(name)))
         .await
         .ok()?;
-    volume["Labels"]["com.docker.compose.project"].as_str()?;
-    volume["Mountpoint"].as_str().map(str::to_owned)
+    VolumeView(&volume).find_label("com.docker.compose.project")?;
+    Some(VolumeView(&volume).mountpoint().to_owned())
 }
 
 /// Where this machine's Docker Engine may listen. Docker Desktop creates the usual socket only with root's consent.

@@ -6,7 +6,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use swarmer_plan::deploys::project::ImageAnswer;
 use swarmer_plan::spec::choices::{HealthTiming, ImageFacts, is_shell_command};
-use swarmer_plan::spec::json::{container_spec, items, string};
+use swarmer_plan::spec::json::{items, string};
+use swarmer_plan::spec::views::SpecView;
 use swarmer_plan::volumes::declared_volumes;
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};
 
@@ -86,7 +87,7 @@ impl LocalEngine {
         if let Some(error) = self.pin_image(&mut spec, login).await {
             return Err(error.reason());
         }
-        let image = string(&container_spec(&spec)["Image"]);
+        let image = SpecView(&spec).image();
         self.pull_missing(image, login).await
     }
 

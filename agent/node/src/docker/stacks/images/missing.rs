@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use swarmer_plan::spec::json::{container_spec, string};
 use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::spec::views::SpecView;
 use swarmer_plan::stacks::agent_ports::{allowed_nodes, node_list};
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 
@@ -16,7 +16,7 @@ use crate::docker::specs::registry_of;
 
 /// The beginning of the warning about a service's missing image.
 pub(super) fn headline(spec: &Value) -> String {
-    let image = string(&container_spec(spec)["Image"]);
+    let image = SpecView(spec).image();
     let name = image.split_once('@').map_or(image, |(name, _)| name);
     format!(
         "image {name} does not exist in registry {}",
@@ -25,7 +25,7 @@ pub(super) fn headline(spec: &Value) -> String {
 }
 
 /// The specification of the service whose image this problem reports as missing, if it does.
-fn spec_of<'s>(problem: &StackProblem, stack: &'s Stack) -> Option<&'s Value> {
+fn spec_with_missing_image<'s>(problem: &StackProblem, stack: &'s Stack) -> Option<&'s Value> {
     let spec = stack.services.get(problem.service.as_ref()?)?;
     (problem.code == StackProblem::IMAGE_MISSING).then_some(spec)
 }
@@ -36,10 +36,8 @@ pub fn images(plan: &StackPlan, stack: &Stack) -> Vec<String> {
     let specs = plan
         .problems
         .iter()
-        .filter_map(|problem| spec_of(problem, stack));
-    let images: BTreeSet<&str> = specs
-        .map(|spec| string(&container_spec(spec)["Image"]))
-        .collect();
+        .filter_map(|problem| spec_with_missing_image(problem, stack));
+    let images: BTreeSet<&str> = specs.map(|spec| SpecView(spec).image()).collect();
     images.into_iter().map(str::to_owned).collect()
 }
 
@@ -52,22 +50,22 @@ pub fn refuse_unavailable(
     has_image: impl Fn(&str, &str) -> Option<bool>,
 ) {
     for problem in &mut plan.problems {
-        let Some(spec) = spec_of(problem, stack) else {
+        let Some(spec) = spec_with_missing_image(problem, stack) else {
             continue;
         };
         let service = problem.service.as_deref().unwrap_or_default();
-        let image = string(&container_spec(spec)["Image"]);
+        let image = SpecView(spec).image();
         let eligible = eligible_nodes(spec, nodes);
         let [having, lacking, unknown] = [Some(true), Some(false), None].map(|answer| {
             let nodes = eligible
                 .iter()
-                .filter(|node| has_image(string(&node["ID"]), image) == answer);
-            let names = nodes.map(|node| string(&node["Description"]["Hostname"]));
+                .filter(|node| has_image(NodeView(node).id(), image) == answer);
+            let names = nodes.map(|node| NodeView(node).hostname());
             node_list(&names.collect())
         });
         let mut planned = plan.services.iter();
         let starts_tasks = planned.any(|planned| planned.name == service && planned.is_written())
-            && spec["Mode"]["Replicated"]["Replicas"] != 0;
+            && SpecView(spec).replicas() != Some(0);
         let consequence = if !having.is_empty() && !lacking.is_empty() {
             format!(
                 "service {service} can start on {having} from a local copy, but not on {lacking}"

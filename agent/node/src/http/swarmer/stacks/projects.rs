@@ -19,10 +19,10 @@ use swarmer_plan::deploys::verdict::Verdict;
 use swarmer_plan::proxy::Setting;
 use swarmer_plan::spec::choices::ImageFacts;
 use swarmer_plan::spec::environment::TemplateAuthor;
-use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::labels::IMAGE_LABEL;
 use swarmer_plan::spec::pins::{ServiceVolumes, is_name};
 use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::spec::views::SpecView;
 use swarmer_plan::stacks::rollback::volumes;
 use swarmer_plan::volumes::{ImportPosition, VOLUMES};
 use swarmer_runtime::task::{Chain, clock};
@@ -76,8 +76,7 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
     }
     let unedited = record.unedited(present.services.values());
     let services = present.services.into_iter();
-    let images =
-        services.map(|(name, spec)| (name, string(&spec["Labels"][IMAGE_LABEL]).to_owned()));
+    let images = services.map(|(name, spec)| (name, SpecView(&spec).label(IMAGE_LABEL).to_owned()));
     let proxy = proxy::setting(&state)?;
     let answer = ProjectState {
         settings: record.settings,

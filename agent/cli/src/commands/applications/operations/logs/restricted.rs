@@ -13,6 +13,7 @@ use swarmer_plan::operations::stream::Channel;
 use swarmer_plan::operations::task::Task;
 use swarmer_plan::spec::job_labels::{CRON_LABEL, is_template};
 use swarmer_plan::spec::labels::STACK_LABEL;
+use swarmer_plan::spec::views::spec_of;
 use swarmer_runtime::http_client::{AgentClient, escape_path};
 
 use super::printer::{Printer, Source};
@@ -94,7 +95,7 @@ impl Reader<'_> {
         let arguments = self.arguments;
         let mut lines = Vec::new();
         for service in selection::several(&all, self.project.as_deref(), &arguments.services)? {
-            if is_template(&service["Spec"]) {
+            if is_template(spec_of(service)) {
                 printer.scheduled_job(name(service))
             } else {
                 lines.extend(self.read(service, printer).await?)

@@ -1,6 +1,6 @@
 //! Chooses between the deployed service and the project's version of it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use swarmer_compose::LoadedProject;
 use swarmer_plan::operations::run::request::Deployed;
 use swarmer_plan::operations::selection::{display_name, name, stack};
-use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::spec::views::{FileView, NetworkView, network_names, spec_of};
 
 use super::super::services::Services;
 use crate::client::connect::Connect;
@@ -89,8 +89,8 @@ impl Sources<'_> {
         }
         let (spec, mut stack) = Box::pin(one.prepare(self.connect)).await?;
         for network in self.services.list("/networks").await? {
-            if network["Scope"] == "swarm" {
-                stack.networks.remove(string(&network["Name"]));
+            if NetworkView(&network).scope() == "swarm" {
+                stack.networks.remove(NetworkView(&network).name());
             }
         }
         Ok(Definition {
@@ -146,19 +146,14 @@ impl Sources<'_> {
             Err(_) if is_stack_file => return Ok(BTreeSet::new()),
             preview => preview?,
         };
-        let text = |value: &Value| string(value).to_owned();
-        let networks = networks?
-            .into_iter()
-            .map(|network| (text(&network["Id"]), text(&network["Name"])));
-        let configs = configs?.into_iter().filter_map(|config| {
-            Some((
-                text(&config["ID"]),
-                STANDARD.decode(string(&config["Spec"]["Data"])).ok()?,
-            ))
+        let configs = configs?;
+        let configs = configs.iter().map(FileView).filter_map(|config| {
+            let content = STANDARD.decode(config.data().unwrap_or_default()).ok()?;
+            Some((config.id().to_owned(), content))
         });
         let deployed = Deployed {
-            spec: &service["Spec"],
-            networks: &networks.collect::<BTreeMap<_, _>>(),
+            spec: spec_of(service),
+            networks: &network_names(&networks?),
             configs: &configs.collect(),
         };
         let mut keys = deployed.differences(&wanted, &stack.configs);

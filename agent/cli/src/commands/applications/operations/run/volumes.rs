@@ -11,8 +11,8 @@ use swarmer_compose::{directory_volume, mount_key};
 use swarmer_plan::operations::run::Overrides;
 use swarmer_plan::operations::run::mounts::Mount;
 use swarmer_plan::operations::selection::stack;
-use swarmer_plan::spec::json::{container_spec, items};
 use swarmer_plan::spec::pins::{ServiceVolumes, is_name};
+use swarmer_plan::spec::views::{ServiceView, spec_of};
 use swarmer_runtime::http_client::Request;
 
 use super::super::archive::{Source, Stamps};
@@ -103,12 +103,11 @@ impl Volumes<'_> {
     /// The options with which a service mounts this volume, if it is a cache or has a driver, such as NFS.
     fn options_for_any_node(&self, volume: &str) -> Option<&Value> {
         self.services.all.iter().find_map(|service| {
-            let mut mounts = items(&container_spec(&service["Spec"])["Mounts"]);
-            let mount =
-                mounts.find(|mount| mount["Type"] == "volume" && mount["Source"] == volume)?;
-            let local = ServiceVolumes::of("", &service["Spec"]);
+            let mut mounts = ServiceView(service).spec().mounts();
+            let mount = mounts.find(|mount| mount.is_volume() && mount.source() == volume)?;
+            let local = ServiceVolumes::of("", spec_of(service));
             (!local.mounts.contains(volume) || local.caches.contains(volume))
-                .then(|| &mount["VolumeOptions"])
+                .then(|| mount.volume_options())
         })
     }
 
@@ -183,7 +182,7 @@ impl Volumes<'_> {
             overrides.mounts.push(
                 json!({ "Type": "volume", "Target": mount.target, "VolumeOptions": options }),
             );
-        } else if is_mounted(&self.service["Spec"], &mount.target) {
+        } else if is_mounted(spec_of(self.service), &mount.target) {
             return Err(Failure::not(
                 format!(
                     "cannot mount the file {source} at {}, because its copy would stay in the service's volume",
