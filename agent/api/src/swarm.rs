@@ -70,7 +70,7 @@ pub struct SwarmServiceStatus {
     pub running: u64,
     /// Without those that have ended well.
     pub desired: u64,
-    /// Tasks beyond these, while a node that has others is silent.
+    /// Tasks beyond these, while a node that has others is unreachable.
     pub stand_ins: u64,
     /// Tasks that have ended well and are not to run again, as those of a job.
     pub ended: u64,

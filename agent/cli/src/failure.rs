@@ -27,7 +27,7 @@ pub enum Failure {
     },
     /// The request succeeded, but its result is not what was asked for.
     #[error("{found}")]
-    Not { found: String, next: String },
+    Other { found: String, next: String },
     #[error("{found}")]
     TimedOut { found: String, next: String },
     /// A command that this one ran has failed, and has said why itself.
@@ -80,8 +80,8 @@ impl Failure {
         }
     }
 
-    pub fn not(found: impl Into<String>, next: impl Into<String>) -> Self {
-        Self::Not {
+    pub fn new(found: impl Into<String>, next: impl Into<String>) -> Self {
+        Self::Other {
             found: found.into(),
             next: next.into(),
         }
@@ -104,7 +104,7 @@ impl Failure {
 
     /// For an answer that can't be parsed.
     pub(crate) fn garbled(answer: &Answer, why: &serde_json::Error) -> Self {
-        Self::not(
+        Self::new(
             format!("cannot parse the response from {}: {why}", answer.from),
             "Check that this address belongs to a Swarmer agent, and compare the versions with `swarmer version`.",
         )
@@ -148,7 +148,7 @@ impl Failure {
             Self::Refused { status: 403, .. } => OPERATORS_ONLY,
             Self::Refused { status: 500.., .. } => CHECK_LEADER,
             Self::TimedOut { next, .. } => next,
-            Self::Not { next, .. } | Self::Usage { next, .. } if !next.is_empty() => next,
+            Self::Other { next, .. } | Self::Usage { next, .. } if !next.is_empty() => next,
             Self::Join(JoinError::Rpc(_)) => {
                 "Check that ADDRESS is the address of a server. Add its RPC port if that is not 8300."
             }

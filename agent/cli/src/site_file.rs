@@ -24,7 +24,7 @@ pub(crate) async fn fetch(node: &AgentClient) -> Result<Site, Failure> {
         other => other?,
     };
     let document = status.document.ok_or_else(|| {
-        Failure::not(
+        Failure::new(
             "a server's site settings are invalid, so a new node cannot take them",
             "Run `swarmer status` to see the error.",
         )

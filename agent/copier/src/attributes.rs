@@ -21,17 +21,17 @@ pub struct Attributes {
 
 impl Attributes {
     /// Returns the attributes without the extended attributes.
-    pub(super) fn basic(about: &Metadata) -> Self {
+    pub(super) fn basic(metadata: &Metadata) -> Self {
         Self {
-            owner: (about.uid(), about.gid()),
-            mode: about.mode(),
-            modified: (about.mtime(), about.mtime_nsec()),
+            owner: (metadata.uid(), metadata.gid()),
+            mode: metadata.mode(),
+            modified: (metadata.mtime(), metadata.mtime_nsec()),
             extended: Vec::new(),
         }
     }
 
-    pub(super) fn of(file: &File, about: &Metadata) -> io::Result<Self> {
-        let mut all = Self::basic(about);
+    pub(super) fn of(file: &File, metadata: &Metadata) -> io::Result<Self> {
+        let mut all = Self::basic(metadata);
         for name in extended_names(file)? {
             let mut value = vec![0; LONGEST];
             match fs::fgetxattr(file, &name[..], &mut value[..]) {

@@ -23,11 +23,11 @@ pub(super) struct Blocks<'f> {
 }
 
 impl<'f> Blocks<'f> {
-    pub(super) fn new(file: &'f File, about: &Metadata) -> io::Result<Self> {
-        let is_sparse = about.blocks().saturating_mul(512) < about.len();
+    pub(super) fn new(file: &'f File, metadata: &Metadata) -> io::Result<Self> {
+        let is_sparse = metadata.blocks().saturating_mul(512) < metadata.len();
         Ok(Self {
             file,
-            length: about.len(),
+            length: metadata.len(),
             skips_holes: is_sparse && RELIABLE_HOLES.contains(&fstatfs(file)?.f_type.into()),
             hole_end: 0,
             buffer: Vec::with_capacity(BLOCK),

@@ -159,9 +159,14 @@ impl Sender {
         self.synced = unix_millis;
     }
 
-    fn stamp(&self, about: &Metadata) -> Option<Stamp> {
-        let changed = about.ctime().saturating_mul(1000) + about.ctime_nsec() / 1_000_000;
-        let stamp = (about.len(), about.ino(), about.ctime(), about.ctime_nsec());
+    fn stamp(&self, metadata: &Metadata) -> Option<Stamp> {
+        let changed = metadata.ctime().saturating_mul(1000) + metadata.ctime_nsec() / 1_000_000;
+        let stamp = (
+            metadata.len(),
+            metadata.ino(),
+            metadata.ctime(),
+            metadata.ctime_nsec(),
+        );
         (changed < self.synced - MARGIN).then_some(stamp)
     }
 }
@@ -172,9 +177,9 @@ fn has_vanished(error: &io::Error) -> bool {
     matches!(number, Some(Errno::NOENT | Errno::NOTDIR | Errno::LOOP))
 }
 
-fn reopen(root: &File, path: &[u8], about: &Metadata) -> io::Result<File> {
+fn reopen(root: &File, path: &[u8], metadata: &Metadata) -> io::Result<File> {
     let file = open_in(root, path, OFlags::RDONLY)?;
-    if file.metadata()?.ino() == about.ino() {
+    if file.metadata()?.ino() == metadata.ino() {
         Ok(file)
     } else {
         Err(Errno::NOENT.into())
@@ -200,26 +205,26 @@ impl Walk<'_> {
 
     /// Returns the paths in a directory that are not known yet.
     fn visit(&mut self, path: &[u8], found: &File) -> io::Result<Vec<RawPath>> {
-        let about = found.metadata()?;
-        let kind = about.file_type();
-        let stamp = self.known.stamp(&about);
+        let metadata = found.metadata()?;
+        let kind = metadata.file_type();
+        let stamp = self.known.stamp(&metadata);
         let mut new = Vec::new();
-        let mut attributes = Attributes::basic(&about);
+        let mut attributes = Attributes::basic(&metadata);
         let entry = if kind.is_file() {
-            let id = (about.dev(), about.ino());
+            let id = (metadata.dev(), metadata.ino());
             let before = self.known.files.get(&id).and_then(|(stamp, _)| *stamp);
             let is_current = match stamp {
                 Some(_) => stamp == before,
                 None => self.unstamped.contains_key(&id),
             };
             if !is_current {
-                self.send_file(id, &reopen(self.root, path, &about)?, &about)?;
+                self.send_file(id, &reopen(self.root, path, &metadata)?, &metadata)?;
             }
             self.record(path, (FileKind::File(id), stamp));
             return Ok(new);
         } else if kind.is_dir() {
-            let directory = reopen(self.root, path, &about)?;
-            attributes = Attributes::of(&directory, &about)?;
+            let directory = reopen(self.root, path, &metadata)?;
+            attributes = Attributes::of(&directory, &metadata)?;
             for one in Dir::new(directory)? {
                 match one?.file_name().to_bytes() {
                     b"." | b".." => {}
@@ -294,13 +299,13 @@ impl Walk<'_> {
         }
     }
 
-    fn send_file(&mut self, id: FileId, file: &File, about: &Metadata) -> io::Result<()> {
-        let mut blocks = Blocks::new(file, about)?;
+    fn send_file(&mut self, id: FileId, file: &File, metadata: &Metadata) -> io::Result<()> {
+        let mut blocks = Blocks::new(file, metadata)?;
         let (_, had) = self.known.files.remove(&id).unwrap_or_default();
         let mut hashes = Vec::new();
         let mut length = 0;
         // Data that is appended meanwhile waits for the next pass, or this pass might never end.
-        while length < about.len() {
+        while length < metadata.len() {
             let (block, hash) = match blocks.read(length)? {
                 Some(block) => (
                     block,
@@ -323,13 +328,13 @@ impl Walk<'_> {
                 break;
             }
         }
-        let stamp = self.known.stamp(about);
+        let stamp = self.known.stamp(metadata);
         if stamp.is_none() {
-            self.unstamped.insert(id, about.len());
+            self.unstamped.insert(id, metadata.len());
         }
         hashes.shrink_to_fit();
         self.known.files.insert(id, (stamp, hashes));
-        self.push(Change::File(id, length, Attributes::of(file, about)?))
+        self.push(Change::File(id, length, Attributes::of(file, metadata)?))
     }
 
     /// Sends the names after the contents, and the times of directories after everything that changes them.

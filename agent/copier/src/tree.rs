@@ -45,11 +45,11 @@ pub(super) fn split_path(path: &[u8]) -> (&[u8], &[u8]) {
 /// Whether anything in `directory` was written, created or removed after `reference` was last modified.
 pub fn has_changed_since(directory: &Path, reference: &Metadata) -> io::Result<bool> {
     let since = (reference.mtime(), reference.mtime_nsec());
-    any_entry(directory, |path, about| {
+    any_entry(directory, |path, metadata| {
         let changed = match path {
             // Renaming the directory itself changes its ctime.
-            b"." => (about.mtime(), about.mtime_nsec()),
-            _ => (about.ctime(), about.ctime_nsec()),
+            b"." => (metadata.mtime(), metadata.mtime_nsec()),
+            _ => (metadata.ctime(), metadata.ctime_nsec()),
         };
         changed > since
     })
@@ -59,10 +59,10 @@ pub fn has_changed_since(directory: &Path, reference: &Metadata) -> io::Result<b
 pub fn size_and_newest_write(directory: &Path) -> io::Result<(u64, Option<i64>)> {
     let mut bytes = 0;
     let mut newest = None;
-    any_entry(directory, |_, about| {
-        if about.is_file() {
-            bytes += about.len();
-            newest = newest.max(Some(about.mtime()));
+    any_entry(directory, |_, metadata| {
+        if metadata.is_file() {
+            bytes += metadata.len();
+            newest = newest.max(Some(metadata.mtime()));
         }
         false
     })?;
@@ -74,11 +74,11 @@ fn any_entry(directory: &Path, mut test: impl FnMut(&[u8], &Metadata) -> bool) -
     let root = File::open(directory)?;
     let mut paths = vec![b".".to_vec()];
     while let Some(path) = paths.pop() {
-        let about = open_in(&root, &path, OFlags::PATH)?.metadata()?;
-        if test(&path, &about) {
+        let metadata = open_in(&root, &path, OFlags::PATH)?.metadata()?;
+        if test(&path, &metadata) {
             return Ok(true);
         }
-        if about.is_dir() {
+        if metadata.is_dir() {
             for entry in Dir::new(open_in(&root, &path, OFlags::DIRECTORY)?)? {
                 match entry?.file_name().to_bytes() {
                     b"." | b".." => {}
@@ -98,7 +98,7 @@ pub(super) fn naming(path: &[u8], error: &io::Error) -> io::Error {
 /// Removes a file or a directory tree. A missing path is not an error.
 pub fn remove_all(path: &Path) -> io::Result<()> {
     match fs::symlink_metadata(path) {
-        Ok(about) if about.is_dir() => fs::remove_dir_all(path),
+        Ok(metadata) if metadata.is_dir() => fs::remove_dir_all(path),
         Ok(_) => fs::remove_file(path),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(error),

@@ -209,7 +209,7 @@ fn its_state_s_internal_entries_keep_all_that_they_say() {
         ("swarm/nodes", again::<swarm::Nodes>),
         ("swarm/services", again::<swarm::SwarmServices>),
         ("swarm/managers", again::<swarm::Managers>),
-        ("swarm/revival", again::<swarm::Revival>),
+        ("swarm/revival", again::<swarm::RecoveryRecord>),
         ("swarm/stopping", again::<swarm::Stopping>),
         ("swarm/copy", again::<swarm::SwarmCopy>),
     ];

@@ -83,7 +83,7 @@ pub fn keepalived_configuration(
     is_reluctant: bool,
 ) -> String {
     let (group, id) = channel(address);
-    // The priority decides who waits longest for a silent holder, so neighbouring addresses get distant priorities.
+    // The priority decides who waits longest for an unreachable holder, so neighbouring addresses get distant priorities.
     let rank = u32::from(own.octets()[3]) * 37 % 100;
     let priority = rank + if is_reluctant { 1 } else { 150 };
     format!(

@@ -168,25 +168,25 @@ impl Shared {
         let view = self.now();
         let mut all = self.problems.lock();
         let before = all.len();
-        all.retain(|about, problem| view.is_relevant(about, problem));
+        all.retain(|subject, problem| view.is_relevant(subject, problem));
         if all.len() < before {
             self.report(&all);
         }
     }
 
     /// Records a problem of a port, a node or a site, or that the problem is solved.
-    pub(crate) fn trouble(&self, about: &str, problem: Option<Trouble>) {
+    pub(crate) fn trouble(&self, subject: &str, problem: Option<Trouble>) {
         if problem.is_none() && !self.has_problems.load(Ordering::Relaxed) {
             return;
         }
-        let problem = problem.filter(|problem| self.now().is_relevant(about, problem));
+        let problem = problem.filter(|problem| self.now().is_relevant(subject, problem));
         let mut all = self.problems.lock();
-        if all.get(about) == problem.as_ref() {
+        if all.get(subject) == problem.as_ref() {
             return;
         }
         match problem {
-            Some(problem) => all.insert(about.to_owned(), problem),
-            None => all.remove(about),
+            Some(problem) => all.insert(subject.to_owned(), problem),
+            None => all.remove(subject),
         };
         self.report(&all);
     }
@@ -294,14 +294,14 @@ impl RoutingTable {
     }
 
     /// Whether the subject of the problem still exists, and is expected to work.
-    fn is_relevant(&self, about: &str, problem: &Trouble) -> bool {
+    fn is_relevant(&self, subject: &str, problem: &Trouble) -> bool {
         match problem {
             Trouble::Port(PORT, _) | Trouble::Stopped => true,
             Trouble::Port(..) => self.web,
             Trouble::Peer(..) => {
-                self.web && self.peers.keys().any(|peer| peer.to_string() == about)
+                self.web && self.peers.keys().any(|peer| peer.to_string() == subject)
             }
-            Trouble::Service(..) => self.site(about).is_some_and(|site| !site.stopped),
+            Trouble::Service(..) => self.site(subject).is_some_and(|site| !site.stopped),
         }
     }
 }

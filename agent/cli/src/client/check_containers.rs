@@ -76,9 +76,9 @@ impl CheckEngine {
         match messages
             .find_map(|message| Some(message["errorDetail"]["message"].as_str()?.to_owned()))
         {
-            Some(error) => Err(Failure::not(error, "")),
+            Some(error) => Err(Failure::new(error, "")),
             None if answer.is_success() => Ok(()),
-            None => Err(Failure::not(message(&text), "")),
+            None => Err(Failure::new(message(&text), "")),
         }
     }
 

@@ -47,7 +47,7 @@ pub(crate) async fn fetch_newest(connect: &Connect<'_>) -> Result<ClusterStatus,
             Some(newest) => return Ok(newest),
             None if begun.elapsed() < ELECTION => tokio::time::sleep(POLL_INTERVAL).await,
             None => {
-                return Err(Failure::not(
+                return Err(Failure::new(
                     "the cluster has no leader, so its current state is unknown",
                     "Run `swarmer status` to see why.",
                 ));
@@ -100,7 +100,7 @@ pub(crate) async fn connect_to(node: &str, connect: &Connect<'_>) -> Result<Agen
     let member = members.find(|member| member.name.eq_ignore_ascii_case(node));
     let address = member.and_then(|member| member.address_of(|ports| ports.https));
     let address = address.ok_or_else(|| {
-        Failure::not(
+        Failure::new(
             format!("the cluster has no node {node}"),
             "Run `swarmer members` to list the nodes.",
         )

@@ -25,10 +25,10 @@ use crate::text_file;
 
 const HTTP_PORT: u16 = 8500;
 pub(super) const HTTPS_PORT: u16 = 8501;
-/// The agent's socket in its data folder. Root is an operator there.
+/// The agent's socket in its data directory. Root is an operator there.
 pub const SOCKET: &str = "swarmer.sock";
 pub const NODE_CONFIG: &str = Config::PATH;
-pub const DATA_FOLDER: &str = "/var/lib/swarmer";
+pub const DATA_DIR: &str = "/var/lib/swarmer";
 /// A token for HTTPS without a certificate, and for `login`.
 pub(crate) const TOKEN: &str = "SWARMER_TOKEN";
 
@@ -108,7 +108,7 @@ impl LocalAgent {
     pub(crate) fn find() -> Option<Self> {
         // Only root can look into these directories, so "permission denied" counts as present.
         let is_present = |path: &Path| path.try_exists().unwrap_or(true);
-        if is_present(Path::new(NODE_CONFIG)) || is_present(&Path::new(DATA_FOLDER).join(SOCKET)) {
+        if is_present(Path::new(NODE_CONFIG)) || is_present(&Path::new(DATA_DIR).join(SOCKET)) {
             return Some(Self::Node);
         }
         crate::client::demo::is_running().then_some(Self::Demo)
@@ -227,7 +227,7 @@ impl<'c> Connect<'c> {
         match failure {
             Failure::Refused {
                 status: 403, text, ..
-            } if matches!(self.restricted(), Ok(Some(_))) => Failure::not(text, ""),
+            } if matches!(self.restricted(), Ok(Some(_))) => Failure::new(text, ""),
             other => other,
         }
     }
@@ -344,7 +344,7 @@ impl<'c> Connect<'c> {
     /// For requests in which operators may ask for more than others: root's go through the agent's
     /// socket by default. Nobody else sees it.
     pub(crate) fn registration(&self) -> Result<AgentClient, Failure> {
-        if !Path::new(DATA_FOLDER).join(SOCKET).exists() {
+        if !Path::new(DATA_DIR).join(SOCKET).exists() {
             return self.client();
         }
         let client = self.operator()?;
@@ -355,7 +355,7 @@ impl<'c> Connect<'c> {
     pub fn operator(&self) -> Result<AgentClient, Failure> {
         if self.common.socket.is_none() && !self.is_from_outside() && self.restricted()?.is_none() {
             return Ok(AgentClient::new(Target::Socket(
-                Path::new(DATA_FOLDER).join(SOCKET),
+                Path::new(DATA_DIR).join(SOCKET),
             )));
         }
         self.client()

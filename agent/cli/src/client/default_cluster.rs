@@ -44,7 +44,7 @@ impl Logins {
     pub(crate) fn default_cluster(&self) -> Result<Option<String>, Failure> {
         match (&self.chosen, self.clusters.as_slice()) {
             (Some(chosen), all) if !chosen.contains('/') && !all.contains(chosen) => {
-                Err(Failure::not(
+                Err(Failure::new(
                     format!(
                         "the default cluster is {chosen}, but you are no longer logged in to it"
                     ),
@@ -53,7 +53,7 @@ impl Logins {
             }
             (Some(cluster), _) | (None, [cluster]) => Ok(Some(cluster.clone())),
             (None, []) => Ok(None),
-            (None, several) => Err(Failure::not(
+            (None, several) => Err(Failure::new(
                 format!(
                     "you are logged in to several clusters: {}",
                     several.join(", ")
@@ -96,7 +96,7 @@ fn read_choice(path: &Path) -> Result<Option<String>, Failure> {
         Ok(choice) => Ok(Some(choice.cluster)),
         // A service account may have a HOME that it cannot enter.
         Err(error) if error.kind() == ErrorKind::NotFound || !path.exists() => Ok(None),
-        Err(error) => Err(Failure::not(
+        Err(error) => Err(Failure::new(
             format!(
                 "cannot read the default cluster from {}: {error}",
                 path.display()

@@ -60,7 +60,7 @@ pub(crate) fn of(hosts: &BTreeSet<String>) -> Result<BTreeMap<String, String>, F
         Err(error) => return Err(Failure::file("read", path.display(), error)),
     };
     let stored: Stored = serde_json::from_str(&text).map_err(|error| {
-        Failure::not(
+        Failure::new(
             format!("cannot parse {}: {error}", path.display()),
             "Fix that file, or delete it and run `docker login` again.",
         )

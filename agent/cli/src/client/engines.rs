@@ -168,13 +168,13 @@ impl Engines {
             .and_then(|member| self.engine(member))
             .ok_or_else(|| {
                 if is_outside(&status, id) {
-                    return Failure::not(
+                    return Failure::new(
                         format!("the Swarm node {id} is not a member of the cluster"),
                         "Run `swarmer members` to list the nodes.",
                     );
                 }
                 let name = member.map_or(id, |member| &member.name);
-                Failure::not(
+                Failure::new(
                     format!("node {name} is unreachable"),
                     "Run `swarmer status` to see why.",
                 )
@@ -216,7 +216,7 @@ impl Engines {
             first_failure.get_or_insert(failure);
         }
         Err(first_failure.unwrap_or_else(|| {
-            Failure::not(
+            Failure::new(
                 "no server of this cluster has a Docker Engine",
                 "To enable Docker on a server, remove `docker: {enabled: false}` from its configuration file.",
             )
@@ -244,13 +244,13 @@ pub(crate) async fn temporary_login(agent: &AgentClient) -> Result<Arc<ClientCon
     );
     let signed: Value = match connect::ask(agent, request).await {
         Err(Failure::Refused { status: 400, .. }) => {
-            return Err(Failure::not(
+            return Err(Failure::new(
                 "a worker has no operator access to other nodes",
                 LOG_IN,
             ));
         }
         Err(Failure::Refused { status: 404, .. }) => {
-            return Err(Failure::not(
+            return Err(Failure::new(
                 "this node's agent runs an older version, which cannot give access to other nodes",
                 "Upgrade the node, or log in with `swarmer login ADDRESS` and add --cluster STACK:DC to this command.",
             ));

@@ -41,7 +41,7 @@ pub(crate) async fn found(client: &AgentClient, path: &str, key: &str) -> Result
     let answer = client.send(Request::get(path)).await?;
     match answer.status {
         200 => Ok(answer),
-        404 => Err(Failure::not(
+        404 => Err(Failure::new(
             format!("there is no key {key:?}"),
             "Run `swarmer kv list` to list the keys.",
         )),
@@ -80,7 +80,7 @@ pub(crate) fn check_applied(answer: &Answer, key: &str, cas: Option<u64>) -> Res
     let why = cas.map_or("the cluster refused the change".to_owned(), |index| {
         format!("its ModifyIndex is not {index}")
     });
-    Err(Failure::not(
+    Err(Failure::new(
         format!("{key:?} was not changed: {why}"),
         "Run `swarmer kv get --json KEY` to see its ModifyIndex.",
     ))

@@ -54,14 +54,14 @@ pub(crate) async fn log_in(
         .await
         .map_err(|failure| match failure {
             Failure::Join(error) if is_derived && !matches!(error, JoinError::Rpc(_)) => {
-                Failure::not(Chain(&error).to_string(), advice)
+                Failure::new(Chain(&error).to_string(), advice)
             }
             other => other,
         })?;
     let stack = name(&login.stack)?;
     let dc = name(&login.dc)?;
     if login.servers.is_empty() {
-        return Err(Failure::not(
+        return Err(Failure::new(
             format!("{stack}:{dc} is still forming: it has no servers yet"),
             "Try again in a moment.",
         ));
@@ -91,7 +91,7 @@ pub(crate) async fn log_in_restricted(
     let (_, status) = status.map_err(|failure| match failure {
         Failure::Refused {
             status: 403, text, ..
-        } => Failure::not(text, ""),
+        } => Failure::new(text, ""),
         other => other,
     })?;
     let stack = name(&status.stack)?;
@@ -130,7 +130,7 @@ async fn is_rehearsal(login: &Login, key: &NodeKey) -> Result<bool, Failure> {
 }
 
 pub(crate) fn needs_directory() -> Failure {
-    Failure::not(
+    Failure::new(
         "this cluster is the rehearsal of a restore, and must not replace the login to the original",
         "Add --dir DIR.",
     )
@@ -138,7 +138,7 @@ pub(crate) fn needs_directory() -> Failure {
 
 fn name(text: &str) -> Result<Name, Failure> {
     Name::new(text).map_err(|error| {
-        Failure::not(
+        Failure::new(
             format!("the server sent an invalid cluster name: {error}"),
             "",
         )
@@ -150,7 +150,7 @@ fn operator_token(token: &Token) -> Result<Token, Failure> {
     match token.role() {
         Role::Operator => Ok(token.clone()),
         Role::Server => Ok(token.derive(Role::Operator)?),
-        Role::Worker => Err(Failure::not(
+        Role::Worker => Err(Failure::new(
             "this is a worker token, and login needs an operator token",
             "`swarmer token derive operator` derives it from the server token.",
         )),
@@ -218,7 +218,7 @@ pub(super) async fn certificate(files: &OperatorFiles) -> Result<String, Failure
     }
     let server = cluster.servers.first();
     let address = server.map_or("ADDRESS".to_owned(), |server| server.ip().to_string());
-    Err(Failure::not(
+    Err(Failure::new(
         format!(
             "your certificate for {}:{} has expired, and cannot be renewed: {cause}",
             cluster.stack, cluster.dc
@@ -263,7 +263,7 @@ fn is_due(certificate: &str) -> Result<bool, Failure> {
 async fn renew(files: &OperatorFiles, cluster: &ClusterFile) -> Result<String, Failure> {
     let token = files
         .token()?
-        .ok_or_else(|| Failure::not("this login did not store an operator token", ""))?;
+        .ok_or_else(|| Failure::new("this login did not store an operator token", ""))?;
     let login = request_again(files, cluster, &token).await?;
     // The directory may be read-only, as in CI. The certificate then serves only this command.
     let _ = files.save_renewal(login.certificate.as_str(), login.servers);
@@ -293,7 +293,7 @@ async fn request_again(
     addresses.dedup();
     let login = request(&addresses, token, &files.key()?).await?;
     if login.ca != files.ca()? {
-        return Err(Failure::not(
+        return Err(Failure::new(
             "the servers now belong to a new cluster with another CA",
             "",
         ));

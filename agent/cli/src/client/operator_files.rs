@@ -129,7 +129,7 @@ impl OperatorFiles {
         if files.path(CLUSTER).is_file() {
             return Ok(files);
         }
-        Err(Failure::not(
+        Err(Failure::new(
             format!(
                 "you are not logged in to {cluster}: {} does not exist",
                 files.path(CLUSTER).display()
@@ -221,7 +221,7 @@ impl OperatorFiles {
         let ca = self.ca()?;
         let cluster = self.cluster()?;
         if !token.trusts(&ca) {
-            return Err(Failure::not(
+            return Err(Failure::new(
                 format!(
                     "the {} token belongs to another cluster than {}:{}",
                     token.role(),
@@ -286,7 +286,7 @@ impl OperatorFiles {
     pub(super) fn key(&self) -> Result<NodeKey, Failure> {
         let pem = self.read(KEY)?;
         let der = PrivatePkcs8KeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| {
-            Failure::not(
+            Failure::new(
                 format!("{} is not a private key", self.path(KEY).display()),
                 "Run `swarmer login ADDRESS` to create a new one.",
             )
@@ -329,7 +329,7 @@ impl OperatorFiles {
         cluster: &ClusterFile,
     ) -> Result<(), Failure> {
         if self.path(CERTIFICATE).exists() {
-            return Err(Failure::not(
+            return Err(Failure::new(
                 format!(
                     "{} contains an operator's login, which is not replaced",
                     self.directory.display()

@@ -76,10 +76,10 @@ mod tests {
                 status: 503,
                 text: "starting".into(),
             }),
-            Some('f') => Err(Failure::not("the job failed", "")),
+            Some('f') => Err(Failure::new("the job failed", "")),
             _ => Ok(Poll::Done(())),
         };
-        let timed_out = |missing| Failure::not(format!("late: {missing}"), "");
+        let timed_out = |missing| Failure::new(format!("late: {missing}"), "");
         let result = until(seconds.map(Duration::from_secs), poll, timed_out).await;
         let took = clock::now() - begun;
         (result.map_err(|error| error.to_string()), took.as_secs())

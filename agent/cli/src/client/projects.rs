@@ -15,7 +15,7 @@ pub(crate) async fn state(client: &AgentClient, stack: &str) -> Result<ProjectSt
     match connect::read(client, &path(stack)).await {
         Err(Failure::Refused {
             status: 404, from, ..
-        }) => Err(Failure::not(
+        }) => Err(Failure::new(
             format!(
                 "this command needs Swarmer 0.3.0 on all servers, but {from} runs an older version"
             ),
@@ -38,7 +38,7 @@ pub(crate) fn needs_0_5_0(failure: Failure) -> Failure {
     match failure {
         Failure::Refused {
             status: 404, from, ..
-        } => Failure::not(
+        } => Failure::new(
             format!("this command needs Swarmer 0.5.0, but {from} runs an older version"),
             "Upgrade the cluster first.",
         ),

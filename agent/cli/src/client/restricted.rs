@@ -44,7 +44,7 @@ impl Verified {
                 Err(reason) => reasons.push(reason),
             }
         }
-        Err(Failure::not(
+        Err(Failure::new(
             format!("cannot connect to the cluster: {}", reasons.join("; ")),
             "Use the address of a server of the token's cluster, such as https://10.0.0.1:8501. The token was not sent.",
         ))
@@ -87,7 +87,7 @@ async fn verify(token: &RestrictedToken, address: &str) -> Result<String, String
 
 /// The refusal of something that needs an operator's certificate.
 pub(crate) fn refusal(token: &RestrictedToken, what: &str) -> Failure {
-    Failure::not(
+    Failure::new(
         format!(
             "{what} requires operator access, but you use a {} token",
             token.role()

@@ -233,7 +233,7 @@ pub(crate) fn refuse(plan: &StackPlan, file: Option<&Path>) -> Result<(), Failur
     if fails.is_empty() {
         Ok(())
     } else {
-        Err(Failure::not(fails.join("\n"), "Nothing was changed."))
+        Err(Failure::new(fails.join("\n"), "Nothing was changed."))
     }
 }
 

@@ -50,7 +50,7 @@ pub(crate) async fn wait_for_job(
         }
         match found.failures.get(&kind) {
             None => Ok(Poll::Done(found)),
-            Some(failure) => Err(Failure::not(
+            Some(failure) => Err(Failure::new(
                 format!("{volume} was not {}: {}", kind.participle(), failure.why),
                 "Run `swarmer volume ls` to see its node and its latest backup.",
             )),
@@ -58,7 +58,7 @@ pub(crate) async fn wait_for_job(
     };
     let lost = |why| {
         let next = "The cluster continues the operation in the background. Run `swarmer volume ls` to see the result.";
-        Failure::not(format!("lost contact with the cluster: {why}"), next)
+        Failure::new(format!("lost contact with the cluster: {why}"), next)
     };
     poll::until(None, poll, lost).await
 }

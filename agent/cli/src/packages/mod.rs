@@ -123,7 +123,7 @@ impl Source {
             return Ok(package.clone());
         }
         let missing = |why: String| {
-            Failure::not(
+            Failure::new(
                 format!("the host's architecture is {architecture}, but {why}"),
                 NAME_ONE,
             )
@@ -156,7 +156,7 @@ impl Source {
         };
         match &package.identity {
             Some(found) if (&*found.version, &*found.architecture) != (VERSION, architecture) => {
-                Err(Failure::not(
+                Err(Failure::new(
                     format!(
                         "{} contains version {} for {}",
                         package.name, found.version, found.architecture

@@ -72,7 +72,7 @@ pub(super) async fn build() -> Result<Package, Failure> {
     let output = build.stdin(Stdio::null()).output().await.map_err(failed)?;
     if !output.status.success() {
         let cause = String::from_utf8_lossy(&output.stderr);
-        return Err(Failure::not(
+        return Err(Failure::new(
             format!("cannot package this program: {}", cause.trim()),
             "That needs GNU tar, gzip and space in TMPDIR. Or name a package with --deb or --release.",
         ));

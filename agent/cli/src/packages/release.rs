@@ -39,7 +39,7 @@ pub(super) async fn package(release: &str, architecture: &str) -> Result<Package
         } else {
             others.join(", ")
         };
-        return Err(Failure::not(
+        return Err(Failure::new(
             format!("the release at {shown} has no {name}; its {SUMS} lists {others}"),
             format!(
                 "Name the release {VERSION} with --release, or use the program of that release."
@@ -49,7 +49,7 @@ pub(super) async fn package(release: &str, architecture: &str) -> Result<Package
     let bytes = file(release, &name).await?;
     let wanted = format!("sha256:{}", digest.to_ascii_lowercase());
     if digest_of(&bytes, Algorithm::Sha256).as_str() != wanted {
-        return Err(Failure::not(
+        return Err(Failure::new(
             format!("{name} at {shown} does not have the digest that {SUMS} lists"),
             "The file is damaged or was replaced. Download the release again.",
         ));
@@ -67,7 +67,7 @@ async fn file(release: &str, name: &str) -> Result<Bytes, Failure> {
     let url = format!("{}/{name}", release.trim_end_matches('/'));
     output::note(&format!("Downloading {}", without_password(&url)));
     let failed = |cause: String| {
-        Failure::not(
+        Failure::new(
             format!("cannot download {}: {cause}", without_password(&url)),
             "Check the URL, or download the release and name its directory with --release.",
         )

@@ -153,7 +153,7 @@ fn join_token(arguments: &JoinArguments, connect: &Connect<'_>) -> Result<Token,
     };
     let token: Token = text.trim().parse()?;
     match token.role() {
-        Role::Operator => Err(Failure::not(
+        Role::Operator => Err(Failure::new(
             "this is an operator token, but a node needs a worker or server token",
             NEXT,
         )),
@@ -170,7 +170,7 @@ async fn client_with(token: &Token, server: &str) -> Result<AgentClient, Failure
         let channel = match JoinChannel::open(address, token, &csr, NAME).await {
             Ok(channel) => channel,
             Err(error @ JoinError::Impostor { .. }) => {
-                failure = Failure::not(
+                failure = Failure::new(
                     error.to_string(),
                     "Check the address, and copy the token again.",
                 );
@@ -182,7 +182,7 @@ async fn client_with(token: &Token, server: &str) -> Result<AgentClient, Failure
             }
         };
         let cluster = channel.describe().await.map_err(|error| {
-            Failure::not(error.to_string(), "`swarmer join` needs a server of version 0.3.0 or later. `swarmer members add` also works with older servers.")
+            Failure::new(error.to_string(), "`swarmer join` needs a server of version 0.3.0 or later. `swarmer members add` also works with older servers.")
         })?;
         let certificates = CertStore::empty();
         certificates.trust(&cluster.ca)?;
@@ -205,7 +205,7 @@ async fn prepare(
 ) -> Result<Option<(Plan, ClusterStatus, Encryption)>, Failure> {
     let (_, status) = cluster_status::fetch_from(client).await?;
     if !has_leader(&status) {
-        return Err(Failure::not(
+        return Err(Failure::new(
             "the cluster has no leader, so no node can join it",
             "Run `swarmer status` to see why.",
         ));
@@ -289,7 +289,7 @@ async fn finish(
         .survey
         .hosts
         .first()
-        .ok_or_else(|| Failure::not("no host was given", ""))?;
+        .ok_or_else(|| Failure::new("no host was given", ""))?;
     plan.apply().await?;
     wait::joined(plan, observer).await?;
     if let Some(voters) = new_voters(plan, before) {

@@ -60,7 +60,7 @@ impl Encryption {
             "the cluster encrypts its overlay networks, which requires ESP. {}",
             problems.join(" ")
         );
-        Err(Failure::not(text, NEXT))
+        Err(Failure::new(text, NEXT))
     }
 
     pub(super) fn is_on(&self) -> bool {
@@ -128,7 +128,7 @@ impl Encryption {
                 return Ok(());
             }
         }
-        Err(Failure::not(
+        Err(Failure::new(
             format!("ESP does not work between the hosts, so {cost}"),
             format!("{NEXT} To continue without encryption, add --no-encryption."),
         ))

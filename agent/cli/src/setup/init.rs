@@ -119,7 +119,7 @@ async fn is_encrypted(plan: &Plan) -> bool {
 async fn finish(plan: &Plan, encryption: &Encryption, operator: &Operator) -> Result<(), Failure> {
     let server = plan.parts().find(|part| part.node.role == Role::Server);
     let server = server
-        .ok_or_else(|| Failure::not("none of the hosts is a server", ""))?
+        .ok_or_else(|| Failure::new("none of the hosts is a server", ""))?
         .host;
     plan.apply().await?;
     wait::joined(plan, server).await?;

@@ -61,7 +61,7 @@ impl NetworkTest<'_> {
             .into_iter()
             .min_by_key(|outcome| outcome.problems.len());
         let mut best =
-            best.ok_or_else(|| Failure::not("the hosts have no usable addresses", ""))?;
+            best.ok_or_else(|| Failure::new("the hosts have no usable addresses", ""))?;
         if best.problems.is_empty() {
             best.problems.push(candidate::warning(
                 format!("this machine cannot reach all hosts on port {DEFAULT_RPC_PORT}, so the login may fail"),

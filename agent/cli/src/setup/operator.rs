@@ -71,7 +71,7 @@ impl Operator {
         if known.servers.iter().any(is_here) {
             return Ok(());
         }
-        Err(Failure::not(
+        Err(Failure::new(
             format!(
                 "you are already logged in to a cluster named {} on other hosts",
                 plan.cluster_name()
@@ -97,7 +97,7 @@ impl Operator {
         if hosts.any(|host| host.cluster_id.as_ref() == Some(&live)) {
             return Ok(());
         }
-        Err(Failure::not(
+        Err(Failure::new(
             format!(
                 "the cluster {} is still running on other hosts, and `init` would create a second one",
                 plan.cluster_name()

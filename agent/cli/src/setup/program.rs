@@ -19,7 +19,7 @@ pub(super) async fn upload(hosts: &[Host], mut source: Source) -> Result<(), Fai
             Box::pin(source.package(&architecture))
                 .await
                 .map_err(|failure| match failure {
-                    Failure::Not { found, next } => host.shell.failure(found, next),
+                    Failure::Other { found, next } => host.shell.failure(found, next),
                     other => other,
                 })?;
         if let Some(version) = package.version().filter(|version| *version != VERSION) {

@@ -13,14 +13,14 @@ pub(super) fn all<T>(
     for result in results {
         match result {
             Ok(value) => values.push(value),
-            Err(Failure::Not { found, next }) => errors.push(paragraph(&found, &next)),
+            Err(Failure::Other { found, next }) => errors.push(paragraph(&found, &next)),
             Err(other) => errors.push(other.to_string()),
         }
     }
     if errors.is_empty() {
         Ok(values)
     } else {
-        Err(Failure::not(errors.join("\nswarmer: "), ""))
+        Err(Failure::new(errors.join("\nswarmer: "), ""))
     }
 }
 
@@ -36,7 +36,7 @@ pub(super) fn check(problems: Vec<Problem>) -> Result<Vec<Problem>, Failure> {
 }
 
 pub(super) fn failure(problem: Problem) -> Failure {
-    Failure::not(problem.text, problem.next)
+    Failure::new(problem.text, problem.next)
 }
 
 pub(super) fn warn(problem: &Problem) {

@@ -38,13 +38,13 @@ pub(super) struct Shell {
 impl Shell {
     pub(super) fn local() -> Result<Self, Failure> {
         if !cfg!(target_os = "linux") {
-            return Err(Failure::not(
+            return Err(Failure::new(
                 "this machine cannot be a node, because it does not run Linux",
                 "Name Linux hosts, as in `swarmer init root@HOST` or `swarmer members add root@HOST`.",
             ));
         }
         if !rustix::process::geteuid().is_root() {
-            return Err(Failure::not(
+            return Err(Failure::new(
                 "changing this machine requires root",
                 "Run the command again with sudo. `init` and `uninstall` also accept other hosts, such as root@HOST.",
             ));
@@ -92,7 +92,7 @@ impl Shell {
     }
 
     pub(super) fn failure(&self, text: impl AsRef<str>, next: impl Into<String>) -> Failure {
-        Failure::not(format!("{}: {}", self.label, text.as_ref()), next)
+        Failure::new(format!("{}: {}", self.label, text.as_ref()), next)
     }
 
     /// Starts a script, which must be one line. The script is not killed when the result is dropped,
@@ -192,7 +192,7 @@ async fn sudo_password(host: &str, connection: &Connection) -> Result<Option<Sec
             output::note("sudo did not accept the password.");
         }
     }
-    Err(Failure::not(
+    Err(Failure::new(
         format!("{host}: cannot become root with sudo: {cause}"),
         "Connect as root, or as a user who may use sudo. sudo can ask for a password only if this command runs in a terminal.",
     ))

@@ -100,7 +100,7 @@ impl Connection {
             .stdout(Stdio::piped())
             .stderr(errors);
         let mut master = command.kill_on_drop(true).spawn().map_err(|error| {
-            Failure::not(
+            Failure::new(
                 format!("cannot run ssh: {error}"),
                 "Install the OpenSSH client, for example with `apt install openssh-client`.",
             )
@@ -153,7 +153,7 @@ impl Connection {
         let log = read_log(&self.log);
         let last = log.lines().map(str::trim).rfind(|line| !line.is_empty());
         let cause = last.filter(|line| !line.starts_with("Warning:"));
-        Failure::not(
+        Failure::new(
             format!(
                 "{host}: lost the connection: {}",
                 table::clean(cause.unwrap_or("the host closed it"))
@@ -213,7 +213,7 @@ fn refused(host: &str, log: &str) -> Failure {
     } else {
         format!("Check that `ssh {}` works.", destination(host))
     };
-    Failure::not(
+    Failure::new(
         format!("{host}: cannot connect with SSH: {}", table::clean(&cause)),
         next,
     )
@@ -221,7 +221,7 @@ fn refused(host: &str, log: &str) -> Failure {
 
 pub(super) fn output_of(child: &mut Child) -> Result<BufReader<ChildStdout>, Failure> {
     let output = child.stdout.take().map(BufReader::new);
-    output.ok_or_else(|| Failure::not("cannot read the output of a child process", ""))
+    output.ok_or_else(|| Failure::new("cannot read the output of a child process", ""))
 }
 
 /// Returns the rest of the line that starts with [`MARK`]. If the output ends before it, the error

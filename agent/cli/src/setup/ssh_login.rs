@@ -67,7 +67,7 @@ pub(crate) async fn access(
     .await
     .contains(&true)
     {
-        return Err(Failure::not(
+        return Err(Failure::new(
             format!("this machine cannot reach {own} or any other server"),
             "Allow the TCP ports 8300, 8501, 5000 and 2376 from this machine, or connect to the hosts' network.",
         ));

@@ -45,7 +45,7 @@ pub(super) async fn until(
         }
         polled = now;
         if spent >= limit {
-            return Err(Failure::not(
+            return Err(Failure::new(
                 format!(
                     "timed out after {} waiting until {goal}: {text}",
                     duration::format(limit)

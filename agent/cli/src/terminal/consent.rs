@@ -33,7 +33,7 @@ impl Consent {
             return Ok(String::new());
         };
         if self.force.as_ref() != Some(loss) {
-            return Err(Failure::not(
+            return Err(Failure::new(
                 format!("nothing was changed. {act}? {}", impact.costs.join(" ")),
                 format!("To accept this loss, add --force {loss}."),
             ));
@@ -86,7 +86,7 @@ pub fn confirm(act: &str, lines: &[String], yes: bool, json: bool) -> Result<(),
     }
     if !io::stdin().is_terminal() {
         show(&text)?;
-        return Err(Failure::not(
+        return Err(Failure::new(
             format!("nothing was changed: there is no terminal on which to confirm \"{act}\""),
             "Add --yes to confirm.",
         ));
@@ -131,7 +131,7 @@ pub(crate) fn secret(question: &str) -> Result<Secret, Failure> {
             b'\r' | b'\n' => break,
             CTRL_C | CTRL_D => {
                 show("\r\n")?;
-                return Err(Failure::not("cancelled", ""));
+                return Err(Failure::new("cancelled", ""));
             }
             CTRL_U => typed.clear(),
             BACKSPACE | DELETE => typed.truncate(typed.len().saturating_sub(1)),
@@ -151,7 +151,7 @@ fn ask(act: &str, text: &str) -> Result<(), Failure> {
     if is_yes(&prompt(&format!("{text}{act}? [y/N] "))?) {
         Ok(())
     } else {
-        Err(Failure::not(
+        Err(Failure::new(
             "nothing was changed",
             "Answer y, or add --yes.",
         ))

@@ -235,12 +235,12 @@ pub fn state(status: &ClusterStatus, member: &MemberSummary) -> &'static str {
 fn without_leader(text: &mut String, status: &ClusterStatus, answering: &[bool]) {
     let mut table = Table::new(&["NODE", "ROLE", "ADDRESS", "LAST KNOWN", "REACHABLE"]);
     let mut servers = 0;
-    let mut silent = Vec::new();
+    let mut unreachable = Vec::new();
     for (member, answers) in status.members.iter().zip(answering) {
         if member.role == "server" {
             servers += 1;
             if !answers {
-                silent.push(member.name.as_str());
+                unreachable.push(member.name.as_str());
             }
         }
         table.row([
@@ -255,13 +255,13 @@ fn without_leader(text: &mut String, status: &ClusterStatus, answering: &[bool])
     let _ = writeln!(
         text,
         "\n{} of {servers} servers are reachable from this machine on their RPC port.",
-        servers - silent.len(),
+        servers - unreachable.len(),
     );
-    if !silent.is_empty() {
+    if !unreachable.is_empty() {
         let _ = writeln!(
             text,
             "Start these servers, or restore their network connection: {}.",
-            silent.join(", ")
+            unreachable.join(", ")
         );
     }
 }
@@ -352,15 +352,15 @@ mod tests {
 
     #[test]
     fn a_finding_says_what_it_costs_and_what_to_do() {
-        let mut silent = member("b", false);
-        silent.status = "lapsed".into();
-        silent.since = 12_000;
+        let mut unreachable = member("b", false);
+        unreachable.status = "lapsed".into();
+        unreachable.since = 12_000;
         let status = judged(ClusterStatus {
             cluster: Some("c1".into()),
             leader: Some("a".into()),
             expect: Some(2),
             voters: vec!["a".into(), "b".into()],
-            members: vec![member("a", true), silent],
+            members: vec![member("a", true), unreachable],
             ..ClusterStatus::default()
         });
         let text = render(&status, None);

@@ -216,8 +216,8 @@ async fn drive(begins: Begins, wanted: &Wanted, connect: &Connect<'_>) -> Result
             if let Some(unfinished) = &mut unfinished {
                 fill_emptied(connect, &status, unfinished).await?;
             }
-            let wishes = wishes(begins, wanted, last, &status, packages.as_ref())?;
-            let mut roll = adapt_in_place(RollingUpgrade::plan(&status, &wishes, driver), &status);
+            let request = upgrade_request(begins, wanted, last, &status, packages.as_ref())?;
+            let mut roll = adapt_in_place(RollingUpgrade::plan(&status, &request, driver), &status);
             ask(&mut roll, wanted, &options, &status, connect).await?;
             if let Some(packages) = &packages {
                 progress::during("", packages.push(connect, &status)).await?;
@@ -278,7 +278,7 @@ async fn fill_emptied(
 }
 
 /// The options of a new upgrade.
-fn wishes(
+fn upgrade_request(
     begins: Begins,
     wanted: &Wanted,
     last: Option<RollingUpgrade>,
@@ -308,7 +308,7 @@ async fn ask(
 ) -> Result<(), Failure> {
     let acts = NodeActions::new(connect, status);
     acts.learn_engines(roll).await;
-    let outlook = text::Outlook {
+    let input = text::PlanInput {
         status,
         bake: options.bake,
         together: options.together,
@@ -318,7 +318,7 @@ async fn ask(
             None => acts.single().await,
         },
     };
-    let mut lines = text::plan(roll, &outlook);
+    let mut lines = text::plan(roll, &input);
     if roll.package.is_none() && !roll.in_place && wanted.replace.is_none() {
         lines.push(format!(
             "This upgrade waits for you to replace each machine. On hosts that `swarmer init` has set up, run `swarmer upgrade --agents` instead, which installs Swarmer {VERSION} and keeps the machines."
@@ -326,7 +326,7 @@ async fn ask(
     }
     let count = roll.names_at(&UpgradeStep::Waits).len();
     if count == 0 {
-        return Err(Failure::not(lines.join("\n"), "no machine can be upgraded"));
+        return Err(Failure::new(lines.join("\n"), "no machine can be upgraded"));
     }
     let act = match roll.package {
         Some(_) => "Install the package on",
@@ -352,7 +352,7 @@ async fn undriven(
             return Ok(roll);
         };
         if heard.is_some_and(|heard| heard != now) {
-            return Err(Failure::not(
+            return Err(Failure::new(
                 "another terminal is upgrading this cluster",
                 "follow it with `swarmer upgrade status --watch`, or pause it with `swarmer upgrade pause`",
             ));
@@ -366,7 +366,7 @@ async fn undriven(
 }
 
 fn none() -> Failure {
-    Failure::not(
+    Failure::new(
         "no upgrade has been started",
         "start one with `swarmer upgrade --agents`, `--replace COMMAND`, `--in-place COMMAND` or `--deb FILE`",
     )
@@ -391,7 +391,7 @@ async fn status(watch: bool, connect: &Connect<'_>) -> Result<(), Failure> {
             shown = text;
         }
         match &roll.state {
-            UpgradeState::Stopped { why } => return Err(Failure::not(why, text::next_step(&roll))),
+            UpgradeState::Stopped { why } => return Err(Failure::new(why, text::next_step(&roll))),
             UpgradeState::Running if watch => tokio::time::sleep(POLL_INTERVAL).await,
             _ => return Ok(()),
         }
@@ -408,7 +408,7 @@ async fn set(connect: &Connect<'_>, state: UpgradeState) -> Result<(), Failure> 
     })
     .await?;
     if roll.state != state {
-        return Err(Failure::not(
+        return Err(Failure::new(
             "no upgrade is running",
             "`swarmer upgrade status` shows the state of the last upgrade",
         ));

@@ -61,7 +61,7 @@ impl<'a> NodeActions<'a> {
             let version = semver::Version::parse(&server.version).ok();
             (manages, version, self.engines.get(&server.id))
         });
-        newest.ok_or_else(|| Failure::not("no other server is reachable", ""))
+        newest.ok_or_else(|| Failure::new("no other server is reachable", ""))
     }
 
     /// The newest server, preferably another node, and the name by which it finds `member` in the Swarm. Version
@@ -266,7 +266,7 @@ impl<'a> NodeActions<'a> {
         let impact: Impact = connect::read(&node, LEAVE).await?;
         if let Some(loss) = &impact.loses {
             let costs = impact.costs.join(" ");
-            return Err(Failure::not(
+            return Err(Failure::new(
                 format!("the node cannot leave, because the {loss} would be lost. {costs}"),
                 "",
             ));
@@ -282,7 +282,7 @@ pub(super) fn client_of(
 ) -> Result<AgentClient, Failure> {
     let address = member.address_of(|ports| ports.https);
     let none = || {
-        Failure::not(
+        Failure::new(
             format!(
                 "cannot connect to node {}: its HTTPS port is disabled",
                 member.name

@@ -80,7 +80,7 @@ impl Options {
         if let Some(newer) = status.members.iter().find(is_newer)
             && self.wants_own_version()
         {
-            return Err(Failure::not(
+            return Err(Failure::new(
                 format!(
                     "{} runs Swarmer {}, which is newer than this program ({VERSION})",
                     newer.name, newer.version
@@ -106,8 +106,8 @@ impl Options {
         for (member, architecture) in status.members.iter().zip(known) {
             let package = Box::pin(source.package(architecture.as_ref().unwrap_or(&likely))).await;
             let package = package.map_err(|failure| match failure {
-                Failure::Not { found, next } => {
-                    Failure::not(format!("{}: {found}", member.name), next)
+                Failure::Other { found, next } => {
+                    Failure::new(format!("{}: {found}", member.name), next)
                 }
                 other => other,
             })?;
@@ -186,7 +186,7 @@ async fn push(
 ) -> Result<Digest, Failure> {
     let file = Path::new(&package.name);
     let package = &package.bytes;
-    let mut failed = Failure::not(
+    let mut failed = Failure::new(
         "cannot upload the package: no server with a registry is reachable",
         "",
     );

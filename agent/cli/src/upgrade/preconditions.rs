@@ -30,7 +30,7 @@ pub(super) fn check_resume(
     if roll.in_place == wanted.keeps_machines() && is_same_package {
         return Ok(());
     }
-    Err(Failure::not(
+    Err(Failure::new(
         "a different upgrade is still unfinished",
         "continue it with `swarmer upgrade resume`, or cancel it with `swarmer upgrade abort`",
     ))
@@ -38,12 +38,12 @@ pub(super) fn check_resume(
 
 fn unfinished_in_place(roll: &RollingUpgrade) -> Failure {
     if roll.changes_site {
-        return Failure::not(
+        return Failure::new(
             "a change of the site settings is still unfinished, and the settings are not stored",
             "continue it with `swarmer upgrade resume --site FILE`, or cancel it with `swarmer upgrade abort`",
         );
     }
-    Failure::not(
+    Failure::new(
         "an in-place upgrade is still unfinished, and its command is not stored",
         "continue it with `swarmer upgrade resume --in-place COMMAND`, or cancel it with `swarmer upgrade abort`",
     )
@@ -57,7 +57,7 @@ pub(super) fn check_undo(last: Option<&RollingUpgrade>, wanted: &Wanted) -> Resu
     if last.is_none() && !wanted.keeps_machines() {
         return Ok(());
     }
-    Err(Failure::not(
+    Err(Failure::new(
         "an in-place upgrade cannot be undone, because Swarmer does not know what its command changed",
         "start a new upgrade with a command, site settings, package or image that restores the previous state",
     ))
@@ -71,7 +71,7 @@ pub(super) fn check_hosts(wanted: &Wanted, status: &ClusterStatus) -> Result<(),
     let is_old =
         |member: &&MemberSummary| !member.version.parse().is_ok_and(|runs| SITE_SINCE <= runs);
     match status.members.iter().find(is_old) {
-        Some(old) if wanted.site.is_some() => Err(Failure::not(
+        Some(old) if wanted.site.is_some() => Err(Failure::new(
             format!(
                 "--site requires Swarmer {SITE_SINCE} or later, but {} runs {}",
                 old.name, old.version
@@ -108,7 +108,7 @@ fn check_in_place(
     } else {
         "--in-place"
     };
-    Err(Failure::not(
+    Err(Failure::new(
         format!(
             "{option} requires Swarmer {required} or later on all servers, but an older version runs on {}",
             text::list(&old)

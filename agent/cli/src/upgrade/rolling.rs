@@ -175,7 +175,7 @@ impl<'c> Orchestrator<'c> {
         if kept.driver.id != self.roll.driver.id {
             self.finish_making().await?;
             let next = "follow it with `swarmer upgrade status --watch`";
-            return Err(Failure::not(
+            return Err(Failure::new(
                 "another terminal has taken over this upgrade",
                 next,
             ));
@@ -303,7 +303,7 @@ impl<'c> Orchestrator<'c> {
                 self.roll.state = UpgradeState::Stopped { why: why.clone() };
                 self.keep(status).await?;
                 self.finish_making().await?;
-                Err(Failure::not(why, text::next_step(&self.roll)))
+                Err(Failure::new(why, text::next_step(&self.roll)))
             }
         }
     }
@@ -416,11 +416,11 @@ impl<'c> Orchestrator<'c> {
         hand.asked = Some(clock::now());
         let acts = NodeActions::of(self.connect, status, &self.roll);
         match acts.leave(member).await {
-            Err(Failure::Not { .. }) if member.status == "leaving" => Ok(StepOutcome::Waits(
+            Err(Failure::Other { .. }) if member.status == "leaving" => Ok(StepOutcome::Waits(
                 "waiting until this node can leave safely".to_owned(),
             )),
             Ok(()) => Ok(StepOutcome::Waits("leaving the cluster".to_owned())),
-            Err(Failure::Not { found, .. }) => Ok(StepOutcome::Stops(found)),
+            Err(Failure::Other { found, .. }) => Ok(StepOutcome::Stops(found)),
             Err(failure) if took >= self.options.drain => {
                 Ok(StepOutcome::Stops(failure.to_string()))
             }

@@ -62,7 +62,7 @@ impl NodeActions<'_> {
     pub(super) fn docker(&self, member: &MemberSummary) -> Result<AgentClient, Failure> {
         let address = member.address_of(|ports| ports.docker);
         let address = address.ok_or_else(|| {
-            Failure::not(
+            Failure::new(
                 format!(
                     "cannot connect to node {}: its Docker port is disabled",
                     member.name
@@ -144,7 +144,7 @@ impl Spreading {
                 return Ok(Some(format!("rebalancing the tasks of service {name}")));
             }
             if let Some(why) = service.and_then(failed) {
-                return Err(Failure::not(
+                return Err(Failure::new(
                     format!("all nodes are upgraded, but rebalancing service {name} failed: {why}"),
                     format!(
                         "`docker service ps {name}` shows the details; the remaining services were not rebalanced"

@@ -24,7 +24,7 @@ pub(super) fn next_step(roll: &RollingUpgrade) -> String {
 }
 
 /// What the plan depends on.
-pub(super) struct Outlook<'o> {
+pub(super) struct PlanInput<'o> {
     pub(super) status: &'o ClusterStatus,
     pub(super) bake: Duration,
     pub(super) together: usize,
@@ -33,10 +33,10 @@ pub(super) struct Outlook<'o> {
 }
 
 /// Lines for the question whether to begin.
-pub(super) fn plan(roll: &RollingUpgrade, outlook: &Outlook<'_>) -> Vec<String> {
-    let status = outlook.status;
-    let bake = outlook.bake;
-    let order = match outlook.together {
+pub(super) fn plan(roll: &RollingUpgrade, input: &PlanInput<'_>) -> Vec<String> {
+    let status = input.status;
+    let bake = input.bake;
+    let order = match input.together {
         0 | 1 => "Upgrade order (one node at a time)".to_owned(),
         most if roll.changes_site => {
             format!("Upgrade order (one server at a time, then up to {most} workers in parallel)")
@@ -62,7 +62,7 @@ pub(super) fn plan(roll: &RollingUpgrade, outlook: &Outlook<'_>) -> Vec<String> 
     )];
     lines.push(format!(
         "Monitoring the upgraded nodes adds {} in total to the duration of the upgrade.",
-        duration::format(roll.watching_takes(bake, outlook.together))
+        duration::format(roll.watching_takes(bake, input.together))
     ));
     for machine in &roll.machines {
         if let UpgradeStep::LeftOut { why } = &machine.step {
@@ -77,14 +77,14 @@ pub(super) fn plan(roll: &RollingUpgrade, outlook: &Outlook<'_>) -> Vec<String> 
     if roll.in_place && !roll.changes_site {
         lines.extend(reboot_warnings(roll, status));
     }
-    let stops = roll.stops(status, &outlook.single);
+    let stops = roll.stops(status, &input.single);
     if !stops.is_empty() {
         lines.push(format!(
             "These services will be down while their node is upgraded, because their data is on that node: {}.",
             stops.join(", ")
         ));
     }
-    let moves = outlook.single.iter().map(String::as_str);
+    let moves = input.single.iter().map(String::as_str);
     let moves: Vec<&str> = moves.filter(|name| !stops.contains(name)).collect();
     if !moves.is_empty() {
         lines.push(format!(

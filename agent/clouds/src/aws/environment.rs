@@ -22,7 +22,7 @@ impl Variables {
         (self.0)(name).filter(|value| !value.is_empty())
     }
 
-    /// The file that the variable names, or the default one in the home folder.
+    /// The file that the variable names, or the default one in the home directory.
     pub(super) fn file(&self, name: &str, default: &str) -> Option<PathBuf> {
         let named = self.get(name).map(PathBuf::from);
         named.or_else(|| Some(PathBuf::from(self.get("HOME")?).join(default)))

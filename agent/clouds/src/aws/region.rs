@@ -10,8 +10,8 @@ const CALL: &str = "region";
 
 /// Whether it is safe in a host name.
 pub(super) fn is_valid(text: &str) -> bool {
-    let fine = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
-    (1..=40).contains(&text.len()) && text.bytes().all(fine) && !text.starts_with('-')
+    let is_allowed = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
+    (1..=40).contains(&text.len()) && text.bytes().all(is_allowed) && !text.starts_with('-')
 }
 
 /// From the argument, the environment, the shared files or the instance's metadata, in this order.

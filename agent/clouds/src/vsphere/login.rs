@@ -97,8 +97,8 @@ fn origin(
         return Ok(Origin::Guestinfo(name.to_owned()));
     }
     let source = SecretSource::read(text);
-    let fine = source.filter(|_| !text.starts_with("guestinfo:"));
-    fine.map(Origin::Source).ok_or_else(|| {
+    let source = source.filter(|_| !text.starts_with("guestinfo:"));
+    source.map(Origin::Source).ok_or_else(|| {
         let expected = format!("the value itself, file:/path, ${{{variable}}} or guestinfo:KEY");
         ProviderError::argument(KIND, key, expected)
     })
@@ -106,8 +106,8 @@ fn origin(
 
 /// Whether it is safe as a part of `vmware-rpctool`'s argument.
 fn is_key(text: &str) -> bool {
-    let fine = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    !text.is_empty() && text.len() <= 128 && text.bytes().all(fine)
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    !text.is_empty() && text.len() <= 128 && text.bytes().all(is_allowed)
 }
 
 impl Origin {

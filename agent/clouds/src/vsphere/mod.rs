@@ -202,10 +202,10 @@ fn is_host(text: &str) -> bool {
     };
     let host = authority.host();
     let port = text.strip_prefix(host).map(|rest| rest.strip_prefix(':'));
-    let fine = match port {
+    let is_valid = match port {
         Some(Some(port)) => port.parse::<u16>().is_ok_and(|port| port != 0),
         Some(None) => text == host,
         None => false,
     };
-    fine && !host.is_empty()
+    is_valid && !host.is_empty()
 }

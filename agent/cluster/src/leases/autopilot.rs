@@ -17,7 +17,7 @@ use crate::store::Watch;
 
 const TICK: Duration = Duration::from_millis(500);
 /// A leaving server that has not renewed its lease for this long no longer waits for its containers.
-const SILENT_AFTER: Duration = Duration::from_secs(30);
+const UNREACHABLE_AFTER: Duration = Duration::from_secs(30);
 /// The timeout for a membership change. After a timeout, the next round decides again.
 const CHANGE: Duration = Duration::from_secs(10);
 
@@ -113,7 +113,7 @@ impl Autopilot {
             // Its stopping containers still need its DNS, and so its copy of the state.
             let awaits_containers = lease.is_some_and(|lease| {
                 let waiting = lease.report.get(facts::STOPPING_CONTAINERS);
-                Duration::from_millis(lease.age) < SILENT_AFTER
+                Duration::from_millis(lease.age) < UNREACHABLE_AFTER
                     && waiting.is_some_and(|text| !text.is_empty())
             });
             awaits_containers || keeps_vote(member, engine, is_swarm_node(&state, member.id), now)

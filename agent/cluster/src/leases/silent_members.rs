@@ -1,5 +1,5 @@
 //! While this server leads, asks the cloud providers about unreachable members, and removes the members whose machines
-//! are terminated. `plan::silent_members` decides.
+//! are terminated. `plan::leases::unreachable_members` decides.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use swarmer_clouds::{MachineStatus, Provider, ProviderError};
 use swarmer_core::model::{NodeId, Op, RemovalReason, Topic};
-use swarmer_plan::leases::silent_members::{CloudQuery, UnreachableMember, is_gone, next_query};
+use swarmer_plan::leases::unreachable_members::{
+    CloudQuery, UnreachableMember, is_gone, next_query,
+};
 use swarmer_runtime::task::{Backoff, Looper, Next, RepeatedLog, Round, Shutdown, clock};
 
 use super::leader_context::{LeaderContext, LeaderError, unless_deposed};

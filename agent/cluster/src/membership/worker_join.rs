@@ -23,7 +23,7 @@ pub async fn join(
     shutdown: &Shutdown,
 ) -> Result<Option<NodeCredentials>, PkiError> {
     let csr = Csr::new(&node.key, node.name.as_str())?;
-    let mut pace = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
+    let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
     let mut reasons = WaitReasons::new(waits.clone());
     loop {
         let mut addresses = sources.addresses().await;
@@ -55,7 +55,7 @@ pub async fn join(
         reasons.publish();
         tokio::select! {
             () = shutdown.begun() => return Ok(None),
-            () = tokio::time::sleep(pace.next_delay()) => {}
+            () = tokio::time::sleep(backoff.next_delay()) => {}
         }
     }
 }

@@ -126,9 +126,9 @@ pub(super) fn read_address(text: &str, port: u16) -> Option<SocketAddr> {
         Ok(address) => SocketAddr::new(address, port),
         Err(_) => text.parse::<SocketAddr>().ok()?,
     };
-    let fine =
+    let is_valid =
         !address.ip().is_unspecified() && !address.ip().is_multicast() && address.port() != 0;
-    fine.then_some(address)
+    is_valid.then_some(address)
 }
 
 fn read_dns(text: &str) -> Option<JoinSource> {

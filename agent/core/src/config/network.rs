@@ -25,16 +25,16 @@ impl AdminNetwork {
             return Some(Self::Cidr(network.trunc()));
         }
         if let Ok(address) = text.parse::<IpAddr>() {
-            let fine = !address.is_unspecified() && !address.is_multicast();
-            return fine.then_some(Self::Address(address));
+            let is_valid = !address.is_unspecified() && !address.is_multicast();
+            return is_valid.then_some(Self::Address(address));
         }
         // Require a letter, so that a mistyped address is not accepted as an interface name.
-        let fine = (1..=15).contains(&text.len())
+        let is_valid = (1..=15).contains(&text.len())
             && text.bytes().any(|b| b.is_ascii_alphabetic())
             && text
                 .bytes()
                 .all(|b| b.is_ascii_alphanumeric() || b"-_.@".contains(&b));
-        fine.then(|| Self::Interface(text.to_owned()))
+        is_valid.then(|| Self::Interface(text.to_owned()))
     }
 
     /// Picks the first matching address, preferring IPv4. `host` lists the host's interface names and addresses in the

@@ -118,12 +118,12 @@ impl SecretSource {
         }
         if let Some(rest) = text.strip_prefix("${") {
             let name = rest.strip_suffix('}')?;
-            let fine = name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
+            let is_valid = name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
                 && name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_');
-            return fine.then(|| Self::Environment(name.to_owned()));
+            return is_valid.then(|| Self::Environment(name.to_owned()));
         }
-        let fine = !text.is_empty() && text.bytes().all(|b| b.is_ascii_graphic());
-        (fine && !text.contains("${")).then(|| Self::Literal(Secret::new(text)))
+        let is_valid = !text.is_empty() && text.bytes().all(|b| b.is_ascii_graphic());
+        (is_valid && !text.contains("${")).then(|| Self::Literal(Secret::new(text)))
     }
 
     /// Returns the secret's value. The callbacks `environment` and `file` read a variable and a file.

@@ -23,11 +23,11 @@ pub struct NameError {
 impl Name {
     /// Validates `text` and converts it to lower case.
     pub fn new(text: &str) -> Result<Self, NameError> {
-        let fine = (1..=63).contains(&text.len())
+        let is_valid = (1..=63).contains(&text.len())
             && text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
             && !text.starts_with('-')
             && !text.ends_with('-');
-        if fine {
+        if is_valid {
             Ok(Self(text.to_ascii_lowercase()))
         } else {
             Err(NameError {

@@ -35,12 +35,12 @@ pub(crate) async fn service(api: Api, request: Request) -> Outcome {
         Some("") => true,
         Some(text) => parse_bool(text).ok_or_else(|| Problem::bad("Invalid value for ?passing"))?,
     };
-    let fine = |instance: &Instance| {
+    let is_passing = |instance: &Instance| {
         let mut checks = instance.checks.iter();
         !passing || checks.all(|check| check.status == CheckStatus::Passing)
     };
     instances(&api, &request, name, |mut found| {
-        found.retain(fine);
+        found.retain(is_passing);
         let dc = api.node().dc.as_str();
         let mut views: Vec<_> = found
             .iter()

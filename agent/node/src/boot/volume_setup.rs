@@ -24,7 +24,7 @@ use crate::volumes::{self, Context, Coordinator, Host, LocalRestic};
 /// Whoever forces a node to leave may have no Swarm any more that could move anything.
 const FORCED: Duration = Duration::from_mins(5);
 
-/// After the registry. `None`: Docker is off.
+/// Starts the volume tasks, which need the registry to be started first. Returns `None` if Docker is disabled.
 pub(super) fn start(joined: &Joined<'_>) -> Result<Option<Arc<Host>>, AgentError> {
     let agent = joined.agent;
     let tasks = &joined.agent.tasks;

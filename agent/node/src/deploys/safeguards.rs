@@ -42,16 +42,16 @@ pub(super) async fn check(
         .iter()
         .filter(|service| service.act == Act::Remove);
     let removed: Vec<&str> = removed.map(|service| service.name.as_str()).collect();
-    let outlook = proxy::outlook(
+    let preflight = proxy::preflight(
         &server.deploys.store.state(),
         &stack.services,
         &removed,
         server.node,
         proxy,
     )?;
-    plan.addresses = outlook.addresses;
-    plan.proxy_settings = outlook.settings;
-    plan.problems.extend(outlook.problems);
+    plan.addresses = preflight.addresses;
+    plan.proxy_settings = preflight.settings;
+    plan.problems.extend(preflight.problems);
     plan.warn_of_slow_stops(stack, can_await_stops(&server.deploys.store.state()));
     Box::pin(describe_replication(server, stack, plan)).await?;
     let declared = Box::pin(image_volumes(server, stack)).await;

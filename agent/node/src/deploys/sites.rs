@@ -9,7 +9,7 @@ use swarmer_core::model::duration;
 use swarmer_plan::deploys::Deploy;
 use swarmer_plan::deploys::sites::{Evidence, SitesStep};
 use swarmer_plan::deploys::verdict::{Verdict, verdict_of};
-use swarmer_plan::proxy::{Outlook, Response, Route, Unreachable};
+use swarmer_plan::proxy::{Preflight, Response, Route, Unreachable};
 use swarmer_plan::spec::json::{replica_count, string};
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_runtime::task::clock;
@@ -97,8 +97,8 @@ impl Deploys {
         let state = self.store.state();
         let present = swarmer_plan::swarm::services(&state)?;
         let setting = proxy::setting(&state)?;
-        let outlook = Outlook::of(&present, &specs, setting.as_ref(), None);
-        Ok(outlook.sites.iter().flat_map(Route::of).collect())
+        let preflight = Preflight::of(&present, &specs, setting.as_ref(), None);
+        Ok(preflight.sites.iter().flat_map(Route::of).collect())
     }
 
     async fn record_answers(

@@ -25,7 +25,7 @@ const TICK: Duration = Duration::from_secs(5);
 const MEASURE_EVERY: Duration = Duration::from_hours(1);
 
 pub(super) fn device(path: &Path) -> Option<u64> {
-    path.metadata().ok().map(|about| about.dev())
+    path.metadata().ok().map(|metadata| metadata.dev())
 }
 
 pub(crate) struct Monitor {

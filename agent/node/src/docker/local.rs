@@ -40,7 +40,7 @@ const REPEAT_AFTER: Duration = Duration::from_millis(500);
 /// background.
 const SWARM_TIMEOUT: Duration = Duration::from_secs(30);
 /// A recovered Swarm may have to wait for an election.
-const REVIVE_TIMEOUT: Duration = Duration::from_secs(60);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The prefix of each network's addresses, as Docker has it by default.
 const SUBNET: u32 = 24;
@@ -125,7 +125,7 @@ impl LocalEngine {
         let pinged = async {
             let client = Docker::connect_with_unix(
                 &self.socket.to_string_lossy(),
-                (REVIVE_TIMEOUT + MAX_EXTRA_TIME).as_secs(),
+                (RECOVERY_TIMEOUT + MAX_EXTRA_TIME).as_secs(),
                 API_DEFAULT_VERSION,
             )?;
             client.ping().await?;
@@ -311,7 +311,7 @@ impl Engine for LocalEngine {
                 ..SwarmInitRequest::default()
             };
             let (act, timeout) = if force {
-                ("swarm init --force-new-cluster", REVIVE_TIMEOUT)
+                ("swarm init --force-new-cluster", RECOVERY_TIMEOUT)
             } else {
                 ("swarm init", SWARM_TIMEOUT)
             };

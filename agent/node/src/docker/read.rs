@@ -97,7 +97,7 @@ pub(super) fn swarm(swarm: Swarm, nodes: Vec<Node>, services: &[Service]) -> Swa
     }
 }
 
-/// What ends by itself has no number of tasks that should run.
+/// Returns the name and the running and desired task counts of a service that lacks tasks. Jobs never lack any.
 fn lacking(service: &Service) -> Option<(String, u64, u64)> {
     let spec = service.spec.as_ref()?;
     let mode = spec.mode.as_ref()?;
@@ -127,8 +127,8 @@ fn node(answer: Node) -> SwarmNode {
     let spec = answer.spec.unwrap_or_default();
     let status = answer.status.unwrap_or_default();
     let manages = answer.manager_status;
-    let about = answer.description.unwrap_or_default();
-    let engine = about.engine.and_then(|engine| engine.engine_version);
+    let description = answer.description.unwrap_or_default();
+    let engine = description.engine.and_then(|engine| engine.engine_version);
     let reachability = manages.as_ref().and_then(|manages| manages.reachability);
     SwarmNode {
         id: answer.id.unwrap_or_default(),
@@ -149,11 +149,11 @@ fn node(answer: Node) -> SwarmNode {
         },
         outdated_tasks: 0,
         inspect,
-        nameless: about.hostname.is_none_or(|name| name.is_empty()),
+        nameless: description.hostname.is_none_or(|name| name.is_empty()),
     }
 }
 
-/// Whether the Swarm has given a task up, and its container may still run: a node that was silent
+/// Whether the Swarm has given a task up, and its container may still run: a node that was unreachable
 /// reports later that it has ended.
 pub(super) fn is_outdated(task: &Value) -> bool {
     let task = TaskView::of(task);

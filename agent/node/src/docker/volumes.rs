@@ -91,12 +91,12 @@ fn meets(node: &Node, constraint: &str) -> bool {
         return true;
     };
     let spec = node.spec.as_ref();
-    let about = node.description.as_ref();
+    let description = node.description.as_ref();
     let found = match key.trim() {
         "node.id" => node.id.clone(),
-        "node.hostname" => about.and_then(|about| about.hostname.clone()),
+        "node.hostname" => description.and_then(|description| description.hostname.clone()),
         "node.platform.arch" => {
-            about.and_then(|about| about.platform.as_ref()?.architecture.clone())
+            description.and_then(|description| description.platform.as_ref()?.architecture.clone())
         }
         "node.role" => spec.and_then(|spec| spec.role).map(|role| role.to_string()),
         key => match key.strip_prefix("node.labels.") {

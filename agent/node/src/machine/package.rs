@@ -13,7 +13,7 @@ use crate::registry::Serves;
 const INSTALLER: &str = "/usr/lib/swarmer/install-package";
 /// Where the package's units look.
 const DATA: &str = "/var/lib/swarmer";
-const FOLDER: &str = "package";
+const DIRECTORY: &str = "package";
 const NEXT: &str = "next.deb";
 const WANTED: &str = "package/wanted";
 const RESULT: &str = "package/result";
@@ -80,7 +80,7 @@ impl Package {
             Some(last) => return Err(PackageError::Busy(last.digest)),
             None => {}
         }
-        let next = self.disk.directory(FOLDER)?.join(NEXT);
+        let next = self.disk.directory(DIRECTORY)?.join(NEXT);
         self.registry.save(digest, next).await?;
         self.disk.remove(RESULT)?;
         // Written last: the unit waits for it.

@@ -15,7 +15,7 @@ use swarmer_core::proxy::site::wanted;
 use swarmer_core::state::{RecordError, State};
 use swarmer_plan::proxy::zone::ZONE;
 use swarmer_plan::proxy::{
-    CERTIFICATES, CLUSTER, Certificate, Inventory, Outlook, RETAINED, SETTING, Setting, Sites,
+    CERTIFICATES, CLUSTER, Certificate, Inventory, Preflight, RETAINED, SETTING, Setting, Sites,
     key_context, of_traefik, prefers_wildcard, renewal, retained_record, sites as decide,
     wildcard_of,
 };
@@ -78,13 +78,13 @@ pub fn sites(state: &State, setting: &Setting, node: &LocalNode) -> Result<Sites
 }
 
 /// How deploying the services in `wanted` would affect the proxy.
-pub fn outlook(
+pub fn preflight(
     state: &State,
     wanted: &BTreeMap<String, Value>,
     removed: &[&str],
     node: &LocalNode,
     planned: Option<&Setting>,
-) -> Result<Outlook, RecordError> {
+) -> Result<Preflight, RecordError> {
     // A deploy may be about to enable the proxy.
     let setting = setting(state)?.or_else(|| planned.cloned());
     let zones = Zones::new(node.stack.as_str(), node.dc.as_str());
@@ -93,12 +93,12 @@ pub fn outlook(
     let (recorded, _) = SERVICES.read_or_default(state)?;
     let mut present = recorded.all();
     present.retain(|service| !removed.contains(&service.name.as_str()));
-    let mut outlook = Outlook::of(&present, wanted, setting.as_ref(), zones);
+    let mut preflight = Preflight::of(&present, wanted, setting.as_ref(), zones);
     present.retain(|service| !wanted.contains_key(&service.name));
-    outlook.check_removed(removed, &present);
+    preflight.check_removed(removed, &present);
     let members: Vec<_> = state.members().map(AsRef::as_ref).collect();
-    outlook.check_members(wanted, &members);
-    Ok(outlook)
+    preflight.check_members(wanted, &members);
+    Ok(preflight)
 }
 
 /// All certificates by name, with their indexes.

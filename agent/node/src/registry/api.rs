@@ -139,7 +139,7 @@ impl Images {
                         let length = length.to_string();
                         head(StatusCode::OK, &[(CONTENT_LENGTH, &length)])?
                     }
-                    // Whoever pushes then sends it, whichever server is silent.
+                    // Whoever pushes then sends it, whichever server is unreachable.
                     None => {
                         let found = self.blob(digest, request.headers()).await;
                         found.map_err(|_| Refusal::no_blob(digest))?

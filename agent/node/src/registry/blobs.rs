@@ -116,8 +116,8 @@ impl Blobs {
     /// The content's file and length.
     pub(super) fn get(&self, digest: &Digest) -> Option<(File, u64)> {
         let file = File::open(self.path(digest)).ok()?;
-        let about = file.metadata().ok()?;
-        (about.modified().ok()? != HIDDEN).then_some((file, about.len()))
+        let metadata = file.metadata().ok()?;
+        (metadata.modified().ok()? != HIDDEN).then_some((file, metadata.len()))
     }
 
     pub(super) fn read(&self, digest: &Digest) -> Option<Bytes> {
@@ -246,8 +246,8 @@ impl Blobs {
 
     /// How much of an upload is here, also after a restart.
     pub(super) fn uploaded(&self, id: Uuid) -> Option<u64> {
-        let about = fs::metadata(self.upload_path(id)).ok()?;
-        Some(about.len())
+        let metadata = fs::metadata(self.upload_path(id)).ok()?;
+        Some(metadata.len())
     }
 
     pub(super) fn cancel(&self, id: Uuid) -> io::Result<()> {
@@ -332,8 +332,8 @@ impl Blobs {
         is_needed: impl Fn(&Digest) -> bool,
         grace: Duration,
     ) -> io::Result<u64> {
-        let is_old = |about: &fs::Metadata| {
-            let age = about
+        let is_old = |metadata: &fs::Metadata| {
+            let age = metadata
                 .modified()
                 .ok()
                 .and_then(|then| clock::wall().duration_since(then).ok());
@@ -342,17 +342,17 @@ impl Blobs {
         let mut freed = 0;
         for digest in self.list()? {
             let _lock = self.deleted.lock();
-            let about = fs::metadata(self.path(&digest))?;
-            if !is_needed(&digest) && is_old(&about) {
+            let metadata = fs::metadata(self.path(&digest))?;
+            if !is_needed(&digest) && is_old(&metadata) {
                 fs::remove_file(self.path(&digest))?;
-                freed += about.len();
+                freed += metadata.len();
             }
         }
         for upload in fs::read_dir(self.root.join(UPLOADS))?.flatten() {
-            let about = upload.metadata()?;
-            if is_old(&about) {
+            let metadata = upload.metadata()?;
+            if is_old(&metadata) {
                 fs::remove_file(upload.path())?;
-                freed += about.len();
+                freed += metadata.len();
             }
         }
         Ok(freed)

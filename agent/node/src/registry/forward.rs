@@ -24,7 +24,7 @@ use super::peers::{Peer, Peers};
 /// So long a request that can be repeated is repeated.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// What only reads is asked of another server after this.
-const SILENT: Duration = Duration::from_millis(500);
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 const AGAIN_AFTER: Duration = Duration::from_millis(250);
 
 impl Peers {
@@ -97,7 +97,7 @@ impl Peers {
                 let sending = self.send(&server, request);
                 let answer = if reads {
                     // The next one may be faster, and this one gets another turn.
-                    tokio::time::timeout(SILENT * 4, sending).await
+                    tokio::time::timeout(ANSWER_TIMEOUT * 4, sending).await
                 } else {
                     Ok(sending.await)
                 };
@@ -118,7 +118,7 @@ impl Peers {
         let Ok(request) = request else {
             return false;
         };
-        let answer = tokio::time::timeout(SILENT, self.send(server, request)).await;
+        let answer = tokio::time::timeout(ANSWER_TIMEOUT, self.send(server, request)).await;
         match answer {
             Ok(Ok(answer)) => answer.into_body().collect().await.is_ok(),
             _ => false,

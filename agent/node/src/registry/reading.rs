@@ -24,7 +24,7 @@ use super::peers::{Peer, Peers};
 const PIECE: u64 = 512 * 1024;
 /// After so long without a byte another server is asked for the rest.
 const STALLED: Duration = Duration::from_millis(500);
-/// A server that was silent for so long is not asked again.
+/// A server that was unreachable for so long is not asked again.
 const GIVEN_UP: Duration = Duration::from_secs(30);
 
 /// The part that a client asks for.
@@ -138,7 +138,7 @@ impl Images {
 
 impl Peers {
     /// Content from the servers' disks. Docker gives up a pull if it hears that there is no such content,
-    /// and asks again if a server that may have it is silent.
+    /// and asks again if a server that may have it is unreachable.
     pub(super) async fn blob(&self, digest: &Digest, headers: &HeaderMap) -> Answer {
         let found = match self.who_has(digest, self.others()).await {
             Err(0) => return Err(Refusal::no_blob(digest)),
@@ -157,16 +157,16 @@ impl Peers {
 
     /// The first of these servers that has the content, with its length; else how many did not answer.
     async fn who_has(&self, digest: &Digest, servers: Vec<Peer>) -> Result<(Peer, u64), usize> {
-        let mut silent = servers.len();
+        let mut unreachable = servers.len();
         let answers = self.have(servers, std::slice::from_ref(digest));
         tokio::pin!(answers);
         while let Some((server, has)) = answers.next().await {
             if let Some(length) = has.get(digest) {
                 return Ok((server, *length));
             }
-            silent = silent.saturating_sub(1);
+            unreachable = unreachable.saturating_sub(1);
         }
-        Err(silent)
+        Err(unreachable)
     }
 
     fn reader(&self, first: Peer, digest: &Digest, length: u64, headers: &HeaderMap) -> Answer {
@@ -231,7 +231,7 @@ impl Reader {
         Ok(None)
     }
 
-    /// The server is silent: it may be dead, or its disk slow. The others come first now, and each gets
+    /// The server is unreachable: it may be dead, or its disk slow. The others come first now, and each gets
     /// more time the next time.
     fn ask_later(&mut self, peer: Peer) {
         if self.patience < GIVEN_UP {

@@ -13,7 +13,7 @@ use swarmer_core::state::epoch::{Recovery, epoch_of};
 use swarmer_plan::offsite::{OFFSITE, Owner};
 use swarmer_plan::restore::new_keys::checklist;
 use swarmer_plan::restore::{NewCluster, StoppedService};
-use swarmer_plan::swarm::{Progress, Records, Revival, Source};
+use swarmer_plan::swarm::{Progress, Records, RecoveryRecord, Source};
 use swarmer_plan::volumes::{AwaitedRestore, VOLUMES, Volumes};
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::pki::{DataKey, random};
@@ -51,7 +51,7 @@ struct Installer<'a> {
 /// The Swarm after its recovery. All fields are empty if the backup has no Swarm.
 #[derive(Default)]
 struct RecoveredSwarm {
-    recovery_record: Option<Revival>,
+    recovery_record: Option<RecoveryRecord>,
     node: Option<String>,
     stopped: Vec<StoppedService>,
     with_host_access: Vec<String>,
@@ -202,7 +202,7 @@ impl Installer<'_> {
         on_step("Recovering the Swarm");
         let state = self.download.state();
         let next =
-            Records::read(state)?.next_revival(&self.node.member(), Source::Copy, state.time());
+            Records::read(state)?.next_recovery(&self.node.member(), Source::Copy, state.time());
         let recovery = SwarmRecovery {
             machine: self.machine,
             stored: StoredCopies::new(self.disk.clone(), self.old_key.clone()),

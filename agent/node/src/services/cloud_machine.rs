@@ -1,5 +1,5 @@
 //! Finds out which cloud machine this node runs on, and writes its id to the catalog, so that the
-//! leader can ask the cloud about it if the node falls silent.
+//! leader can ask the cloud about it if the node becomes unreachable.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use swarmer_clouds::Sources;
 use swarmer_cluster::local_services::LocalServices;
 use swarmer_core::model::BootId;
-use swarmer_plan::leases::silent_members;
+use swarmer_plan::leases::unreachable_members;
 use swarmer_runtime::task::{Backoff, Shutdown};
 
 const FIRST: Duration = Duration::from_secs(2);
@@ -29,7 +29,7 @@ pub(crate) async fn learn(
 }
 
 async fn ask(sources: &Sources, local: &LocalServices, boot: BootId) {
-    let mut pace = Backoff::new(FIRST, LONGEST_PAUSE);
+    let mut backoff = Backoff::new(FIRST, LONGEST_PAUSE);
     let mut logged = false;
     while sources.clouds().next().is_some() {
         let mut failure = None;
@@ -42,7 +42,7 @@ async fn ask(sources: &Sources, local: &LocalServices, boot: BootId) {
                         machine,
                         "identified the cloud machine that this node runs on"
                     );
-                    let metadata = silent_members::metadata(provider.kind(), &machine, boot);
+                    let metadata = unreachable_members::metadata(provider.kind(), &machine, boot);
                     local.set_machine_metadata(metadata);
                     return;
                 }
@@ -51,7 +51,7 @@ async fn ask(sources: &Sources, local: &LocalServices, boot: BootId) {
             }
         }
         let Some(error) = failure else {
-            pace.reset();
+            backoff.reset();
             tokio::time::sleep(NOT_FOUND).await;
             continue;
         };
@@ -61,6 +61,6 @@ async fn ask(sources: &Sources, local: &LocalServices, boot: BootId) {
             );
             logged = true;
         }
-        tokio::time::sleep(pace.next_delay()).await;
+        tokio::time::sleep(backoff.next_delay()).await;
     }
 }

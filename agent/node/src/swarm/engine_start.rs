@@ -1,4 +1,4 @@
-//! An engine whose Swarm was revived elsewhere while it was off must not start with its old state
+//! An engine whose Swarm was recovered elsewhere while it was off must not start with its old state
 //! (safety.md, S4).
 
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ use super::{MEMORY, MEMORY_VERSION, SwarmLoop, WorkError, revive};
 /// Docker's defaults, for an engine that no agent has seen.
 const CONFIG: &str = "/etc/docker/daemon.json";
 const ROOT: &str = "/var/lib/docker";
-const FOLDER: &str = "swarm";
+const SWARM_DIR: &str = "swarm";
 /// The name of an old state, followed by the Unix time at which the engine gave it up.
 const OLD: &str = "swarm-outdated-";
 const KEEP: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -57,8 +57,8 @@ impl EngineUnit {
         }
         self.store.linearize().await?;
         let records = Records::read(&self.store.state())?;
-        let outlook = revive::outlook_of(&self.store).await?;
-        match may_start(&cluster, self.node, record.as_ref(), &records, &outlook) {
+        let leader_view = revive::leader_view_of(&self.store).await?;
+        match may_start(&cluster, self.node, record.as_ref(), &records, &leader_view) {
             Start::AsItIs => Ok(()),
             Start::NotYet => Err(StartError::NotYet),
             Start::Anew => {
@@ -77,7 +77,7 @@ impl EngineUnit {
 impl SwarmLoop {
     /// Opens ports that were shut before the engine started. A manager may need the others before it
     /// answers its agent.
-    pub(super) async fn open_for_silent_engine(&self) -> Result<(), WorkError> {
+    pub(super) async fn open_for_unreachable_engine(&self) -> Result<(), WorkError> {
         if self.role != Role::Server || !self.firewall.is_shut().await {
             return Ok(());
         }
@@ -147,7 +147,7 @@ pub(super) fn stored_certificate(root: &Path) -> Option<StoredCertificate> {
 }
 
 fn read_certificate(root: &Path) -> Option<String> {
-    fs::read_to_string(root.join(FOLDER).join("certificates/swarm-node.crt")).ok()
+    fs::read_to_string(root.join(SWARM_DIR).join("certificates/swarm-node.crt")).ok()
 }
 fn unix_time() -> Duration {
     Duration::from_millis(clock::unix_millis())
@@ -156,7 +156,7 @@ fn unix_time() -> Duration {
 /// Moves the engine's Swarm state out of its way.
 fn set_aside(root: &Path, now: Duration) -> io::Result<()> {
     let aside = root.join(format!("{OLD}{}", now.as_secs()));
-    fs::rename(root.join(FOLDER), aside)
+    fs::rename(root.join(SWARM_DIR), aside)
 }
 
 fn remove_old(root: &Path, now: Duration) -> io::Result<()> {

@@ -15,7 +15,7 @@ pub(super) fn event(
     records: &Records,
     state: &State,
 ) -> Option<NewEvent> {
-    let about = |engine: &str, what: &str| {
+    let node_event = |engine: &str, what: &str| {
         let nodes = records.nodes.as_ref()?;
         let mut nodes = nodes.value.nodes.values();
         let name = &nodes.find(|node| node.swarm == engine)?.name;
@@ -36,7 +36,7 @@ pub(super) fn event(
     };
     match step {
         SwarmStep::Init(_) => swarm(format!("the Swarm was set up on {me}"), String::new()),
-        SwarmStep::Revive(source, _) => {
+        SwarmStep::Recover(source, _) => {
             let from = match source {
                 Source::Engine => "from that node's own Swarm state",
                 Source::Copy => "from the newest snapshot of its state",
@@ -49,9 +49,9 @@ pub(super) fn event(
             );
             swarm(format!("the Swarm was recovered on {me}, {from}"), seen)
         }
-        SwarmStep::Promote(engine) => about(engine, "becomes a Swarm manager"),
-        SwarmStep::Demote(engine) => about(engine, "is no longer a Swarm manager"),
-        SwarmStep::Remove(engine) => about(engine, "was removed from the Swarm"),
+        SwarmStep::Promote(engine) => node_event(engine, "becomes a Swarm manager"),
+        SwarmStep::Demote(engine) => node_event(engine, "is no longer a Swarm manager"),
+        SwarmStep::Remove(engine) => node_event(engine, "was removed from the Swarm"),
         _ => failover_event(step, records, state),
     }
 }

@@ -51,8 +51,8 @@ use swarmer_cluster::store::report::Report as NodeReport;
 use swarmer_core::model::{JsonVersion, Member, MemberStatus, NodeId, Requester, Role, Topic};
 use swarmer_core::state::RecordError;
 use swarmer_plan::swarm::{
-    COPY, EngineInfo, EngineState, Forwarded, JoinOffer, LocalRecord, Outlook, Plan, Records,
-    SwarmCopy, SwarmInput, SwarmStep, SwarmView, may_revive, plan,
+    COPY, EngineInfo, EngineState, Forwarded, JoinOffer, LeaderView, LocalRecord, Plan, Records,
+    SwarmCopy, SwarmInput, SwarmStep, SwarmView, may_recover, plan,
 };
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::task::{Backoff, Looper, Next, Round, Shutdown, clock};
@@ -104,7 +104,7 @@ struct Observed {
     swarm: Option<SwarmView>,
     record: Option<LocalRecord>,
     offer: Option<JoinOffer>,
-    outlook: Option<Outlook>,
+    leader_view: Option<LeaderView>,
     fenced: bool,
     forwarded: Option<Forwarded>,
 }
@@ -219,7 +219,7 @@ impl SwarmLoop {
                 // So does a manager's engine for 40 s after it has lost its quorum.
                 if matches!(error, EngineError::Timeout { .. }) {
                     self.silence.look(&self.store, false).await;
-                    self.open_for_silent_engine().await?;
+                    self.open_for_unreachable_engine().await?;
                 }
                 return Err(error.into());
             }
@@ -247,7 +247,7 @@ impl SwarmLoop {
         }
         self.report.engine(&engine, swarm.as_ref());
         let (ours, newest) = self.is_ours(swarm.as_ref());
-        let outlook = if self.role == Role::Server && !newest {
+        let leader_view = if self.role == Role::Server && !newest {
             self.silence.look(&self.store, ours).await
         } else {
             self.silence = Silence::default();
@@ -275,7 +275,7 @@ impl SwarmLoop {
             swarm,
             record: self.disk.read_versioned(MEMORY, MEMORY_VERSION)?,
             offer,
-            outlook,
+            leader_view,
             fenced: self.role == Role::Server && self.firewall.is_shut().await,
             forwarded: self.firewall.forwarded().await,
         })
@@ -350,14 +350,14 @@ impl SwarmLoop {
             stopping: self.stopping_since.map(|(_, then)| since(then)),
             leaving: self.leaving_since.map(since),
             awaits_containers: self.report.awaits_containers() == Some(true),
-            outlook: observed.outlook.as_ref(),
+            leader_view: observed.leader_view.as_ref(),
             silence: self.silence.so_far(records.generation()),
             fenced: observed.fenced,
             forwarded: observed.forwarded.as_ref(),
         };
         let lost = self.silence.is_known();
         self.report
-            .not_revived(lost.then(|| may_revive(&view).err()).flatten());
+            .not_recovered(lost.then(|| may_recover(&view).err()).flatten());
         let next = plan(&view);
         Ok((next, records))
     }

@@ -50,7 +50,7 @@ impl Report {
         (Self { status, node, log }, reader)
     }
 
-    /// What other agents need to know before they revive the Swarm.
+    /// What other agents need to know before they recover the Swarm.
     pub(super) fn engine(&self, engine: &EngineInfo, swarm: Option<&SwarmView>) {
         // An engine that is starting does not know its node id yet.
         if engine.local == EngineState::Inactive || !engine.node.is_empty() {
@@ -69,8 +69,8 @@ impl Report {
         Some(!waiting.is_empty())
     }
 
-    /// Why this node does not revive the Swarm, if that has lost its managers.
-    pub(super) fn not_revived(&self, why: Option<Refusal>) {
+    /// Why this node does not recover the Swarm, if that has lost its managers.
+    pub(super) fn not_recovered(&self, why: Option<Refusal>) {
         let why = why.map_or_else(String::new, |why| why.to_string());
         self.node.set(facts::SWARM_NOT_RECOVERED, why);
     }
@@ -126,7 +126,7 @@ impl Report {
         }
         if matches!(error, WorkError::Engine(error) if error.is_unreachable()) {
             self.node
-                .set(facts::ENGINE_ROLE, EngineRole::Silent.to_string());
+                .set(facts::ENGINE_ROLE, EngineRole::Unreachable.to_string());
         }
         self.node.set(facts::SWARM, format!("error: {text}"));
         let is_off = matches!(error, WorkError::Engine(error) if error.is_not_running());

@@ -1,4 +1,4 @@
-//! What reviving the Swarm needs from the rest of the cluster: what the others' engines do, since when
+//! What recovering the Swarm needs from the rest of the cluster: what the others' engines do, since when
 //! none of them works as a manager, and the lock.
 
 use std::time::{Duration, Instant};
@@ -9,7 +9,7 @@ use swarmer_core::model::{
 };
 use swarmer_core::state::{RecordError, State};
 use swarmer_plan::spec::swarm::EngineRole;
-use swarmer_plan::swarm::{Outlook, REVIVAL, Records, ReportedEngine, Source};
+use swarmer_plan::swarm::{LeaderView, RECOVERY, Records, ReportedEngine, Source};
 use swarmer_runtime::task::clock;
 
 /// Since when no member's engine has worked as a manager, as far as this node knows.
@@ -17,12 +17,12 @@ use swarmer_runtime::task::clock;
 pub(super) struct Silence {
     /// With the term of our raft: after an election, the leader may have old reports.
     since: Option<(u64, Instant)>,
-    /// The generation of the Swarm that has been silent.
+    /// The generation of the Swarm that has been unreachable.
     generation: u64,
 }
 
 impl Silence {
-    /// How long this generation of the Swarm has been silent. A recovery starts the count again, because it is
+    /// How long this generation of the Swarm has been unreachable. A recovery starts the count again, because it is
     /// recorded as done before its node reports a working manager (S4).
     pub(super) fn so_far(&self, generation: u64) -> Duration {
         let since = self
@@ -38,7 +38,7 @@ impl Silence {
     }
 
     /// What the other engines do, according to the leader. `works`: this node's engine has a quorum.
-    pub(super) async fn look(&mut self, store: &Store, works: bool) -> Option<Outlook> {
+    pub(super) async fn look(&mut self, store: &Store, works: bool) -> Option<LeaderView> {
         let report = if store.is_replica() {
             ask(store).await.ok()
         } else {
@@ -48,14 +48,14 @@ impl Silence {
             self.since = None;
             return None;
         };
-        let outlook = outlook(&report, &store.state());
-        let mut engines = outlook.engines.values();
+        let leader_view = leader_view(&report, &store.state());
+        let mut engines = leader_view.engines.values();
         if works || engines.any(|engine| engine.role == EngineRole::Manager) {
             self.since = None;
         } else {
             self.record(report.term, records.generation());
         }
-        Some(outlook)
+        Some(leader_view)
     }
 
     /// Records that no engine works as a manager now.
@@ -75,11 +75,11 @@ pub(super) async fn ask(store: &Store) -> Result<StatusReport, StoreError> {
 }
 
 /// What the members' engines do, according to the leader.
-pub(super) async fn outlook_of(store: &Store) -> Result<Outlook, StoreError> {
-    Ok(outlook(&ask(store).await?, &store.state()))
+pub(super) async fn leader_view_of(store: &Store) -> Result<LeaderView, StoreError> {
+    Ok(leader_view(&ask(store).await?, &store.state()))
 }
 
-fn outlook(report: &StatusReport, state: &State) -> Outlook {
+fn leader_view(report: &StatusReport, state: &State) -> LeaderView {
     let holds_lease = |node| {
         let member = state.member(node);
         member.is_some_and(|member| member.status == MemberStatus::Alive)
@@ -97,14 +97,14 @@ fn outlook(report: &StatusReport, state: &State) -> Outlook {
         Some((lease.node, engine))
     });
     let servers = report.voters.iter().chain(&report.learners);
-    Outlook {
+    LeaderView {
         now: report.time,
         servers: servers.copied().collect(),
         engines: engines.collect(),
     }
 }
 
-/// Why an operator's wish to adopt a Swarm was refused.
+/// Why an operator's request to adopt a Swarm was refused.
 #[derive(Debug, thiserror::Error)]
 pub enum AdoptError {
     #[error("{0}")]
@@ -128,16 +128,16 @@ pub async fn adopt(store: &Store, by: Operator, node: NodeId) -> Result<(), Adop
         return refused(format!("node {node} is not a member of the cluster"));
     };
     let name = &member.name;
-    let outlook = outlook(&report, &state);
+    let leader_view = leader_view(&report, &state);
     let blocked = |engine: &ReportedEngine| engine.role == EngineRole::Blocked;
-    if member.role != Role::Server || !outlook.engines.get(&node).is_some_and(blocked) {
+    if member.role != Role::Server || !leader_view.engines.get(&node).is_some_and(blocked) {
         return refused(format!(
             "{name} is not a server whose Docker Engine manages a separate Swarm"
         ));
     }
     let records = Records::read(&state)?;
-    let next = records.next_revival(member, Source::Adopted, report.time);
-    let op = REVIVAL.put(Some(&next.value), Some(next.index))?;
+    let next = records.next_recovery(member, Source::Adopted, report.time);
+    let op = RECOVERY.put(Some(&next.value), Some(next.index))?;
     if store.compare_and_set(op).await? {
         tracing::warn!(node = %name, "at an operator's request, the separate Swarm that the named node manages becomes the cluster's Swarm");
         let event = NewEvent {

@@ -5,7 +5,7 @@ use swarmer_core::state::Record;
 use swarmer_core::state::epoch::first_index;
 use swarmer_plan::swarm::{
     CHANGING, CLUSTER, COPY, FAILOVERS, FailoverReason, INTENT, Indexed, Intent, LocalRecord,
-    MANAGERS, NODES, PAUSED, REVIVAL, Records, SERVICES, STOPPING, Source, SwarmStep, TOKENS,
+    MANAGERS, NODES, PAUSED, RECOVERY, Records, SERVICES, STOPPING, Source, SwarmStep, TOKENS,
 };
 use swarmer_runtime::task::Chain;
 
@@ -61,15 +61,15 @@ impl SwarmLoop {
             SwarmStep::RecordFailovers(new) => {
                 return self.write(FAILOVERS, &new, index(&records.failovers)).await;
             }
-            SwarmStep::RecordRevival(next) => {
-                return self.write(REVIVAL, &next.value, next.index).await;
+            SwarmStep::RecordRecovery(next) => {
+                return self.write(RECOVERY, &next.value, next.index).await;
             }
             SwarmStep::EndStop(index) => return self.put(STOPPING.put(None, Some(index))?).await,
             SwarmStep::Shut => self.firewall.shut().await?,
             SwarmStep::Open => self.open_ports().await?,
             SwarmStep::Snapshot(cluster) => self.snapshot(cluster, root).await?,
             SwarmStep::Restore(digest) => return self.restore(digest, root).await,
-            SwarmStep::Revive(source, generation) => {
+            SwarmStep::Recover(source, generation) => {
                 let force = source != Source::New;
                 self.init(generation, force).await?;
             }
@@ -183,11 +183,11 @@ impl SwarmLoop {
 
     pub(super) async fn open_ports(&self) -> Result<(), WorkError> {
         self.firewall.open().await?;
-        // Another node may have revived the Swarm since the last read.
+        // Another node may have recovered the Swarm since the last read.
         Ok(self.store.linearize().await?)
     }
 
-    /// Only servers create and revive the Swarm.
+    /// Only servers create and recover the Swarm.
     async fn init(&self, generation: u64, force: bool) -> Result<(), EngineError> {
         let Some(server) = &self.server else {
             return Ok(());

@@ -20,8 +20,8 @@ use swarmer_plan::services::checks::{Probe, Reach};
 use swarmer_plan::services::sync::LocalRows;
 use swarmer_plan::spec::container::Protocol;
 use swarmer_plan::swarm::{
-    Intent, LocalRecord, Managers, Nodes, Origin, Progress, Revival, Source, Stopping, SwarmCopy,
-    SwarmId, SwarmServices, Tokens,
+    Intent, LocalRecord, Managers, Nodes, Origin, Progress, RecoveryRecord, Source, Stopping,
+    SwarmCopy, SwarmId, SwarmServices, Tokens,
 };
 
 use super::path;
@@ -102,7 +102,10 @@ fn registry(json: bool) -> Registry {
         trace!(tracer, samples, Reach, Probe, Record, LocalRows);
         trace!(tracer, samples, Origin, LocalRecord, Source, Progress);
         trace!(tracer, samples, Intent, SwarmId, Tokens, Nodes, Managers);
-        trace!(tracer, samples, SwarmServices, Revival, Stopping, SwarmCopy);
+        trace!(
+            tracer,
+            samples, SwarmServices, RecoveryRecord, Stopping, SwarmCopy
+        );
         // Answers that commands and programs of other versions read.
         trace!(
             tracer,

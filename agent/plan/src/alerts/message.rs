@@ -50,7 +50,7 @@ impl Message {
         kind: Kind,
         incident: &str,
         cluster: &str,
-        about: &Finding,
+        finding: &Finding,
         now: u64,
     ) -> Self {
         let suffix = match kind {
@@ -63,16 +63,16 @@ impl Message {
             id: format!("{incident}-{suffix}"),
             incident: incident.to_owned(),
             kind,
-            severity: about.severity,
+            severity: finding.severity,
             cluster: cluster.to_owned(),
             time: now,
-            began: now.saturating_sub(about.since.unwrap_or_default()),
-            code: sentence(&about.code),
-            subject: sentence(&about.subject),
-            problem: sentence(&about.problem),
-            evidence: truncated(&about.evidence, LONGEST_TEXT),
-            cost: truncated(&about.cost, LONGEST_TEXT),
-            next: truncated(&about.next, LONGEST_TEXT),
+            began: now.saturating_sub(finding.since.unwrap_or_default()),
+            code: sentence(&finding.code),
+            subject: sentence(&finding.subject),
+            problem: sentence(&finding.problem),
+            evidence: truncated(&finding.evidence, LONGEST_TEXT),
+            cost: truncated(&finding.cost, LONGEST_TEXT),
+            next: truncated(&finding.next, LONGEST_TEXT),
             consequences: Vec::new(),
         }
     }
@@ -80,10 +80,10 @@ impl Message {
     /// The message that `server` sends for `swarmer alert test`. Its ID differs from those of the other servers.
     #[must_use]
     pub fn test(cluster: &str, server: &str, now: u64) -> Self {
-        let about = Finding::warns(codes::TEST, "this target", "receives the cluster's alerts")
+        let finding = Finding::warns(codes::TEST, "this target", "receives the cluster's alerts")
             .evidence(format!("`swarmer alert test` sent this message from {server}. Each server sends one. No action is needed."));
         let incident = incident_id(cluster, &format!("test {server}"), now);
-        Self::new(Kind::Test, &incident, cluster, &about, now)
+        Self::new(Kind::Test, &incident, cluster, &finding, now)
     }
 
     pub(super) fn with_consequences(mut self, all: &[String]) -> Self {

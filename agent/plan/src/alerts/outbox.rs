@@ -118,14 +118,14 @@ impl Outbox {
         };
         titles.push(message.headline());
         titles.drain(..titles.len().saturating_sub(MOST_CONSEQUENCES));
-        let about = Finding::fails(codes::ALERTS_MISSED, "this target", "has missed alerts")
+        let finding = Finding::fails(codes::ALERTS_MISSED, "this target", "has missed alerts")
             .since(message.time.saturating_sub(began))
             .evidence(format!(
                 "Too many alerts were waiting, so this message replaces the oldest {count}. The newest of those are:"
             ))
             .next("Run `swarmer status` to see what is still wrong.");
         let id = incident_id(&message.id, &target, message.time);
-        let summary = Message::new(Kind::Event, &id, &message.cluster, &about, message.time);
+        let summary = Message::new(Kind::Event, &id, &message.cluster, &finding, message.time);
         let entry = Entry {
             message: summary.with_consequences(&titles),
             targets: [target].into(),

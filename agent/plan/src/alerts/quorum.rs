@@ -41,17 +41,17 @@ impl QuorumLoss {
         let servers = Vec::from_iter(servers).join(",");
         let key = format!("quorum/{}/{servers}", epoch_of(state));
         let id = incident_id(cluster_id, &key, alerts.quorum_restored);
-        let mut about = Finding::fails(codes::QUORUM_LOST, "the cluster", "has lost its quorum")
+        let mut alert = Finding::fails(codes::QUORUM_LOST, "the cluster", "has lost its quorum")
             .since(duration::millis(lasted))
             .evidence(explain_no_leader(status).unwrap_or_else(|| format!(
                 "Server {0} has no leader. Either most servers are down, or {0} is cut off from them.",
                 status.node
             )));
         if let Some(finding) = status.findings.first() {
-            about = about.cost(&finding.cost).next(&finding.next);
+            alert = alert.cost(&finding.cost).next(&finding.next);
         }
         Self {
-            message: Message::new(Kind::Firing, &id, &cluster, &about, status.time),
+            message: Message::new(Kind::Firing, &id, &cluster, &alert, status.time),
             delivered: BTreeSet::new(),
             previous: alerts.quorum_restored,
         }
@@ -72,14 +72,14 @@ impl QuorumLoss {
             "The cluster has a leader again, after {}.",
             duration::age(lasted)
         );
-        let about = Finding::fails(&firing.code, &firing.subject, &firing.problem)
+        let alert = Finding::fails(&firing.code, &firing.subject, &firing.problem)
             .since(lasted)
             .evidence(evidence);
         let message = Message::new(
             Kind::Resolved,
             &firing.incident,
             &firing.cluster,
-            &about,
+            &alert,
             now,
         );
         alerts.outbox.push(message, targets.clone());

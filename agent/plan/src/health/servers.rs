@@ -70,9 +70,9 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
         .members
         .iter()
         .filter(|member| member.role == "server" && is_unreachable(member))
-        .map(|server| silent(server).cost(spare(status)))
+        .map(|server| unreachable_node(server).cost(spare(status)))
         .collect();
-    findings.extend(silent_workers(status));
+    findings.extend(unreachable_workers(status));
     findings.extend(missing_voters(status));
     findings.extend(status.members.iter().filter_map(not_serving));
     findings.extend(status.members.iter().filter_map(runs_twice));
@@ -81,13 +81,13 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
 
 /// The finding that reports `member` as unreachable, which may be the finding about several workers.
 pub(super) fn unreachable(status: &ClusterStatus, member: &MemberSummary) -> Finding {
-    match (member.role.as_str(), &silent_workers(status)[..]) {
-        ("server", _) | (_, [] | [_, _, ..]) => silent(member),
+    match (member.role.as_str(), &unreachable_workers(status)[..]) {
+        ("server", _) | (_, [] | [_, _, ..]) => unreachable_node(member),
         (_, [workers]) => workers.clone(),
     }
 }
 
-fn silent(member: &MemberSummary) -> Finding {
+fn unreachable_node(member: &MemberSummary) -> Finding {
     if let Some(finding) = flapping(member) {
         return finding;
     }
@@ -119,13 +119,13 @@ pub(super) fn removal_step(node: &str) -> String {
     )
 }
 
-fn silent_workers(status: &ClusterStatus) -> Vec<Finding> {
+fn unreachable_workers(status: &ClusterStatus) -> Vec<Finding> {
     let workers = status.members.iter();
     let workers: Vec<&MemberSummary> = workers
         .filter(|member| member.role != "server" && is_unreachable(member))
         .collect();
     if workers.len() <= SEVERAL {
-        return workers.into_iter().map(silent).collect();
+        return workers.into_iter().map(unreachable_node).collect();
     }
     let names: Vec<&str> = workers.iter().map(|member| member.name.as_str()).collect();
     let since = workers.iter().map(|member| member.since).max();
@@ -187,7 +187,7 @@ fn missing_voters(status: &ClusterStatus) -> Option<Finding> {
     if let Some(server) = lost.first()
         && voters + lost.len() >= expect
     {
-        finding = finding.caused_by(&silent(server));
+        finding = finding.caused_by(&unreachable_node(server));
     }
     Some(if new.is_empty() {
         finding.next(format!(

@@ -23,11 +23,11 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
         .filter(|member| role_of(member) == EngineRole::NoQuorum && !has_unknown_swarm(member))
         .map(|member| member.name.as_str())
         .collect();
-    let not_revived = alive().map(|member| (member, member.reported(facts::SWARM_NOT_RECOVERED)));
-    let not_revived = not_revived.filter(|(_, why)| !why.is_empty());
-    let not_revived: Vec<_> = not_revived.collect();
-    if managers.is_empty() && !(cut_off.is_empty() && not_revived.is_empty()) {
-        return vec![no_leader(&cut_off, &not_revived)];
+    let not_recovered = alive().map(|member| (member, member.reported(facts::SWARM_NOT_RECOVERED)));
+    let not_recovered = not_recovered.filter(|(_, why)| !why.is_empty());
+    let not_recovered: Vec<_> = not_recovered.collect();
+    if managers.is_empty() && !(cut_off.is_empty() && not_recovered.is_empty()) {
+        return vec![no_leader(&cut_off, &not_recovered)];
     }
     let mut findings: Vec<Finding> = alive().filter_map(engine).collect();
     if !managers.is_empty() {
@@ -225,13 +225,13 @@ fn role_of(member: &MemberSummary) -> EngineRole {
     EngineRole::reported(&member.report).unwrap_or(EngineRole::Starting)
 }
 
-/// `not_revived` has the servers that could recover the Swarm, each with the reason why it does not.
-fn no_leader(managers: &[&str], not_revived: &[(&MemberSummary, String)]) -> Finding {
+/// `not_recovered` has the servers that could recover the Swarm, each with the reason why it does not.
+fn no_leader(managers: &[&str], not_recovered: &[(&MemberSummary, String)]) -> Finding {
     let evidence = match managers {
         [] => "None of the Swarm managers responds.".to_owned(),
         some => format!("{} cannot reach enough other managers.", list(some)),
     };
-    let why = not_revived.iter();
+    let why = not_recovered.iter();
     let why: Vec<String> = why
         .map(|(member, why)| format!("{} is not recovering the Swarm yet: {why}.", member.name))
         .collect();
@@ -249,7 +249,7 @@ fn engine(member: &MemberSummary) -> Option<Finding> {
     let finding = match (role_of(member), member.role.as_str()) {
         (EngineRole::Off | EngineRole::Manager | EngineRole::Left, _)
         | (EngineRole::Worker, "worker") => return None,
-        (EngineRole::Silent, _) => {
+        (EngineRole::Unreachable, _) => {
             let finding = Finding::fails(
                 codes::ENGINE_NOT_ANSWERING,
                 &member.name,

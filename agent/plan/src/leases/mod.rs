@@ -3,5 +3,5 @@
 pub mod autopilot;
 pub mod flapping;
 pub mod sessions;
-pub mod silent_members;
 pub mod table;
+pub mod unreachable_members;

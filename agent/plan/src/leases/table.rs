@@ -13,7 +13,7 @@ pub const RESTART: Duration = Duration::from_secs(10);
 const MAX_LOSSES: usize = 3;
 const FLAP_WINDOW: Duration = Duration::from_secs(60);
 
-/// For how long a node can be silent before each consequence.
+/// For how long a node can be unreachable before each consequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
     /// Then it is left out of DNS and health answers.
@@ -74,7 +74,7 @@ pub enum Renewal {
 impl LeaseTable {
     /// Fills the table of a new leader (L4): every lease starts now, except that of the previous
     /// leader, which was last heard at the time in `deposed`. `None`: this node was the leader
-    /// before, and nodes that it had not heard keep their old times. So a silent node gets one more
+    /// before, and nodes that it had not heard keep their old times. So an unreachable node gets one more
     /// lease, not one per election.
     pub fn restart<'a>(
         &mut self,
@@ -288,7 +288,7 @@ impl LeaseTable {
         }
     }
 
-    /// Failed members that were silent for longer than `reap`, and members that died while they
+    /// Failed members that were unreachable for longer than `reap`, and members that died while they
     /// were leaving.
     pub fn to_reap<'a>(
         &self,

@@ -172,9 +172,9 @@ pub fn wanted<'a>(
         if found.insert(digest) {
             next.extend(&record.needs);
             let others = repository.manifests.iter();
-            let about = others.filter(|(_, other)| other.subject.as_ref() == Some(digest));
-            let about = about.map(|(digest, _)| digest);
-            next.extend(about.filter(|digest| !attestations.contains_key(digest)));
+            let referrers = others.filter(|(_, other)| other.subject.as_ref() == Some(digest));
+            let referrers = referrers.map(|(digest, _)| digest);
+            next.extend(referrers.filter(|digest| !attestations.contains_key(digest)));
         }
     }
     found

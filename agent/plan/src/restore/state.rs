@@ -13,7 +13,7 @@ use super::services::StoppedService;
 use crate::deploys::verdict::{Outcome, VERDICTS};
 use crate::deploys::{DEPLOYS, History, Progress, histories};
 use crate::jobs::{self, JOBS};
-use crate::swarm::{REVIVAL, Revival, STOPPING};
+use crate::swarm::{RECOVERY, RecoveryRecord, STOPPING};
 use crate::upgrade::rolling::ROLLING_UPGRADE;
 use crate::upgrade::rolling::in_place::IN_PLACE;
 use crate::volumes::{
@@ -41,7 +41,7 @@ pub struct NewCluster<'a> {
     /// They are added to the tokens in the state.
     pub tokens: Vec<TokenRow>,
     /// The finished recovery of the Swarm. `None`: the backup has no Swarm, so the agent creates one.
-    pub swarm: Option<Revival>,
+    pub swarm: Option<RecoveryRecord>,
     pub stopped: &'a [StoppedService],
     pub volumes: BTreeMap<String, AwaitedRestore>,
     /// The IDs of the snapshots in each volume's own repository, by their times in Unix seconds.
@@ -75,7 +75,7 @@ impl NewCluster<'_> {
             STOPPING.put(None, None)?,
         ]);
         match &self.swarm {
-            Some(revival) => changes.push(put(&REVIVAL, revival)?),
+            Some(recovery) => changes.push(put(&RECOVERY, recovery)?),
             None => changes.extend(delete_all(state, SWARM_RECORDS)),
         }
         changes.extend(delete_all(state, INTERNAL_BACKUPS));

@@ -36,7 +36,7 @@ pub struct Begun {
     pub after: Option<String>,
 }
 
-/// The services with instances that fail, by name. Instances on silent nodes don't count, since that is
+/// The services with instances that fail, by name. Instances on unreachable nodes don't count, since that is
 /// the node's failure, nor do those in maintenance, which somebody wants.
 #[must_use]
 pub fn failing(catalog: &Catalog) -> Vec<FailingService> {

@@ -15,7 +15,7 @@ pub enum EngineRole {
     /// The configuration leaves the engine alone.
     Off,
     /// The engine does not answer.
-    Silent,
+    Unreachable,
     Starting,
     Manager,
     /// A manager that can't reach enough others.
@@ -28,7 +28,7 @@ pub enum EngineRole {
 
 pub(crate) const ENGINE_ROLES: [(&str, EngineRole); 8] = [
     ("off", EngineRole::Off),
-    ("silent", EngineRole::Silent),
+    ("silent", EngineRole::Unreachable),
     ("starting", EngineRole::Starting),
     ("manager", EngineRole::Manager),
     ("no-quorum", EngineRole::NoQuorum),

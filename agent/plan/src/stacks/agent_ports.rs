@@ -1,7 +1,7 @@
 //! Refuses published ports that the agent or Swarm itself listens on, and warns about the port of SSH.
 //!
 //! Docker does not check them. An ingress port takes over the port's traffic on every node, and a task with a
-//! host port fails to start. The proxy's ports 80 and 443 are checked in `plan::proxy::Outlook`.
+//! host port fails to start. The proxy's ports 80 and 443 are checked in `plan::proxy::Preflight`.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

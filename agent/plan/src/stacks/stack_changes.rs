@@ -412,7 +412,7 @@ fn how(act: Act, changes: &[Change], present: Option<&Value>, wanted: &Value) ->
     let mut parts = Vec::new();
     if replaces_tasks(changes) && stays != Some(0) {
         let update = &wanted["UpdateConfig"];
-        let pace = match update["Parallelism"].as_u64() {
+        let parallelism = match update["Parallelism"].as_u64() {
             Some(0) => "all at once".to_owned(),
             Some(several @ 2..) => format!("{several} at a time"),
             _ => "one at a time".to_owned(),
@@ -427,8 +427,8 @@ fn how(act: Act, changes: &[Change], present: Option<&Value>, wanted: &Value) ->
                     .to_owned()
             }
             Some(1) => format!("The replica is replaced; {order}."),
-            Some(stays) => format!("{stays} replicas are replaced, {pace}; {order}."),
-            None => format!("The task on each node is replaced, {pace}."),
+            Some(stays) => format!("{stays} replicas are replaced, {parallelism}; {order}."),
+            None => format!("The task on each node is replaced, {parallelism}."),
         });
     }
     match old.zip(new) {

@@ -8,7 +8,7 @@ use crate::access::previews::{PREVIEWS, Preview, REMOVED_PREVIEWS, RemovedPrevie
 use crate::deploys::variables::is_or_was_preview;
 use crate::deploys::verdict::VERDICTS;
 use crate::deploys::{DEPLOYS, History};
-use crate::swarm::{COPY, REVIVAL, STOPPING, relevant_indexes};
+use crate::swarm::{COPY, RECOVERY, STOPPING, relevant_indexes};
 use crate::volumes::{BACKUP_STATES, VOLUMES};
 
 #[test]
@@ -16,7 +16,7 @@ fn the_swarm_loop_reacts_to_its_own_records_and_to_deploys_but_not_to_backups() 
     let mut test = TestState::formed();
     for (key, is_relevant) in [
         (STOPPING.key(), true),
-        (REVIVAL.key(), true),
+        (RECOVERY.key(), true),
         (COPY.key(), true),
         (DEPLOYS.named("shop").key(), true),
         (VERDICTS.named("digest").key(), true),

@@ -38,7 +38,7 @@ pub(super) fn is_dropped(view: &SwarmInput<'_>) -> bool {
     if view.role == Role::Server {
         let newest = view.records.generation();
         let works = view
-            .outlook
+            .leader_view
             .is_some_and(|all| all.works_elsewhere(view.me, newest));
         return works
             && view.unlisted >= SERVER_WAITS

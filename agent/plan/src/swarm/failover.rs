@@ -141,9 +141,9 @@ pub(super) fn steps(view: &SwarmInput<'_>, swarm: &SwarmView, nodes: &Nodes) -> 
     if seen.needs_tasks() && seen.tasks.is_none() {
         return Vec::new();
     }
-    let silent = swarm.nodes.iter();
-    let silent = silent.filter(|node| is_unreachable(view, nodes, node));
-    let dead = silent.filter(|node| node.down || seen.unreachable.contains(&node.id));
+    let unreachable = swarm.nodes.iter();
+    let unreachable = unreachable.filter(|node| is_unreachable(view, nodes, node));
+    let dead = unreachable.filter(|node| node.down || seen.unreachable.contains(&node.id));
     // After an election no node is ready for some seconds, so readiness is not required.
     let takes_tasks = |node: &&SwarmNode| {
         node.availability == Availability::Active

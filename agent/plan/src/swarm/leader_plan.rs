@@ -228,7 +228,7 @@ impl<'a> SwarmLeaderPlan<'a> {
                 SwarmStep::Remove(gone.id.clone())
             });
         }
-        // After a revival, lost managers are listed but do not count any more.
+        // After a recovery, lost managers are listed but do not count any more.
         let counts = |node: &&SwarmNode| node.manager && (node.manages_at.is_some() || node.ready);
         let managers = self.swarm.nodes.iter().filter(counts).count();
         let is_live = |node: &&SwarmNode| node.manager && node.reachable && node.ready;

@@ -15,8 +15,8 @@ mod networks;
 pub mod node_settings;
 mod pausing;
 pub mod records;
-mod revival;
-mod revive;
+mod recovery;
+mod recovery_record;
 mod starting;
 pub(crate) mod status;
 mod stopping;
@@ -35,11 +35,11 @@ pub use leadership::{EngineVersion, Leadership, leadership, may_return};
 pub use networks::{Networks, free_pool, hiding};
 pub use pausing::Paused;
 pub use records::{
-    CHANGING, CLUSTER, COPY, FAILOVERS, INTENT, Indexed, MANAGERS, NODES, PAUSED, REVIVAL, Records,
-    SERVICES, STOPPING, TOKENS, relevant_indexes, services, summary,
+    CHANGING, CLUSTER, COPY, FAILOVERS, INTENT, Indexed, MANAGERS, NODES, PAUSED, RECOVERY,
+    Records, SERVICES, STOPPING, TOKENS, relevant_indexes, services, summary,
 };
-pub use revival::{LABEL, Progress, Revival, Source};
-pub use revive::{Outlook, Refusal, ReportedEngine, may_revive};
+pub use recovery::{LeaderView, Refusal, ReportedEngine, may_recover};
+pub use recovery_record::{LABEL, Progress, RecoveryRecord, Source};
 pub use starting::{Start, is_newest, may_start};
 pub use status::{Blocked, Status, Waiting};
 pub use stopping::{Stopping, must_hand_over};
@@ -319,13 +319,13 @@ fn local_record(view: &SwarmInput<'_>, cluster: &str) -> LocalRecord {
     let before = view.record.filter(|record| {
         record.cluster == cluster && (record.node.is_empty() || record.node == node)
     });
-    // Workers follow a Swarm that was revived; managers have its generation from its label.
-    let revived = match view.swarm {
+    // Workers follow a Swarm that was recovered; managers have its generation from its label.
+    let recovered = match view.swarm {
         Some(swarm) => Some(swarm.generation),
         None if view.engine.manager => None,
         None => view.offer.map(|offer| offer.generation),
     };
-    let generation = revived.or(before.map(|record| record.generation));
+    let generation = recovered.or(before.map(|record| record.generation));
     LocalRecord {
         listed: before.is_some_and(|record| record.listed) || view.is_listed(),
         generation: generation.unwrap_or_default(),

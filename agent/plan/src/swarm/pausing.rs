@@ -1,5 +1,5 @@
 //! A node that comes back after a silence still runs containers whose tasks the Swarm has given up.
-//! Until they have stopped, it must start no others: two would write to one volume. So a silent node is
+//! Until they have stopped, it must start no others: two would write to one volume. So an unreachable node is
 //! paused in the Swarm, and takes tasks again when its old containers are gone (safety.md, S5).
 
 use std::collections::BTreeSet;

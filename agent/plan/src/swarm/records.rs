@@ -9,7 +9,7 @@ use swarmer_core::state::{Record, RecordError, State};
 
 use super::failover::{Changing, Failovers};
 use super::pausing::Paused;
-use super::revival::Revival;
+use super::recovery_record::RecoveryRecord;
 use super::stopping::Stopping;
 use super::types::{Intent, JoinOffer, Managers, Nodes, SwarmCopy, SwarmId, SwarmServices, Tokens};
 use crate::deploys::DEPLOYS;
@@ -22,7 +22,7 @@ pub const TOKENS: Record<Tokens> = Record::new("swarm/tokens");
 pub const NODES: Record<Nodes> = Record::new("swarm/nodes");
 pub const SERVICES: Record<SwarmServices> = Record::new("swarm/services");
 pub const MANAGERS: Record<Managers> = Record::new("swarm/managers");
-pub const REVIVAL: Record<Revival> = Record::new("swarm/revival");
+pub const RECOVERY: Record<RecoveryRecord> = Record::new("swarm/revival");
 pub const STOPPING: Record<Stopping> = Record::new("swarm/stopping");
 pub const PAUSED: Record<Paused> = Record::new("swarm/paused");
 pub const CHANGING: Record<Changing> = Record::new("swarm/changing");
@@ -44,7 +44,7 @@ pub struct Records {
     pub nodes: Option<Indexed<Nodes>>,
     pub services: Option<Indexed<SwarmServices>>,
     pub managers: Option<Indexed<Managers>>,
-    pub revival: Option<Indexed<Revival>>,
+    pub recovery: Option<Indexed<RecoveryRecord>>,
     pub stopping: Option<Indexed<Stopping>>,
     pub paused: Option<Indexed<Paused>>,
     pub changing: Option<Indexed<Changing>>,
@@ -61,7 +61,7 @@ impl Records {
             nodes: indexed(&NODES, state)?,
             services: indexed(&SERVICES, state)?,
             managers: indexed(&MANAGERS, state)?,
-            revival: indexed(&REVIVAL, state)?,
+            recovery: indexed(&RECOVERY, state)?,
             stopping: indexed(&STOPPING, state)?,
             paused: indexed(&PAUSED, state)?,
             changing: indexed(&CHANGING, state)?,
@@ -94,7 +94,7 @@ impl Records {
                 .map(|entry| entry.swarm.clone()),
             generation: self.generation(),
             gone: self
-                .revival
+                .recovery
                 .as_ref()
                 .map_or_else(Vec::new, |at| at.value.gone.clone()),
             moved,
@@ -222,11 +222,11 @@ mod tests {
         assert_eq!(managers.managers["s7"], "10.0.0.7:2377");
         assert_eq!(MANAGERS.encode(&managers).unwrap(), &written[..]);
         let written = br#"{"v":1,"generation":2,"before":1,"node":"00000000-0000-0000-0000-000000000007","name":"n7","source":"engine","begun":5,"progress":"begun","gone":["10.0.0.8"]}"#;
-        let revival: Revival = REVIVAL.decode(written).unwrap();
+        let recovery: RecoveryRecord = RECOVERY.decode(written).unwrap();
         assert_eq!(
-            (revival.current(), revival.holder()),
-            (1, Some(revival.node))
+            (recovery.current(), recovery.holder()),
+            (1, Some(recovery.node))
         );
-        assert_eq!(REVIVAL.encode(&revival).unwrap(), &written[..]);
+        assert_eq!(RECOVERY.encode(&recovery).unwrap(), &written[..]);
     }
 }

@@ -1,10 +1,10 @@
 //! Whether a server's engine may start with the Swarm state that is on its disk (safety.md, S4). An old
-//! manager that starts beside a Swarm that was revived since could damage that.
+//! manager that starts beside a Swarm that was recovered since could damage that.
 
 use swarmer_core::model::NodeId;
 
 use super::records::Records;
-use super::revive::Outlook;
+use super::recovery::LeaderView;
 use super::types::LocalRecord;
 use crate::spec::swarm::EngineRole;
 
@@ -13,7 +13,7 @@ use crate::spec::swarm::EngineRole;
 pub enum Start {
     /// Its state is the newest, or that of another Swarm.
     AsItIs,
-    /// The Swarm works elsewhere, and was revived since or has given up this manager: the engine joins it
+    /// The Swarm works elsewhere, and was recovered since or has given up this manager: the engine joins it
     /// without its old state.
     Anew,
     /// It must wait until that is known.
@@ -27,23 +27,23 @@ pub fn may_start(
     me: NodeId,
     record: Option<&LocalRecord>,
     records: &Records,
-    outlook: &Outlook,
+    leader_view: &LeaderView,
 ) -> Start {
     let recorded = records.cluster.as_ref();
     if recorded.is_none_or(|at| at.value.cluster != cluster) {
         return Start::AsItIs;
     }
-    let reviver = records.revival.as_ref().and_then(|at| at.value.holder());
+    let holder = records.recovery.as_ref().and_then(|at| at.value.holder());
     let newest = records.generation();
     let is_dropped =
         record.is_some_and(|record| record.cluster == cluster && records.have_dropped(record));
-    if reviver.is_some_and(|node| node != me) {
+    if holder.is_some_and(|node| node != me) {
         Start::NotYet
-    } else if is_dropped && outlook.works_elsewhere(me, newest) {
+    } else if is_dropped && leader_view.works_elsewhere(me, newest) {
         Start::Anew
     } else if generation_of(record) >= newest && !is_unusable(me, record, records) {
         Start::AsItIs
-    } else if outlook.works_elsewhere(me, newest) {
+    } else if leader_view.works_elsewhere(me, newest) {
         Start::Anew
     } else {
         Start::NotYet
@@ -54,9 +54,11 @@ pub fn may_start(
 /// and it may need other managers before it can answer.
 #[must_use]
 pub fn is_newest(me: NodeId, record: Option<&LocalRecord>, records: &Records) -> bool {
-    let revival = records.revival.as_ref();
-    let revives = revival.is_some_and(|at| at.value.holder() == Some(me));
-    !revives && !is_unusable(me, record, records) && generation_of(record) == records.generation()
+    let recovery = records.recovery.as_ref();
+    let holds_lock = recovery.is_some_and(|at| at.value.holder() == Some(me));
+    !holds_lock
+        && !is_unusable(me, record, records)
+        && generation_of(record) == records.generation()
 }
 
 /// Whether the engine cannot continue as a manager with its state, even in the newest generation.
@@ -68,7 +70,7 @@ fn generation_of(record: Option<&LocalRecord>) -> u64 {
     record.map_or(0, |record| record.generation)
 }
 
-impl Outlook {
+impl LeaderView {
     /// Whether another member's engine manages this generation of the Swarm.
     pub(super) fn works_elsewhere(&self, me: NodeId, generation: u64) -> bool {
         let mut engines = self.engines.iter();

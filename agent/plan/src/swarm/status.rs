@@ -42,9 +42,9 @@ pub enum Waiting {
     Demotion,
     /// The engine is leaving its Swarm.
     Leaving,
-    /// This node is reviving the Swarm.
-    Reviving,
-    /// This node has revived the Swarm since, and the engine must join that one.
+    /// This node is recovering the Swarm.
+    Recovering,
+    /// This node has recovered the Swarm since, and the engine must join that one.
     Outdated(String),
 }
 
@@ -82,7 +82,7 @@ impl Status {
         match self {
             Self::Manager => EngineRole::Manager,
             Self::Worker => EngineRole::Worker,
-            Self::Waiting(Waiting::Quorum(_) | Waiting::UnknownSwarm | Waiting::Reviving) => {
+            Self::Waiting(Waiting::Quorum(_) | Waiting::UnknownSwarm | Waiting::Recovering) => {
                 EngineRole::NoQuorum
             }
             Self::Waiting(_) => EngineRole::Starting,
@@ -132,7 +132,7 @@ impl fmt::Display for Waiting {
             Self::Drain => f.write_str("leaving: waiting for containers to stop"),
             Self::Demotion => f.write_str("leaving: waiting to be demoted"),
             Self::Leaving => f.write_str("leaving its Swarm"),
-            Self::Reviving => f.write_str("recovering the Swarm on this node"),
+            Self::Recovering => f.write_str("recovering the Swarm on this node"),
             Self::Outdated(name) => write!(
                 f,
                 "{name} has recovered the Swarm: this node is leaving the old Swarm to join the recovered one"

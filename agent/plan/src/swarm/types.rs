@@ -95,7 +95,7 @@ pub struct SwarmView {
     pub worker_token: String,
     /// The names of all services.
     pub service_names: Vec<String>,
-    /// How often the Swarm was revived, according to its label.
+    /// How often the Swarm was recovered, according to its label.
     pub generation: u64,
     /// Its managers ask for a key after a restart (`docker swarm update --autolock`).
     pub locked: bool,
@@ -219,7 +219,7 @@ pub struct Nodes {
 pub struct Managers {
     /// Their `address:port`, by node id in the Swarm.
     pub managers: BTreeMap<String, String>,
-    /// They ask for a key after a restart, so nobody can revive their Swarm.
+    /// They ask for a key after a restart, so nobody can recover their Swarm.
     pub locked: bool,
     /// The node that is being promoted. Its engine may have the Swarm's state before `managers` lists it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -286,7 +286,7 @@ pub struct JoinOffer {
     pub token: String,
     /// The caller's node id in the Swarm, if one is recorded.
     pub node: Option<String>,
-    /// How often the Swarm was revived.
+    /// How often the Swarm was recovered.
     pub generation: u64,
     /// Addresses of managers that were lost when it was.
     pub gone: Vec<String>,

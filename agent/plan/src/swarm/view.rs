@@ -9,8 +9,8 @@ use super::failover::{Changing, DeclinedFailover, Failovers, TemporaryReplicas};
 use super::forward::Forwarded;
 use super::pausing::Paused;
 use super::records::{Indexed, Records};
-use super::revival::{Revival, Source};
-use super::revive::Outlook;
+use super::recovery::LeaderView;
+use super::recovery_record::{RecoveryRecord, Source};
 use super::status::{Blocked, Status, Waiting};
 use super::types::{
     EngineInfo, Intent, JoinOffer, LocalRecord, Managers, Nodes, Origin, SwarmCopy, SwarmId,
@@ -39,7 +39,7 @@ pub struct SwarmInput<'a> {
     /// The newest copy of the Swarm's state, if this server has it.
     pub copy: Option<&'a SwarmCopy>,
     /// Only if this server's engine does not manage the cluster's newest Swarm.
-    pub outlook: Option<&'a Outlook>,
+    pub leader_view: Option<&'a LeaderView>,
     /// For how long no member's engine has worked as a manager.
     pub silence: Duration,
     /// Whether this node has shut the engine's Swarm ports.
@@ -82,8 +82,8 @@ pub enum SwarmStep {
     RecordPaused(Paused),
     RecordChanging(Changing),
     RecordFailovers(Failovers),
-    /// Replaces the revival that has this index: takes the lock, or returns it.
-    RecordRevival(Indexed<Revival>),
+    /// Replaces the recovery that has this index: takes the lock, or returns it.
+    RecordRecovery(Indexed<RecoveryRecord>),
     /// Shut the engine's Swarm ports in both directions.
     Shut,
     Open,
@@ -92,7 +92,7 @@ pub enum SwarmStep {
     /// Give this engine, which is in no Swarm, the copy of the Swarm's state with this digest.
     Restore(String),
     /// Make this engine the Swarm's only manager, in this generation.
-    Revive(Source, u64),
+    Recover(Source, u64),
     /// Label the Swarm that this engine manages with this generation.
     Label(u64),
     /// Delete the record that this node's engine is stopped, if this is still its index.
@@ -108,7 +108,7 @@ pub enum SwarmStep {
     Promote(String),
     Demote(String),
     Drain(String),
-    /// Have a silent node take no new tasks.
+    /// Have an unreachable node take no new tasks.
     Pause(String),
     /// Have a node that was paused take tasks again.
     Activate(String),

@@ -23,7 +23,7 @@ mod watcher;
 
 pub const ROLLING_UPGRADE: Record<RollingUpgrade> = Record::new("upgrade/roll");
 /// After this many milliseconds without a heartbeat of the driver, another command may resume the upgrade.
-const DRIVER_SILENT: u64 = 20_000;
+const DRIVER_TIMEOUT: u64 = 20_000;
 
 /// All times are in Unix milliseconds, by the clock of the machine where the command runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -235,7 +235,7 @@ impl RollingUpgrade {
         let finishes = self.state == UpgradeState::Paused && self.in_hand().next().is_some();
         (self.state == UpgradeState::Running || finishes)
             && self.driver.id != id
-            && now.saturating_sub(self.driver.heard) < DRIVER_SILENT
+            && now.saturating_sub(self.driver.heard) < DRIVER_TIMEOUT
     }
 
     /// The names of the machines at this step, in their order.

@@ -40,10 +40,10 @@ impl FromStr for Volume {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Self, ()> {
-        let (name, about) = text.split_once('=').ok_or(())?;
-        let (made, used_by) = match about.split_once('/') {
+        let (name, details) = text.split_once('=').ok_or(())?;
+        let (made, used_by) = match details.split_once('/') {
             Some((made, service)) => (made, Some(service.to_owned())),
-            None => (about, None),
+            None => (details, None),
         };
         Ok(Self {
             name: name.to_owned(),

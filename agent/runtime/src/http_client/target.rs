@@ -58,11 +58,11 @@ pub fn host_and_port(text: &str, port: u16) -> Result<String, TargetError> {
         Some((host, digits)) => (host, digits.parse::<u16>().map_err(|_| wrong())?),
         None => (text, port),
     };
-    let fine = !host.is_empty()
+    let is_valid = !host.is_empty()
         && host
             .bytes()
             .all(|b| b.is_ascii_alphanumeric() || b"-._".contains(&b));
-    if !fine || port == 0 {
+    if !is_valid || port == 0 {
         return Err(wrong());
     }
     Ok(format!("{host}:{port}"))

@@ -174,7 +174,7 @@ impl Report {
 
 impl Drop for Report {
     fn drop(&mut self) {
-        let fine = matches!(self.result, Some(Ok(())));
+        let succeeded = matches!(self.result, Some(Ok(())));
         let failure = self.failure();
         if self.critical && !self.tasks.shutdown.is_begun() {
             self.tasks.failure.send_if_modified(|first| {
@@ -182,7 +182,7 @@ impl Drop for Report {
                 first.get_or_insert(failure);
                 is_first
             });
-        } else if !fine {
+        } else if !succeeded {
             tracing::warn!("{failure}");
         }
         self.tasks.running.lock().remove(&self.number);

@@ -53,13 +53,13 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         Some(wrong @ ProviderError::Argument { .. }) if !arguments.source.is_empty() => {
             Err(Failure::usage(wrong.to_string(), ""))
         }
-        Some(error) => Err(Failure::not(format!("discovery: {error}"), "")),
+        Some(error) => Err(Failure::new(format!("discovery: {error}"), "")),
         None if rows.iter().any(|row| row.address.is_ok()) => Ok(()),
-        None if rows.is_empty() => Err(Failure::not(
+        None if rows.is_empty() => Err(Failure::new(
             "discovery found no machines",
             "check that the tags, the account and the region (or project, folder or resource group) match those of the machines",
         )),
-        None => Err(Failure::not(
+        None => Err(Failure::new(
             "none of the discovered machines can be used to join",
             "the USED column shows the reason for each machine",
         )),

@@ -74,7 +74,7 @@ impl LinuxCommand {
 }
 
 fn needs_linux(name: &str, next: &str) -> Failure {
-    Failure::not(
+    Failure::new(
         format!("`swarmer {name}` needs Linux, but this machine runs macOS"),
         next,
     )

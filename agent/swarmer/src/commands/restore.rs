@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use swarmer_cli::client::connect::{self, Connect, DATA_FOLDER, NODE_CONFIG};
+use swarmer_cli::client::connect::{self, Connect, DATA_DIR, NODE_CONFIG};
 use swarmer_cli::failure::Failure;
 pub(crate) use swarmer_cli::restore::Arguments;
 use swarmer_cli::restore::{LocalOptions, services};
@@ -27,7 +27,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     }
     let options = arguments.local()?;
     if !rustix::process::geteuid().is_root() {
-        return Err(Failure::not(
+        return Err(Failure::new(
             "without hosts, `swarmer restore` must run as root, on the machine that becomes the cluster's first server",
             "Name blank hosts after the URL, such as root@HOST. Or use `sudo --preserve-env=NAME,NAME` with the variables that have the repository's credentials.",
         ));
@@ -36,7 +36,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let json = connect.json();
     let existing = path.exists().then(|| read_config(path)).transpose()?;
     let data_dir = existing.as_ref().map(|config| config.data_dir.clone());
-    let data_dir = data_dir.unwrap_or_else(|| DATA_FOLDER.into());
+    let data_dir = data_dir.unwrap_or_else(|| DATA_DIR.into());
     Installed::check_mode(&data_dir, arguments.rehearse, arguments.new_keys).map_err(unchanged)?;
     let installed = match Installed::load(&data_dir).map_err(unchanged)? {
         Some(installed) if !options.dry_run => {
@@ -98,7 +98,7 @@ async fn restore_offline(
             .as_ref()
             .is_some_and(|config| !config.join.is_empty())
     {
-        return Err(Failure::not(
+        return Err(Failure::new(
             "this machine's configuration has `join`, which could lead a rehearsal to the original cluster",
             "Remove that key.",
         ));

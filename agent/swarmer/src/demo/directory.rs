@@ -1,4 +1,4 @@
-//! The folder of a demo: only its user may read it.
+//! The directory of a demo: only its user may read it.
 
 use std::fs;
 use std::io;
@@ -10,13 +10,13 @@ use swarmer_runtime::disk;
 
 /// Longest path of a unix socket, in bytes, without the zero behind it.
 const SOCKET_PATH: usize = 107;
-/// The longest socket path below the folder (a node's name has at most 10 bytes).
+/// The longest socket path below the directory (a node's name has at most 10 bytes).
 const LONGEST: &str = "/worker-100/data/swarmer.sock";
 
-/// Creates the folder, or uses an existing one that belongs to this user. Returns its canonical path.
+/// Creates the directory, or uses an existing one that belongs to this user. Returns its canonical path.
 pub(super) fn open(directory: &Path) -> Result<PathBuf, DemoError> {
     make(directory)?;
-    // Another user may have been here first: in a folder for temporary files anyone can make one.
+    // Another user may have been here first: in a directory for temporary files anyone can make one.
     let found = fs::symlink_metadata(directory)
         .map_err(|error| DemoError::io("inspect", directory.display(), error))?;
     let ours = found.uid() == rustix::process::geteuid().as_raw();
@@ -51,7 +51,7 @@ pub(super) fn write(path: &Path, text: &str) -> Result<(), DemoError> {
     written.map_err(|error| DemoError::io("write", path.display(), error))
 }
 
-/// Removes a file or a folder if it exists.
+/// Removes a file or a directory if it exists.
 pub(super) fn remove(path: &Path) -> Result<(), DemoError> {
     let removed = match fs::symlink_metadata(path) {
         Ok(found) if found.is_dir() => fs::remove_dir_all(path),

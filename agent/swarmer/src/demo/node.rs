@@ -18,7 +18,7 @@ pub(super) struct Node {
     directory: PathBuf,
 }
 
-/// The nodes of the demo in the folder `demo`, servers first.
+/// The nodes of the demo in the directory `demo`, servers first.
 pub(super) fn plan(demo: &Path, servers: u8, workers: u8, block: &Block) -> Vec<Node> {
     let ports = block.ports();
     let join = (1..=servers).map(|number| SocketAddr::new(block.address(number), ports.rpc));
@@ -60,7 +60,7 @@ pub(super) fn plan(demo: &Path, servers: u8, workers: u8, block: &Block) -> Vec<
 }
 
 impl Node {
-    /// Makes its folder and writes its `swarmer.yaml`.
+    /// Makes its directory and writes its `swarmer.yaml`.
     pub(super) fn write(&self) -> Result<(), DemoError> {
         directory::make(&self.directory)?;
         let file = self.config();

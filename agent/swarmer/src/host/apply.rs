@@ -98,7 +98,7 @@ fn start_agent(setup: &Setup, record: &mut Record) -> Result<(), Failure> {
     }
     let verb = if needs_restart { "restart" } else { "start" };
     program::start(verb, AGENT_UNIT).map_err(|why| {
-        Failure::not(
+        Failure::new(
             format!("the agent did not start: {why}"),
             "See `journalctl -u swarmer` on that host, and run this command again.",
         )

@@ -105,7 +105,7 @@ fn attempt(arguments: &[&str]) -> (Outcome, String) {
 }
 
 fn failure(what: &str, outcome: &Outcome, update_error: &str) -> Failure {
-    Failure::not(
+    Failure::new(
         format!(
             "apt could not install {what}: {}{update_error}",
             cause(&outcome.text)
@@ -118,7 +118,7 @@ pub(super) fn purge(package: &str) -> Result<(), Failure> {
     // Unlike apt, dpkg does not remove the packages that depend on this one.
     let outcome = patiently("dpkg", &["--purge", package]);
     outcome.is_success.then_some(()).ok_or_else(|| {
-        Failure::not(
+        Failure::new(
             format!("dpkg could not remove {package}: {}", cause(&outcome.text)),
             "Fix the cause on that host, and run this command again.",
         )

@@ -30,7 +30,7 @@ pub(super) fn hold_network(request: &Overlay, runtime: &Runtime) -> Result<(), F
     {
         let engine = LocalEngine::new(Path::new(SOCKET));
         block_on(runtime, Box::pin(engine.fit_ingress(mtu))).map_err(|error| {
-            Failure::not(
+            Failure::new(
                 format!("cannot give the network ingress the hosts' MTU {mtu}: {error}"),
                 "",
             )
@@ -48,7 +48,7 @@ pub(super) fn run(request: &Check, runtime: &Runtime) -> Result<(), Failure> {
     let engine = CheckEngine::local(Path::new(SOCKET));
     let registry = format!("{}:{}", request.registry, request.registry_port);
     let image = block_on(runtime, Box::pin(engine.pull(&registry))).map_err(|failure| {
-        Failure::not(
+        Failure::new(
             format!("Docker cannot pull from the cluster's registry: {failure}"),
             format!(
                 "If Docker uses an HTTP proxy, add {} to its NO_PROXY.",
@@ -61,7 +61,7 @@ pub(super) fn run(request: &Check, runtime: &Runtime) -> Result<(), Failure> {
         Box::pin(engine.start(&image, request.network.as_deref())),
     );
     let container = started.map_err(|failure| {
-        Failure::not(
+        Failure::new(
             format!("cannot start a container: {failure}"),
             "See `journalctl -u docker` on that host.",
         )

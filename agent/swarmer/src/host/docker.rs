@@ -132,13 +132,13 @@ fn number<T: TryFrom<u64>>(value: &Value) -> Option<T> {
 fn send(runtime: &Runtime, request: Request<'_>) -> Result<Answer, Failure> {
     let client = AgentClient::new(Target::Socket(SOCKET.into()));
     task::block_on(runtime, client.send(request))
-        .map_err(|error| Failure::not(format!("Docker does not answer: {error}"), SEE_LOG))
+        .map_err(|error| Failure::new(format!("Docker does not answer: {error}"), SEE_LOG))
 }
 
 pub(super) fn get(runtime: &Runtime, path: &str) -> Result<Value, Failure> {
     let answer = send(runtime, Request::get(path))?;
     let value = answer.json().ok().filter(|_| answer.is_success());
-    value.ok_or_else(|| Failure::not(format!("Docker refused {path}: {}", answer.text()), SEE_LOG))
+    value.ok_or_else(|| Failure::new(format!("Docker refused {path}: {}", answer.text()), SEE_LOG))
 }
 
 /// The ID that systemd gave to this run of the engine, if the engine is running.
@@ -158,7 +158,7 @@ pub(super) fn is_outdated(record: &Record) -> bool {
 fn parse(text: Option<&str>) -> Result<DaemonJson, Failure> {
     DaemonJson::parse(text).map_err(|why| {
         let found = format!("{} is invalid: {why}", daemon_json::PATH);
-        Failure::not(found, "Correct the file, and run this command again.")
+        Failure::new(found, "Correct the file, and run this command again.")
     })
 }
 
@@ -277,7 +277,7 @@ pub(super) fn restart_with_containers(
         record_containers(runtime, record)?;
     }
     program::start("restart", UNIT)
-        .map_err(|why| Failure::not(format!("Docker did not start: {why}"), ""))?;
+        .map_err(|why| Failure::new(format!("Docker did not start: {why}"), ""))?;
     start_containers(runtime, record)
 }
 
@@ -318,7 +318,7 @@ fn roll_back(why: &str, record: &mut Record) -> Failure {
             Err(why) => format!("\n  Starting it with the former daemon.json also failed: {why}"),
         };
     }
-    Failure::not(found, SEE_LOG)
+    Failure::new(found, SEE_LOG)
 }
 
 /// Gives the engine its former settings back.

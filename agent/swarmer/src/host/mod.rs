@@ -71,7 +71,7 @@ pub(crate) enum HostCommand {
 pub(crate) fn run(command: &HostCommand) -> Result<(), Failure> {
     if !rustix::process::geteuid().is_root() {
         let next = "Run it with sudo.";
-        return Err(Failure::not("`swarmer host` must run as root", next));
+        return Err(Failure::new("`swarmer host` must run as root", next));
     }
     match command {
         HostCommand::Inspect => report::line(&inspect::facts(&runtime()?)?),
@@ -106,7 +106,7 @@ fn input<T: DeserializeOwned>() -> Result<T, Failure> {
     let read = io::stdin().lock().read_line(&mut line);
     read.map_err(|error| Failure::file("read", "standard input", error))?;
     serde_json::from_str(&line).map_err(|error| {
-        Failure::not(
+        Failure::new(
             format!(
                 "the request on standard input is invalid at column {}",
                 error.column()

@@ -67,7 +67,7 @@ pub(super) fn require(program: &str, arguments: &[&str]) -> Result<(), Failure> 
         return Ok(());
     }
     let command = format!("{program} {}", arguments.join(" "));
-    Err(Failure::not(
+    Err(Failure::new(
         format!("`{command}` failed: {}", last_lines(&text, 3)),
         "Fix the cause on that host, and run this command again.",
     ))

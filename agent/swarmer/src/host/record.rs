@@ -45,7 +45,7 @@ impl Record {
     fn parse(bytes: &[u8]) -> Result<Self, Failure> {
         match serde_json::from_slice::<Self>(bytes) {
             Ok(record) if record.version <= VERSION => Ok(record),
-            _ => Err(Failure::not(
+            _ => Err(Failure::new(
                 format!("{PATH} is damaged, or was written by a newer version of Swarmer"),
                 "Use that version, or delete the file. Without it, `swarmer uninstall` does not restore daemon.json.",
             )),

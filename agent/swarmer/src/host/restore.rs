@@ -34,7 +34,7 @@ pub(super) async fn describe(source: BackupSource) -> Result<(), Failure> {
     let installed = Installed::load(Path::new(DATA_DIR)).map_err(unchanged)?;
     if installed.is_some_and(|installed| is_named && installed.backup_time != download.backup.time)
     {
-        return Err(Failure::not(
+        return Err(Failure::new(
             "this host has already restored another backup",
             "Run the command without --backup to finish that restore, or use blank hosts.",
         ));

@@ -229,7 +229,7 @@ fn apply_mirrors(wanted: &[String], state: &mut State) -> Result<bool, Failure> 
     let mut own = wanted.to_vec();
     own.retain(|mirror| !foreign.contains(mirror));
     if !own.is_empty() && docker::has_flag("--registry-mirror") {
-        return Err(Failure::not(
+        return Err(Failure::new(
             "dockerd has the flag --registry-mirror, with which it refuses mirrors in daemon.json.",
             "Remove the flag from `systemctl cat docker` or /etc/default/docker.",
         ));

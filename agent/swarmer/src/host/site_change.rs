@@ -72,7 +72,7 @@ fn change(runtime: &Runtime) -> Result<(), Failure> {
             format!("{failure}. Restoring the previous site settings also failed: {other}")
         }
     };
-    Err(Failure::not(text, ""))
+    Err(Failure::new(text, ""))
 }
 
 fn switch_to(
@@ -83,7 +83,7 @@ fn switch_to(
     let site = parse_without_files(document).map_err(Failure::Config)?;
     let has_changed = save_and_apply(&site, own_config().as_ref())?;
     program::start("restart", AGENT_UNIT)
-        .map_err(|why| Failure::not(format!("the agent did not start: {why}"), ""))?;
+        .map_err(|why| Failure::new(format!("the agent did not start: {why}"), ""))?;
     failed_before.map_or(Ok(()), check_connections)?;
     let is_outdated = |info| !missing_in_engine(&site, &info).is_empty();
     if has_changed || docker::is_running() && docker::get(runtime, "/info").is_ok_and(is_outdated) {
@@ -107,7 +107,7 @@ fn check_connections(failed_before: &[FailedConnection]) -> Result<(), Failure> 
             None => "its agent did not answer with the new ones".to_owned(),
         };
         if began.elapsed() > RECONNECTS_WITHIN {
-            return Err(Failure::not(why, ""));
+            return Err(Failure::new(why, ""));
         }
         sleep(POLL);
     }

@@ -158,7 +158,7 @@ fn remove_agent(runtime: &Runtime, record: &Record) -> Result<(), Failure> {
     let data_dir = config.map_or_else(|| DATA_DIR.into(), |config| config.data_dir);
     if program::find("nft").is_some() {
         task::block_on(runtime, swarmer_node::firewall::remove(&data_dir)).map_err(|error| {
-            Failure::not(
+            Failure::new(
                 format!(
                     "cannot remove the agent's firewall rules: {}",
                     Chain(&error)

@@ -25,7 +25,7 @@ pub(super) struct Image<'a>(pub(super) &'a ReplicaPaths);
 /// Reserves the whole file, so that a full disk cannot fail its writes.
 async fn allocate(file: &Path, size: u64) -> Result {
     let space = disk::space(file.parent().unwrap_or(file))?;
-    let present = fs::metadata(file).map_or(0, |about| about.len());
+    let present = fs::metadata(file).map_or(0, |metadata| metadata.len());
     let usable = space.free.saturating_sub(volume_reserve(space.total));
     if size.saturating_sub(present) > usable {
         let size = swarmer_core::model::size(size);
@@ -115,7 +115,7 @@ impl Image<'_> {
     }
 
     pub(super) fn size(&self) -> u64 {
-        fs::metadata(self.disk()).map_or(0, |about| about.len())
+        fs::metadata(self.disk()).map_or(0, |metadata| metadata.len())
     }
 
     /// Creates a blank replica. An obsolete one makes room for it.

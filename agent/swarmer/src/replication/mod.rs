@@ -30,7 +30,7 @@ use host::Host;
 use image::Image;
 use program::Result;
 use replica::LocalReplica;
-use swarmer_cli::client::connect::DATA_FOLDER;
+use swarmer_cli::client::connect::DATA_DIR;
 use swarmer_node::volumes::replica_paths::{HOST_CHECK, ReplicaPaths, WANTED};
 use swarmer_plan::spec::pins::is_name;
 use swarmer_plan::volumes::replication::HostCheck;
@@ -48,7 +48,7 @@ const IDLE: Duration = Duration::from_mins(5);
 #[derive(Args)]
 pub(crate) struct Arguments {
     /// The agent's data directory
-    #[arg(long, value_name = "DIRECTORY", default_value = DATA_FOLDER)]
+    #[arg(long, value_name = "DIRECTORY", default_value = DATA_DIR)]
     data_dir: PathBuf,
     /// Unmount and detach all replicas, and exit. This kills the containers that use them
     #[arg(long)]

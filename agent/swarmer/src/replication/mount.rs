@@ -71,10 +71,9 @@ pub(super) async fn repair(device: Drbd) -> Result {
 
 /// Whether the process has a file on this mount open for writing.
 fn writes_to(process: &Path, mount: &str) -> bool {
-    let is_writable = |about: String| {
+    let is_writable = |text: String| {
         let field = |name| {
-            about
-                .lines()
+            text.lines()
                 .find_map(|line| line.strip_prefix(name))
                 .map(str::trim)
         };

@@ -99,7 +99,7 @@ pub(super) async fn start(
     let poll = async || list_volumes(client).await.map(|_| Poll::Done(()));
     let late = |why| {
         let next = format!("Check the agent's log with `journalctl -u swarmer`. {CONTINUE}");
-        Failure::not(format!("the agent did not start: {why}"), next)
+        Failure::new(format!("the agent did not start: {why}"), next)
     };
     poll::until(Some(timeout), poll, late).await
 }
@@ -134,6 +134,6 @@ pub(super) async fn wait_for_volumes(
             Poll::Waiting(format!("Restoring {}", pending.join(", ")))
         })
     };
-    let lost = |why| Failure::not(format!("lost contact with the agent: {why}"), CONTINUE);
+    let lost = |why| Failure::new(format!("lost contact with the agent: {why}"), CONTINUE);
     poll::until(None, poll, lost).await
 }

@@ -20,11 +20,11 @@ pub(crate) use self::agent::VolumeResult;
 const CONTINUE: &str = "Run the same command again to continue the restore.";
 
 pub(crate) fn unchanged(error: RestoreError) -> Failure {
-    Failure::not(Chain(&error).to_string(), "Nothing was restored.")
+    Failure::new(Chain(&error).to_string(), "Nothing was restored.")
 }
 
 pub(crate) fn interrupted(error: RestoreError) -> Failure {
-    Failure::not(Chain(&error).to_string(), CONTINUE)
+    Failure::new(Chain(&error).to_string(), CONTINUE)
 }
 
 pub(crate) fn parse_config(path: &Path, text: &str) -> Result<Config, Failure> {
@@ -88,7 +88,7 @@ pub(crate) async fn start(
 
 pub(crate) fn check_volumes(volumes: &[VolumeResult]) -> Result<(), Failure> {
     if volumes.iter().any(VolumeResult::has_failed) {
-        Err(Failure::not(
+        Err(Failure::new(
             "the cluster is running, but not all volumes were restored",
             "The agent repeats their restore every minute. Fix the cause, and run the same command again to see the result.",
         ))

@@ -49,7 +49,7 @@ async fn load_firewall(config: &Result<Option<Config>, Failure>) {
         Ok(Some(config)) if config.firewall.enabled => config.data_dir.as_path(),
         Ok(_) => return,
         // A typo in the configuration must not open the ports.
-        Err(_) => Path::new(connect::DATA_FOLDER),
+        Err(_) => Path::new(connect::DATA_DIR),
     };
     if let Err(error) = firewall::load_saved(data_dir).await {
         eprintln!(
@@ -65,7 +65,7 @@ pub(crate) async fn starting(arguments: &Arguments, connect: &Connect<'_>) -> Re
     let config = arguments.read();
     load_firewall(&config).await;
     let configured = config.as_ref().ok().and_then(Option::as_ref);
-    let data_dir = configured.map_or(Path::new(connect::DATA_FOLDER), |config| &config.data_dir);
+    let data_dir = configured.map_or(Path::new(connect::DATA_DIR), |config| &config.data_dir);
     if let Err(error) = firewall::isolation::load_saved(data_dir).await {
         eprintln!("swarmer: cannot isolate this rehearsal: {}", Chain(&error));
     }

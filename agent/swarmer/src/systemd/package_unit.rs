@@ -19,7 +19,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         let answer: PackageStatus = connect::read(&client, "/v1/swarmer/upgrade/package").await?;
         // The package's postinst script waits for the restart, so waiting longer would not help.
         if answer.version != env!("CARGO_PKG_VERSION") || answer.problem == NOT_RESTARTED {
-            return Err(Failure::not(NOT_RESTARTED, ""));
+            return Err(Failure::new(NOT_RESTARTED, ""));
         }
         Ok(if answer.problem.is_empty() {
             Poll::Done(())
@@ -27,6 +27,6 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
             Poll::Waiting(answer.problem)
         })
     };
-    let timed_out = |why| Failure::not(why, "Run `journalctl -u swarmer` for details.");
+    let timed_out = |why| Failure::new(why, "Run `journalctl -u swarmer` for details.");
     poll::until(Some(poll::timeout(&arguments.timeout)?), poll, timed_out).await
 }

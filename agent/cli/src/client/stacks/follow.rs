@@ -147,7 +147,7 @@ impl StackClient {
                 if denials < MOST_DENIALS {
                     failure
                 } else {
-                    Failure::not(no_result(failure.to_string()), continues())
+                    Failure::new(no_result(failure.to_string()), continues())
                 }
             })?;
             let find = |number: u64| deploys.iter().find(|deploy| deploy.number == number);
@@ -228,7 +228,7 @@ impl StackClient {
                 }
                 Err(match to {
                     Some(number) => self.rolled_back(number),
-                    None => Failure::not(
+                    None => Failure::new(
                         format!(
                             "the deploy of {} failed, and the change of its variables was undone",
                             self.stack.name
@@ -249,7 +249,7 @@ impl StackClient {
             (_, "wanted") => Ok(Poll::Done(Reached::Started)),
             (_, "failed") => {
                 let error = deploy.error.clone().unwrap_or_default();
-                Err(Failure::not(error, self.see_history()))
+                Err(Failure::new(error, self.see_history()))
             }
             (_, "replaced") => Err(self.superseded("a newer deploy has replaced this one")),
             _ => Ok(Poll::Done(Reached::Written)),
@@ -283,13 +283,13 @@ impl StackClient {
         if report.timed_out {
             Failure::TimedOut { found, next }
         } else {
-            Failure::Not { found, next }
+            Failure::Other { found, next }
         }
     }
 
     pub(super) fn rolled_back(&self, to: u64) -> Failure {
         let name = &self.stack.name;
-        Failure::not(
+        Failure::new(
             format!("the deploy of {name} failed, and the stack was rolled back to deploy {to}"),
             self.see_history(),
         )
@@ -297,7 +297,7 @@ impl StackClient {
 
     fn superseded(&self, why: &str) -> Failure {
         let found = format!("the deploy of {} was superseded: {why}", self.stack.name);
-        Failure::not(found, self.see_history())
+        Failure::new(found, self.see_history())
     }
 
     fn see_history(&self) -> String {

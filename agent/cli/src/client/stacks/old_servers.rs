@@ -72,7 +72,7 @@ impl StackClient {
             irreversible => Some(format!("a rollback cannot revert {irreversible}")),
         };
         if let Some(why) = declined {
-            return Ok(Failure::not(
+            return Ok(Failure::new(
                 format!("{failure}\nThe stack was not rolled back automatically, because {why}."),
                 format!("To roll back anyway, run `swarmer stack rollback {name}`."),
             ));
@@ -156,7 +156,7 @@ async fn wait(
 fn has_failed(service: &SwarmServiceStatus) -> Failure {
     let mut errors = service.errors.iter().map(describe_error);
     let why = errors.next().unwrap_or_default();
-    Failure::not(
+    Failure::new(
         format!(
             "{} has failed, and Docker will not restart it: {why}",
             service.name
@@ -174,7 +174,7 @@ fn waits_for(
     if update_has_failed(update) {
         let mut errors = service.errors.iter().map(describe_error);
         let why = errors.next().unwrap_or_else(|| update.to_owned());
-        return Err(Failure::not(
+        return Err(Failure::new(
             format!(
                 "{}: the update failed, and Docker paused it or rolled it back: {why}",
                 service.name

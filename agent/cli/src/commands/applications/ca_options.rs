@@ -53,7 +53,7 @@ impl CaOptions {
 /// The error omits the file name, which is the secret if the user has pasted the key in its place.
 fn read_hmac_key(file: &str) -> Result<String, Failure> {
     text_file::input(file).map_err(|failure| match failure {
-        Failure::File { cause, .. } => Failure::not(
+        Failure::File { cause, .. } => Failure::new(
             format!("cannot read the file in --eab-hmac-key-file: {cause}"),
             "Give the path of a file that contains the key, or - to read the key from standard input.",
         ),

@@ -183,7 +183,7 @@ async fn put_all(operator: &AgentClient, all: Vec<Certificate>) -> Result<Vec<St
     }
     if names.is_empty() {
         let why = format!("no certificate was stored: {}", left_out.join(", "));
-        return Err(Failure::not(why, ""));
+        return Err(Failure::new(why, ""));
     }
     if !left_out.is_empty() {
         output::note(&format!(
@@ -220,7 +220,7 @@ fn of_traefik(text: &str) -> Result<Vec<Certificate>, Failure> {
     });
     let found: Vec<Certificate> = found.collect();
     if found.is_empty() {
-        Err(Failure::not(
+        Err(Failure::new(
             "this file contains no Traefik certificates".to_owned(),
             "Use the file that Traefik's `certificatesresolvers.NAME.acme.storage` setting names.",
         ))

@@ -70,7 +70,7 @@ pub(super) async fn run(
     if failed.is_empty() {
         Ok(())
     } else {
-        Err(Failure::not(
+        Err(Failure::new(
             reasons.collect::<Vec<_>>().join("\n"),
             "Fix the cause before you retry, because CAs limit failed attempts. `swarmer certificate ls` shows the next automatic attempt.",
         ))
@@ -86,7 +86,7 @@ async fn start(arguments: &Arguments, operator: &AgentClient) -> Result<Vec<Stri
         Ok(answer) => connect::parse(&answer),
         Err(Failure::Refused {
             from, status: 404, ..
-        }) => Err(Failure::not(
+        }) => Err(Failure::new(
             format!("cannot renew certificates through {from}: its version is older than 0.3.0"),
             "Upgrade that server, or run the command on a server that has been upgraded.",
         )),

@@ -168,7 +168,7 @@ fn valid(name: &str, file: &Path) -> Result<String, Failure> {
     let made: String = lower.chars().filter(fits).collect();
     let made = made.trim_start_matches(['-', '_']);
     if made.is_empty() {
-        Err(Failure::not(
+        Err(Failure::new(
             format!("cannot derive a stack name from {}", file.display()),
             "Name the stack with --name.",
         ))

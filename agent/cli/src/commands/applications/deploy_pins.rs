@@ -37,7 +37,7 @@ pub(crate) fn offer(
                 lines.push(format!("The constraint {shown} keeps {short} on the node that has its data, and enables backups."));
             }
             None if wanted => {
-                return Err(Failure::not(
+                return Err(Failure::new(
                     format!(
                         "nothing was changed: cannot edit the `deploy` section of {short}, because it uses YAML braces or anchors"
                     ),

@@ -169,7 +169,7 @@ async fn check_direct_route(own: SocketAddr) -> Result<(), Failure> {
     if outside == own || matches!(direct.await, Ok(Ok(_))) {
         return Ok(());
     }
-    Err(Failure::not(
+    Err(Failure::new(
         format!(
             "the docker command cannot reach {own}, because the node is behind NAT at {}",
             outside.ip()
@@ -182,7 +182,7 @@ fn program() -> Result<PathBuf, Failure> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut found = std::env::split_paths(&path).map(|directory| directory.join(DOCKER));
     found.find(|file| file.is_file()).ok_or_else(|| {
-        Failure::not(
+        Failure::new(
             "the docker command is not installed on this machine",
             "Install version 25 or later of the Docker CLI: the package docker-cli on Debian 13, or docker-ce-cli from Docker's repository. No local Docker Engine is needed.",
         )
@@ -195,7 +195,7 @@ pub(super) fn refuse_snap() -> Result<(), Failure> {
     if !is_snap {
         return Ok(());
     }
-    Err(Failure::not(
+    Err(Failure::new(
         "the docker command on this machine is a snap, which cannot read the files that connect it to the cluster",
         "Install the Docker CLI and buildx from packages, such as docker.io and docker-buildx on Ubuntu, and put them before /snap/bin in PATH.",
     ))
@@ -234,13 +234,13 @@ fn named(status: &ClusterStatus, name: &str, cluster: &str) -> Result<Engine, Fa
     let member = status.members.iter().find(|member| member.name == name);
     let Some(member) = member else {
         let names: Vec<&str> = status.members.iter().map(|m| m.name.as_str()).collect();
-        return Err(Failure::not(
+        return Err(Failure::new(
             format!("{cluster} has no node {name}"),
             format!("Its nodes are {}.", names.join(", ")),
         ));
     };
     engine_of(member).ok_or_else(|| {
-        Failure::not(
+        Failure::new(
             format!(
                 "{name} has no Docker Engine: its configuration file has docker: {{enabled: false}}"
             ),
@@ -281,12 +281,12 @@ async fn first_that_answers<'e>(
         });
     }
     if failed.is_empty() {
-        return Err(Failure::not(
+        return Err(Failure::new(
             format!("no node of {cluster} has a Docker Engine"),
             "To enable Docker on a node, remove `docker: {enabled: false}` from its configuration file.",
         ));
     }
-    Err(Failure::not(
+    Err(Failure::new(
         format!(
             "no Docker Engine of {cluster} is reachable: {}",
             failed.join("; ")

@@ -93,7 +93,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     });
     match failed.collect::<Vec<_>>().join("\n") {
         none if none.is_empty() => Ok(()),
-        failed => Err(Failure::not(
+        failed => Err(Failure::new(
             failed,
             "Fix the cause, and run `swarmer down --volumes` again.",
         )),

@@ -93,7 +93,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         EnvCommand::Ls if connect.json() => return output::json(&listed),
         EnvCommand::Ls => return list(stack, &listed),
         EnvCommand::Export if listed.names.is_empty() => {
-            return Err(Failure::not(format!("{stack} has no stored variables"), ""));
+            return Err(Failure::new(format!("{stack} has no stored variables"), ""));
         }
         EnvCommand::Export => {
             let values = projects::variables(&client, stack).await?.values;
@@ -130,7 +130,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
             change.remove = variables.iter().cloned().collect();
             let own = &listed.names - &listed.inherited;
             if let Some(name) = change.remove.difference(&own).next() {
-                return Err(Failure::not(
+                return Err(Failure::new(
                     format!("{stack} has no variable {name} of its own"),
                     "`swarmer env ls` lists the variables.",
                 ));
@@ -209,7 +209,7 @@ fn read_value(name: &str) -> Result<String, Failure> {
         text_file::input("-")?
     };
     match text.trim_end_matches(['\r', '\n']) {
-        "" => Err(Failure::not(
+        "" => Err(Failure::new(
             format!("no value was given for {name}"),
             format!("For an empty value, write {name}=."),
         )),

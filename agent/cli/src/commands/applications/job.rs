@@ -118,7 +118,7 @@ async fn read_all(client: &AgentClient) -> Result<Vec<JobOverview>, Failure> {
     match connect::ask_anyway(client, JOBS).await {
         Err(Failure::Refused {
             status: 404, from, ..
-        }) => Err(Failure::not(
+        }) => Err(Failure::new(
             format!("{from} runs a version of Swarmer that has no scheduled jobs"),
             "Upgrade the cluster with `swarmer upgrade`.",
         )),
@@ -173,7 +173,7 @@ async fn find(client: &AgentClient, wanted: &JobName) -> Result<JobOverview, Fai
                 "the leader has not scheduled {} yet",
                 service.status.name
             ))),
-            Some(service) => Err(Failure::not(
+            Some(service) => Err(Failure::new(
                 format!("{} is not a scheduled job", service.status.name),
                 text::HOW_TO_SCHEDULE,
             )),
@@ -184,7 +184,7 @@ async fn find(client: &AgentClient, wanted: &JobName) -> Result<JobOverview, Fai
 }
 
 fn check_status(problem: String) -> Failure {
-    Failure::not(problem, "Run `swarmer status` to check the cluster.")
+    Failure::new(problem, "Run `swarmer status` to check the cluster.")
 }
 
 /// Makes [`poll::until`] give up on a refusal that another attempt would only repeat.
@@ -194,7 +194,7 @@ fn without_retry(failure: Failure) -> Failure {
             status: 400..500,
             text,
             ..
-        } => Failure::not(text, ""),
+        } => Failure::new(text, ""),
         other => other,
     }
 }
@@ -212,7 +212,7 @@ async fn run_now(
         connect::parse(&answer.map_err(without_retry)?).map(Poll::Done)
     };
     let unconfirmed = |why| {
-        Failure::not(
+        Failure::new(
             format!("the cluster has not confirmed the run of {name}: {why}"),
             format!(
                 "Before you try again, see in `swarmer job history {name}` whether it has started."
@@ -230,7 +230,7 @@ async fn run_now(
     print_output(&ended, as_json)?;
     let result = text::result(name, &ended.run, clock::unix_millis());
     if ended.run.state != RunState::Succeeded {
-        return Err(Failure::not(result, ""));
+        return Err(Failure::new(result, ""));
     }
     output::note(&result);
     Ok(())
@@ -244,7 +244,7 @@ async fn wait_for_output(client: &AgentClient, name: &str, id: &str) -> Result<R
         let job: JobOverview = match connect::read(client, &path).await {
             Err(Failure::Refused { status: 404, .. }) => {
                 let problem = format!("{name} was removed, so the result of run {id} is unknown");
-                return Err(Failure::not(problem, ""));
+                return Err(Failure::new(problem, ""));
             }
             answer => answer.map_err(without_retry)?,
         };

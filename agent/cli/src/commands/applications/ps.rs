@@ -138,7 +138,7 @@ fn select(
     let is_meant = |service: &ServiceOverview| is_meant(service, name);
     if !services.iter().any(is_meant) {
         let found = format!("there is no stack or service {name:?}");
-        return Err(Failure::not(found, hint(&services, name)));
+        return Err(Failure::new(found, hint(&services, name)));
     }
     services.retain(is_meant);
     Ok(services)

@@ -176,7 +176,7 @@ async fn tags(repository: &str, connect: &Connect<'_>) -> Result<(), Failure> {
     images.sort_by_key(|image| std::cmp::Reverse(image.pushed));
     if images.is_empty() {
         let found = format!("there is no repository {repository:?}");
-        return Err(Failure::not(
+        return Err(Failure::new(
             found,
             "Run `swarmer registry ls` to list the repositories.",
         ));
@@ -287,7 +287,7 @@ async fn policy(change: Option<&PolicyChange>, connect: &Connect<'_>) -> Result<
         (None, Some(new)) => rules.push(new),
         (None, None) => {
             let found = format!("there is no retention rule for {changed:?}");
-            return Err(Failure::not(
+            return Err(Failure::new(
                 found,
                 "Run `swarmer registry policy` to list the rules.",
             ));

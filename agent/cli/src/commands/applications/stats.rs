@@ -25,7 +25,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
             status: 404, text, ..
         }) => {
             let next = "Run `swarmer stack ls` to list the stacks. This command needs version 0.4.0 on the server.";
-            return Err(Failure::not(
+            return Err(Failure::new(
                 format!("cannot read the usage: {}", text.trim()),
                 next,
             ));

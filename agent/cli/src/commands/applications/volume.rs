@@ -314,7 +314,7 @@ fn check(command: &VolumeCommand, done: &Summary) -> Result<(), Failure> {
             "the backup of {volume} may not restore, because its repository is damaged: {}",
             damage.why
         );
-        return Err(Failure::not(
+        return Err(Failure::new(
             what,
             "Run `swarmer status` for the next step.",
         ));
@@ -323,7 +323,7 @@ fn check(command: &VolumeCommand, done: &Summary) -> Result<(), Failure> {
         VolumeCommand::Move {
             node: Some(node), ..
         } if !node.eq_ignore_ascii_case(&done.owner) && node.parse().ok() != done.node => {
-            Err(Failure::not(
+            Err(Failure::new(
                 format!(
                     "{volume} is now on {}, not on the requested node, because a newer request overrode this one",
                     done.owner

@@ -176,7 +176,7 @@ fn explain(failure: Failure) -> Failure {
             status: 404,
             text,
             ..
-        } if text.starts_with("Invalid URL path") => Failure::not(
+        } if text.starts_with("Invalid URL path") => Failure::new(
             format!("{from} runs a version of Swarmer that has no alerts"),
             "Upgrade the servers with `swarmer upgrade`.",
         ),
@@ -255,7 +255,7 @@ async fn test(client: &AgentClient, name: Option<&str>, json: bool) -> Result<()
         |name| vec![name],
     );
     if names.is_empty() {
-        return Err(Failure::not(
+        return Err(Failure::new(
             "the cluster has no alert targets",
             ADD_A_TARGET,
         ));
@@ -292,7 +292,7 @@ async fn test(client: &AgentClient, name: Option<&str>, json: bool) -> Result<()
     if failed.is_empty() {
         return Ok(());
     }
-    Err(Failure::not(
+    Err(Failure::new(
         format!("the test was not delivered {}", failed.join(", ")),
         "Check that every server can reach the target, or correct its URL with `swarmer alert add NAME URL --replace`.",
     ))

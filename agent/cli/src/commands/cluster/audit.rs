@@ -39,7 +39,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         Err(Failure::Refused {
             status: 404, from, ..
         }) => {
-            return Err(Failure::not(
+            return Err(Failure::new(
                 format!("{from} has no audit log, because its version is older than 0.3.0"),
                 "upgrade it with `swarmer upgrade`",
             ));

@@ -109,7 +109,7 @@ fn explain(failure: Failure) -> Failure {
     match failure {
         Failure::Refused {
             from, status: 404, ..
-        } => Failure::not(
+        } => Failure::new(
             format!("{from} runs a version of Swarmer that has no off-site backup"),
             "Upgrade the servers with `swarmer upgrade`.",
         ),
@@ -148,16 +148,16 @@ async fn request(
             .cloned();
         let next = "Run `swarmer backup ls` to see the result.";
         let answer =
-            answer.ok_or_else(|| Failure::not("the cluster no longer knows this request", next))?;
+            answer.ok_or_else(|| Failure::new("the cluster no longer knows this request", next))?;
         match answer.error {
-            Some(why) => Err(Failure::not(format!("{failed}: {why}"), "")),
+            Some(why) => Err(Failure::new(format!("{failed}: {why}"), "")),
             None => Ok(Poll::Done((details, answer.lines))),
         }
     };
     let lost = |why| {
         let next =
             "The cluster continues in the background. Run `swarmer backup ls` to see the result.";
-        Failure::not(format!("lost contact with the cluster: {why}"), next)
+        Failure::new(format!("lost contact with the cluster: {why}"), next)
     };
     poll::until(None, poll, lost).await
 }
@@ -214,7 +214,7 @@ fn check_health(details: &Details) -> Result<(), Failure> {
         None if health.gaps.is_empty() => return Ok(()),
         None => "the newest off-site backup is incomplete".to_owned(),
     };
-    Err(Failure::not(
+    Err(Failure::new(
         problem,
         "Run `swarmer status` for the next step.",
     ))

@@ -43,7 +43,7 @@ pub(crate) async fn run(command: &CaCommand, connect: &Connect<'_>) -> Result<()
         }
     };
     let details = details(&pem).ok_or_else(|| {
-        Failure::not(
+        Failure::new(
             "cannot parse the cluster's CA certificate",
             "download it again with `swarmer login ADDRESS`",
         )

@@ -28,7 +28,7 @@ pub(crate) fn of(
         None => default_token(stack, dc)?,
     };
     let token: Token = text.trim().parse().map_err(|error| {
-        Failure::not(
+        Failure::new(
             format!("{}: {error}", path.display()),
             "put the cluster's server token in this file; for a new cluster, generate one with `swarmer token new`",
         )
@@ -36,7 +36,7 @@ pub(crate) fn of(
     match token.role() {
         own if own == role => Ok(token),
         Role::Server => Ok(token.derive(role)?),
-        own => Err(Failure::not(
+        own => Err(Failure::new(
             format!(
                 "{} contains {} token, but the machine's role is {role}",
                 path.display(),

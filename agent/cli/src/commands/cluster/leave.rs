@@ -41,7 +41,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     };
     let impact = connect::read::<Impact>(&client, PATH).await;
     let impact = impact.map_err(|failure| match (failure, &arguments.node) {
-        (Failure::Client(error), Some(node)) => Failure::not(
+        (Failure::Client(error), Some(node)) => Failure::new(
             format!("cannot ask {node} to leave: {error}"),
             format!("if the node is permanently gone, run `swarmer members remove {node}`"),
         ),
@@ -51,7 +51,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     if let Some(node) = &arguments.node
         && !node.eq_ignore_ascii_case(name)
     {
-        return Err(Failure::not(
+        return Err(Failure::new(
             format!("this command is connected to node {name}, not {node}"),
             format!(
                 "run it on {node}, or run `swarmer login ADDRESS` and then `swarmer leave {node}` on your own machine"

@@ -97,7 +97,7 @@ async fn wait_for_writes(
         Ok(newest.filter(is_new).map_or_else(waiting, Poll::Done))
     };
     let recovered = poll::until(Some(timeout), poll, |_| {
-        Failure::not(
+        Failure::new(
             "the recovery has begun, but the cluster does not accept writes yet",
             format!("Run `journalctl -u swarmer` on {server}, then `swarmer recover` again."),
         )

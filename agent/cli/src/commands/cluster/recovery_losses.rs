@@ -30,7 +30,7 @@ pub(crate) async fn print(client: &AgentClient, json: bool) -> Result<Losses, Fa
         )
     };
     let failed = |why| {
-        Failure::not(
+        Failure::new(
             format!("the cluster is recovered, but its losses cannot be listed: {why}"),
             "Run `swarmer status`, which names lost volumes and images.",
         )

@@ -92,7 +92,7 @@ fn must_be_new(file: &Path) -> Result<(), Failure> {
     if !file.exists() {
         return Ok(());
     }
-    Err(Failure::not(
+    Err(Failure::new(
         format!("{} already exists", file.display()),
         "choose another file name; existing snapshots are never overwritten",
     ))
@@ -164,7 +164,7 @@ fn write(file: &Path, bytes: &[u8]) -> Result<(), Failure> {
 
 fn check(file: &Path, bytes: &[u8]) -> Result<(Meta, Saved), Failure> {
     archive::unpack(bytes).map_err(|error| {
-        Failure::not(
+        Failure::new(
             format!("{}: {error}", file.display()),
             "use a file that was written by `swarmer snapshot save FILE`",
         )

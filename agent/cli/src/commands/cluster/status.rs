@@ -64,7 +64,7 @@ fn check(status: ClusterStatus) -> Result<(), Failure> {
         return Ok(());
     }
     let found = format!("the cluster is not healthy: {}", sentence(&failing));
-    Err(Failure::not(found, ""))
+    Err(Failure::new(found, ""))
 }
 
 async fn fetch(arguments: &Arguments, connect: &Connect<'_>) -> Result<ClusterStatus, Failure> {

@@ -112,7 +112,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
 }
 
 fn nothing_collected(why: &str) -> Failure {
-    Failure::not(
+    Failure::new(
         format!("nothing was collected: {why}"),
         "Run `sudo swarmer support` on a node, where it also works without the agent.",
     )

@@ -77,15 +77,15 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     }
     let (_, status) = cluster_status::fetch_from(&client).await?;
     let mut now = crashes::describe(connect, &subjects, since, arguments.details).await;
-    status_text::describe_all(&mut now, &about(status.findings, &subjects));
+    status_text::describe_all(&mut now, &concerning(status.findings, &subjects));
     if events.is_empty() && !now.is_empty() {
         return output::raw(now.trim_start().as_bytes());
     }
     if events.is_empty() {
-        let about = given.unwrap_or("the cluster");
+        let target = given.unwrap_or("the cluster");
         if is_unknown {
-            return Err(Failure::not(
-                format!("there is no node, service or stack {about:?}"),
+            return Err(Failure::new(
+                format!("there is no node, service or stack {target:?}"),
                 "`swarmer members`, `swarmer ps` and `swarmer services` list the nodes and services",
             ));
         }
@@ -94,13 +94,13 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
             .is_some_and(|token| token.role() == RestrictedRole::Deployer)
         {
             return output::line(&format!(
-                "{about} has no findings that this token can see, and a deployer token cannot read events"
+                "{target} has no findings that this token can see, and a deployer token cannot read events"
             ));
         }
         let when = arguments.since.map_or("yet".to_owned(), |time| {
             format!("since {} UTC", clock::utc(time))
         });
-        return output::line(&format!("no events have been recorded for {about} {when}"));
+        return output::line(&format!("no events have been recorded for {target} {when}"));
     }
     // As in a log, the newest is the nearest to the prompt.
     events.reverse();
@@ -165,7 +165,7 @@ async fn services_meant(connect: &Connect<'_>, name: &str) -> Vec<String> {
 }
 
 /// The findings about the subjects, with their causes and their consequences.
-fn about(mut findings: Vec<Finding>, subjects: &[String]) -> Vec<Finding> {
+fn concerning(mut findings: Vec<Finding>, subjects: &[String]) -> Vec<Finding> {
     let is_meant = |finding: &Finding| {
         let names = [
             Some(finding.subject.as_str()),

@@ -63,7 +63,7 @@ pub(crate) async fn run(command: &DnsCommand, connect: &Connect<'_>) -> Result<(
 pub(crate) fn names(cluster: &ClusterFile) -> Result<(Name, Name), Failure> {
     let name = |text: &str| {
         Name::new(text).map_err(|error| {
-            Failure::not(
+            Failure::new(
                 format!("the saved login (cluster.json) is invalid: {error}"),
                 "log in again with `swarmer login ADDRESS`",
             )
@@ -108,7 +108,7 @@ async fn serve(arguments: &Serve, connect: &Connect<'_>) -> Result<(), Failure> 
     let serving = task::spawn("dns", dns.serve(Shutdown::new()));
     let refresh = refresh(of, connect, &files, &nodes);
     tokio::select! {
-        _ = serving.join() => Err(Failure::not("the DNS server stopped unexpectedly", "")),
+        _ = serving.join() => Err(Failure::new("the DNS server stopped unexpectedly", "")),
         failed = refresh => failed,
     }
 }
@@ -191,7 +191,7 @@ async fn refresh(
 fn cannot_listen(error: &DnsError, os: Os) -> Failure {
     let next = "choose another address with --listen ADDR:PORT";
     match error {
-        DnsError::InUse { address, transport } => Failure::not(
+        DnsError::InUse { address, transport } => Failure::new(
             format!("another program is already listening on {address} ({transport})"),
             match (os, address.port()) {
                 (Os::Linux, port) => {
@@ -200,11 +200,11 @@ fn cannot_listen(error: &DnsError, os: Os) -> Failure {
                 (Os::Mac, port) => format!("`sudo lsof -i :{port}` shows which program; {next}"),
             },
         ),
-        DnsError::NotAllowed { address, .. } => Failure::not(
+        DnsError::NotAllowed { address, .. } => Failure::new(
             format!("cannot listen on {address}: ports below 1024 require root"),
             next,
         ),
-        other => Failure::not(other.to_string(), next),
+        other => Failure::new(other.to_string(), next),
     }
 }
 

@@ -47,7 +47,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let client = connect.client()?;
     let name = arguments.name.trim_end_matches('.');
     let no_name = || {
-        Failure::not(
+        Failure::new(
             format!("{name} is not the name of a service or a node of this cluster"),
             format!(
                 "use SERVICE.service.{}.{} for a service, or NODE.node.{0}.{1} for a node",

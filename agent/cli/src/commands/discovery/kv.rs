@@ -176,7 +176,7 @@ impl Put {
             value => input(value.as_deref().unwrap_or("-"))?,
         };
         if self.base64 {
-            let wrong = |error| Failure::not(format!("the value is not valid base64: {error}"), "");
+            let wrong = |error| Failure::new(format!("the value is not valid base64: {error}"), "");
             body = STANDARD.decode(body.trim_ascii()).map_err(wrong)?;
         }
         put(client, &self.key, body, self.cas, self.flags).await?;
@@ -230,7 +230,7 @@ async fn stored(client: &AgentClient, key: String, stale: bool) -> Result<String
 /// Where Consul's command prints nothing, and succeeds.
 fn none_is_fine(result: Result<(), Failure>, is_fine: bool) -> Result<(), Failure> {
     match result {
-        Err(Failure::Not { .. }) if is_fine => Ok(()),
+        Err(Failure::Other { .. }) if is_fine => Ok(()),
         other => other,
     }
 }

@@ -86,7 +86,7 @@ pub(crate) async fn import(
 
 fn parse(text: &str) -> Result<Vec<(String, u64, Vec<u8>)>, Failure> {
     const FORM: &str = "expected the output of `swarmer kv export`: [{\"key\": …, \"flags\": 0, \"value\": BASE64}, …]";
-    let wrong = |found: String| Failure::not(found, FORM);
+    let wrong = |found: String| Failure::new(found, FORM);
     let entries: Vec<Exported> = serde_json::from_str(text).map_err(|error| {
         wrong(format!(
             "the input is not a valid key-value export: {error}"

@@ -73,7 +73,7 @@ async fn deregister(client: &AgentClient, ids: &[String]) -> Result<(), Failure>
 
 /// The services of a file: one, several, or the body of a request to the API.
 fn services(text: &str) -> Result<Vec<Map<String, Value>>, Failure> {
-    let wrong = |found: String| Failure::not(found, FORM);
+    let wrong = |found: String| Failure::new(found, FORM);
     let file: Map<String, Value> = serde_json::from_str(text).map_err(|error| {
         wrong(format!(
             "the input is not a valid service definition: {error}"
@@ -95,7 +95,7 @@ fn services(text: &str) -> Result<Vec<Map<String, Value>>, Failure> {
 fn known(service: &Map<String, Value>) -> Result<(), Failure> {
     match &unknown_service_keys(service)[..] {
         [] => Ok(()),
-        unknown => Err(Failure::not(
+        unknown => Err(Failure::new(
             format!(
                 "the service {:?} has an {}",
                 id(service),

@@ -107,7 +107,7 @@ async fn one(name: &str, connect: &Connect<'_>) -> Result<(), Failure> {
         instances = connect::parse(&answer)?;
     }
     if instances.is_empty() {
-        return Err(Failure::not(
+        return Err(Failure::new(
             format!("there is no service {name:?}"),
             "`swarmer services` lists all services",
         ));

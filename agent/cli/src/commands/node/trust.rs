@@ -58,7 +58,7 @@ pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fa
     let advice = "Docker Desktop reads the output of `swarmer ca show` from ~/.docker/certs.d/REGISTRY:PORT/ca.crt when it starts. `swarmer status` names the registry.";
     check_system(Os::CURRENT, &arguments.root, arguments.undo).map_err(|failure| {
         if arguments.registry {
-            Failure::not(problem, advice)
+            Failure::new(problem, advice)
         } else {
             failure
         }
@@ -117,7 +117,7 @@ fn check_system(os: Os, root: &Path, undo: bool) -> Result<(), Failure> {
     } else {
         "add-trusted-cert -d -r trustRoot -k /Library/Keychains/System.keychain"
     };
-    Err(Failure::not(
+    Err(Failure::new(
         "`swarmer trust` changes only the trust stores of Linux, but this machine runs macOS",
         format!(
             "Run `swarmer ca show >ca.pem` and `sudo security {change} ca.pem`, and then restart Docker Desktop."
@@ -143,7 +143,7 @@ fn make(arguments: &Arguments, stack: &str, dc: &str, ca: &str) -> Result<Plan, 
         });
     }
     let family = plan::family(root).ok_or_else(|| {
-        Failure::not(
+        Failure::new(
             format!(
                 "cannot find the system's trust store: {} has neither usr/local/share/ca-certificates nor etc/pki/ca-trust/source/anchors",
                 root.display()
@@ -182,7 +182,7 @@ fn summary(arguments: &Arguments, of: &str, plan: &Plan) -> String {
     text
 }
 
-/// Root has another home folder, so the command names the folder of the files.
+/// Root has another home directory, so the command names the directory of the files.
 fn needs_root(arguments: &Arguments, files: &OperatorFiles) -> Failure {
     let directory = std::path::absolute(files.directory()).unwrap_or(files.directory().to_owned());
     let registry = if arguments.registry {
@@ -191,7 +191,7 @@ fn needs_root(arguments: &Arguments, files: &OperatorFiles) -> Failure {
         ""
     };
     let undo = if arguments.undo { " --undo" } else { "" };
-    Failure::not(
+    Failure::new(
         "changing this machine's trust store requires root",
         format!(
             "run `sudo swarmer trust {}{registry}{undo}`, or preview the changes without root by using --dry-run",
@@ -208,7 +208,7 @@ fn execute(command: &str) -> Result<(), Failure> {
         return Ok(());
     }
     let said = String::from_utf8_lossy(&ran.stderr);
-    Err(Failure::not(
+    Err(Failure::new(
         format!("{command} failed ({}): {}", ran.status, said.trim()),
         format!("the CA files were already updated; fix the error and run {command} again"),
     ))
@@ -229,7 +229,7 @@ mod tests {
     #[test]
     fn a_mac_is_referred_to_its_keychain() {
         let advice = |os, root, undo| match check_system(os, Path::new(root), undo) {
-            Err(Failure::Not { next, .. }) => Some(next),
+            Err(Failure::Other { next, .. }) => Some(next),
             other => other.map(|()| None).unwrap(),
         };
         assert_eq!(advice(Os::Linux, "/", false), None);

@@ -12,7 +12,7 @@ use swarmer_runtime::disk;
 /// (<https://docs.docker.com/engine/security/certificates/>).
 const DOCKER: &str = "etc/docker/certs.d";
 const DOCKER_CA: &str = "ca.crt";
-/// An agent writes this beside the CA: then the folder belongs to the agent.
+/// An agent writes this beside the CA: then the directory belongs to the agent.
 const AGENT_KEY: &str = "client.key";
 
 /// How a family of systems keeps the CAs that it trusts.
@@ -186,7 +186,7 @@ mod tests {
         let anchor = root.join("etc/pki/ca-trust/source/anchors/swarmer-vagrant-dev.pem");
         assert_eq!(fs::read_to_string(anchor).unwrap(), "two");
 
-        // One folder belongs to an agent; another one has a second file in it.
+        // One directory belongs to an agent; another one has a second file in it.
         let certs = root.join(DOCKER);
         let node = certs.join("registry.service.dev:5000");
         fs::write(node.join(AGENT_KEY), "").unwrap();

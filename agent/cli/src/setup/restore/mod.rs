@@ -122,11 +122,11 @@ impl Arguments {
     ) -> Result<(), Failure> {
         match hosts.iter().find(|host| original.contains(host)) {
             _ if !self.rehearse => Ok(()),
-            Some(address) => Err(Failure::not(
+            Some(address) => Err(Failure::new(
                 format!("{address} is the address of a node in the backup"),
                 "Rehearse on hosts with other addresses.",
             )),
-            None if original.is_empty() => Err(Failure::not(
+            None if original.is_empty() => Err(Failure::new(
                 "the package for the hosts cannot rehearse a restore",
                 "Use version 0.5.0 or later.",
             )),
@@ -146,7 +146,7 @@ impl Arguments {
     pub fn source(&self) -> Result<BackupSource, Failure> {
         let url = normal_address(&self.url);
         if !url.contains([':', '/']) {
-            return Err(Failure::not(
+            return Err(Failure::new(
                 format!(
                     "{url} is not the address of an off-site repository, from which this command rebuilds a whole cluster"
                 ),
@@ -180,7 +180,7 @@ pub struct LocalOptions<'a> {
 }
 
 fn still_running(server: &str) -> Failure {
-    Failure::not(
+    Failure::new(
         format!("{server} still answers, so the original cluster is not gone"),
         "Run `swarmer status`, and `swarmer recover` if the cluster has lost its quorum. To try the backup, add --rehearse. To give the cluster up, switch its servers off, or add --ignore-running-servers.",
     )

@@ -93,7 +93,7 @@ async fn read_backup(
         .zip(&survey.addresses);
     let reader = hosts.min_by_key(|((_, candidate), _)| !candidate.facts.is_restoring);
     let ((host, candidate), address) =
-        reader.ok_or_else(|| Failure::not("no host was given", ""))?;
+        reader.ok_or_else(|| Failure::new("no host was given", ""))?;
     let packages = candidate.facts.missing_packages.clone();
     let site = survey.site_of(candidate);
     let mut changes = Vec::new();
@@ -108,7 +108,7 @@ async fn read_backup(
             host.label()
         );
         if arguments.setup.dry_run {
-            return Err(Failure::not(
+            return Err(Failure::new(
                 format!(
                     "a dry run cannot read the backup, because it would have to do this first: {act}"
                 ),
@@ -137,7 +137,7 @@ async fn read_backup(
     })?;
     let backup: Backup = host.parse(&printed)?;
     if source.replaces_keys && !backup.replaces_keys {
-        return Err(Failure::not(
+        return Err(Failure::new(
             "the package for the hosts cannot replace the cluster's keys",
             "Use version 0.5.0 or later.",
         ));
@@ -156,7 +156,7 @@ async fn check(
         .registry_port
         .filter(|port| *port != DEFAULT_REGISTRY_PORT)
     {
-        return Err(Failure::not(
+        return Err(Failure::new(
             format!(
                 "the cluster's registry had the port {port}, but hosts that this command sets up use {DEFAULT_REGISTRY_PORT}"
             ),
@@ -224,7 +224,7 @@ async fn check_login(
     }
     let directory = files.directory().display();
     if files.ca().is_ok_and(|ca| ca.trim() != backup.ca.trim()) {
-        return Err(Failure::not(
+        return Err(Failure::new(
             format!("you are logged in to another cluster that is also named {name}"),
             format!("Move {directory} away, and run this command again."),
         ));
@@ -240,7 +240,7 @@ impl Restoration {
         self.plan
             .parts()
             .nth(self.first)
-            .ok_or_else(|| Failure::not("no host was given", ""))
+            .ok_or_else(|| Failure::new("no host was given", ""))
     }
 
     /// Returns the services that do not run.

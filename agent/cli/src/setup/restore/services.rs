@@ -109,7 +109,7 @@ pub fn verdict(services: &[NotRunning], expects_nodes: bool) -> Result<(), Failu
     let down: Vec<&str> = down.map(|service| service.name.as_str()).collect();
     match down.first() {
         None => Ok(()),
-        Some(first) => Err(Failure::not(
+        Some(first) => Err(Failure::new(
             format!(
                 "the cluster is restored, but not all services run: {}",
                 list(&down)

@@ -67,12 +67,12 @@ impl Orchestrator<'_> {
 
     pub(super) async fn end(&mut self, status: &ClusterStatus) -> Result<bool, Failure> {
         self.roll.leave_out_removed(status);
-        let silent: Vec<&str> = self.roll.names_at(&UpgradeStep::Waits);
-        if !silent.is_empty() {
-            let names = silent.join(", ");
+        let waiting: Vec<&str> = self.roll.names_at(&UpgradeStep::Waits);
+        if !waiting.is_empty() {
+            let names = waiting.join(", ");
             self.roll.state = UpgradeState::Paused;
             self.keep(status).await?;
-            return Err(Failure::not(
+            return Err(Failure::new(
                 format!(
                     "the upgrade is paused because the remaining nodes are unreachable: {names}"
                 ),
@@ -89,7 +89,7 @@ impl Orchestrator<'_> {
             Ok(true) => return Ok(false),
             // The machines are new all the same.
             Err(
-                Failure::Not { .. }
+                Failure::Other { .. }
                 | Failure::Refused {
                     status: 400..=499, ..
                 },

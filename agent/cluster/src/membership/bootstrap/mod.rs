@@ -118,7 +118,7 @@ impl Bootstrap {
         shutdown: &Shutdown,
     ) -> Result<NodeCredentials, BootstrapError> {
         let mut channels = BTreeMap::new();
-        let mut pace = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         let mut reasons = WaitReasons::new(self.waits.clone());
         loop {
             // A call from another founder may have supplied all that this server needs to start.
@@ -154,13 +154,13 @@ impl Bootstrap {
             reasons.publish();
             match outcome {
                 Outcome::Member(credentials) => return Ok(*credentials),
-                Outcome::Progress => pace.reset(),
+                Outcome::Progress => backoff.reset(),
                 Outcome::Waiting => {}
             }
             tokio::select! {
                 () = shutdown.begun() => return Err(BootstrapError::Stopped),
                 () = self.news.notified() => {}
-                () = tokio::time::sleep(pace.next_delay()) => {}
+                () = tokio::time::sleep(backoff.next_delay()) => {}
             }
         }
     }

@@ -221,8 +221,8 @@ impl<'a> Parser<'a> {
     /// A part of a selector, or of a value that needs no quotes.
     fn word(&mut self) -> Parsed<String> {
         let rest = self.rest();
-        let fine = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '/' | '-' | ':');
-        let end = rest.find(|c| !fine(c)).unwrap_or(rest.len());
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '/' | '-' | ':');
+        let end = rest.find(|c| !is_allowed(c)).unwrap_or(rest.len());
         match rest.get(..end) {
             Some(word) if !word.is_empty() => {
                 self.at += end;

@@ -27,11 +27,11 @@ fn newest_in(directory: &Path) -> io::Result<Option<SystemTime>> {
     let mut newest = None;
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
-        let about = entry.metadata()?;
-        newest = newest.max(if about.is_dir() {
+        let metadata = entry.metadata()?;
+        newest = newest.max(if metadata.is_dir() {
             newest_in(&entry.path())?
         } else {
-            Some(about.modified()?)
+            Some(metadata.modified()?)
         });
     }
     Ok(newest)

@@ -131,8 +131,8 @@ impl StoredCopies {
 
     /// Returns the path in the data directory, or `None` if `digest` is malformed.
     fn name(&self, digest: &str) -> Option<String> {
-        let fine = digest.len() == 64 && digest.bytes().all(|byte| byte.is_ascii_hexdigit());
-        fine.then(|| format!("{}/{digest}", self.kind.directory))
+        let is_valid = digest.len() == 64 && digest.bytes().all(|byte| byte.is_ascii_hexdigit());
+        is_valid.then(|| format!("{}/{digest}", self.kind.directory))
     }
 }
 

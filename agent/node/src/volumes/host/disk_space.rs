@@ -28,19 +28,19 @@ pub(crate) fn used_while(directory: &Path, may_continue: impl Fn() -> bool) -> u
     let mut linked = HashSet::new();
     let mut bytes = 0_u64;
     // A mounted replica is counted through its disk image, and may be frozen.
-    let device = fs::metadata(directory).map_or(0, |about| about.dev());
+    let device = fs::metadata(directory).map_or(0, |metadata| metadata.dev());
     while let Some(directory) = pending.pop().filter(|_| may_continue()) {
         for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
-            let Ok(about) = entry.metadata() else {
+            let Ok(metadata) = entry.metadata() else {
                 continue;
             };
-            if about.is_dir() && (about.dev() == device || entry.file_name() != MOUNT_POINT) {
+            if metadata.is_dir() && (metadata.dev() == device || entry.file_name() != MOUNT_POINT) {
                 pending.push(entry.path());
             }
-            if about.is_dir() || about.nlink() == 1 || linked.insert(about.ino()) {
+            if metadata.is_dir() || metadata.nlink() == 1 || linked.insert(metadata.ino()) {
                 // Blocks that are preallocated beyond the end of a file are not copied.
-                let allocated = about.blocks().saturating_mul(512);
-                bytes = bytes.saturating_add(allocated.min(about.len().next_multiple_of(4096)));
+                let allocated = metadata.blocks().saturating_mul(512);
+                bytes = bytes.saturating_add(allocated.min(metadata.len().next_multiple_of(4096)));
             }
         }
     }

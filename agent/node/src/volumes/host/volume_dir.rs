@@ -232,7 +232,7 @@ impl VolumeDir {
         if self.replica().is_linked() {
             return (None, false);
         }
-        let created = fs::metadata(&self.live).and_then(|about| about.created());
+        let created = fs::metadata(&self.live).and_then(|metadata| metadata.created());
         let created = created
             .ok()
             .and_then(|time| time.duration_since(UNIX_EPOCH).ok());
@@ -242,14 +242,14 @@ impl VolumeDir {
 
     /// Distinguishes the directory from one that Docker has created in its place after a `docker volume rm`.
     fn identity(directory: &Path) -> io::Result<String> {
-        let about = fs::metadata(directory)?;
-        let made = about
+        let metadata = fs::metadata(directory)?;
+        let made = metadata
             .created()
             .unwrap_or(UNIX_EPOCH)
             .duration_since(UNIX_EPOCH);
         Ok(format!(
             " {} {}",
-            about.ino(),
+            metadata.ino(),
             made.unwrap_or_default().as_nanos()
         ))
     }
@@ -269,11 +269,11 @@ impl VolumeDir {
         if self.mark().is_some() || self.replica_mark().is_some() || !self.data().is_dir() {
             return None;
         }
-        let about = fs::metadata(self.path(MARK)).ok()?;
-        let age_at_creation = about
+        let metadata = fs::metadata(self.path(MARK)).ok()?;
+        let age_at_creation = metadata
             .created()
             .ok()
-            .and_then(|created| created.duration_since(about.modified().ok()?).ok());
+            .and_then(|created| created.duration_since(metadata.modified().ok()?).ok());
         let is_mark_copied = age_at_creation > Some(Duration::from_secs(1));
         let is_copy = is_mark_copied || self.quarantined().is_none() && has_content(&self.data());
         if !is_copy {

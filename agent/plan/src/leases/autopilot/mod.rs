@@ -44,7 +44,9 @@ pub fn keeps_vote(
     now: ClusterTime,
 ) -> bool {
     let has_left = match engine {
-        Some(EngineRole::Off | EngineRole::Silent | EngineRole::Blocked | EngineRole::Left) => true,
+        Some(
+            EngineRole::Off | EngineRole::Unreachable | EngineRole::Blocked | EngineRole::Left,
+        ) => true,
         Some(_) => false,
         None => !in_swarm,
     };

@@ -165,7 +165,7 @@ fn without_server(status: &ClusterStatus, server: &MemberSummary, how: Removal) 
 
 /// What the Docker Swarm can do without this node's engine.
 fn without_manager(status: &ClusterStatus, node: &MemberSummary) -> Option<Cost> {
-    // The Swarm gives up a silent manager when its server has lost its vote.
+    // The Swarm gives up an unreachable manager when its server has lost its vote.
     let manages = |member: &MemberSummary| {
         let role = EngineRole::reported(&member.report);
         matches!(role, Some(EngineRole::Manager | EngineRole::NoQuorum))
@@ -176,7 +176,7 @@ fn without_manager(status: &ClusterStatus, node: &MemberSummary) -> Option<Cost>
     }
     let others = status.members.iter();
     let is_stopped = |member: &MemberSummary| {
-        member.voter && EngineRole::reported(&member.report) == Some(EngineRole::Silent)
+        member.voter && EngineRole::reported(&member.report) == Some(EngineRole::Unreachable)
     };
     let others =
         others.filter(|other| (manages(other) || is_stopped(other)) && other.name != node.name);
@@ -213,16 +213,16 @@ fn may_fail(
     answers: impl Fn(&MemberSummary) -> bool,
 ) -> Result<String, String> {
     let needed = group.len() / 2 + 1;
-    let silent = group.iter().filter(|member| !answers(member));
-    let silent: Vec<&str> = silent.map(|member| member.name.as_str()).collect();
-    match (group.len() - silent.len()).checked_sub(needed) {
+    let unreachable = group.iter().filter(|member| !answers(member));
+    let unreachable: Vec<&str> = unreachable.map(|member| member.name.as_str()).collect();
+    match (group.len() - unreachable.len()).checked_sub(needed) {
         Some(0) => Ok("none".to_owned()),
         Some(more) => Ok(more.to_string()),
-        None if silent.is_empty() => Err(format!("but a quorum needs {needed}")),
+        None if unreachable.is_empty() => Err(format!("but a quorum needs {needed}")),
         None => Err(format!(
             "but a quorum needs {needed}, and {} {} unreachable",
-            list(&silent),
-            if silent.len() == 1 { "is" } else { "are" }
+            list(&unreachable),
+            if unreachable.len() == 1 { "is" } else { "are" }
         )),
     }
 }

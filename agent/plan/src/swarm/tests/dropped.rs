@@ -16,9 +16,9 @@ fn returned_server() -> Scenario {
         node: Some("sa".into()),
         generation: 0,
     };
-    scenario.outlook = Some(Outlook {
+    scenario.leader_view = Some(LeaderView {
         engines: [(A, engine)].into(),
-        ..Outlook::default()
+        ..LeaderView::default()
     });
     scenario
 }
@@ -72,7 +72,7 @@ fn s2_a_manager_leaves_by_force_only_if_a_working_swarm_has_dropped_it() {
         ),
         (
             "no other manager works",
-            |scenario| scenario.outlook = Some(Outlook::default()),
+            |scenario| scenario.leader_view = Some(LeaderView::default()),
             false,
         ),
         (
@@ -101,7 +101,7 @@ fn s2_a_manager_leaves_by_force_only_if_a_working_swarm_has_dropped_it() {
         B,
         server.record.as_ref(),
         &server.records,
-        server.outlook.as_ref().unwrap(),
+        server.leader_view.as_ref().unwrap(),
     );
     assert_eq!(start, Start::Anew);
 }

@@ -47,7 +47,7 @@ struct Scenario {
     leaving: Option<Duration>,
     awaits_containers: bool,
     copy: Option<SwarmCopy>,
-    outlook: Option<Outlook>,
+    leader_view: Option<LeaderView>,
     silence: Duration,
     fenced: bool,
 }
@@ -78,7 +78,7 @@ impl Scenario {
             leaving: self.leaving,
             awaits_containers: self.awaits_containers,
             copy: self.copy.as_ref(),
-            outlook: self.outlook.as_ref(),
+            leader_view: self.leader_view.as_ref(),
             silence: self.silence,
             fenced: self.fenced,
             forwarded: Some(&Forwarded::new()),

@@ -11,7 +11,7 @@ pub(super) fn lost() -> Scenario {
     scenario.swarm = None;
     scenario.engine.cluster = None;
     scenario.record = Some(local_record(Origin::Joined, "S", "sa"));
-    scenario.outlook = Some(Outlook {
+    scenario.leader_view = Some(LeaderView {
         now: ClusterTime(1_000_000),
         servers: [A, B, C].into(),
         engines: BTreeMap::new(),
@@ -32,30 +32,30 @@ fn engine(role: EngineRole, node: Option<&str>) -> ReportedEngine {
 impl Scenario {
     /// The agent of this member reports its engine.
     pub(super) fn reported(mut self, id: NodeId, role: EngineRole, node: Option<&str>) -> Self {
-        let outlook = self.outlook.as_mut().unwrap();
-        outlook.engines.insert(id, engine(role, node));
+        let leader_view = self.leader_view.as_mut().unwrap();
+        leader_view.engines.insert(id, engine(role, node));
         self
     }
 
     /// A new server has taken this one's place in our raft.
     fn replaced(mut self, id: NodeId) -> Self {
-        self.outlook.as_mut().unwrap().servers.remove(&id);
+        self.leader_view.as_mut().unwrap().servers.remove(&id);
         self
     }
 
     fn refusal(&self) -> Option<Refusal> {
-        self.see(may_revive).err()
+        self.see(may_recover).err()
     }
 
     /// `node` has begun a revival, and it is this far.
-    pub(super) fn revival(mut self, node: NodeId, progress: Progress) -> Self {
+    pub(super) fn recovery(mut self, node: NodeId, progress: Progress) -> Self {
         let begun = ClusterTime(990_000);
         let next = self
             .records
-            .next_revival(&self.members[&node], Source::Engine, begun)
+            .next_recovery(&self.members[&node], Source::Engine, begun)
             .value;
         let value = next.with(progress);
-        self.records.revival = Some(Indexed { value, index: 20 });
+        self.records.recovery = Some(Indexed { value, index: 20 });
         self
     }
 
@@ -135,7 +135,7 @@ fn s4_a_swarm_is_revived_only_if_the_managers_elsewhere_can_not_be_a_quorum() {
             "one is gone, one engine is stopped",
             lost()
                 .replaced(B)
-                .reported(C, EngineRole::Silent, Some("sc")),
+                .reported(C, EngineRole::Unreachable, Some("sc")),
             Some(Refusal::Stopped(vec!["c".into()])),
         ),
         (
@@ -173,26 +173,26 @@ fn s4_a_swarm_is_not_revived_early_nor_locked_nor_from_the_wrong_engine() {
     );
     let worker = refused(&|s| s.engine.node = "sw".into());
     assert_eq!(worker, Some(Refusal::NoState));
-    assert_eq!(refused(&|s| s.outlook = None), Some(Refusal::Unknown));
+    assert_eq!(refused(&|s| s.leader_view = None), Some(Refusal::Unknown));
 }
 
 #[test]
 fn s4_only_one_node_revives_and_another_takes_over_if_it_dies() {
     let fit = lost().replaced(B);
-    let begun = fit.clone().revival(C, Progress::Begun);
+    let begun = fit.clone().recovery(C, Progress::Begun);
     assert_eq!(begun.refusal(), None, "c is silent");
     let works = begun.reported(C, EngineRole::NoQuorum, Some("sc"));
     assert_eq!(works.refusal(), Some(Refusal::Begun("c".into())));
     let mut stuck = works;
-    stuck.outlook.as_mut().unwrap().now = ClusterTime(2_000_000);
+    stuck.leader_view.as_mut().unwrap().now = ClusterTime(2_000_000);
     assert_eq!(stuck.refusal(), None);
-    let done = fit.revival(C, Progress::Done);
+    let done = fit.recovery(C, Progress::Done);
     assert_eq!(done.refusal(), Some(Refusal::Outdated("c".into())));
 }
 
 #[test]
 fn s4_the_holder_of_the_lock_shuts_the_ports_revives_and_opens_them() {
-    let mut scenario = lost().revival(A, Progress::Begun);
+    let mut scenario = lost().recovery(A, Progress::Begun);
     assert_eq!(scenario.steps(), [SwarmStep::Shut]);
     scenario.fenced = true;
     let save = scenario.record_of(1);
@@ -200,7 +200,7 @@ fn s4_the_holder_of_the_lock_shuts_the_ports_revives_and_opens_them() {
     let call = [
         SwarmStep::Snapshot(cluster),
         save,
-        SwarmStep::Revive(Source::Engine, 1),
+        SwarmStep::Recover(Source::Engine, 1),
     ];
     assert_eq!(scenario.steps(), call);
     scenario.record.as_mut().unwrap().generation = 1;
@@ -209,45 +209,46 @@ fn s4_the_holder_of_the_lock_shuts_the_ports_revives_and_opens_them() {
         call[1..],
         "the first call may have damaged the engine's state"
     );
-    let mut revived = scenario.answers(1);
-    let revival = revived.records.revival.clone().unwrap();
+    let mut recovered = scenario.answers(1);
+    let recovery = recovered.records.recovery.clone().unwrap();
     let done = Indexed {
-        value: revival.value.with(Progress::Done),
+        value: recovery.value.with(Progress::Done),
         index: 20,
     };
-    assert_eq!(revived.steps(), [SwarmStep::RecordRevival(done.clone())]);
-    revived.records.revival = Some(done);
-    assert_eq!(revived.steps(), [SwarmStep::Open]);
-    revived.fenced = false;
-    assert_eq!(revived.plan().status, Status::Manager);
-    assert!(!revived.steps().contains(&SwarmStep::Shut));
+    assert_eq!(recovered.steps(), [SwarmStep::RecordRecovery(done.clone())]);
+    recovered.records.recovery = Some(done);
+    assert_eq!(recovered.steps(), [SwarmStep::Open]);
+    recovered.fenced = false;
+    assert_eq!(recovered.plan().status, Status::Manager);
+    assert!(!recovered.steps().contains(&SwarmStep::Shut));
 }
 
 #[test]
 fn s4_a_swarm_that_has_a_quorum_again_is_not_revived() {
-    let mut scenario = lost().revival(A, Progress::Begun).answers(0);
-    let revival = scenario.records.revival.clone().unwrap();
+    let mut scenario = lost().recovery(A, Progress::Begun).answers(0);
+    let recovery = scenario.records.recovery.clone().unwrap();
     let dropped = Indexed {
-        value: revival.value.with(Progress::Dropped),
+        value: recovery.value.with(Progress::Dropped),
         index: 20,
     };
     let save = scenario.record_of(0);
     assert_eq!(
         scenario.steps(),
-        [save, SwarmStep::RecordRevival(dropped.clone())]
+        [save, SwarmStep::RecordRecovery(dropped.clone())]
     );
-    scenario.records.revival = Some(dropped);
+    scenario.records.recovery = Some(dropped);
     scenario.fenced = true;
     assert_eq!(scenario.steps(), [SwarmStep::Open]);
-    let next = scenario
-        .records
-        .next_revival(&scenario.members[&B], Source::Engine, ClusterTime(5));
+    let next =
+        scenario
+            .records
+            .next_recovery(&scenario.members[&B], Source::Engine, ClusterTime(5));
     assert_eq!((next.value.generation, next.value.before), (2, 0));
 }
 
 #[test]
 fn s4_a_revival_that_was_reported_as_failed_gets_its_label() {
-    let mut late = lost().revival(A, Progress::Begun).answers(0);
+    let mut late = lost().recovery(A, Progress::Begun).answers(0);
     late.record.as_mut().unwrap().generation = 1;
     late.fenced = true;
     late.add(SwarmNode {
@@ -267,8 +268,8 @@ fn s4_a_revival_that_was_reported_as_failed_gets_its_label() {
 #[test]
 fn s4_a_paused_reviver_leaves_behind_its_fence_when_another_has_revived_the_swarm() {
     let mut scenario = lost()
-        .revival(A, Progress::Begun)
-        .revival(C, Progress::Begun);
+        .recovery(A, Progress::Begun)
+        .recovery(C, Progress::Begun);
     scenario.fenced = true;
     scenario.record.as_mut().unwrap().generation = 1;
     assert_eq!(
@@ -277,14 +278,14 @@ fn s4_a_paused_reviver_leaves_behind_its_fence_when_another_has_revived_the_swar
         "c may fail, so this state may be needed"
     );
     let mut scenario = scenario.reported(C, EngineRole::Manager, Some("sc"));
-    let at = scenario.records.revival.as_mut().unwrap();
+    let at = scenario.records.recovery.as_mut().unwrap();
     at.value.progress = Progress::Done;
     assert_eq!(
         scenario.steps(),
         [],
         "c's engine still reports the old Swarm"
     );
-    let engines = &mut scenario.outlook.as_mut().unwrap().engines;
+    let engines = &mut scenario.leader_view.as_mut().unwrap().engines;
     engines.get_mut(&C).unwrap().generation = 2;
     let leave = [SwarmStep::Leave { force: true }, SwarmStep::DeleteRecord];
     assert_eq!(scenario.steps(), leave);
@@ -293,7 +294,7 @@ fn s4_a_paused_reviver_leaves_behind_its_fence_when_another_has_revived_the_swar
         leave,
         "whatever the call answered"
     );
-    let mut left = blank(A).recorded("S").revival(C, Progress::Done);
+    let mut left = blank(A).recorded("S").recovery(C, Progress::Done);
     left.offer.as_mut().unwrap().remotes = vec!["10.0.0.3:2377".into()];
     left.fenced = true;
     assert_eq!(left.steps(), [SwarmStep::Open]);
@@ -328,13 +329,13 @@ fn s4_a_manager_that_was_just_promoted_has_newer_state_than_the_snapshot() {
     wiped.records.managers = promoted.managers.clone();
     assert_eq!(wiped.refusal(), Some(Refusal::Newer(vec!["c".into()])));
     let still_worker = wiped.reported(C, EngineRole::Starting, Some("sc"));
-    assert_eq!(still_worker.see(may_revive), Ok(Source::Copy));
+    assert_eq!(still_worker.see(may_recover), Ok(Source::Copy));
 
     let mut survivor = lost().replaced(A).replaced(B);
     survivor.me = C;
     survivor.engine.node = "sc".into();
     survivor.records.managers = promoted.managers;
-    assert_eq!(survivor.see(may_revive), Ok(Source::Engine));
+    assert_eq!(survivor.see(may_recover), Ok(Source::Engine));
 }
 
 #[test]
@@ -348,7 +349,7 @@ fn s4_a_manager_with_an_empty_log_leaves_instead_of_recovering_the_swarm() {
 
 #[test]
 fn s4_a_swarm_without_any_manager_is_revived_from_a_copy() {
-    let may = |scenario: &Scenario| scenario.see(may_revive);
+    let may = |scenario: &Scenario| scenario.see(may_recover);
     assert_eq!(may(&copied()), Ok(Source::Copy));
     let newer = copied().reported(C, EngineRole::NoQuorum, Some("sc"));
     assert_eq!(may(&newer), Err(Refusal::Newer(vec!["c".into()])));
@@ -364,18 +365,18 @@ fn s4_a_swarm_without_any_manager_is_revived_from_a_copy() {
     assert_eq!(may(&origin), Ok(Source::Copy), "of this node's own engine");
 
     let mut scenario = copied();
-    let [SwarmStep::RecordRevival(begun)] = &scenario.steps()[..] else {
+    let [SwarmStep::RecordRecovery(begun)] = &scenario.steps()[..] else {
         panic!("{:?}", scenario.plan());
     };
     assert_eq!((begun.value.node, begun.value.source), (A, Source::Copy));
-    scenario.records.revival = Some(begun.clone());
+    scenario.records.recovery = Some(begun.clone());
     assert_eq!(scenario.steps(), [SwarmStep::Shut]);
     scenario.fenced = true;
     let record = LocalRecord {
         generation: 1,
         ..local_record(Origin::Joined, "S", "")
     };
-    let revive = SwarmStep::Revive(Source::Copy, 1);
+    let revive = SwarmStep::Recover(Source::Copy, 1);
     let steps = [
         SwarmStep::SaveRecord(record.clone()),
         SwarmStep::Restore("d".into()),
@@ -397,12 +398,12 @@ fn s4_a_swarm_without_any_manager_is_revived_from_a_copy() {
 
 #[test]
 fn s4_an_engine_that_gave_up_in_the_middle_of_its_revival_gets_the_copy() {
-    let mut stuck = copied().revival(A, Progress::Begun);
+    let mut stuck = copied().recovery(A, Progress::Begun);
     stuck.engine = lost().engine;
     stuck.fenced = true;
     stuck.engine.manager = false;
     stuck.record.as_mut().unwrap().generation = 1;
-    let again = SwarmStep::Revive(Source::Engine, 1);
+    let again = SwarmStep::Recover(Source::Engine, 1);
     let copy = stuck.copy.take();
     assert_eq!(stuck.steps().last(), Some(&again), "only it has the state");
     stuck.copy = copy;
@@ -411,14 +412,14 @@ fn s4_an_engine_that_gave_up_in_the_middle_of_its_revival_gets_the_copy() {
     stuck.unchanged = LONG;
     assert_eq!(stuck.steps(), [SwarmStep::Leave { force: true }]);
     stuck.engine = copied().engine;
-    let [SwarmStep::RecordRevival(dropped)] = &stuck.steps()[..] else {
+    let [SwarmStep::RecordRecovery(dropped)] = &stuck.steps()[..] else {
         panic!("{:?}", stuck.plan());
     };
     assert_eq!(dropped.value.progress, Progress::Dropped);
-    stuck.records.revival = Some(dropped.clone());
+    stuck.records.recovery = Some(dropped.clone());
     assert_eq!(stuck.steps(), [SwarmStep::Open]);
     stuck.fenced = false;
-    let [SwarmStep::RecordRevival(begun)] = &stuck.steps()[..] else {
+    let [SwarmStep::RecordRecovery(begun)] = &stuck.steps()[..] else {
         panic!("{:?}", stuck.plan());
     };
     assert_eq!(begun.value.source, Source::Copy);
@@ -430,7 +431,7 @@ fn s4_without_a_copy_a_swarm_is_made_anew_only_if_it_had_no_service() {
     scenario.copy = None;
     let elsewhere = scenario.refusal();
     assert_eq!(elsewhere, None, "no manager is left");
-    assert_eq!(scenario.see(may_revive), Ok(Source::New));
+    assert_eq!(scenario.see(may_recover), Ok(Source::New));
     let value = SwarmServices {
         names: vec!["web".into()],
         ..SwarmServices::default()
@@ -454,10 +455,10 @@ fn s4_without_a_copy_a_swarm_is_made_anew_only_if_it_had_no_service() {
     let status = scenario.plan().status;
     assert!(matches!(status, Status::Blocked(_)), "{status}");
     scenario.swarm.as_mut().unwrap().service_names = vec!["api".into(), "web".into()];
-    let [SwarmStep::RecordRevival(begun)] = &scenario.steps()[..] else {
+    let [SwarmStep::RecordRecovery(begun)] = &scenario.steps()[..] else {
         panic!("{:?}", scenario.plan());
     };
-    scenario.records.revival = Some(begun.clone());
+    scenario.records.recovery = Some(begun.clone());
     assert!(matches!(scenario.steps()[..], [_, SwarmStep::Label(1)]));
     scenario.swarm.as_mut().unwrap().generation = 1;
     let value = SwarmId {
@@ -469,14 +470,14 @@ fn s4_without_a_copy_a_swarm_is_made_anew_only_if_it_had_no_service() {
 
 #[test]
 fn s4_a_manager_that_comes_back_after_a_revival_joins_anew() {
-    let mut scenario = lost().revival(C, Progress::Done);
+    let mut scenario = lost().recovery(C, Progress::Done);
     assert_eq!(scenario.steps(), [], "nobody works in the newer Swarm");
-    let outlook = scenario.outlook.as_mut().unwrap();
+    let leader_view = scenario.leader_view.as_mut().unwrap();
     let works = ReportedEngine {
         generation: 1,
         ..engine(EngineRole::Manager, Some("sc"))
     };
-    outlook.engines.insert(C, works);
+    leader_view.engines.insert(C, works);
     assert_eq!(scenario.steps(), [SwarmStep::Shut]);
     assert_eq!(
         scenario.clone().answers(0).steps(),

@@ -4,10 +4,10 @@ use crate::spec::swarm::EngineRole;
 
 #[test]
 fn s4_an_engine_of_an_older_generation_starts_without_its_state() {
-    let revived = || lost().revival(B, Progress::Done);
-    let mut works = revived().reported(B, EngineRole::Manager, Some("sb"));
-    let outlook = works.outlook.as_mut().unwrap();
-    outlook.engines.get_mut(&B).unwrap().generation = 1;
+    let recovered = || lost().recovery(B, Progress::Done);
+    let mut works = recovered().reported(B, EngineRole::Manager, Some("sb"));
+    let leader_view = works.leader_view.as_mut().unwrap();
+    leader_view.engines.get_mut(&B).unwrap().generation = 1;
     let mut newest = works.clone();
     newest.record.as_mut().unwrap().generation = 1;
     let mut lost_record = works.clone();
@@ -25,23 +25,23 @@ fn s4_an_engine_of_an_older_generation_starts_without_its_state() {
         ("of the newest generation", &newest, "S", Start::AsItIs),
         ("of an unknown one", &lost_record, "S", Start::Anew),
         ("half demoted", &half_demoted, "S", Start::Anew),
-        ("revived, not working yet", &revived(), "S", Start::NotYet),
+        ("revived, not working yet", &recovered(), "S", Start::NotYet),
         (
             "being revived elsewhere",
-            &lost().revival(B, Progress::Begun),
+            &lost().recovery(B, Progress::Begun),
             "S",
             Start::NotYet,
         ),
         (
             "being revived here",
-            &lost().revival(A, Progress::Begun),
+            &lost().recovery(A, Progress::Begun),
             "S",
             Start::AsItIs,
         ),
     ] {
         let record = scenario.record.as_ref();
-        let outlook = scenario.outlook.as_ref().unwrap();
-        let found = may_start(cluster, A, record, &scenario.records, outlook);
+        let leader_view = scenario.leader_view.as_ref().unwrap();
+        let found = may_start(cluster, A, record, &scenario.records, leader_view);
         assert_eq!(found, start, "{case}");
     }
 }
@@ -52,12 +52,12 @@ fn s4_ports_of_a_silent_engine_are_opened_only_for_the_newest_generation() {
         ("never revived", lost(), true),
         (
             "revived elsewhere",
-            lost().revival(B, Progress::Done),
+            lost().recovery(B, Progress::Done),
             false,
         ),
         (
             "being revived here",
-            lost().revival(A, Progress::Begun),
+            lost().recovery(A, Progress::Begun),
             false,
         ),
     ] {

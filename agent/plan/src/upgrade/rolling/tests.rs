@@ -145,11 +145,11 @@ fn a_service_stops_only_if_its_data_is_on_a_machine_that_is_replaced() {
     let single = ["db".to_owned(), "web".to_owned()];
     let stops = |accepted: &[&str]| {
         let accepted = accepted.iter().map(|name| (*name).to_owned()).collect();
-        let wishes = UpgradeRequest {
+        let request = UpgradeRequest {
             accepted,
             ..UpgradeRequest::default()
         };
-        let roll = RollingUpgrade::plan(&status, &wishes, driver("a", 1));
+        let roll = RollingUpgrade::plan(&status, &request, driver("a", 1));
         roll.stops(&status, &single).join(" ")
     };
     assert_eq!(
@@ -250,11 +250,11 @@ fn only_new_machines_get_the_old_image_again() {
     let status = status();
     let mut roll = plan(&status);
     roll.machines[1].successor = Some(NodeId::from_u128(4));
-    let wishes = UpgradeRequest {
+    let request = UpgradeRequest {
         only: Some(roll.new_machines()),
         ..UpgradeRequest::default()
     };
-    let undoing = RollingUpgrade::plan(&status, &wishes, driver("a", 1));
+    let undoing = RollingUpgrade::plan(&status, &request, driver("a", 1));
     let names: Vec<&str> = undoing
         .machines
         .iter()
@@ -282,11 +282,11 @@ fn data_that_only_one_node_has_is_left_alone_until_somebody_accepts_it() {
         panic!("it is not left out");
     };
     assert!(why.contains("db-data"), "{why}");
-    let wishes = UpgradeRequest {
+    let request = UpgradeRequest {
         accepted: BTreeSet::from(["w2".to_owned()]),
         ..UpgradeRequest::default()
     };
-    let roll = RollingUpgrade::plan(&status, &wishes, driver("a", 1));
+    let roll = RollingUpgrade::plan(&status, &request, driver("a", 1));
     assert_eq!(step(&roll), UpgradeStep::Waits);
     status
         .members
@@ -317,11 +317,11 @@ fn a_package_is_installed_on_all_machines_and_they_stay() {
     status.members[4]
         .report
         .insert(facts::VOLUMES.to_owned(), volumes);
-    let wishes = UpgradeRequest {
+    let request = UpgradeRequest {
         package: Digest::parse(&format!("sha256:{}", "0f".repeat(32))),
         ..UpgradeRequest::default()
     };
-    let mut roll = RollingUpgrade::plan(&status, &wishes, driver("a", 1));
+    let mut roll = RollingUpgrade::plan(&status, &request, driver("a", 1));
     assert_eq!(
         roll.names_at(&UpgradeStep::Waits).len(),
         5,

@@ -33,15 +33,15 @@ pub struct UpgradeRequest {
 impl RollingUpgrade {
     /// One worker first, as a canary; then the other workers, then the servers.
     #[must_use]
-    pub fn plan(status: &ClusterStatus, wishes: &UpgradeRequest, driver: Driver) -> Self {
+    pub fn plan(status: &ClusterStatus, request: &UpgradeRequest, driver: Driver) -> Self {
         let wanted = |member: &&MemberSummary| {
-            let only = wishes.only.as_ref();
+            let only = request.only.as_ref();
             only.is_none_or(|only| only.contains(&member.id))
         };
         let mut members: Vec<&MemberSummary> = status.members.iter().filter(wanted).collect();
         members.sort_by_key(|member| {
             (
-                (member.role == "server") != wishes.changes_site,
+                (member.role == "server") != request.changes_site,
                 member.leader,
                 &member.name,
             )
@@ -72,12 +72,12 @@ impl RollingUpgrade {
                 .filter_map(known_failures::identity)
                 .collect(),
             driver,
-            accepted: wishes.accepted.clone(),
-            package: wishes.package.clone(),
+            accepted: request.accepted.clone(),
+            package: request.package.clone(),
             other_packages: BTreeMap::new(),
-            in_place: wishes.in_place,
-            changes_site: wishes.changes_site,
-            keep_volumes: wishes.keep_volumes,
+            in_place: request.in_place,
+            changes_site: request.changes_site,
+            keep_volumes: request.keep_volumes,
             local_node: None,
             now: String::new(),
             lost: BTreeMap::new(),

@@ -113,7 +113,7 @@ pub(super) async fn run(
     let Err(mut failure) = client.finish(&plan, &success(stack, &plan)).await else {
         return Ok(());
     };
-    if let Failure::Not { next, .. } | Failure::TimedOut { next, .. } = &mut failure {
+    if let Failure::Other { next, .. } | Failure::TimedOut { next, .. } = &mut failure {
         *next = Box::pin(way_back(connect, stack, plan.variable_revision)).await;
     }
     Err(failure)

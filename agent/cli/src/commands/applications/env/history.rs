@@ -21,7 +21,7 @@ pub(super) async fn read(
     match connect::read(&connect.operator()?, &projects::history_path(stack)).await {
         Err(Failure::Refused {
             status: 404, from, ..
-        }) => Err(Failure::not(
+        }) => Err(Failure::new(
             format!(
                 "the history of variables needs Swarmer 0.6.0, but {from} runs an older version"
             ),
@@ -80,7 +80,7 @@ pub(super) async fn undo(
     let mut all = revisions.iter();
     let Some(revision) = all.find(|revision| number.is_none_or(|number| revision.number == number))
     else {
-        return Err(Failure::not(
+        return Err(Failure::new(
             format!("the history of the variables of {stack} has no such change"),
             "`swarmer env history` lists the changes that can be undone.",
         ));
@@ -123,7 +123,7 @@ pub(super) async fn forget(
         .iter()
         .any(|revision| revision.names().contains(variable))
     {
-        return Err(Failure::not(
+        return Err(Failure::new(
             format!("the history of {stack} has no variable with that name"),
             "`swarmer env history` lists the names.",
         ));

@@ -24,11 +24,11 @@ pub(super) async fn run(
     connect.require_operator("changing variables")?;
     let text = text_file::input(file)?;
     if text.len() > 1024 * 1024 {
-        return Err(Failure::not(format!("{file} is larger than 1 MiB"), ""));
+        return Err(Failure::new(format!("{file} is larger than 1 MiB"), ""));
     }
     let set = parse(file, &text)?;
     if set.is_empty() {
-        return Err(Failure::not(format!("{file} has no variables"), ""));
+        return Err(Failure::new(format!("{file} has no variables"), ""));
     }
     if set.contains_key("COMPOSE_PROJECT_NAME") {
         output::note(
@@ -91,7 +91,7 @@ pub(super) async fn run(
 fn parse(file: &str, text: &str) -> Result<Variables, Failure> {
     if text.trim_start().starts_with('{') {
         return parse_json(text)
-            .map_err(|why| Failure::not(format!("cannot read {file}: {why}"), ""));
+            .map_err(|why| Failure::new(format!("cannot read {file}: {why}"), ""));
     }
     let shell = |name: &str| std::env::var(name).ok();
     let (variables, warnings) =

@@ -16,7 +16,7 @@ fn explain_old_server(failure: Failure) -> Failure {
     match failure {
         Failure::Refused {
             status: 404, from, ..
-        } => Failure::not(
+        } => Failure::new(
             format!("this command needs Swarmer 0.4.0, but {from} runs an older version"),
             "Upgrade the cluster with `swarmer upgrade`.",
         ),

@@ -152,7 +152,7 @@ pub(super) fn unknown(jobs: &[JobOverview], wanted: &str) -> Failure {
         (true, 1..=SUGGESTED) => format!("Jobs: {}.", Vec::from_iter(all()).join(", ")),
         (true, _) => "Run `swarmer job ls` to list the jobs.".to_owned(),
     };
-    Failure::not(format!("there is no scheduled job {wanted:?}"), next)
+    Failure::new(format!("there is no scheduled job {wanted:?}"), next)
 }
 
 #[cfg(test)]

@@ -44,26 +44,26 @@ impl Source {
         while let Some(below) = open.pop() {
             let path = join(&self.path, &below);
             let name = join(&self.parent, &join(&self.name, &below));
-            let about = fs::symlink_metadata(&path).map_err(at(&path))?;
+            let metadata = fs::symlink_metadata(&path).map_err(at(&path))?;
             let mut header = Header::new_gnu();
-            header.set_metadata(&about);
-            header.set_mode(about.mode() & 0o7777);
+            header.set_metadata(&metadata);
+            header.set_mode(metadata.mode() & 0o7777);
             if !self.keeps_owners {
                 header.set_uid(0);
                 header.set_gid(0);
             }
             stamps.insert(below.clone(), (header.mtime()?, header.size()?));
-            if about.is_dir() {
+            if metadata.is_dir() {
                 for entry in fs::read_dir(&path).map_err(at(&path))? {
                     open.push(below.join(entry?.file_name()));
                 }
                 if name != self.parent {
                     archive.append_data(&mut header, name, io::empty())?;
                 }
-            } else if about.is_symlink() {
+            } else if metadata.is_symlink() {
                 archive.append_link(&mut header, name, fs::read_link(&path)?)?;
-            } else if about.is_file() {
-                let mut content = File::open(&path).map_err(at(&path))?.take(about.len());
+            } else if metadata.is_file() {
+                let mut content = File::open(&path).map_err(at(&path))?.take(metadata.len());
                 archive.append_data(&mut header, name, &mut content)?;
                 if content.limit() > 0 {
                     return Err(at(&path)(io::Error::other(

@@ -177,7 +177,7 @@ async fn exit_code(engine: &Engine, path: &str, state: &str) -> Result<u8, Failu
 }
 
 fn disconnected(engine: &Engine) -> Failure {
-    Failure::not(
+    Failure::new(
         format!(
             "the command's result is unknown: its container on {} was removed, or the connection to that node was lost",
             engine.name

@@ -100,7 +100,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let copy = async |containers: &[Container]| {
         copy(containers).await.map_err(|failure| match failure {
             Failure::Refused { text, .. } => {
-                Failure::not(clean(&format!("cannot copy {from} to {to}: {text}")), "")
+                Failure::new(clean(&format!("cannot copy {from} to {to}: {text}")), "")
             }
             other => other,
         })
@@ -109,7 +109,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     if !is_stopped(spec) && replica_count(spec) != Some(0) {
         copy(&containers(&services, service, arguments.index, is_upload).await?).await?;
     } else if is_upload && !is_mounted(spec, path) {
-        return Err(Failure::not(
+        return Err(Failure::new(
             format!("{name} has no container, and {path} is in none of its volumes"),
             format!("Copy the files into a volume, or first run `swarmer start {wanted}`."),
         ));
@@ -177,7 +177,7 @@ async fn download(
                 "{destination} is neither a file nor a directory"
             )));
         }
-        let present = present.map(|about| about.is_dir());
+        let present = present.map(|metadata| metadata.is_dir());
         let inside = name_inside((&source, is_directory), (&destination, present));
         let root = fs::canonicalize(&destination).or_else(|_| std::path::absolute(&destination))?;
         Ok(match inside.map_err(io::Error::other)? {
@@ -205,7 +205,7 @@ async fn upload(
         let (resolved, present) = container.resolve(destination).await?;
         let inside = name_inside((source, is_directory), (destination, present));
         let resolved = Path::new("/").join(resolved);
-        let (directory, name) = match inside.map_err(|why| Failure::not(why, ""))? {
+        let (directory, name) = match inside.map_err(|why| Failure::new(why, ""))? {
             Some(name) => (resolved.as_path(), name.into()),
             None if present == Some(true) => (resolved.as_path(), PathBuf::new()),
             None => (

@@ -143,7 +143,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
             Err(Failure::file("write to", "standard output", error))
         }
-        _ if !sources.is_empty() && printer.incomplete.len() == sources.len() => Err(Failure::not(
+        _ if !sources.is_empty() && printer.incomplete.len() == sources.len() => Err(Failure::new(
             "no log could be read completely",
             "Run `swarmer status` to check the nodes.",
         )),

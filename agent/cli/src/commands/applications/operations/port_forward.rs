@@ -65,7 +65,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let mut listeners = Vec::new();
     for (local, remote) in arguments.ports.iter().copied() {
         let unavailable = |error| {
-            Failure::not(
+            Failure::new(
                 format!("cannot listen on 127.0.0.1:{local}: {error}"),
                 format!(
                     "Choose another local port with LOCAL:{remote}, or any free one with 0:{remote}."
@@ -112,7 +112,7 @@ impl Forwarder<'_> {
         let path = format!("/swarmer/forward/{}/{port}", container.id);
         let opened = container.engine.upgrade(post(&path)).await;
         match opened {
-            Err(Failure::Refused { status: 404, .. }) => Err(Failure::not(
+            Err(Failure::Refused { status: 404, .. }) => Err(Failure::new(
                 format!(
                     "node {} runs an older version, which cannot forward ports",
                     container.engine.name

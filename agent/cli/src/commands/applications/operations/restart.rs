@@ -238,7 +238,7 @@ pub(super) async fn check(
         Err(Failure::Refused {
             status: 404, from, ..
         }) if matches!(change, ServiceChange::Stop | ServiceChange::Start) => {
-            return Err(Failure::not(
+            return Err(Failure::new(
                 format!("`swarmer {query}` needs Swarmer 0.4.0, but {from} runs an older version"),
                 "Upgrade the cluster. Until then, use `swarmer scale`.",
             ));
@@ -376,7 +376,7 @@ async fn set_order(services: &Services, name: &str, order: &str) -> Result<(), F
         Ok(Poll::Done(()))
     };
     let failed = |why| {
-        Failure::not(
+        Failure::new(
             format!("cannot set the update order of {name} to {order}: {why}"),
             "Try again.",
         )
@@ -403,13 +403,13 @@ async fn wait(services: &Services, change: &Change<'_>, timeout: Duration) -> Re
         let outdated = remaining.count().saturating_sub(change.kept);
         let all: Vec<ServiceOverview> = connect::read(&services.engines.agent, SERVICES).await?;
         let overview = all.into_iter().find(|service| service.status.name == name);
-        let overview = overview.ok_or_else(|| Failure::not(format!("{name} was removed"), ""))?;
+        let overview = overview.ok_or_else(|| Failure::new(format!("{name} was removed"), ""))?;
         let health = overview.health.ok_or_else(|| {
             let problem = format!(
                 "{}, but this server is too old to report the result",
                 change.done
             );
-            Failure::not(
+            Failure::new(
                 problem,
                 format!("Run `swarmer ps {name}` to see its replicas."),
             )
@@ -420,7 +420,7 @@ async fn wait(services: &Services, change: &Change<'_>, timeout: Duration) -> Re
                 if overview.status.replicas > Some(0) {
                     let problem =
                         format!("{}, but another command has started it again", change.done);
-                    return Err(Failure::not(problem, &next));
+                    return Err(Failure::new(problem, &next));
                 }
                 send(services, change).await?;
                 sent = clock::now();
@@ -453,7 +453,7 @@ async fn wait(services: &Services, change: &Change<'_>, timeout: Duration) -> Re
                 if is_stopped(&services.inspect(name).await?["Spec"]) =>
             {
                 let problem = format!("{}, but another command has stopped it again", change.done);
-                return Err(Failure::not(problem, &next));
+                return Err(Failure::new(problem, &next));
             }
             (Until::Running, Health::Stopped) => Health::Starting,
             (Until::Running, Health::Failing)
@@ -469,7 +469,7 @@ async fn wait(services: &Services, change: &Change<'_>, timeout: Duration) -> Re
         match progress(health, overview.reason.as_deref(), outdated) {
             Progress::Done => Ok(Poll::Done(())),
             Progress::Waiting(why) => Ok(Poll::Waiting(format!("{name}: {why}"))),
-            Progress::Failed(why) => Err(Failure::not(
+            Progress::Failed(why) => Err(Failure::new(
                 format!("{}, but is failing: {why}", change.done),
                 &next,
             )),

@@ -137,7 +137,7 @@ impl Command<'_> {
         if self.local.is_empty() {
             Ok(())
         } else {
-            Err(Failure::not(
+            Err(Failure::new(
                 format!("cannot mount a path of this machine, because {why}"),
                 "Copy the files into a volume with `swarmer cp`, and mount that volume.",
             ))
@@ -193,7 +193,7 @@ impl Command<'_> {
         runner.remove().await;
         self.refuse_local_paths(&format!("the image has no {SHELL}"))?;
         if self.options.has_piped_input() {
-            return Err(Failure::not(
+            return Err(Failure::new(
                 format!(
                     "cannot pass standard input to the command, because the image has no {SHELL}"
                 ),

@@ -137,7 +137,7 @@ impl<'a> Runner<'a> {
             let host = image.host().unwrap_or("docker.io");
             let own = docker_logins::of(&[host.to_owned()].into())?.remove(host);
             if login.is_some() || own.is_none() {
-                return Err(Failure::not(
+                return Err(Failure::new(
                     format!("cannot start {name}: {why}"),
                     format!(
                         "Check the image's name. If the image is private, run `docker login {host}`."
@@ -190,7 +190,7 @@ impl<'a> Runner<'a> {
             Err(Failure::Refused {
                 status: 404, from, ..
             }) if request.is_from_project => {
-                return Err(Failure::not(
+                return Err(Failure::new(
                     format!(
                         "running the project's version of a service needs Swarmer 0.4.0, but {from} runs an older version"
                     ),
@@ -231,7 +231,7 @@ impl<'a> Runner<'a> {
             Some(_) => "Check the service in the Compose file.".to_owned(),
             None => format!("Run `swarmer ps {name}` to see whether the service itself can start."),
         };
-        Failure::not(format!("cannot start a container of {name}: {why}"), next)
+        Failure::new(format!("cannot start a container of {name}: {why}"), next)
     }
 
     pub(super) async fn remove(&self) {

@@ -13,7 +13,7 @@ use crate::failure::Failure;
 
 impl From<Obstacle> for Failure {
     fn from(obstacle: Obstacle) -> Self {
-        Self::not(obstacle.problem, obstacle.next)
+        Self::new(obstacle.problem, obstacle.next)
     }
 }
 
@@ -69,7 +69,7 @@ impl Services {
         match listed {
             Value::Array(all) => Ok(all),
             Value::Null => Ok(Vec::new()),
-            _ => Err(Failure::not(
+            _ => Err(Failure::new(
                 format!("Docker's response to GET {path} is not a list"),
                 "Try again.",
             )),

@@ -43,7 +43,7 @@ impl Session {
             match connect::ask(&agent, Request::put(&path, "")).await {
                 Ok(_) => {}
                 Err(Failure::Refused { status: 404, .. }) => {
-                    return Failure::not(
+                    return Failure::new(
                         "the command was stopped, because the cluster had not heard from this machine for 30 s",
                         "Use --detach for a command that must not depend on this connection.",
                     );

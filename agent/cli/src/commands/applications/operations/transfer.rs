@@ -51,7 +51,7 @@ pub(super) fn is_mounted(spec: &Value, path: &str) -> bool {
 }
 
 fn failed(error: impl std::fmt::Display) -> Failure {
-    Failure::not(clean(&format!("cannot copy the files: {error}")), "")
+    Failure::new(clean(&format!("cannot copy the files: {error}")), "")
 }
 
 fn asynchronous(end: impl Into<OwnedFd>) -> tokio::fs::File {

@@ -130,7 +130,7 @@ fn refuse_built_bases(build: &Build, context: &Context, all: &[Build]) -> Result
         let mut others = all.iter().filter(|other| other.name != build.name);
         let name = base.trim_end_matches(":latest");
         if let Some(other) = others.find(|other| other.aliases.contains(name)) {
-            return Err(Failure::not(
+            return Err(Failure::new(
                 format!(
                     "cannot build {}: its Dockerfile uses {base}, which is the result of the build {}",
                     build.name, other.name
@@ -234,7 +234,7 @@ impl Builds<'_> {
             .image((name, &tag), &deployed, true)
             .await?
             .ok_or_else(|| {
-                Failure::not(
+                Failure::new(
                     format!(
                         "the registry does not have {name}:{tag}, although its upload succeeded"
                     ),

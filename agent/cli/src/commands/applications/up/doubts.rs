@@ -118,7 +118,7 @@ pub(super) fn confirm(
     may_ask: bool,
 ) -> Result<(), Failure> {
     match doubts.first() {
-        Some(first) if arguments.strict => Err(Failure::not(
+        Some(first) if arguments.strict => Err(Failure::new(
             format!("nothing was changed: {}", super::clean(first)),
             "If that is intended, deploy once without --strict.",
         )),

@@ -184,7 +184,7 @@ impl Images {
         });
         match lines.collect::<Vec<_>>().join("\n") {
             none if none.is_empty() => Ok(()),
-            lines => Err(Failure::not(
+            lines => Err(Failure::new(
                 lines,
                 "Nothing was changed. Check the image's name and that the servers can reach its registry, or pull the image on any node.",
             )),

@@ -30,7 +30,7 @@ const LOAD_BY_HAND: &str = "load the data afterwards with `swarmer cp` or `swarm
 pub(super) fn check_can_copy(os: Os) -> Result<(), Failure> {
     match os {
         Os::Linux => Ok(()),
-        Os::Mac => Err(Failure::not(
+        Os::Mac => Err(Failure::new(
             "--copy-data needs Linux, but this machine runs macOS",
             format!("Nothing was changed. Omit --copy-data, and {LOAD_BY_HAND}."),
         )),
@@ -109,7 +109,7 @@ impl LocalData {
         }
         let is_new = |volume: &PinnedVolume| !session.state.pinned.contains(&volume.name);
         if copy && found.notes.is_empty() && translation.volumes.iter().any(is_new) {
-            return Err(Failure::not(
+            return Err(Failure::new(
                 "--copy-data has found no data: the project's data directories are empty, and no Docker Engine that this user can reach has its volumes",
                 "Nothing was changed. Omit --copy-data to start with empty volumes.",
             ));
@@ -201,7 +201,7 @@ impl Source {
             }
             _ => "Fix the cause and try again, or omit --copy-data.",
         };
-        Failure::not(
+        Failure::new(
             format!(
                 "cannot copy {} into volume {}: {failure}",
                 self.name, self.volume

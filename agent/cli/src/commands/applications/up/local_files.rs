@@ -11,11 +11,11 @@ pub(super) struct Disk;
 impl LocalFiles for Disk {
     fn entry(&self, path: &str) -> Result<Option<LocalEntry>, String> {
         match fs::metadata(path) {
-            Ok(about) if about.is_file() => Ok(Some(LocalEntry::File {
-                bytes: about.len(),
-                is_executable: about.permissions().mode() & 0o111 != 0,
+            Ok(metadata) if metadata.is_file() => Ok(Some(LocalEntry::File {
+                bytes: metadata.len(),
+                is_executable: metadata.permissions().mode() & 0o111 != 0,
             })),
-            Ok(about) if about.is_dir() => Ok(Some(LocalEntry::Directory)),
+            Ok(metadata) if metadata.is_dir() => Ok(Some(LocalEntry::Directory)),
             Ok(_) => Ok(Some(LocalEntry::Other)),
             Err(error)
                 if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) =>
@@ -43,7 +43,7 @@ impl LocalFiles for Disk {
     fn mode_and_owner(&self, path: &str) -> Option<(u32, u32)> {
         fs::metadata(path)
             .ok()
-            .map(|about| (about.mode(), about.uid()))
+            .map(|metadata| (metadata.mode(), metadata.uid()))
     }
 
     fn stays_inside(&self, path: &str, directory: &str) -> bool {

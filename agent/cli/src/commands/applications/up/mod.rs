@@ -171,7 +171,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let is_whole = dry_run || arguments.verbose || arguments.show_values || plan.converts;
     show(&report, &session, &stack, is_whole, connect.json())?;
     if is_refused && !arguments.dry_run {
-        return Err(Failure::not(
+        return Err(Failure::new(
             "the stack has changed while it was planned",
             "Run the command again.",
         ));

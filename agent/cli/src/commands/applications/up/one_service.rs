@@ -53,7 +53,7 @@ impl OneService {
             .find(|mount| mount.services.contains(&service))
         {
             let key = &mount.key;
-            return Err(Failure::not(
+            return Err(Failure::new(
                 format!(
                     "cannot run {service}, because its mount {key} may be data or configuration"
                 ),

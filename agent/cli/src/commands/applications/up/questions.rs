@@ -275,7 +275,7 @@ impl ChoiceOptions {
         ))?;
         parse_ca(&answer)
             .map(Some)
-            .map_err(|why| Failure::not(why, NOTHING_CHANGED))
+            .map_err(|why| Failure::new(why, NOTHING_CHANGED))
     }
 }
 

@@ -40,7 +40,7 @@ pub(super) async fn run(
         Ok(Poll::Done(status))
     };
     let status = poll::until(None, read, |why| {
-        Failure::not(format!("lost contact with the cluster: {why}"), "")
+        Failure::new(format!("lost contact with the cluster: {why}"), "")
     })
     .await?;
     let all = blocked(&status, node);
@@ -50,7 +50,7 @@ pub(super) async fn run(
         .map(|(volume, _)| volume)
         .collect();
     if copied.is_empty() {
-        return Err(Failure::not(
+        return Err(Failure::new(
             format!("no pinned volume on a node named {node} was replaced by a copy"),
             "Run `swarmer volume ls` to see each volume's node and state.",
         ));

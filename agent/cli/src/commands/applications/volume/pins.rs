@@ -30,7 +30,7 @@ pub(super) async fn pin(client: &AgentClient, volume: &str, json: bool) -> Resul
         volume = full.as_str();
     }
     if let Err(Failure::Refused { status: 404, .. }) = asked {
-        return Err(Failure::not(
+        return Err(Failure::new(
             format!("{volume} was not pinned"),
             OLD_SERVERS,
         ));
@@ -41,7 +41,7 @@ pub(super) async fn pin(client: &AgentClient, volume: &str, json: bool) -> Resul
             output::line(&format!("{volume} is pinned to {node}"))
         }
         done @ PinProgress::Pinned { .. } => output::json(&done),
-        _ => Err(Failure::not(
+        _ => Err(Failure::new(
             format!("{volume} was not pinned"),
             OLD_SERVERS,
         )),
@@ -73,7 +73,7 @@ async fn pinned(client: &AgentClient, volume: &str) -> Result<PinProgress, Failu
                 settled(client, volume).await?;
             }
             let next = "Run `swarmer volume ls` to see the state of the pinned volumes.";
-            Err(Failure::not(format!("cannot pin {volume}: {reason}"), next))
+            Err(Failure::new(format!("cannot pin {volume}: {reason}"), next))
         }
         done => Ok(done),
     }
@@ -116,7 +116,7 @@ async fn settled(client: &AgentClient, volume: &str) -> Result<PinProgress, Fail
     let timed_out = |missing| {
         let next =
             format!("The cluster continues in the background; see `swarmer status`. {OLD_SERVERS}");
-        Failure::not(format!("timed out: {missing}"), next)
+        Failure::new(format!("timed out: {missing}"), next)
     };
     poll::until(Some(TIMEOUT), poll, timed_out).await
 }

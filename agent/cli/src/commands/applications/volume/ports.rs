@@ -71,7 +71,7 @@ async fn notices(
     }
     let list = async || connect::read(client, SERVICES).await.map(Poll::Done);
     let services: Vec<ServiceOverview> =
-        poll::until(None, list, |why| Failure::not(why, "")).await?;
+        poll::until(None, list, |why| Failure::new(why, "")).await?;
     for volume in volumes {
         let ports = host_ports(volume, &services);
         if ports.is_empty() {

@@ -179,7 +179,7 @@ pub(super) async fn run(
                 .map(|replication| replication.size)
                 < arguments.size
         {
-            return Err(Failure::not(
+            return Err(Failure::new(
                 format!("{volume} is replicated, but has not grown"),
                 "--size needs version 0.5.0 on all servers. If they have it, run the command again.",
             ));
@@ -219,7 +219,7 @@ async fn wait(client: &AgentClient, volume: &str, off: bool) -> Result<Summary, 
             } else {
                 "is not protected"
             };
-            Err(Failure::not(
+            Err(Failure::new(
                 format!("{volume} {what}: {why}"),
                 "Run `swarmer volume ls` to see its state.",
             ))
@@ -238,7 +238,7 @@ async fn wait(client: &AgentClient, volume: &str, off: bool) -> Result<Summary, 
         }
     };
     let lost = |why| {
-        Failure::not(
+        Failure::new(
             format!("lost contact with the cluster: {why}"),
             "The cluster continues in the background. Run `swarmer volume ls` to see the result.",
         )
@@ -254,7 +254,7 @@ pub(super) async fn promote(
     let PromoteArguments { volume, node, yes } = arguments;
     let found: Summary = connect::read(client, &path("", volume)).await?;
     let Some(replication) = found.replication.as_ref().filter(|_| has_replicas(&found)) else {
-        return Err(Failure::not(
+        return Err(Failure::new(
             format!("{volume} is not replicated"),
             found.loss(clock::unix_millis()),
         ));
@@ -286,7 +286,7 @@ pub(super) async fn promote(
         })
     };
     let late = |why| {
-        Failure::not(
+        Failure::new(
             format!("{volume} has not started: {why}"),
             "Run `swarmer status` for the next step.",
         )

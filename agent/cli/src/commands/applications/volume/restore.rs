@@ -116,7 +116,7 @@ async fn backup_time(
         },
     };
     let next = format!("Run `swarmer volume ls {volume}` to list its backups.");
-    found.map_err(|why| Failure::not(why, next))
+    found.map_err(|why| Failure::new(why, next))
 }
 
 /// Also looks among the backups of the stack's other volumes, because the stack's history has one ID for all of them.
@@ -185,7 +185,7 @@ pub(super) fn explain_unknown_route(failure: Failure, advice: &str) -> Failure {
     match &failure {
         Failure::Refused {
             status: 404, text, ..
-        } if !text.contains('"') && !text.contains('`') => Failure::not(
+        } if !text.contains('"') && !text.contains('`') => Failure::new(
             "nothing was changed: the server does not know this request",
             advice,
         ),
@@ -210,7 +210,7 @@ async fn separate(
         let found: SeparateRestore = connect::read(client, route).await?;
         match found.progress {
             RestoreProgress::Done { node, path } => Ok(Poll::Done((found.backup, node, path))),
-            RestoreProgress::Failed { reason } => Err(Failure::not(
+            RestoreProgress::Failed { reason } => Err(Failure::new(
                 format!("{volume} was not restored as {new}: {reason}"),
                 format!("{volume} and its services are unchanged."),
             )),
@@ -221,7 +221,7 @@ async fn separate(
     };
     let lost = |why| {
         let next = "The cluster continues the restore in the background. Repeat the command to wait for it.";
-        Failure::not(format!("lost contact with the cluster: {why}"), next)
+        Failure::new(format!("lost contact with the cluster: {why}"), next)
     };
     let (backup, node, path) = poll::until(None, poll, lost).await?;
     if json {
@@ -296,7 +296,7 @@ async fn undo(
                 when(point.time)
             )
         });
-        return Err(Failure::not(
+        return Err(Failure::new(
             format!(
                 "{volume} has no restore to undo{}",
                 reason.unwrap_or_default()
@@ -316,7 +316,7 @@ async fn undo(
     connect::ask(client, Request::put(&route, String::new())).await?;
     let done = match wait_for_job(client, volume, VolumeJobKind::Restore).await {
         Err(failure) if failure.to_string().contains(OLD_LEADER) => {
-            return Err(Failure::not(
+            return Err(Failure::new(
                 "nothing was changed: the Swarm leader cannot undo a restore",
                 OLD_SERVERS,
             ));

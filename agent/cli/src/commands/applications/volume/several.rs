@@ -233,7 +233,7 @@ impl Several<'_> {
             })?;
         }
         results.failures.extend(choice.lost.iter().map(|volume| {
-            Failure::not(
+            Failure::new(
                 format!("{volume} is still unavailable, because its node is lost and it has no such backup"),
                 "Run `swarmer status` for the next step.",
             )
@@ -247,7 +247,7 @@ impl Several<'_> {
         let points: BTreeMap<String, UndoPoint> = self.ask(Request::get(&route)).await?;
         if points.is_empty() {
             let next = "Run `swarmer volume ls VOLUME` to list the backups of a volume.";
-            return Err(Failure::not(
+            return Err(Failure::new(
                 format!("stack {stack} has no restore to undo"),
                 next,
             ));

@@ -129,7 +129,7 @@ async fn replace_own_login(ending: &str, connect: &Connect<'_>) -> Result<(), Fa
     }
     let files = connect
         .files()?
-        .ok_or_else(|| Failure::not("this command has no stored login", ""))?;
+        .ok_or_else(|| Failure::new("this command has no stored login", ""))?;
     let body = json!({ "Role": Role::Operator, "Description": "replaces the founding login" });
     let path = format!("{TOKENS}/create");
     let created: CreatedToken = connect::parse(
@@ -137,7 +137,7 @@ async fn replace_own_login(ending: &str, connect: &Connect<'_>) -> Result<(), Fa
     )?;
     login::change_token(&files, &created.token.parse()?).await?;
     if own_token(connect).await?.as_ref() != Some(&created.summary.id) {
-        return Err(Failure::not(
+        return Err(Failure::new(
             "the cluster does not accept the new login",
             "",
         ));

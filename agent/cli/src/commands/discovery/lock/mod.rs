@@ -134,11 +134,11 @@ impl Lock {
 
     fn ended(&self, end: &End) -> Failure {
         match end {
-            End::Lost(why) => Failure::not(
+            End::Lost(why) => Failure::new(
                 format!("the lock {} was lost: {why}", self.key()),
                 "your command was stopped or never started; check the cluster with `swarmer status`",
             ),
-            End::Signal => Failure::not("interrupted by a signal while waiting for the lock", ""),
+            End::Signal => Failure::new("interrupted by a signal while waiting for the lock", ""),
         }
     }
 

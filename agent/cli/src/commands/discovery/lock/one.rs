@@ -33,7 +33,7 @@ impl Lock {
             let answer = self.read(index).await?;
             match held(&answer)? {
                 Some(held) if held.flags != LOCK => {
-                    return Err(Failure::not(
+                    return Err(Failure::new(
                         format!(
                             "the key {} already exists and is not a single-holder lock",
                             self.key

@@ -174,14 +174,14 @@ impl Semaphore {
         let turns = value.map(|value| serde_json::from_slice::<Turns>(&value));
         match turns {
             Ok(Ok(turns)) if list.flags == SEMAPHORE && turns.limit == self.limit => Ok(turns),
-            Ok(Ok(turns)) if list.flags == SEMAPHORE => Err(Failure::not(
+            Ok(Ok(turns)) if list.flags == SEMAPHORE => Err(Failure::new(
                 format!(
                     "the lock {} already exists with a limit of {} holders",
                     self.key, turns.limit
                 ),
                 format!("use `-n {}`, or choose another lock name", turns.limit),
             )),
-            _ => Err(Failure::not(
+            _ => Err(Failure::new(
                 format!(
                     "the key {} already exists and is not a semaphore (a lock with -n)",
                     self.key

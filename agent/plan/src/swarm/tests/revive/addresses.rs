@@ -90,8 +90,8 @@ fn s4_the_only_manager_saves_its_state_and_recovers_at_its_new_address() {
         .value
         .managers
         .retain(|node, _| node == "sa");
-    assert_eq!(moved.see(may_revive), Ok(Source::Copy));
-    moved.records.revival = Some(moved.records.next_revival(
+    assert_eq!(moved.see(may_recover), Ok(Source::Copy));
+    moved.records.recovery = Some(moved.records.next_recovery(
         &moved.members[&A],
         Source::Copy,
         ClusterTime(990_000),

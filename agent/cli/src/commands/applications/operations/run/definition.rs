@@ -66,7 +66,7 @@ impl Sources<'_> {
         {
             Some(project) => Box::pin(self.of_project(project, short)).await,
             None => Err(deployed.err().unwrap_or_else(|| {
-                Failure::not(
+                Failure::new(
                     format!("the project has no service {short:?}"),
                     "Leave out --from-project to use the deployed service.",
                 )
@@ -80,7 +80,7 @@ impl Sources<'_> {
         }
         let one = OneService::open(self.connect, project, short).await?;
         if one.is_stack_file() {
-            return Err(Failure::not(
+            return Err(Failure::new(
                 format!(
                     "cannot run the project's version of {short}, because `swarmer deploy` has made the stack"
                 ),

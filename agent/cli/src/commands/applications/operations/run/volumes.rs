@@ -94,7 +94,7 @@ impl Volumes<'_> {
             overrides.mounts.push(spec);
             return Ok(());
         }
-        Err(Failure::not(
+        Err(Failure::new(
             format!("no available node has a volume {:?}", mount.source),
             "`swarmer volume ls` lists the pinned volumes. Begin the path of a local directory with ./",
         ))
@@ -129,7 +129,7 @@ impl Volumes<'_> {
             (_, Some(node)) if having.contains(&node) => Ok(Some(node.to_owned())),
             _ => {
                 let names: Vec<String> = having.iter().map(|id| engines.node_name(id)).collect();
-                Err(Failure::not(
+                Err(Failure::new(
                     format!(
                         "cannot choose a node for the run: the unpinned volume {volume} is on {}",
                         names.join(" and ")
@@ -184,7 +184,7 @@ impl Volumes<'_> {
                 json!({ "Type": "volume", "Target": mount.target, "VolumeOptions": options }),
             );
         } else if is_mounted(&self.service["Spec"], &mount.target) {
-            return Err(Failure::not(
+            return Err(Failure::new(
                 format!(
                     "cannot mount the file {source} at {}, because its copy would stay in the service's volume",
                     mount.target

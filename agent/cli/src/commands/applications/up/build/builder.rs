@@ -49,7 +49,7 @@ impl Builder<'_> {
     /// Builds `image` with this machine's engine, which must get the base images itself.
     pub(super) async fn build_as_deployer(&self, image: &str) -> Result<(), Failure> {
         if !succeeds(&["version"]).await {
-            return Err(Failure::not(
+            return Err(Failure::new(
                 "a deployer builds images on its own machine, but `docker version` cannot reach a Docker Engine",
                 "Start Docker and check that your user may use it, or replace `build` with an `image` that you have pushed.",
             ));
@@ -65,7 +65,7 @@ impl Builder<'_> {
         image: &str,
     ) -> Result<&'n Engine, Failure> {
         if !succeeds(&["version"]).await {
-            return Err(Failure::not(
+            return Err(Failure::new(
                 "--build-local needs a Docker Engine on this machine, but `docker version` cannot reach one",
                 "Start Docker and check that your user may use it, or omit --build-local to build on a node.",
             ));
@@ -137,7 +137,7 @@ impl Builder<'_> {
         }
         let best = usable.into_iter().min_by_key(|(_, has)| Reverse(has.len()));
         best.ok_or_else(|| {
-            Failure::not(
+            Failure::new(
                 format!(
                     "cannot build {}, because no {} node is available{reasons}",
                     self.build.name, self.platform

@@ -160,7 +160,7 @@ fn inside(directories: &[PathBuf], root: &Path) -> Vec<String> {
 fn directory(build: &Build, path: &str) -> Result<PathBuf, Failure> {
     let found = fs::read_dir(path).and_then(|_| fs::canonicalize(path));
     found.map_err(|error| {
-        Failure::not(
+        Failure::new(
             format!(
                 "cannot read the build context {path} of {}: {error}",
                 build.name
@@ -181,7 +181,7 @@ fn read_dockerfile(build: &Build) -> Result<(PathBuf, String), Failure> {
             return Ok((path, text));
         }
     }
-    Err(Failure::not(
+    Err(Failure::new(
         format!(
             "cannot build {}: {} does not exist",
             build.name,
@@ -204,7 +204,7 @@ fn read_patterns(paths: &[PathBuf]) -> Result<String, Failure> {
 
 fn parse(patterns: &str, path: &Path) -> Result<Dockerignore, Failure> {
     Dockerignore::parse(patterns).map_err(|error| {
-        Failure::not(
+        Failure::new(
             format!("{}, {error}", path.display()),
             "Correct or remove that pattern.",
         )
@@ -276,7 +276,7 @@ fn too_large(root: &Path, files: &Files) -> Failure {
     } else {
         size(MAX_BYTES)
     };
-    Failure::not(
+    Failure::new(
         format!(
             "the build context {} has more than {limit}; its largest part is {}",
             root.display(),

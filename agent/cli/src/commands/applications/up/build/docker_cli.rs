@@ -67,13 +67,13 @@ impl DockerCli {
         let version = Command::new("docker").arg("--version").output().await;
         let version = version.map_err(|error| {
             let found = format!("cannot run the docker command, which builds need: {error}");
-            Failure::not(found, INSTALL)
+            Failure::new(found, INSTALL)
         })?;
         let has_buildx = needs_buildx(&String::from_utf8_lossy(&version.stdout))?;
         if has_buildx && !succeeds(&["buildx", "version"]).await {
             let found =
                 "Docker's buildx plugin, which builds need, is not installed on this machine";
-            return Err(Failure::not(found, INSTALL));
+            return Err(Failure::new(found, INSTALL));
         }
         Ok(Self {
             has_buildx,
@@ -129,7 +129,7 @@ impl DockerCli {
         match (self.wait(command).await?, &self.node) {
             (Outcome::Succeeded, _) => Ok(()),
             (Outcome::StepKilled, Some(node)) => Err(out_of_memory(build, node).await),
-            _ => Err(Failure::not(
+            _ => Err(Failure::new(
                 format!(
                     "the build of {} failed, so nothing was deployed",
                     build.name
@@ -159,7 +159,7 @@ impl DockerCli {
     async fn execute(&self, command: Command, name: &str) -> Result<(), Failure> {
         let has_succeeded = self.wait(command).await? == Outcome::Succeeded;
         has_succeeded.then_some(()).ok_or_else(|| {
-            Failure::not(
+            Failure::new(
                 format!("`docker {name}` failed, so nothing was deployed"),
                 "Docker's error is shown above.",
             )
@@ -200,7 +200,7 @@ fn needs_buildx(version: &str) -> Result<bool, Failure> {
     // Through a symbolic link, Podman calls itself `docker` in lower case.
     if version.contains("podman version") || version.starts_with("docker version") {
         let found = "the docker command on this machine is Podman, which cannot build on the cluster's nodes";
-        return Err(Failure::not(found, INSTALL));
+        return Err(Failure::new(found, INSTALL));
     }
     let major = version
         .split([' ', '.'])
@@ -326,7 +326,7 @@ async fn out_of_memory(build: &Build, node: &Engine) -> Failure {
     let info = node.call(Request::get("/info")).await.unwrap_or_default();
     let total = info["MemTotal"].as_u64().map(size);
     let total = total.map(|total| format!(" ({total} in total)"));
-    Failure::not(
+    Failure::new(
         format!(
             "the build of {} was killed, probably because node {} ran out of memory{}, so nothing was deployed",
             build.name,
@@ -360,7 +360,7 @@ async fn lose_contact(node: &Engine) -> Failure {
         let has_answered = node.call(Request::get("/_ping")).await.is_ok();
         missed = if has_answered { 0 } else { missed + 1 };
     }
-    Failure::not(
+    Failure::new(
         format!(
             "node {} became unreachable during the build, so nothing was deployed",
             node.name

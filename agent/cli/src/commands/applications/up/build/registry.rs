@@ -55,7 +55,7 @@ impl Registry {
             .collect();
         servers.sort_unstable();
         let Some((_, first)) = servers.first() else {
-            return Err(Failure::not(
+            return Err(Failure::new(
                 "cannot build images, because no server of the cluster runs the registry",
                 "Enable the registry in the servers' configuration, or replace `build` with `image`.",
             ));
@@ -90,7 +90,7 @@ impl Registry {
         let (name, _) = self.host.split_once(':')?;
         let node = &node.name;
         engine_proxies(&info, &self.host).then(|| {
-            Failure::not(
+            Failure::new(
                 format!("Docker on {node} has sent the push for the cluster's registry to its HTTP proxy, so nothing was deployed"),
                 format!("Add {name} to Docker's NO_PROXY on {node} and on the other nodes, and restart Docker there."),
             )
@@ -184,7 +184,7 @@ async fn upload_blob(client: &AgentClient, repository: &str, blob: &Blob) -> Res
 async fn send(client: &AgentClient, request: Request<'_>) -> Result<String, Failure> {
     let failed = |why: String, next: &str| {
         let found = format!("cannot upload the image to the cluster's registry: {why}");
-        Failure::not(found, next)
+        Failure::new(found, next)
     };
     let (from, response) = client.fetch(request).await.map_err(|error| {
         let next = "Check that this machine can reach the servers' registry port, and run the command again.";

@@ -1,6 +1,6 @@
-//! Whether this node may revive a Swarm that has lost its quorum (safety.md, S4).
+//! Whether this node may recover a Swarm that has lost its quorum (safety.md, S4).
 //!
-//! A revived Swarm beside a living quorum would destroy what that has changed since. So the managers
+//! A recovered Swarm beside a living quorum would destroy what that has changed since. So the managers
 //! that may still live elsewhere must be too few for a quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,7 +9,7 @@ use std::time::Duration;
 use swarmer_core::model::{ClusterTime, MemberStatus, NodeId, Role};
 
 use super::leader_plan::quorum;
-use super::revival::Source;
+use super::recovery_record::Source;
 use super::types::{EngineState, LocalRecord, Managers, Origin, SwarmView};
 use super::view::SwarmInput;
 use crate::spec::swarm::{EngineRole, host};
@@ -18,12 +18,12 @@ use crate::spec::swarm::{EngineRole, host};
 const SILENCE: Duration = Duration::from_secs(60);
 /// A person who makes a Swarm by hand gets more time to give it its services.
 const SILENCE_WITH_ANOTHER_SWARM: Duration = Duration::from_secs(300);
-/// After this, another node may take over from one that has begun to revive the Swarm.
+/// After this, another node may take over from one that has begun to recover the Swarm.
 const TAKEN_OVER_AFTER: Duration = Duration::from_secs(180);
 
 /// What the leader of our raft knows of the servers and engines.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Outlook {
+pub struct LeaderView {
     pub now: ClusterTime,
     /// The servers in our raft, whether they vote or not.
     pub servers: BTreeSet<NodeId>,
@@ -41,7 +41,7 @@ pub struct ReportedEngine {
     pub generation: u64,
 }
 
-/// Why a node may not revive the Swarm.
+/// Why a node may not recover the Swarm.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The leader of our raft did not answer, or the managers were never recorded.
@@ -54,10 +54,10 @@ pub enum Refusal {
     /// The engine was no manager, and this server has no copy of the Swarm's state.
     #[error("the node was not a Swarm manager and has no snapshot of the Swarm's state")]
     NoState,
-    /// The engine's state is older than a revival by this node.
+    /// The engine's state is older than a recovery by this node.
     #[error("{0} has already recovered the Swarm from newer state")]
     Outdated(String),
-    /// This node is reviving it.
+    /// This node is recovering it.
     #[error("{0} is already recovering the Swarm")]
     Begun(String),
     /// This node's engine answers as a manager.
@@ -90,9 +90,9 @@ fn lacking(services: &[String]) -> String {
     }
 }
 
-/// Whether this node may revive the Swarm, and from what.
-pub fn may_revive(view: &SwarmInput<'_>) -> Result<Source, Refusal> {
-    let (Some(outlook), Some(managers)) = (view.outlook, &view.records.managers) else {
+/// Whether this node may recover the Swarm, and from what.
+pub fn may_recover(view: &SwarmInput<'_>) -> Result<Source, Refusal> {
+    let (Some(leader_view), Some(managers)) = (view.leader_view, &view.records.managers) else {
         return Err(Refusal::Unknown);
     };
     let managers = &managers.value;
@@ -101,22 +101,22 @@ pub fn may_revive(view: &SwarmInput<'_>) -> Result<Source, Refusal> {
     }
     let source = source(view, managers)?;
     let name = |id: &NodeId| name(view, id);
-    if let Some(revival) = view.records.revival.as_ref().map(|at| &at.value) {
+    if let Some(recovery) = view.records.recovery.as_ref().map(|at| &at.value) {
         let generation = view.record.map_or(0, |record| record.generation);
-        if source == Source::Engine && generation < revival.current() {
-            return Err(Refusal::Outdated(revival.name.clone()));
+        if source == Source::Engine && generation < recovery.current() {
+            return Err(Refusal::Outdated(recovery.name.clone()));
         }
-        let works = outlook.engines.contains_key(&revival.node)
-            && outlook.now.since(revival.begun) < TAKEN_OVER_AFTER;
-        if revival.holder().is_some() && (revival.node == view.me || works) {
-            return Err(Refusal::Begun(revival.name.clone()));
+        let works = leader_view.engines.contains_key(&recovery.node)
+            && leader_view.now.since(recovery.begun) < TAKEN_OVER_AFTER;
+        if recovery.holder().is_some() && (recovery.node == view.me || works) {
+            return Err(Refusal::Begun(recovery.name.clone()));
         }
     }
-    let mut engines = outlook.engines.iter();
+    let mut engines = leader_view.engines.iter();
     if let Some((id, _)) = engines.find(|(_, engine)| engine.role == EngineRole::Manager) {
         return Err(Refusal::Works(name(id)));
     }
-    let others = Others { view, outlook };
+    let others = Others { view, leader_view };
     let elsewhere = others.possible();
     let needed = match source {
         Source::Engine | Source::Copy => quorum(managers.managers.len()),
@@ -126,14 +126,14 @@ pub fn may_revive(view: &SwarmInput<'_>) -> Result<Source, Refusal> {
         return Err(Refusal::Elsewhere(elsewhere));
     }
     if source == Source::Engine {
-        let stopped = others.with_role(&[EngineRole::Silent]);
+        let stopped = others.with_role(&[EngineRole::Unreachable]);
         let running = others.with_role(&[EngineRole::NoQuorum]).len() + 1;
         if !stopped.is_empty() && stopped.len() + running >= needed {
             return Err(Refusal::Stopped(stopped));
         }
     }
     if source == Source::Copy {
-        let roles = [EngineRole::Silent, EngineRole::NoQuorum];
+        let roles = [EngineRole::Unreachable, EngineRole::NoQuorum];
         let mut newer = others.with_role(&roles);
         newer.extend(others.promoted_with_role(&roles));
         if !newer.is_empty() {
@@ -153,7 +153,7 @@ pub fn may_revive(view: &SwarmInput<'_>) -> Result<Source, Refusal> {
     Ok(source)
 }
 
-/// What this node could revive the Swarm from.
+/// What this node could recover the Swarm from.
 fn source(view: &SwarmInput<'_>, managers: &Managers) -> Result<Source, Refusal> {
     let engine = view.engine;
     if let Some(swarm) = view.swarm {
@@ -216,7 +216,7 @@ fn adoptable(view: &SwarmInput<'_>, swarm: &SwarmView) -> Result<(), Refusal> {
 }
 
 /// Another server that has the address of the manager that was copied. Its engine needs no other
-/// address to be corrected, so it revives the Swarm.
+/// address to be corrected, so it recovers the Swarm.
 fn copied_from(view: &SwarmInput<'_>) -> Option<NodeId> {
     let manager = host(&view.copy?.manager);
     let mut members = view.members.values();
@@ -236,7 +236,7 @@ fn name(view: &SwarmInput<'_>, id: &NodeId) -> String {
 /// The Swarm's other managers.
 struct Others<'a> {
     view: &'a SwarmInput<'a>,
-    outlook: &'a Outlook,
+    leader_view: &'a LeaderView,
 }
 
 impl<'a> Others<'a> {
@@ -265,15 +265,15 @@ impl<'a> Others<'a> {
         // Workers are never in our raft.
         let member = self.view.members.get(id);
         let was_server = member.is_none_or(|member| member.role == Role::Server);
-        let out = was_server && !self.outlook.servers.contains(id);
-        let engine = self.outlook.engines.get(id);
+        let out = was_server && !self.leader_view.servers.contains(id);
+        let engine = self.leader_view.engines.get(id);
         let now = engine.and_then(|engine| engine.node.as_deref());
         out || now.is_some_and(|now| now != node)
     }
 
     /// Whether one of the engines is in a Swarm that is not the cluster's.
     fn have_another_swarm(&self) -> bool {
-        let mut engines = self.outlook.engines.values();
+        let mut engines = self.leader_view.engines.values();
         engines.any(|engine| {
             let node = engine.node.as_deref().unwrap_or_default();
             engine.role == EngineRole::Blocked && !node.is_empty()
@@ -288,8 +288,8 @@ impl<'a> Others<'a> {
         let mut names: Vec<String> = living.map(|(_, _, name)| name.clone()).collect();
         // A server may have been promoted just before the quorum was lost.
         let is_recorded = |id: &NodeId| recorded.iter().any(|(owner, ..)| *owner == Some(*id));
-        let new = self.outlook.servers.iter().filter(|id| {
-            let role = self.outlook.engines.get(id).map(|engine| engine.role);
+        let new = self.leader_view.servers.iter().filter(|id| {
+            let role = self.leader_view.engines.get(id).map(|engine| engine.role);
             let idle = matches!(
                 role,
                 Some(
@@ -319,7 +319,7 @@ impl<'a> Others<'a> {
     }
 
     fn has(&self, id: NodeId, node: &str, roles: &[EngineRole]) -> bool {
-        let engine = self.outlook.engines.get(&id);
+        let engine = self.leader_view.engines.get(&id);
         !self.is_gone(&id, node) && engine.is_some_and(|engine| roles.contains(&engine.role))
     }
 }

@@ -1,4 +1,4 @@
-//! Checking silent members with the cloud: which one to ask about next, and whether to remove it. A
+//! Checking unreachable members with the cloud: which one to ask about next, and whether to remove it. A
 //! member is removed at once only if its machine will never run again and nobody has heard the
 //! member since the cloud was asked. Otherwise the usual time-outs apply.
 //!
@@ -46,7 +46,7 @@ pub struct CloudQuery {
 }
 
 impl UnreachableMember<'_> {
-    /// Not alive in the state, and silent for longer than a lease on this leader's clock.
+    /// Not alive in the state, and unreachable for longer than a lease on this leader's clock.
     fn is_unreachable(&self, now: Duration, lease: Duration) -> bool {
         self.member.status != MemberStatus::Alive
             && self
@@ -71,10 +71,10 @@ impl UnreachableMember<'_> {
 pub fn next_query<'a>(
     now: Duration,
     lease: Duration,
-    silent: impl Iterator<Item = UnreachableMember<'a>>,
+    unreachable: impl Iterator<Item = UnreachableMember<'a>>,
     asked: &BTreeMap<NodeId, Duration>,
 ) -> Option<CloudQuery> {
-    let due = silent.filter(|member| {
+    let due = unreachable.filter(|member| {
         let last = asked.get(&member.member.id);
         member.is_unreachable(now, lease)
             && last.is_none_or(|last| now.saturating_sub(*last) >= INTERVAL)

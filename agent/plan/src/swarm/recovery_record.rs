@@ -1,4 +1,4 @@
-//! The record of the Swarm's revivals. It is the lock, too: only the node that it names may make a
+//! The record of the Swarm's recoveries. It is the lock, too: only the node that it names may make a
 //! Swarm without its quorum anew (safety.md, S4).
 
 use serde::{Deserialize, Serialize};
@@ -7,32 +7,33 @@ use swarmer_core::model::{ClusterTime, Member, NodeId};
 use super::records::{Indexed, Records};
 use crate::spec::swarm::host;
 
-/// This label of the Swarm has its generation. Only Swarms that were revived have it.
+/// This label of the Swarm has its generation. Only Swarms that were recovered have it.
 pub const LABEL: &str = "swarmer.generation";
 
-/// The newest revival of the Swarm, also if it has failed. Without one, the Swarm is of generation 0.
+/// The newest recovery of the Swarm, also if it has failed. Without one, the Swarm is of generation 0.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Revival {
+#[serde(rename = "Revival")]
+pub struct RecoveryRecord {
     /// The Swarm's generation when it is done. No number is used twice.
     pub generation: u64,
     /// The generation that counts until then.
     pub before: u64,
-    /// Who revives it, on its own engine.
+    /// Who recovers it, on its own engine.
     pub node: NodeId,
     pub name: String,
     pub source: Source,
     pub begun: ClusterTime,
     pub progress: Progress,
-    /// Addresses of managers that this revival and earlier ones left behind. Some engines still look
+    /// Addresses of managers that this recovery and earlier ones left behind. Some engines still look
     /// for managers there.
     pub gone: Vec<String>,
 }
 
-/// Where the services, networks and secrets of a revived Swarm come from.
+/// Where the services, networks and secrets of a recovered Swarm come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Source {
-    /// From the engine that revives it: it was a manager.
+    /// From the engine that recovers it: it was a manager.
     Engine,
     /// From the newest copy of the Swarm's state.
     Copy,
@@ -48,11 +49,11 @@ pub enum Progress {
     /// The node holds the lock.
     Begun,
     Done,
-    /// The Swarm had a quorum again before it was revived.
+    /// The Swarm had a quorum again before it was recovered.
     Dropped,
 }
 
-impl Revival {
+impl RecoveryRecord {
     /// The generation that engines must have.
     #[must_use]
     pub fn current(&self) -> u64 {
@@ -62,7 +63,7 @@ impl Revival {
         }
     }
 
-    /// The node that revives the Swarm now.
+    /// The node that recovers the Swarm now.
     #[must_use]
     pub fn holder(&self) -> Option<NodeId> {
         (self.progress == Progress::Begun).then_some(self.node)
@@ -81,18 +82,18 @@ impl Records {
     /// The generation of the Swarm that counts.
     #[must_use]
     pub fn generation(&self) -> u64 {
-        self.revival.as_ref().map_or(0, |at| at.value.current())
+        self.recovery.as_ref().map_or(0, |at| at.value.current())
     }
 
-    /// The next revival, by `member`, and the index of the record that it replaces.
+    /// The next recovery, by `member`, and the index of the record that it replaces.
     #[must_use]
-    pub fn next_revival(
+    pub fn next_recovery(
         &self,
         member: &Member,
         source: Source,
         begun: ClusterTime,
-    ) -> Indexed<Revival> {
-        let last = self.revival.as_ref();
+    ) -> Indexed<RecoveryRecord> {
+        let last = self.recovery.as_ref();
         let own = member.address.to_string();
         let managers = self
             .managers
@@ -104,7 +105,7 @@ impl Records {
         gone.retain(|address| *address != own);
         gone.sort();
         gone.dedup();
-        let value = Revival {
+        let value = RecoveryRecord {
             generation: last.map_or(0, |at| at.value.generation) + 1,
             before: self.generation(),
             node: member.id,

@@ -26,7 +26,7 @@ const ACCESS_LABELS: [&str; 3] = [ALLOW, LOGIN, FORWARD_AUTH];
 const NEW: &str = "~";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Outlook {
+pub struct Preflight {
     /// The URLs of the stack's services.
     pub addresses: Vec<String>,
     /// The settings that differ from the defaults, by URL.
@@ -36,7 +36,7 @@ pub struct Outlook {
     pub sites: Vec<Site>,
 }
 
-impl Outlook {
+impl Preflight {
     /// `present`: the Swarm's services, except those that the deploy removes.
     /// `wanted`: the specifications of the stack's services, by name.
     #[must_use]
@@ -46,7 +46,7 @@ impl Outlook {
         setting: Option<&Setting>,
         zones: Option<&Zones>,
     ) -> Self {
-        let mut outlook = Self::default();
+        let mut preflight = Self::default();
         let others = present
             .iter()
             .filter(|service| !wanted.contains_key(&service.name))
@@ -66,21 +66,22 @@ impl Outlook {
                 } else {
                     "proxy_label_invalid"
                 };
-                let problem = about(code, &problem.service, what, problem.closed && uses_proxy);
-                outlook.problems.push(problem);
+                let problem =
+                    stack_problem(code, &problem.service, what, problem.closed && uses_proxy);
+                preflight.problems.push(problem);
             }
         }
         // With `certificates_only`, Traefik's own labels decide which URLs exist.
         let is_traefik = setting.is_some_and(|setting| setting.certificates_only);
         for (name, spec) in wanted {
-            outlook.check_ignored_labels(name, spec, is_traefik);
+            preflight.check_ignored_labels(name, spec, is_traefik);
             let access = spec["Labels"][API_LABEL].as_str();
             if let Some(value) = access.filter(|value| parse_access(value).is_none()) {
                 let what =
                     format!("{name}: {API_LABEL}: expected full, read or off, found {value:?}");
-                outlook
+                preflight
                     .problems
-                    .push(about("api_label_invalid", name, what, true));
+                    .push(stack_problem("api_label_invalid", name, what, true));
             }
         }
         let mut own = found.sites;
@@ -88,23 +89,23 @@ impl Outlook {
         if setting.is_none() && own.iter().any(|site| !site.places.is_empty()) {
             let disabled = "the proxy is disabled, so the stack's host names are not served yet: enable it with `swarmer proxy on --ca letsencrypt`";
             let disabled = StackProblem::warning("proxy_disabled", disabled.to_owned());
-            outlook.problems.push(disabled);
+            preflight.problems.push(disabled);
         }
         if setting.is_none() || is_traefik {
-            return outlook;
+            return preflight;
         }
-        outlook.check_ports(present, wanted);
+        preflight.check_ports(present, wanted);
         for site in &own {
             let settings = site.settings().join(", ");
             for url in site.places.iter().map(|place| format!("https://{place}")) {
                 if !settings.is_empty() {
-                    outlook.settings.insert(url.clone(), settings.clone());
+                    preflight.settings.insert(url.clone(), settings.clone());
                 }
-                outlook.addresses.push(url);
+                preflight.addresses.push(url);
             }
         }
-        outlook.sites = own;
-        outlook
+        preflight.sites = own;
+        preflight
     }
 
     /// Refuses labels and values that some node does not know yet, because that node would close the service.
@@ -136,7 +137,8 @@ impl Outlook {
                     "{name}: {feature} needs Swarmer {needs} on every node, because older nodes block a service whose labels they do not understand. Upgrade these nodes first, or remove lost ones with `swarmer members remove`: {}",
                     older.join(", ")
                 );
-                self.problems.push(about("needs_upgrade", name, what, true));
+                self.problems
+                    .push(stack_problem("needs_upgrade", name, what, true));
             }
         }
     }
@@ -146,7 +148,7 @@ impl Outlook {
         let is_public = spec["Labels"][HOST].is_string();
         let mut report = |known: &str, what: String| {
             let would_be_open = is_public && !is_traefik && ACCESS_LABELS.contains(&known);
-            let problem = about(
+            let problem = stack_problem(
                 "proxy_label_ignored",
                 name,
                 format!("{name}: {what}"),
@@ -211,13 +213,13 @@ impl Outlook {
                 );
                 // A service that already publishes the port can still be updated.
                 self.problems
-                    .push(about("port_of_proxy", name, what, !has_it));
+                    .push(stack_problem("port_of_proxy", name, what, !has_it));
             }
         }
     }
 }
 
-fn about(code: &str, service: &str, what: String, fails: bool) -> StackProblem {
+fn stack_problem(code: &str, service: &str, what: String, fails: bool) -> StackProblem {
     StackProblem {
         fails,
         service: Some(service.to_owned()),
@@ -274,13 +276,13 @@ mod tests {
     #[test]
     fn urls_are_listed_only_while_the_proxy_is_enabled() {
         let stack = wanted("shop.example.com shop.example.com/old", 8080);
-        let outlook = Outlook::of(&[], &stack, Some(&open()), None);
+        let preflight = Preflight::of(&[], &stack, Some(&open()), None);
         assert_eq!(
-            outlook.addresses,
+            preflight.addresses,
             ["https://shop.example.com", "https://shop.example.com/old"]
         );
-        assert!(outlook.problems.is_empty());
-        let closed = Outlook::of(&[], &stack, None, None);
+        assert!(preflight.problems.is_empty());
+        let closed = Preflight::of(&[], &stack, None, None);
         assert!(closed.addresses.is_empty());
         assert!(closed.problems[0].what.contains("swarmer proxy on"));
     }
@@ -297,20 +299,20 @@ mod tests {
             .into(),
             ..SwarmService::default()
         };
-        let outlook = Outlook::of(
+        let preflight = Preflight::of(
             &[other],
             &wanted("a.example.com", 8080),
             Some(&open()),
             None,
         );
-        assert!(outlook.addresses.is_empty());
+        assert!(preflight.addresses.is_empty());
         assert!(
-            outlook.problems[0]
+            preflight.problems[0]
                 .what
                 .contains("used by the older service old")
         );
-        let wrong = Outlook::of(&[], &wanted("http://a", 8080), Some(&open()), None);
-        assert!(wrong.problems[0].fails && !outlook.problems[0].fails);
+        let wrong = Preflight::of(&[], &wanted("http://a", 8080), Some(&open()), None);
+        assert!(wrong.problems[0].fails && !preflight.problems[0].fails);
     }
 
     fn labelled(key: &str, value: &str) -> BTreeMap<String, Value> {
@@ -334,10 +336,10 @@ mod tests {
             for minor in [1, 2, 3] {
                 let nodes = [("s1", 3), ("w1", minor)];
                 let nodes = nodes.map(|(name, minor)| (name.to_owned(), Version::new(0, minor, 0)));
-                let mut outlook = Outlook::default();
-                outlook.check_versions(&labelled(key, value), &nodes);
+                let mut preflight = Preflight::default();
+                preflight.check_versions(&labelled(key, value), &nodes);
                 let ending = format!("remove`: w1 (0.{minor}.0)");
-                let mut problems = outlook.problems.iter();
+                let mut problems = preflight.problems.iter();
                 let is_refused =
                     problems.any(|problem| problem.fails && problem.what.ends_with(&ending));
                 assert_eq!(is_refused, is_new && minor < 3, "{key}: {value}, {minor}");
@@ -348,8 +350,8 @@ mod tests {
     #[test]
     fn the_plan_shows_the_settings_of_each_url() {
         let stack = labelled("swarmer.timeout", "90");
-        let outlook = Outlook::of(&[], &stack, Some(&open()), None);
-        assert_eq!(outlook.settings["https://a.example.com"], "timeout 1m30s");
+        let preflight = Preflight::of(&[], &stack, Some(&open()), None);
+        assert_eq!(preflight.settings["https://a.example.com"], "timeout 1m30s");
     }
 
     #[test]
@@ -357,9 +359,9 @@ mod tests {
         let stack = labelled("swarmer.forward-auth", "sso_auth/check");
         let others = [service("shop_web", &stack["shop_web"], &[])];
         for (removed, warnings) in [("sso_auth", 1), ("sso_db", 0)] {
-            let mut outlook = Outlook::default();
-            outlook.check_removed(&[removed], &others);
-            assert_eq!(outlook.problems.len(), warnings);
+            let mut preflight = Preflight::default();
+            preflight.check_removed(&[removed], &others);
+            assert_eq!(preflight.problems.len(), warnings);
         }
     }
 
@@ -391,7 +393,7 @@ mod tests {
             ),
             (protected, traefik, "Traefik's own middleware", false),
         ] {
-            let problems = Outlook::of(&[], &stack, Some(&setting), None).problems;
+            let problems = Preflight::of(&[], &stack, Some(&setting), None).problems;
             assert_eq!(problems.len(), 1, "{problems:?}");
             assert!(problems[0].what.contains(hint) && problems[0].fails == fails);
         }
@@ -401,8 +403,8 @@ mod tests {
     fn a_new_service_may_not_publish_the_proxy_s_ports() {
         let stack = wanted("a.example.com", 443);
         let fails = |present: &[SwarmService], setting: Option<&Setting>| {
-            let outlook = Outlook::of(present, &stack, setting, None);
-            let mut ports = outlook.problems.iter();
+            let preflight = Preflight::of(present, &stack, setting, None);
+            let mut ports = preflight.problems.iter();
             let port = ports.find(|problem| problem.what.contains("port 443"));
             port.map(|problem| problem.fails)
         };
