@@ -155,7 +155,7 @@ mod tests {
         let members = [MemberSummary {
             name: "w1".to_owned(),
             address: "10.0.0.14".to_owned(),
-            status: "failed".to_owned(),
+            status: "failed".into(),
             ..MemberSummary::default()
         }];
         let refusal = |last| member_refusal(Ipv4Addr::new(10, 0, 0, last), &members);

@@ -7,7 +7,7 @@ use super::connect::{self, Connect};
 use super::login;
 use super::operator_files::Addresses;
 use crate::failure::Failure;
-use swarmer_core::model::{ClusterStatus, MemberSummary, Ports};
+use swarmer_core::model::{ClusterStatus, MemberStatus, MemberSummary, Ports};
 use swarmer_runtime::http_client::{AgentClient, Answer, Request};
 use swarmer_runtime::task::clock;
 
@@ -111,13 +111,13 @@ pub(crate) async fn connect_to(node: &str, connect: &Connect<'_>) -> Result<Agen
 /// The nodes' addresses: servers first, and live nodes before the others.
 pub(super) fn addresses(status: &ClusterStatus) -> Addresses {
     let mut members: Vec<&MemberSummary> = status.members.iter().collect();
-    members.sort_by_key(|member| (member.role != "server", member.status != "alive"));
+    members.sort_by_key(|member| (!member.is_server(), member.status != MemberStatus::Alive));
     let all = |port: fn(&Ports) -> u16| {
         let addresses = members.iter().filter_map(|member| member.address_of(port));
         addresses.collect()
     };
     let servers = |port: fn(&Ports) -> u16| {
-        let servers = members.iter().filter(|member| member.role == "server");
+        let servers = members.iter().filter(|member| member.is_server());
         servers
             .filter_map(|member| member.address_of(port))
             .collect()

@@ -11,8 +11,9 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use rustls::ClientConfig;
 use serde_json::Value;
-use swarmer_core::model::{ClusterStatus, MemberSummary, facts};
+use swarmer_core::model::{ClusterStatus, MemberStatus, MemberSummary, facts};
 use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::swarm::EngineRole;
 use swarmer_runtime::http_client::{AgentClient, ClientError, Request, Target};
 use swarmer_runtime::pki::{CertStore, Csr, NodeKey, tls};
 
@@ -163,7 +164,9 @@ impl Engines {
     pub(crate) fn node(&self, id: &str) -> Result<Engine, Failure> {
         let status = self.status.lock();
         let member = member(&status, id);
-        let reachable = member.filter(|member| matches!(&*member.status, "alive" | "leaving"));
+        let reachable = member.filter(|member| {
+            member.status == MemberStatus::Alive || member.status == MemberStatus::Leaving
+        });
         reachable
             .and_then(|member| self.engine(member))
             .ok_or_else(|| {
@@ -197,7 +200,7 @@ impl Engines {
         let status = self.status.lock().clone();
         let servers = by_preference(&status)
             .into_iter()
-            .filter(|member| member.role == "server");
+            .filter(|member| member.is_server());
         let mut engines: Vec<Engine> = servers.filter_map(|server| self.engine(server)).collect();
         engines.sort_by_key(|engine| engine.name != *self.manager.lock());
         let mut first_failure = None;
@@ -268,9 +271,9 @@ pub(crate) fn by_preference(status: &ClusterStatus) -> Vec<&MemberSummary> {
     let mut members: Vec<&MemberSummary> = status.members.iter().collect();
     members.sort_by_key(|member| {
         (
-            member.status != "alive",
-            member.reported("swarm") != "manager",
-            member.role != "server",
+            member.status != MemberStatus::Alive,
+            member.reported(facts::SWARM) != EngineRole::Manager.to_string(),
+            !member.is_server(),
         )
     });
     members

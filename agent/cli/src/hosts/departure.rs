@@ -85,7 +85,7 @@ pub(crate) fn plan(
             .iter()
             .filter(|member| !is_listed(member))
             .collect();
-        ends_cluster = remaining.iter().all(|member| member.role != "server");
+        ends_cluster = remaining.iter().all(|member| !member.is_server());
         consequence(first, &remaining)
             .map(&mut accept)
             .transpose()?;
@@ -158,12 +158,9 @@ fn consequence(status: &ClusterStatus, remaining: &[&MemberSummary]) -> Option<P
     let before = status
         .members
         .iter()
-        .filter(|member| member.role == "server")
+        .filter(|member| member.is_server())
         .count();
-    let servers = remaining
-        .iter()
-        .filter(|member| member.role == "server")
-        .count();
+    let servers = remaining.iter().filter(|member| member.is_server()).count();
     let expect = status.expect.unwrap_or(0) as usize;
     let names: Vec<&str> = remaining
         .iter()

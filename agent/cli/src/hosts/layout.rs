@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use swarmer_core::config::{Config, DEFAULT_RPC_PORT, JoinSource, MAX_EXPECT, SecretSource};
-use swarmer_core::model::{ClusterStatus, MemberSummary, Name, Role, is_public};
+use swarmer_core::model::{ClusterStatus, MemberStatus, MemberSummary, Name, Role, is_public};
 use swarmer_plan::network::NetworkSettings;
 
 use super::candidate::{self, Candidate, error, warning};
@@ -245,12 +245,15 @@ pub(crate) fn add(
     }
     let taken: Vec<&str> = others.iter().map(|other| other.name.as_str()).collect();
     let nodes = nodes(hosts, addresses, &taken, |_, _| role)?;
-    let is_server = |member: &&MemberSummary| member.role == "server";
+    let is_server = |member: &&MemberSummary| member.is_server();
     let mut expect = status.expect.unwrap_or(1);
     let mut warnings = Vec::new();
     if role == Role::Server {
         let others = others.into_iter().filter(is_server);
-        let count = others.filter(|other| other.status == "alive").count() + hosts.len();
+        let count = others
+            .filter(|other| other.status == MemberStatus::Alive)
+            .count()
+            + hosts.len();
         // A server without a vote never becomes a Swarm manager, and the cluster would not be healthy.
         let voters = u32::try_from(count).unwrap_or(u32::MAX);
         if voters > MAX_EXPECT {

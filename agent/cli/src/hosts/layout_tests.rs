@@ -236,8 +236,8 @@ fn every_added_server_gets_a_vote() {
         expect: Some(1),
         members: vec![MemberSummary {
             name: "h1".to_owned(),
-            role: "server".to_owned(),
-            status: "alive".to_owned(),
+            role: "server".into(),
+            status: "alive".into(),
             address: "10.0.0.1".to_owned(),
             ports: Ports {
                 rpc: 8300,
@@ -317,7 +317,7 @@ fn uninstall_leaves_a_cluster_that_continues_and_keeps_an_adopted_swarm() {
         in_swarm(&mut all[1], false, "10.0.0.1");
         let member = |name: &str, role: &str, address: &str| MemberSummary {
             name: name.to_owned(),
-            role: role.to_owned(),
+            role: role.into(),
             address: address.to_owned(),
             ..MemberSummary::default()
         };

@@ -7,7 +7,7 @@ use serde_json::json;
 use swarmer_api::join_client::{JoinChannel, JoinError};
 use swarmer_api::responses::{CreatedToken, TokenSummary};
 use swarmer_core::config::{Secret, Site};
-use swarmer_core::model::{ClusterStatus, MemberSummary, Role, facts, text};
+use swarmer_core::model::{ClusterStatus, MemberStatus, MemberSummary, Role, facts, text};
 use swarmer_plan::health;
 use swarmer_plan::network::NetworkSettings;
 use swarmer_runtime::http_client::{self, AgentClient, Request};
@@ -251,9 +251,9 @@ fn existing(status: &ClusterStatus, site: Site) -> Existing {
     let mut alive: Vec<_> = status
         .members
         .iter()
-        .filter(|member| member.status == "alive")
+        .filter(|member| member.status == MemberStatus::Alive)
         .collect();
-    alive.sort_by_key(|member| member.role != "server");
+    alive.sort_by_key(|member| !member.is_server());
     // The other ports may be closed to hosts that are not members yet. Status reports them after the join.
     let members = alive.into_iter().filter_map(|member| {
         let rpc = member.address_of(|ports| ports.rpc)?;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use swarmer_core::model::{ClusterStatus, Finding, duration, text};
+use swarmer_core::model::{ClusterStatus, Finding, MemberStatus, duration, text};
 use swarmer_plan::{codes, health};
 use swarmer_runtime::task::clock;
 
@@ -124,7 +124,7 @@ fn not_joined(plan: &Plan, status: &ClusterStatus) -> Option<String> {
     }
     let absent = plan.parts().filter(|part| {
         let mut members = status.members.iter();
-        !members.any(|member| member.name == part.node.name && member.status == "alive")
+        !members.any(|member| member.name == part.node.name && member.status == MemberStatus::Alive)
     });
     let labels: Vec<&str> = absent.map(|part| part.host.label()).collect();
     (!labels.is_empty()).then(|| format!("not a live member yet: {}", text::list(&labels)))

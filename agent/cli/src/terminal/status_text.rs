@@ -3,7 +3,9 @@
 use std::fmt::Write as _;
 
 use swarmer_core::model::duration::{age, ago};
-use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, Severity, facts};
+use swarmer_core::model::{
+    CheckStatus, ClusterStatus, Finding, Lenient, MemberStatus, MemberSummary, Severity, facts,
+};
 use swarmer_plan::health;
 use swarmer_runtime::task::clock;
 
@@ -178,7 +180,7 @@ fn table(status: &ClusterStatus) -> Table {
     });
     let now = clock::unix_millis() / 1000;
     for member in &status.members {
-        let alive = member.status == "alive";
+        let alive = member.status == MemberStatus::Alive;
         // The last report of a dead node is outdated.
         let reported = |key| {
             if alive {
@@ -193,7 +195,7 @@ fn table(status: &ClusterStatus) -> Table {
         };
         table.row([
             member.name.clone(),
-            member.raft_role().to_owned(),
+            member.raft_role(),
             member.address.clone(),
             state,
             member.lease_age.map(age).unwrap_or_default(),
@@ -221,13 +223,15 @@ const UNREACHABLE: &str = "unreachable";
 pub fn state(status: &ClusterStatus, member: &MemberSummary) -> &'static str {
     let mut findings = status.findings.iter();
     let worst = findings.find(|finding| finding.subject == member.name);
-    match (member.status.as_str(), worst.map(|worst| worst.severity)) {
-        ("lapsed" | "failed", _) => UNREACHABLE,
-        ("leaving", _) => "leaving",
-        (_, Some(Severity::Fails)) if member.health.as_deref() != Some("passing") => "starting",
-        (_, Some(Severity::Fails)) => "failing",
-        (_, Some(Severity::Warns)) => "warning",
-        (_, None) => "healthy",
+    match worst.map(|worst| worst.severity) {
+        _ if member.is_unreachable() => UNREACHABLE,
+        _ if member.status == MemberStatus::Leaving => "leaving",
+        Some(Severity::Fails) if member.health != Some(Lenient::Known(CheckStatus::Passing)) => {
+            "starting"
+        }
+        Some(Severity::Fails) => "failing",
+        Some(Severity::Warns) => "warning",
+        None => "healthy",
     }
 }
 
@@ -237,7 +241,7 @@ fn without_leader(text: &mut String, status: &ClusterStatus, answering: &[bool])
     let mut servers = 0;
     let mut unreachable = Vec::new();
     for (member, answers) in status.members.iter().zip(answering) {
-        if member.role == "server" {
+        if member.is_server() {
             servers += 1;
             if !answers {
                 unreachable.push(member.name.as_str());
@@ -245,7 +249,7 @@ fn without_leader(text: &mut String, status: &ClusterStatus, answering: &[bool])
         }
         table.row([
             member.name.clone(),
-            member.role.clone(),
+            member.role.to_string(),
             format!("{}:{}", member.address, member.ports.rpc),
             state(status, member).to_owned(),
             if *answers { "yes" } else { "NO" }.to_owned(),

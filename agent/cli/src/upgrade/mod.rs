@@ -21,7 +21,7 @@ use rolling::Orchestrator;
 use state_store::StateStore;
 use swarmer_api::responses::UpgradeFinished;
 use swarmer_core::config::Site;
-use swarmer_core::model::{ClusterStatus, MemberSummary};
+use swarmer_core::model::{ClusterStatus, MemberStatus, MemberSummary};
 use swarmer_plan::upgrade::rolling::{
     Driver, Machine, RollingUpgrade, UpgradeRequest, UpgradeState, UpgradeStep,
 };
@@ -43,7 +43,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The servers that hold their lease.
 fn servers(status: &ClusterStatus) -> impl Iterator<Item = &MemberSummary> {
     let members = status.members.iter();
-    members.filter(|member| member.role == "server" && member.status == "alive")
+    members.filter(|member| member.is_server() && member.status == MemberStatus::Alive)
 }
 
 #[derive(Args)]
@@ -254,8 +254,9 @@ async fn fill_emptied(
 ) -> Result<bool, Failure> {
     let acts = NodeActions::of(connect, status, roll);
     let stays = |machine: &Machine| {
-        let is_leaving =
-            |member: &MemberSummary| member.id == machine.id && member.status == "leaving";
+        let is_leaving = |member: &MemberSummary| {
+            member.id == machine.id && member.status == MemberStatus::Leaving
+        };
         matches!(
             machine.step,
             UpgradeStep::Empties

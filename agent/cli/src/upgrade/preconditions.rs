@@ -96,7 +96,7 @@ fn check_in_place(
     }
     let required = in_place::required_of_servers(keep_volumes);
     let is_old = |member: &&MemberSummary| {
-        member.role == "server" && !member.version.parse().is_ok_and(|runs| required <= runs)
+        member.is_server() && !member.version.parse().is_ok_and(|runs| required <= runs)
     };
     let old = status.members.iter().filter(is_old);
     let old: Vec<&str> = old.map(|server| server.name.as_str()).collect();

@@ -12,7 +12,7 @@ mod volumes;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId};
+use swarmer_core::model::{ClusterStatus, MemberStatus, MemberSummary, NodeId};
 use swarmer_plan::health::spare_servers;
 use swarmer_plan::membership::removal::may_have_last_copies;
 use swarmer_plan::upgrade::rolling::{Machine, RollingUpgrade, UpgradeState, UpgradeStep};
@@ -410,15 +410,15 @@ impl<'c> Orchestrator<'c> {
         }
         let hand = self.node_progress.entry(member.id).or_default();
         let is_asked = hand.asked.is_some_and(|at| at.elapsed() < LEAVES_AGAIN);
-        if member.status == "leaving" && is_asked {
+        if member.status == MemberStatus::Leaving && is_asked {
             return Ok(StepOutcome::Waits("leaving the cluster".to_owned()));
         }
         hand.asked = Some(clock::now());
         let acts = NodeActions::of(self.connect, status, &self.roll);
         match acts.leave(member).await {
-            Err(Failure::Other { .. }) if member.status == "leaving" => Ok(StepOutcome::Waits(
-                "waiting until this node can leave safely".to_owned(),
-            )),
+            Err(Failure::Other { .. }) if member.status == MemberStatus::Leaving => Ok(
+                StepOutcome::Waits("waiting until this node can leave safely".to_owned()),
+            ),
             Ok(()) => Ok(StepOutcome::Waits("leaving the cluster".to_owned())),
             Err(Failure::Other { found, .. }) => Ok(StepOutcome::Stops(found)),
             Err(failure) if took >= self.options.drain => {

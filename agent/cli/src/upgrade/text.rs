@@ -208,7 +208,7 @@ pub(super) fn state(roll: &RollingUpgrade, now: u64) -> String {
         };
         table.row([
             machine.name.clone(),
-            machine.role.clone(),
+            machine.role.to_string(),
             machine.version.clone(),
             step(&machine.step, roll.in_place),
             since,

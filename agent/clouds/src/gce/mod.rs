@@ -40,6 +40,7 @@ const API: &str = "https://compute.googleapis.com";
 const FIRMWARE: &str = "/sys/class/dmi/id/sys_vendor";
 /// Of 500 instances each.
 const MAX_PAGES: usize = 200;
+const RUNNING: &str = "RUNNING";
 
 pub(super) struct Gce {
     api: String,
@@ -183,7 +184,7 @@ impl Gce {
     }
 
     fn address_of(&self, instance: &Instance) -> Result<IpAddr, SkipReason> {
-        if instance.status != "RUNNING" {
+        if instance.status != RUNNING {
             return Err(SkipReason::State(instance.status.clone()));
         }
         Machine::private_address(instance.addresses(), &self.network)

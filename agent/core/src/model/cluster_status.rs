@@ -1,6 +1,6 @@
 //! The JSON response of `/v1/swarmer/status`, which the agent sends and the CLI reads.
 //!
-//! Roles and states are strings, so that the CLI can read the response of a newer agent.
+//! Roles and statuses are [`Lenient`], so that the CLI can read the response of a newer agent.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 use super::amounts::Amounts;
 use super::finding::Finding;
 use super::id::NodeId;
-use super::member::Ports;
+use super::member::{MemberStatus, Ports, Role};
+use super::{CheckStatus, Lenient};
 
 /// The cluster as one node and the leader see it. Times are in milliseconds.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -172,15 +173,15 @@ pub struct SwarmSummary {
 pub struct MemberSummary {
     pub id: NodeId,
     pub name: String,
-    pub role: String,
-    pub status: String,
+    pub role: Lenient<Role>,
+    pub status: Lenient<MemberStatus>,
     pub address: String,
     pub ports: Ports,
     pub version: String,
     pub leader: bool,
     pub voter: bool,
     /// The status of its `serfHealth` check.
-    pub health: Option<String>,
+    pub health: Option<Lenient<CheckStatus>>,
     /// The time since the member's lease was last renewed.
     pub lease_age: Option<u64>,
     /// For a member that has recently been unreachable too often: the time until it counts as alive again.
@@ -205,12 +206,23 @@ impl MemberSummary {
 
     /// `leader`, `voter` or `server` for a server, else its role.
     #[must_use]
-    pub fn raft_role(&self) -> &str {
-        match self.role.as_str() {
-            "server" if self.leader => "leader",
-            "server" if self.voter => "voter",
-            role => role,
+    pub fn raft_role(&self) -> String {
+        match &self.role {
+            Lenient::Known(Role::Server) if self.leader => "leader".to_owned(),
+            Lenient::Known(Role::Server) if self.voter => "voter".to_owned(),
+            role => role.to_string(),
         }
+    }
+
+    #[must_use]
+    pub fn is_server(&self) -> bool {
+        self.role == Role::Server
+    }
+
+    /// Whether the member's lease has expired.
+    #[must_use]
+    pub fn is_unreachable(&self) -> bool {
+        matches!(self.status, Lenient::Known(status) if status.is_unreachable())
     }
 
     /// What the node reports under `key`; empty if nothing.
@@ -227,7 +239,7 @@ impl MemberSummary {
 }
 
 pub fn is_alive(member: &MemberSummary) -> bool {
-    member.status == "alive" && !member.restarting
+    member.status == MemberStatus::Alive && !member.restarting
 }
 
 #[cfg(test)]

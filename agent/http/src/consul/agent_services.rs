@@ -9,7 +9,9 @@ use ring::digest;
 use serde::Serialize;
 use serde_json::Value;
 use swarmer_core::config::unknown_service_keys;
-use swarmer_core::model::{CheckRow, SERVICE_MAINTENANCE, ServiceRow, duration, is_reserved};
+use swarmer_core::model::{
+    CheckRow, CheckStatus, Lenient, SERVICE_MAINTENANCE, ServiceRow, duration, is_reserved,
+};
 use swarmer_plan::services::sync::{LocalCheck, LocalRows};
 
 use super::agent_checks::{publish, turn_maintenance};
@@ -192,9 +194,9 @@ fn wants_text(request: &Request) -> bool {
 }
 
 fn status_code(aggregated: &str) -> u16 {
-    match aggregated {
-        "passing" => 200,
-        "warning" => 429,
+    match Lenient::from(aggregated) {
+        Lenient::Known(CheckStatus::Passing) => 200,
+        Lenient::Known(CheckStatus::Warning) => 429,
         _ => 503,
     }
 }

@@ -21,6 +21,8 @@ use super::{MEMORY, MEMORY_VERSION, SwarmLoop, WorkError, revive};
 const CONFIG: &str = "/etc/docker/daemon.json";
 const ROOT: &str = "/var/lib/docker";
 const SWARM_DIR: &str = "swarm";
+/// The organizational unit in the certificate of a Swarm manager.
+const MANAGER_UNIT: &str = "swarm-manager";
 /// The name of an old state, followed by the Unix time at which the engine gave it up.
 const OLD: &str = "swarm-outdated-";
 const KEEP: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -135,7 +137,7 @@ fn root_of(recorded: Option<&str>, named: Option<&str>) -> PathBuf {
 
 pub(super) fn managed_swarm(root: &Path) -> Option<String> {
     let (cluster, role) = organization_of_pem(&read_certificate(root)?).ok()?;
-    (role == "swarm-manager").then_some(cluster)
+    (role == MANAGER_UNIT).then_some(cluster)
 }
 
 pub(super) fn stored_certificate(root: &Path) -> Option<StoredCertificate> {

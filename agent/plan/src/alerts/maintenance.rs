@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use swarmer_core::model::ClusterStatus;
+use swarmer_core::model::{ClusterStatus, MemberStatus};
 
 use super::problems::{AVAILABILITY, Key, Level, SERVICE, VOTERS, WORKERS};
 use crate::deploys::Deploy;
@@ -58,7 +58,7 @@ impl Maintenance {
         let mut lost = status
             .members
             .iter()
-            .filter(|member| member.status != "alive");
+            .filter(|member| member.status != MemberStatus::Alive);
         self.explains_workers = lost.all(|member| nodes.contains(member.name.as_str()));
         for volume in pinned(status) {
             if nodes.contains(volume.owner.as_str()) || volume.doing == Some(VolumeJobKind::Move) {

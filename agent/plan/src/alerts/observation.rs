@@ -114,17 +114,15 @@ impl Observation {
     pub(super) fn of_status(status: &ClusterStatus) -> Self {
         let members = || status.members.iter();
         let mut unreachable = BTreeSet::new();
-        for member in
-            members().filter(|member| matches!(member.status.as_str(), "lapsed" | "failed"))
-        {
+        for member in members().filter(|member| member.is_unreachable()) {
             unreachable.insert(member.name.clone());
-            unreachable.extend((member.role != "server").then(|| WORKERS.to_owned()));
+            unreachable.extend((!member.is_server()).then(|| WORKERS.to_owned()));
         }
         let managers = || {
             members()
                 .filter(|member| EngineRole::reported(&member.report) == Some(EngineRole::Manager))
         };
-        let has_lost_manager = managers().any(|manager| manager.status == "lapsed");
+        let has_lost_manager = managers().any(|manager| manager.status == MemberStatus::Lapsed);
         let mut live = managers().filter(|manager| is_alive(manager)).peekable();
         let only_followers_report = live.peek().is_some()
             && live.all(|manager| manager.reported(facts::SWARM_LEADS) == "false");
@@ -142,7 +140,7 @@ impl Observation {
             members: members().map(|member| member.name.clone()).collect(),
             unreachable,
             lacks_reports: members()
-                .any(|member| member.status == "alive" && member.report.is_empty()),
+                .any(|member| member.status == MemberStatus::Alive && member.report.is_empty()),
             lacks_swarm_leader: has_lost_manager
                 || only_followers_report
                 || findings.any(|finding| codes::code_of(finding) == codes::SWARM_NO_LEADER),

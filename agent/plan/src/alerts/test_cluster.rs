@@ -31,11 +31,11 @@ impl TestCluster {
             MemberSummary {
                 id: NodeId::from_u128(id),
                 name: (*name).to_owned(),
-                role: if is_server { "server" } else { "worker" }.to_owned(),
-                status: "alive".to_owned(),
+                role: if is_server { "server" } else { "worker" }.into(),
+                status: "alive".into(),
                 leader: id == 1,
                 voter: is_server,
-                health: Some("passing".to_owned()),
+                health: Some("passing".into()),
                 report: [(facts::ENGINE_ROLE, engine), (facts::SWARM_COPY, "copy")]
                     .map(|(key, value)| (key.to_owned(), value.to_owned()))
                     .into(),
@@ -81,7 +81,7 @@ impl TestCluster {
     }
 
     pub(super) fn set_status(&mut self, node: &str, status: &str) {
-        status.clone_into(&mut self.node(node).status);
+        self.node(node).status = status.into();
     }
 
     pub(super) fn observation(&mut self) -> Observation {

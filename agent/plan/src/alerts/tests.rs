@@ -105,7 +105,7 @@ fn a_dead_node_and_its_consequences_are_one_message() {
     cluster.set_status("s3", "alive");
     cluster.node("s3").health = None;
     assert_eq!(cluster.run(25), ["Resolved: s3 is unreachable"]);
-    cluster.node("s3").health = Some("passing".to_owned());
+    cluster.node("s3").health = Some("passing".into());
     cluster.status.voters.push("s3".to_owned());
     cluster.lacks("db=0/1");
     assert_eq!(cluster.run(60), ["db has 0 of 1 tasks running"]);

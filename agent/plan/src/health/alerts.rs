@@ -4,7 +4,7 @@ use swarmer_core::model::{ClusterStatus, Finding, facts, is_alive};
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let servers = status.members.iter();
-    let mut servers = servers.filter(|member| member.role == "server" && is_alive(member));
+    let mut servers = servers.filter(|member| member.is_server() && is_alive(member));
     let reported = servers
         .find_map(|server| serde_json::from_str(&server.reported(facts::ALERT_FINDINGS)).ok());
     reported.unwrap_or_default()

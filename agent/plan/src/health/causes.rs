@@ -4,7 +4,7 @@
 
 use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, facts};
 
-use super::{is_unreachable, servers};
+use super::servers;
 use crate::volumes::pinned;
 
 /// Groups the findings about services that do not work. If a service had a task or its volume on a node
@@ -23,7 +23,7 @@ pub(super) fn group_symptoms(status: &ClusterStatus, mut symptoms: Vec<Finding>)
         let mut dead = status
             .members
             .iter()
-            .filter(|member| is_unreachable(member));
+            .filter(|member| member.is_unreachable());
         let cause = match dead.find(|node| depends_on(&symptom.subject, node)) {
             Some(node) => Some(servers::unreachable(status, node)),
             None => {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use swarmer_core::model::{ClusterStatus, Finding, duration, list};
 
-use super::{is_unreachable, replication, servers};
+use super::{replication, servers};
 use crate::codes;
 use crate::stacks::stack_changes::name_in_file;
 use crate::volumes::{Summary, pinned};
@@ -65,7 +65,7 @@ pub fn explain_lost_volumes(
                 }
                 (_, None) => false,
                 (codes::NODE_UNREACHABLE, Some(owner)) => owner.name == finding.subject,
-                (_, Some(owner)) => owner.role != "server" && is_unreachable(owner),
+                (_, Some(owner)) => !owner.is_server() && owner.is_unreachable(),
             }
         };
         let lost: Vec<&Summary> = all.iter().filter(is_lost).collect();

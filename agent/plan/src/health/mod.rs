@@ -174,9 +174,5 @@ fn is_heard(member: &MemberSummary) -> bool {
     is_alive(member) && !member.report.is_empty()
 }
 
-fn is_unreachable(member: &MemberSummary) -> bool {
-    matches!(member.status.as_str(), "lapsed" | "failed")
-}
-
 #[cfg(test)]
 mod tests;

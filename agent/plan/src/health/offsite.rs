@@ -158,7 +158,7 @@ mod tests {
         let mut status = ClusterStatus {
             time: 100 * MINUTE,
             members: vec![MemberSummary {
-                role: "server".to_owned(),
+                role: "server".into(),
                 report: [(facts::OFFSITE_BACKUP.to_owned(), fact)].into(),
                 ..MemberSummary::default()
             }],

@@ -1,8 +1,8 @@
 //! Findings about pinned volumes: lost owners, failed backups, and services that endanger the data.
 
-use swarmer_core::model::{ClusterStatus, Finding, list};
+use swarmer_core::model::{ClusterStatus, Finding, MemberStatus, list};
 
-use super::{is_unreachable, replication, servers};
+use super::{replication, servers};
 use crate::codes;
 use crate::volumes::{
     AWAITS_RESTORE, CopiedDirectory, PIN_FINDINGS, Summary, VolumeJobKind, backup_health, pinned,
@@ -65,12 +65,10 @@ fn failure_code(kind: VolumeJobKind) -> &'static str {
 
 /// The findings of the leader's last review of the pins, as the cluster's leader reports them, or another server.
 fn of_pins(status: &ClusterStatus) -> Vec<Finding> {
-    let servers = status
-        .members
-        .iter()
-        .filter(|member| member.role == "server");
+    let servers = status.members.iter().filter(|member| member.is_server());
     let reports = servers.filter_map(|server| Some((server, server.report.get(PIN_FINDINGS)?)));
-    let best = reports.max_by_key(|(server, _)| (server.leader, server.status == "alive"));
+    let best =
+        reports.max_by_key(|(server, _)| (server.leader, server.status == MemberStatus::Alive));
     let read = best.and_then(|(_, text)| serde_json::from_str(text).ok());
     read.unwrap_or_default()
 }
@@ -93,7 +91,7 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
         return Some(finding.cost("Its services start when the volume has its data."));
     }
     let finding = match (member, &volume.blocked) {
-        (Some(member), _) if is_unreachable(member) => Finding::fails(
+        (Some(member), _) if member.is_unreachable() => Finding::fails(
             codes::VOLUME_NODE_UNREACHABLE,
             subject,
             format!("is unavailable: node {owner} is unreachable"),

@@ -3,7 +3,7 @@
 use semver::Version;
 use swarmer_core::model::{ClusterStatus, Finding, duration, is_alive, list};
 
-use super::{is_unreachable, servers};
+use super::servers;
 use crate::codes;
 use crate::volumes::Summary;
 use crate::volumes::replication::{Replication, promotion_cost};
@@ -19,7 +19,7 @@ const WITHOUT_BARRIERS: (u64, u64) = (0, 7);
 pub(super) fn stuck(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<Finding> {
     let stuck = &volume.replication.as_ref()?.stuck;
     let mut members = status.members.iter();
-    let member = members.find(|member| stuck.contains(&member.name) && !is_unreachable(member))?;
+    let member = members.find(|member| stuck.contains(&member.name) && !member.is_unreachable())?;
     let node = &member.name;
     let cost = if *node == volume.owner {
         "Its services hang, although they may look healthy."
@@ -103,7 +103,7 @@ pub(super) fn findings(status: &ClusterStatus, volume: &Summary, subject: &str) 
         let mut members = status.members.iter();
         findings.push(
             match members
-                .find(|member| member.name == replication.standby && is_unreachable(member))
+                .find(|member| member.name == replication.standby && member.is_unreachable())
             {
                 Some(standby) => finding.caused_by(&servers::unreachable(status, standby)),
                 None => finding,

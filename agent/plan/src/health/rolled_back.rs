@@ -36,7 +36,7 @@ fn finding(status: &ClusterStatus, name: &str, rollback: &ServerRollback) -> Fin
     let mut intact = status
         .members
         .iter()
-        .filter(|member| member.role == "server" && !status.rolled_back.contains_key(&member.name));
+        .filter(|member| member.is_server() && !status.rolled_back.contains_key(&member.name));
     let survivor = intact
         .clone()
         .find(|member| member.name == status.node)

@@ -1,9 +1,12 @@
 //! Findings about the leader, the voters, and unreachable nodes.
 
 use swarmer_core::model::duration::{NEVER, age};
-use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, facts, is_alive, list};
+use swarmer_core::model::{
+    CheckStatus, ClusterStatus, Finding, Lenient, MemberStatus, MemberSummary, facts, is_alive,
+    list,
+};
 
-use super::{is_heard, is_unreachable, slow_servers, spare_servers};
+use super::{is_heard, slow_servers, spare_servers};
 use crate::codes;
 
 /// If more workers than this are unreachable, they probably share a cause and get one finding.
@@ -69,7 +72,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings: Vec<Finding> = status
         .members
         .iter()
-        .filter(|member| member.role == "server" && is_unreachable(member))
+        .filter(|member| member.is_server() && member.is_unreachable())
         .map(|server| unreachable_node(server).cost(spare(status)))
         .collect();
     findings.extend(unreachable_workers(status));
@@ -81,9 +84,9 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
 
 /// The finding that reports `member` as unreachable, which may be the finding about several workers.
 pub(super) fn unreachable(status: &ClusterStatus, member: &MemberSummary) -> Finding {
-    match (member.role.as_str(), &unreachable_workers(status)[..]) {
-        ("server", _) | (_, [] | [_, _, ..]) => unreachable_node(member),
-        (_, [workers]) => workers.clone(),
+    match &unreachable_workers(status)[..] {
+        [workers] if !member.is_server() => workers.clone(),
+        _ => unreachable_node(member),
     }
 }
 
@@ -122,7 +125,7 @@ pub(super) fn removal_step(node: &str) -> String {
 fn unreachable_workers(status: &ClusterStatus) -> Vec<Finding> {
     let workers = status.members.iter();
     let workers: Vec<&MemberSummary> = workers
-        .filter(|member| member.role != "server" && is_unreachable(member))
+        .filter(|member| !member.is_server() && member.is_unreachable())
         .collect();
     if workers.len() <= SEVERAL {
         return workers.into_iter().map(unreachable_node).collect();
@@ -171,7 +174,7 @@ fn missing_voters(status: &ClusterStatus) -> Option<Finding> {
     }
     let new = status.members.iter();
     let new: Vec<&str> = new
-        .filter(|member| member.role == "server" && !member.voter && is_alive(member))
+        .filter(|member| member.is_server() && !member.voter && is_alive(member))
         .map(|member| member.name.as_str())
         .collect();
     let finding = Finding::fails(
@@ -182,7 +185,7 @@ fn missing_voters(status: &ClusterStatus) -> Option<Finding> {
     let mut finding = finding.cost(spare(status));
     let lost = status.members.iter();
     let lost: Vec<&MemberSummary> = lost
-        .filter(|member| member.role == "server" && !member.voter && is_unreachable(member))
+        .filter(|member| member.is_server() && !member.voter && member.is_unreachable())
         .collect();
     if let Some(server) = lost.first()
         && voters + lost.len() >= expect
@@ -204,7 +207,7 @@ fn missing_voters(status: &ClusterStatus) -> Option<Finding> {
 
 /// A node that answers, but is not in DNS yet or any more.
 fn not_serving(member: &MemberSummary) -> Option<Finding> {
-    if member.status == "leaving" {
+    if member.status == MemberStatus::Leaving {
         let name = &member.name;
         let finding =
             Finding::warns(codes::NODE_LEAVING, name, "is leaving the cluster").since(member.since);
@@ -216,7 +219,7 @@ fn not_serving(member: &MemberSummary) -> Option<Finding> {
             "Keep its machine running. To end the wait, run `swarmer leave {name} --force containers`."
         )));
     }
-    if member.status == "alive" && member.restarting {
+    if member.status == MemberStatus::Alive && member.restarting {
         let finding = Finding::fails(
             codes::NODE_RESTARTING,
             &member.name,
@@ -233,7 +236,7 @@ fn not_serving(member: &MemberSummary) -> Option<Finding> {
     if let Some(finding) = flapping(member) {
         return Some(finding);
     }
-    (member.health.as_deref() != Some("passing")).then(|| {
+    (member.health != Some(Lenient::Known(CheckStatus::Passing))).then(|| {
         Finding::fails(codes::NODE_STARTING, &member.name, "is starting").since(member.since)
     })
 }

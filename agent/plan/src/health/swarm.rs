@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, facts, is_alive, list};
+use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, Role, facts, is_alive, list};
 
 use super::is_heard;
 use crate::codes;
@@ -97,7 +97,7 @@ pub(super) fn crowded_services(status: &ClusterStatus) -> Vec<Finding> {
 /// Warns unless two servers have the newest snapshot of the Swarm's state.
 fn copies(status: &ClusterStatus) -> Option<Finding> {
     let servers = status.members.iter();
-    let servers = servers.filter(|member| member.role == "server" && is_alive(member));
+    let servers = servers.filter(|member| member.is_server() && is_alive(member));
     let (newest, made) = status.swarm.copy.clone().unwrap_or_default();
     let having = servers
         .clone()
@@ -246,10 +246,10 @@ fn no_leader(managers: &[&str], not_recovered: &[(&MemberSummary, String)]) -> F
 
 fn engine(member: &MemberSummary) -> Option<Finding> {
     let said = member.reported(facts::SWARM);
-    let finding = match (role_of(member), member.role.as_str()) {
-        (EngineRole::Off | EngineRole::Manager | EngineRole::Left, _)
-        | (EngineRole::Worker, "worker") => return None,
-        (EngineRole::Unreachable, _) => {
+    let finding = match role_of(member) {
+        EngineRole::Off | EngineRole::Manager | EngineRole::Left => return None,
+        EngineRole::Worker if member.role == Role::Worker => return None,
+        EngineRole::Unreachable => {
             let finding = Finding::fails(
                 codes::ENGINE_NOT_ANSWERING,
                 &member.name,
@@ -259,15 +259,15 @@ fn engine(member: &MemberSummary) -> Option<Finding> {
                 .cost("No container can be started on this node.")
                 .next("Run `systemctl status docker` on the node to see why.")
         }
-        (EngineRole::NoQuorum, _) if has_unknown_swarm(member) => {
+        EngineRole::NoQuorum if has_unknown_swarm(member) => {
             return Some(unknown_swarm(&member.name));
         }
-        (EngineRole::Blocked, _) => Finding::fails(
+        EngineRole::Blocked => Finding::fails(
             codes::ENGINE_OUTSIDE_SWARM,
             &member.name,
             "has an engine that is not in the Swarm",
         ),
-        (_, "server") => Finding::fails(
+        _ if member.is_server() => Finding::fails(
             codes::NODE_NOT_MANAGER_YET,
             &member.name,
             "is not a Swarm manager yet",

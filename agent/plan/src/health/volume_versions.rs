@@ -28,7 +28,7 @@ pub(super) fn finding(status: &ClusterStatus) -> Option<Finding> {
         return None;
     }
     let names: Vec<&str> = old.iter().map(|member| member.name.as_str()).collect();
-    let cost = if old.iter().any(|member| member.role == "server") {
+    let cost = if old.iter().any(|member| member.is_server()) {
         format!("{WITH_OLD_SERVERS} {WITH_OLD_NODES}")
     } else {
         WITH_OLD_NODES.to_owned()

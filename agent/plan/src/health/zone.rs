@@ -144,7 +144,7 @@ impl<'s> ZoneHealth<'s> {
     /// Names the record that must change before a server is removed.
     #[must_use]
     pub fn removal_cost(&self, server: &MemberSummary) -> Option<String> {
-        if server.role != "server" {
+        if !server.is_server() {
             return None;
         }
         let zone = &self.0.first()?.1.zone;

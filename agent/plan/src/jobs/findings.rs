@@ -1,6 +1,6 @@
 //! The findings about scheduled jobs. Servers report them as a fact, because workers have no copy of the jobs.
 
-use swarmer_core::model::{ClusterStatus, Finding, facts};
+use swarmer_core::model::{ClusterStatus, Finding, MemberStatus, facts};
 use swarmer_core::state::State;
 
 use super::records::{Job, Run, RunState, all};
@@ -98,7 +98,8 @@ pub fn reported(status: &ClusterStatus) -> Vec<Finding> {
     let members = status.members.iter();
     let reports =
         members.filter_map(|member| Some((member, member.report.get(facts::JOB_FINDINGS)?)));
-    let best = reports.max_by_key(|(server, _)| (server.leader, server.status == "alive"));
+    let best =
+        reports.max_by_key(|(server, _)| (server.leader, server.status == MemberStatus::Alive));
     let problems: Option<Vec<(Finding, Option<u64>)>> =
         best.and_then(|(_, text)| serde_json::from_str(text).ok());
     let problems = problems.into_iter().flatten();

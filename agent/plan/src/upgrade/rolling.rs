@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use in_place::HostUpdate;
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, cluster_status};
+use swarmer_core::model::{ClusterStatus, Lenient, MemberSummary, NodeId, Role, cluster_status};
 use swarmer_core::state::Record;
 
 use crate::health;
@@ -90,7 +90,7 @@ pub struct Driver {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Machine {
     pub name: String,
-    pub role: String,
+    pub role: Lenient<Role>,
     /// The member's ID before the upgrade.
     pub id: NodeId,
     /// The previous versions of the agent and, for a node in the Swarm, of the engine.
@@ -275,12 +275,12 @@ impl RollingUpgrade {
         answering.sort_by_key(|machine| {
             (
                 is_local(machine),
-                self.changes_site && machine.role != "server",
+                self.changes_site && machine.role != Role::Server,
                 member(machine).is_some_and(|member| member.leader),
             )
         });
         let together = |machine: &Machine| {
-            machine.role != "server"
+            machine.role != Role::Server
                 && !is_local(machine)
                 && !self.names_at(&UpgradeStep::Done).is_empty()
         };

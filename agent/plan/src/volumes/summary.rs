@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{ClusterStatus, NodeId, duration, facts};
+use swarmer_core::model::{ClusterStatus, MemberStatus, NodeId, duration, facts};
 
 use super::backup_state::BackupHealth;
 use super::records::{Backup, Failure, Volume, VolumeJobKind, VolumeRequest, Volumes};
@@ -171,12 +171,10 @@ pub fn backup_health(status: &ClusterStatus) -> BTreeMap<String, BackupHealth> {
 
 /// Reads a fact from the report of the cluster's leader, or else of another server.
 pub(crate) fn reported<T: DeserializeOwned + Default>(status: &ClusterStatus, fact: &str) -> T {
-    let servers = status
-        .members
-        .iter()
-        .filter(|member| member.role == "server");
+    let servers = status.members.iter().filter(|member| member.is_server());
     let reports = servers.filter_map(|server| Some((server, server.report.get(fact)?)));
-    let best = reports.max_by_key(|(server, _)| (server.leader, server.status == "alive"));
+    let best =
+        reports.max_by_key(|(server, _)| (server.leader, server.status == MemberStatus::Alive));
     let read = best.and_then(|(_, text)| serde_json::from_str(text).ok());
     read.unwrap_or_default()
 }
@@ -209,7 +207,7 @@ mod tests {
         let server = |number: u128| MemberSummary {
             id: NodeId::from_u128(number),
             name: format!("s{number}"),
-            role: "server".to_owned(),
+            role: "server".into(),
             report: [(facts::VOLUMES_PINNED.to_owned(), reported.clone())].into(),
             ..MemberSummary::default()
         };

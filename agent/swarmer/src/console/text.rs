@@ -112,7 +112,7 @@ fn members(text: &mut String, status: &ClusterStatus) {
     for member in status.members.iter().take(ROWS) {
         table.row([
             member.name.clone(),
-            member.raft_role().to_owned(),
+            member.raft_role(),
             member.address.clone(),
             state(status, member).to_owned(),
         ]);

@@ -75,7 +75,7 @@ async fn list(connect: &Connect<'_>) -> Result<(), Failure> {
     for member in &status.members {
         table.row([
             member.name.clone(),
-            member.raft_role().to_owned(),
+            member.raft_role(),
             format!("{}:{}", member.address, member.ports.rpc),
             status_text::state(&status, member).to_owned(),
             age(member.since),

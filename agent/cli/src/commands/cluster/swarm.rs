@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use serde_json::json;
-use swarmer_core::model::{MemberSummary, facts};
+use swarmer_core::model::{MemberStatus, MemberSummary, facts};
 use swarmer_plan::network::NetworkSettings;
 use swarmer_plan::spec::swarm::EngineRole;
 use swarmer_runtime::http_client::{Request, escape_path};
@@ -103,7 +103,8 @@ async fn adopt(node: &str, yes: bool, connect: &Connect<'_>) -> Result<(), Failu
 }
 
 fn manages(member: &MemberSummary) -> bool {
-    member.status == "alive" && EngineRole::reported(&member.report) == Some(EngineRole::Manager)
+    member.status == MemberStatus::Alive
+        && EngineRole::reported(&member.report) == Some(EngineRole::Manager)
 }
 
 /// Waits until the engine of `name` works as a manager.

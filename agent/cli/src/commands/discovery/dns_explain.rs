@@ -3,7 +3,7 @@
 use clap::Args;
 use serde::Deserialize;
 use serde_json::json;
-use swarmer_core::model::{ClusterStatus, Name, SERF_HEALTH};
+use swarmer_core::model::{CheckStatus, ClusterStatus, Name, SERF_HEALTH};
 use swarmer_dns::{Question, Subject, Zones};
 use swarmer_runtime::http_client::escape_path;
 
@@ -109,7 +109,7 @@ fn of_instance(instance: &Instance, tag: Option<&str>) -> Candidate {
     let failed = instance
         .checks
         .iter()
-        .find(|check| check.status == "critical");
+        .find(|check| check.status == CheckStatus::Critical);
     Candidate {
         node: instance.node.node.clone(),
         id: instance.service.id.clone(),
@@ -128,7 +128,7 @@ fn of_node(node: Node, checks: &[Check]) -> Candidate {
         id: String::new(),
         address: node.address,
         left_out: agent
-            .filter(|check| check.status == "critical")
+            .filter(|check| check.status == CheckStatus::Critical)
             .map(critical),
     }
 }

@@ -13,6 +13,7 @@ use crate::client::project::full_name;
 use crate::failure::Failure;
 use crate::terminal::output;
 use crate::terminal::table::{Table, clean};
+use swarmer_core::model::{CheckStatus, Lenient};
 use swarmer_runtime::http_client::escape_path;
 
 #[derive(Args)]
@@ -54,7 +55,7 @@ pub(crate) struct Service {
 pub(crate) struct Check {
     #[serde(rename = "CheckID")]
     pub(crate) check_id: String,
-    pub(crate) status: String,
+    pub(crate) status: Lenient<CheckStatus>,
     pub(crate) name: String,
     pub(crate) output: String,
 }
@@ -137,7 +138,10 @@ fn failing(instances: &[Instance]) -> String {
         checks,
     } in instances
     {
-        for check in checks.iter().filter(|check| check.status != "passing") {
+        for check in checks
+            .iter()
+            .filter(|check| check.status != CheckStatus::Passing)
+        {
             let name = &check.name;
             let status = &check.status;
             let _ = writeln!(
@@ -155,9 +159,9 @@ fn failing(instances: &[Instance]) -> String {
 
 /// The worst check, by name.
 fn health(checks: &[Check]) -> String {
-    for bad in ["critical", "warning"] {
+    for bad in [CheckStatus::Critical, CheckStatus::Warning] {
         if let Some(check) = checks.iter().find(|check| check.status == bad) {
-            return format!("{bad} ({})", check.name);
+            return format!("{} ({})", check.status, check.name);
         }
     }
     "passing".to_owned()

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use swarmer_core::model::ClusterStatus;
+use swarmer_core::model::{ClusterStatus, Role};
 use swarmer_plan::spec::swarm::EngineRole;
 use swarmer_plan::upgrade::rolling::{Machine, UpgradeState, UpgradeStep};
 use swarmer_runtime::task::clock;
@@ -23,7 +23,7 @@ impl Orchestrator<'_> {
     /// changing.
     pub(super) async fn hand_over(&mut self, status: &ClusterStatus) -> Result<bool, Failure> {
         let is_new =
-            |machine: &Machine| machine.role == "server" && machine.step == UpgradeStep::Done;
+            |machine: &Machine| machine.role == Role::Server && machine.step == UpgradeStep::Done;
         let since = *self.leads_since.get_or_insert_with(clock::now);
         if since.elapsed() > LEADS_WITHIN || !self.roll.machines.iter().any(is_new) {
             return Ok(false);

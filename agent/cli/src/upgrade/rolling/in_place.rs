@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use swarmer_core::model::{ClusterStatus, MemberSummary};
+use swarmer_core::model::{ClusterStatus, MemberStatus, MemberSummary};
 use swarmer_plan::upgrade::rolling::in_place::{
     self, BootStatus, CommandState, Decision, HostState, Progress,
 };
@@ -217,7 +217,7 @@ impl Orchestrator<'_> {
         member: &MemberSummary,
         status: &ClusterStatus,
     ) -> Result<StepOutcome, Failure> {
-        if member.status != "alive" || member.report.is_empty() {
+        if member.status != MemberStatus::Alive || member.report.is_empty() {
             return Ok(StepOutcome::Waits(
                 "waiting for the node to rejoin the cluster".to_owned(),
             ));

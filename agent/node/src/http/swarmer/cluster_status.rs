@@ -7,8 +7,8 @@ use serde::Serialize;
 use swarmer_api::responses::Ca;
 use swarmer_cluster::store::{Answer, NO_LEADER, Question, StatusReport};
 use swarmer_core::model::{
-    CheckStatus, ClusterStatus, Event, Finding, Member, MemberStatus, MemberSummary, NodeId,
-    SlowServers, Topic, duration, facts, is_reserved,
+    CheckStatus, ClusterStatus, Event, Finding, Lenient, Member, MemberStatus, MemberSummary,
+    NodeId, SlowServers, Topic, duration, facts, is_reserved,
 };
 use swarmer_core::state::State;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint, read};
@@ -314,14 +314,14 @@ fn member_view(
     MemberSummary {
         id: member.id,
         name: member.name.to_string(),
-        role: member.role.to_string(),
-        status: member.status.as_str().to_owned(),
+        role: Lenient::Known(member.role),
+        status: Lenient::Known(member.status),
         address: member.address.to_string(),
         ports: member.ports,
         version: member.version.clone(),
         leader: leader == Some(member.id),
         voter: report.voters.contains(&member.id),
-        health: lease_check(state, name).map(str::to_owned),
+        health: lease_check(state, name).map(Lenient::from),
         lease_age: lease.map(|lease| lease.age),
         proving: lease.and_then(|lease| lease.proving),
         restarting: lease.is_some_and(|lease| lease.restarting),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use swarmer_api::reach;
 use swarmer_core::model::cluster_status::ClusterStatus;
-use swarmer_core::model::{Impact, NodeId};
+use swarmer_core::model::{Impact, Lenient, MemberStatus, NodeId};
 use swarmer_core::state::State;
 use swarmer_http::base::{Problem, Request};
 use swarmer_plan::health;
@@ -48,13 +48,13 @@ async fn of_removal_now(api: &Api, node: &str, how: Removal) -> Impact {
     let is_server = status
         .members
         .iter()
-        .any(|member| member.name == node && member.role == "server");
+        .any(|member| member.name == node && member.is_server());
     let unconfirmed = |status: &ClusterStatus, waited| -> Vec<NodeId> {
         let names = health::unconfirmed(status, waited);
         let servers = status
             .members
             .iter()
-            .filter(|member| member.role == "server" && member.name != node);
+            .filter(|member| member.is_server() && member.name != node);
         let unheard = servers.filter(|server| {
             is_server && status.problem.is_none() && names.contains(&server.name.as_str())
         });
@@ -71,8 +71,8 @@ async fn of_removal_now(api: &Api, node: &str, how: Removal) -> Impact {
         let is_lost = !answers
             || unconfirmed.contains(&member.id)
             || status.rolled_back.contains_key(&member.name);
-        if is_lost && member.role == "server" && member.status == "alive" {
-            member.status = "lapsed".to_owned();
+        if is_lost && member.is_server() && member.status == MemberStatus::Alive {
+            member.status = Lenient::Known(MemberStatus::Lapsed);
         }
     }
     let state = api.store().state();

@@ -118,12 +118,12 @@ let node = &node.name;
 
 /// What the other servers can do without this one.
 fn without_server(status: &ClusterStatus, server: &MemberSummary, how: Removal) -> Option<Cost> {
-    if server.role != "server" {
+    if !server.is_server() {
         return None;
     }
     let name = &server.name;
     let others = status.members.iter();
-    let others = others.filter(|other| other.role == "server" && other.name != *name);
+    let others = others.filter(|other| other.is_server() && other.name != *name);
     let (voters, spare): (Vec<_>, Vec<_>) = others.partition(|other| other.voter);
     if voters.is_empty() && spare.is_empty() {
         let text = format!(

@@ -10,7 +10,7 @@ fn cluster(members: &str) -> ClusterStatus {
         let server = name.starts_with('s');
         MemberSummary {
             name: name.to_owned(),
-            role: if server { "server" } else { "worker" }.to_owned(),
+            role: if server { "server" } else { "worker" }.into(),
             status: if word.ends_with('-') {
                 "lapsed"
             } else {

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, facts, text};
+use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, Role, facts, text};
 
 use super::in_place::{self, HostUpdate};
 use super::{Driver, Machine, RollingUpgrade, UpgradeState, UpgradeStep, known_failures};
@@ -41,7 +41,7 @@ impl RollingUpgrade {
         let mut members: Vec<&MemberSummary> = status.members.iter().filter(wanted).collect();
         members.sort_by_key(|member| {
             (
-                (member.role == "server") != request.changes_site,
+                member.is_server() != request.changes_site,
                 member.leader,
                 &member.name,
             )
@@ -125,7 +125,7 @@ impl RollingUpgrade {
                 .iter()
                 .filter(|machine| machine.step == UpgradeStep::Waits);
             waiting
-                .filter(|machine| (machine.role == "server") == is_server)
+                .filter(|machine| (machine.role == Role::Server) == is_server)
                 .count()
         };
         let workers = waiting(false);
@@ -164,11 +164,8 @@ fn left_out(status: &ClusterStatus, member: &MemberSummary, accepted: bool) -> O
     if accepted {
         return None;
     }
-    let servers = status
-        .members
-        .iter()
-        .filter(|member| member.role == "server");
-    if member.role == "server" && servers.count() == 1 {
+    let servers = status.members.iter().filter(|member| member.is_server());
+    if member.is_server() && servers.count() == 1 {
         return Some(
             "it is the only server: keys, tokens and the CA would be lost with it".to_owned(),
         );

@@ -73,7 +73,7 @@ impl Session {
             previous,
             reserved_ports,
             has_old_servers: (status.members.iter())
-                .any(|member| member.role == "server" && is_too_old(&member.version)),
+                .any(|member| member.is_server() && is_too_old(&member.version)),
             selected: None,
             variables: 0,
         })

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use swarmer_api::swarm::ServiceOverview;
-use swarmer_core::model::{ClusterStatus, MemberSummary};
+use swarmer_core::model::{ClusterStatus, MemberStatus, MemberSummary};
 use swarmer_plan::volumes::{Summary, backup_group};
 use swarmer_runtime::http_client::AgentClient;
 
@@ -143,7 +143,9 @@ fn address_change(
     let old = member(owner);
     let new = match destination {
         Destination::Node(name) => describe(member(name).filter(|new| new.name != owner)?),
-        Destination::SameIfAlive if old.is_some_and(|old| old.status == "alive") => return None,
+        Destination::SameIfAlive if old.is_some_and(|old| old.status == MemberStatus::Alive) => {
+            return None;
+        }
         Destination::Previous => return None,
         Destination::Any | Destination::SameIfAlive => "the volume's new node".to_owned(),
     };
@@ -159,7 +161,7 @@ mod tests {
     fn an_address_changes_only_with_the_node() {
         let member = |name: &str, status: &str, address: &str| MemberSummary {
             name: name.to_owned(),
-            status: status.to_owned(),
+            status: status.into(),
             address: address.to_owned(),
             ..MemberSummary::default()
         };

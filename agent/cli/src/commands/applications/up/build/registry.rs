@@ -7,7 +7,7 @@ use bytes::Bytes;
 use hyper::header::LOCATION;
 use serde_json::{Value, json};
 use swarmer_compose::builds::identity;
-use swarmer_core::model::REGISTRY_SERVICE;
+use swarmer_core::model::{MemberStatus, REGISTRY_SERVICE};
 use swarmer_plan::deploys::project::{ImageAnswer, ImageRequest};
 use swarmer_plan::outbound::engine_proxies;
 use swarmer_plan::registry::ImageSummary;
@@ -41,14 +41,11 @@ impl Registry {
     pub(super) async fn find(connect: &Connect<'_>, is_dry_run: bool) -> Result<Self, Failure> {
         let agent = connect.operator()?;
         let (_, status) = cluster_status::fetch_from(&agent).await?;
-        let servers = status
-            .members
-            .iter()
-            .filter(|member| member.role == "server");
+        let servers = status.members.iter().filter(|member| member.is_server());
         let mut servers: Vec<_> = servers
             .filter_map(|server| {
                 Some((
-                    server.status != "alive",
+                    server.status != MemberStatus::Alive,
                     server.address_of(|it| it.registry)?,
                 ))
             })
