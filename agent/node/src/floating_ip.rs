@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 
 use if_addrs::IfAddr;
 use ipnet::{IpNet, Ipv4Net};
-use serde_json::json;
 use swarmer_cluster::store::Store;
 use swarmer_cluster::store::report::Report;
 use swarmer_core::config::{FLOATING_LABEL, Site};
-use swarmer_core::model::{MemberStatus, NodeId, Role, facts};
+use swarmer_core::model::{MemberStatus, NodeId, Role};
+use swarmer_plan::facts;
 use swarmer_plan::floating_ip::{FloatingReport, RELEASE_FILE, RUN_DIRECTORY, in_use, refusal};
 use swarmer_plan::proxy::SETTING;
 use swarmer_plan::spec::node::{Availability, NodeView};
@@ -123,7 +123,7 @@ impl FloatingIp {
 
     /// `None` if the Swarm does not answer.
     async fn availability(&self) -> Option<Availability> {
-        let id = self.report.all().remove(facts::SWARM_NODE);
+        let id = facts::SWARM_NODE.get(&self.report.all());
         let id = id.filter(|id| !id.is_empty())?;
         let listed = timeout(INTERVAL, self.engine.list_nodes(Filter::ids(&[&id]))).await;
         let node = listed.ok()?.ok()?.pop()?;
@@ -148,14 +148,14 @@ impl Round for FloatingIp {
             self.last_candidacy = clock::now();
         }
         let mut own = own_networks().into_iter();
-        let fact = json!(FloatingReport {
+        let fact = FloatingReport {
             address: self.address,
             is_held: is_held() || own.any(|(_, network)| network.addr() == self.address),
             is_candidate: self.last_candidacy.elapsed() < STARTS_WITHIN,
             answers: self.last_answer.elapsed() < MOVES_WITHIN,
             is_proxy_on,
-        });
-        self.report.set(facts::FLOATING_IP, fact.to_string());
+        };
+        self.report.set(facts::FLOATING_IP, fact);
         let requested = self.disk.path(RELEASE_FILE).metadata();
         let requested = requested.and_then(|file| file.modified()).ok();
         let is_old = |time| {

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use swarmer_cluster::store::report::Report;
 use swarmer_cluster::store::{Store, Watch};
-use swarmer_core::model::{MemberStatus, REGISTRY_SERVICE, Role, Topic, facts};
+use swarmer_core::model::{MemberStatus, REGISTRY_SERVICE, Role, Topic};
 use swarmer_core::state::State;
 use swarmer_core::state::epoch::RECOVERY;
 use swarmer_plan::deploys::histories;
+use swarmer_plan::facts;
 use swarmer_plan::losses::{AFTER_RECOVERY, AfterRecovery, Losses, LossesInput, losses};
 use swarmer_plan::volumes::{BACKUP_STATES, VOLUMES};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
@@ -139,7 +140,7 @@ impl Round for LossesLoop {
             return Ok(Next::OnTick);
         };
         let is_alone = !progress.has_second_server;
-        self.report.set(facts::SINGLE_REPLICA, is_alone.to_string());
+        self.report.set(facts::SINGLE_REPLICA, is_alone);
         let servers = state.members().filter(|member| member.role == Role::Server);
         let is_joining = is_alone && servers.count() > 1;
         if !is_joining && progress.is_searched && progress.unchecked.is_empty() {

@@ -14,9 +14,9 @@ use swarmer_cluster::store::Store;
 use swarmer_cluster::store::report::Report;
 use swarmer_core::config::FLOATING_LABEL;
 use swarmer_core::config::Firewall;
-use swarmer_core::model::facts;
 use swarmer_core::proxy::protocol::HEALTH_PATH;
 use swarmer_dns::PublicDns;
+use swarmer_plan::facts;
 use swarmer_plan::network::firewall::{ZONE_TABLE, zone_table};
 use swarmer_plan::proxy::zone::{AddressHealth, Probe, PublicZone, ZONE, ZoneReport, insiders};
 use swarmer_runtime::disk::DataDir;
@@ -218,11 +218,7 @@ impl Round for Prober<'_> {
             without_proxy: self.health.failing(),
             without_dns: self.without_dns.lock().clone(),
         });
-        report.set(
-            facts::PUBLIC_ZONE,
-            fact.and_then(|fact| serde_json::to_string(&fact).ok())
-                .unwrap_or_default(),
-        );
+        report.set(facts::PUBLIC_ZONE, fact);
         Ok(Next::After(
             PROBE_EVERY.saturating_sub(clock::now() - begun),
         ))

@@ -18,6 +18,7 @@ pub mod daemon_json;
 pub mod deploys;
 pub mod disk_limits;
 pub mod disks;
+pub mod facts;
 pub mod floating_ip;
 pub mod health;
 pub mod image_copies;

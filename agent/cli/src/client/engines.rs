@@ -11,7 +11,8 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use rustls::ClientConfig;
 use serde_json::Value;
-use swarmer_core::model::{ClusterStatus, MemberStatus, MemberSummary, facts};
+use swarmer_core::model::{ClusterStatus, MemberStatus, MemberSummary};
+use swarmer_plan::facts;
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::swarm::EngineRole;
 use swarmer_runtime::http_client::{AgentClient, ClientError, Request, Target};
@@ -141,7 +142,7 @@ impl Engines {
             let before = known.members.iter().find(|known| known.id == member.id);
             if let (Some(before), "") = (before, member.reported(facts::SWARM_NODE).as_str()) {
                 let id = before.reported(facts::SWARM_NODE);
-                member.report.insert(facts::SWARM_NODE.to_owned(), id);
+                member.report.insert(facts::SWARM_NODE.key.to_owned(), id);
             }
         }
         *known = status;

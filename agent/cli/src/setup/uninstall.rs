@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use clap::Args;
 use futures_util::future::join_all;
-use swarmer_core::model::{ClusterStatus, facts};
-use swarmer_plan::health;
+use swarmer_core::model::ClusterStatus;
 use swarmer_plan::membership::removal::{self, Removal};
+use swarmer_plan::{facts, health};
 
 use super::host::{self, Host};
 use super::operator::Operator;

@@ -4,9 +4,9 @@ use std::fmt::Write as _;
 
 use swarmer_core::model::duration::{age, ago};
 use swarmer_core::model::{
-    CheckStatus, ClusterStatus, Finding, Lenient, MemberStatus, MemberSummary, Severity, facts,
+    CheckStatus, ClusterStatus, Finding, Lenient, MemberStatus, MemberSummary, Severity,
 };
-use swarmer_plan::health;
+use swarmer_plan::{facts, health};
 use swarmer_runtime::task::clock;
 
 use super::colour::{BAD, GOOD, PLAIN, WARNING, paint};
@@ -29,7 +29,7 @@ pub(crate) fn render(status: &ClusterStatus, answering: Option<&[bool]>) -> Stri
         let _ = writeln!(text, "voters    {}", voters(status));
     }
     let mut members = status.members.iter();
-    if let Some(server) = members.find(|m| m.report.contains_key(facts::IMAGES_MISSING)) {
+    if let Some(server) = members.find(|m| m.report.contains_key(facts::IMAGES_MISSING.key)) {
         let dc = &status.dc;
         let stack = &status.stack;
         let port = server.ports.registry;
@@ -149,15 +149,14 @@ fn voters(status: &ClusterStatus) -> String {
 
 /// The state of a node's certificate that ends at `expires` (Unix seconds). The agent renews it every day or two, so
 /// the remaining time is only shown once a renewal is overdue.
-fn certificate(expires: &str, now: u64) -> String {
-    match expires.parse::<u64>() {
-        Ok(expires) if expires > now.saturating_add(RENEWAL_OVERDUE) => "valid".to_owned(),
-        Ok(expires) if expires > now => {
+fn certificate(expires: Option<u64>, now: u64) -> String {
+    match expires {
+        Some(expires) if expires > now.saturating_add(RENEWAL_OVERDUE) => "valid".to_owned(),
+        Some(expires) if expires > now => {
             format!("expires in {}", age((expires - now).saturating_mul(1000)))
         }
-        Ok(_) => "EXPIRED".to_owned(),
-        // Not reported.
-        Err(_) => String::new(),
+        Some(_) => "EXPIRED".to_owned(),
+        None => String::new(),
     }
 }
 
@@ -180,15 +179,9 @@ fn table(status: &ClusterStatus) -> Table {
     });
     let now = clock::unix_millis() / 1000;
     for member in &status.members {
-        let alive = member.status == MemberStatus::Alive;
         // The last report of a dead node is outdated.
-        let reported = |key| {
-            if alive {
-                member.reported(key)
-            } else {
-                String::new()
-            }
-        };
+        let is_alive = member.status == MemberStatus::Alive;
+        let swarm = is_alive.then(|| member.reported(facts::SWARM));
         let state = match state(status, member) {
             UNREACHABLE => format!("{UNREACHABLE} for {}", age(member.since)),
             state => state.to_owned(),
@@ -199,8 +192,8 @@ fn table(status: &ClusterStatus) -> Table {
             member.address.clone(),
             state,
             member.lease_age.map(age).unwrap_or_default(),
-            reported(facts::SWARM),
-            certificate(&member.reported(facts::CERTIFICATE_EXPIRES), now),
+            swarm.unwrap_or_default(),
+            certificate(member.fact(facts::CERTIFICATE_EXPIRES), now),
             version(member),
         ]);
     }
@@ -209,7 +202,7 @@ fn table(status: &ClusterStatus) -> Table {
 
 /// The agent's version, and the date on which its machine image was built.
 fn version(member: &MemberSummary) -> String {
-    let Some(built) = member.number::<u64>(facts::MACHINE_IMAGE_BUILT) else {
+    let Some(built) = member.fact(facts::MACHINE_IMAGE_BUILT) else {
         return member.version.clone();
     };
     let time = clock::utc(built.saturating_mul(1000));
@@ -302,9 +295,12 @@ mod tests {
             leader,
             voter: true,
             lease_age: Some(340),
-            report: [(facts::SWARM, "manager"), (facts::IMAGES_MISSING, "0")]
-                .map(|(fact, text)| (fact.to_owned(), text.to_owned()))
-                .into(),
+            report: [
+                (facts::SWARM.key, "manager"),
+                (facts::IMAGES_MISSING.key, "0"),
+            ]
+            .map(|(fact, text)| (fact.to_owned(), text.to_owned()))
+            .into(),
             ..MemberSummary::default()
         }
     }
@@ -404,10 +400,10 @@ FAILING   api is down
 
     #[test]
     fn a_certificate_shows_its_remaining_time_only_if_that_is_short() {
-        assert_eq!(certificate("259200", 0), "valid");
-        assert_eq!(certificate("259200", 255_600), "expires in 60 min");
-        assert_eq!(certificate("259200", 259_200), "EXPIRED");
-        assert_eq!(certificate("", 7), "");
+        assert_eq!(certificate(Some(259_200), 0), "valid");
+        assert_eq!(certificate(Some(259_200), 255_600), "expires in 60 min");
+        assert_eq!(certificate(Some(259_200), 259_200), "EXPIRED");
+        assert_eq!(certificate(None, 7), "");
     }
 
     #[test]

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarmer_api::swarm::{SwarmNode, SwarmServiceStatus};
-use swarmer_core::model::{ClusterStatus, Impact, MemberSummary, NodeId, facts};
+use swarmer_core::model::{ClusterStatus, Impact, MemberSummary, NodeId};
+use swarmer_plan::facts;
 use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::spec::swarm::EngineRole;
 use swarmer_plan::spec::task::TaskState;
 use swarmer_plan::swarm::EngineVersion;
 use swarmer_plan::upgrade::drain::{self, Moving, Next};
 use swarmer_plan::upgrade::rolling::{Machine, RollingUpgrade, UpgradeStep};
-use swarmer_plan::volumes::local::Volume;
 use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
 
 use super::state_store::keeps_rolls;
@@ -57,7 +57,7 @@ impl<'a> NodeActions<'a> {
     pub(super) fn newest(&self, not: Option<NodeId>) -> Result<&'a MemberSummary, Failure> {
         let servers = super::servers(self.status).filter(|server| Some(server.id) != not);
         let newest = servers.max_by_key(|server| {
-            let manages = EngineRole::reported(&server.report) == Some(EngineRole::Manager);
+            let manages = server.fact(facts::ENGINE_ROLE) == Some(EngineRole::Manager);
             let version = semver::Version::parse(&server.version).ok();
             (manages, version, self.engines.get(&server.id))
         });
@@ -84,7 +84,7 @@ impl<'a> NodeActions<'a> {
     }
 
     pub(super) fn is_in_swarm(member: &MemberSummary) -> bool {
-        let role = EngineRole::reported(&member.report);
+        let role = member.fact(facts::ENGINE_ROLE);
         matches!(
             role,
             Some(EngineRole::Manager | EngineRole::Worker | EngineRole::NoQuorum)
@@ -254,7 +254,7 @@ impl<'a> NodeActions<'a> {
     pub(super) async fn release_floating_ip(&self, id: NodeId) {
         let mut servers = super::servers(self.status);
         let server = servers
-            .find(|server| server.id == id && server.report.contains_key(facts::FLOATING_IP));
+            .find(|server| server.id == id && server.report.contains_key(facts::FLOATING_IP.key));
         if let Some(Ok(node)) = server.map(|server| self.client(server)) {
             let _ = node.send(Request::put(RELEASE, "")).await;
         }
@@ -317,10 +317,7 @@ fn moving(
     here: &BTreeMap<String, u64>,
     services: Vec<SwarmServiceStatus>,
 ) -> Vec<Moving> {
-    let volumes = member.reported(facts::VOLUMES);
-    let volumes = volumes
-        .split(',')
-        .filter_map(|volume| volume.parse::<Volume>().ok());
+    let volumes = member.reported(facts::VOLUMES).into_iter();
     let with_data: BTreeSet<String> = volumes.filter_map(|volume| volume.used_by).collect();
     let moving = services.into_iter().filter_map(|service| {
         Some(Moving {

@@ -11,7 +11,8 @@ use semver::Version;
 use serde_json::{Value, json};
 use swarmer_api::digest::digest_of;
 use swarmer_api::responses::PackageStatus;
-use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, facts};
+use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId};
+use swarmer_plan::facts;
 use swarmer_plan::registry::{Algorithm, Digest};
 use swarmer_plan::upgrade::rolling::{RollingUpgrade, UpgradeStep};
 use swarmer_runtime::http_client::{AgentClient, Request, escape};
@@ -129,8 +130,8 @@ impl Options {
 /// Agents before 0.4.0 do not report their architecture, but their engines do. If it stays unknown, apt still refuses
 /// a wrong package on that host.
 async fn architecture(connect: &Connect<'_>, member: &MemberSummary) -> Option<String> {
-    if let Some(reported) = member.report.get(facts::ARCHITECTURE) {
-        return Some(reported.clone());
+    if let Some(reported) = member.fact(facts::ARCHITECTURE) {
+        return Some(reported);
     }
     let engine = connect
         .client_at(member.address_of(|ports| ports.docker)?)

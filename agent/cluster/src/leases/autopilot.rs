@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use swarmer_core::model::{Genesis, Member, MemberStatus, NodeId, Op, Topic, facts};
+use swarmer_core::model::{Genesis, Member, MemberStatus, NodeId, Op, Topic};
+use swarmer_plan::facts;
 use swarmer_plan::leases::autopilot::{AutopilotInput, Step, keeps_vote, plan};
-use swarmer_plan::spec::swarm::EngineRole;
 use swarmer_plan::swarm::records::is_swarm_node;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 
@@ -109,10 +109,10 @@ impl Autopilot {
         let leases = self.context.memory.lease_views();
         let waiting = leaving.filter(|member| {
             let lease = leases.iter().find(|lease| lease.node == member.id);
-            let engine = lease.and_then(|lease| EngineRole::reported(&lease.report));
+            let engine = lease.and_then(|lease| facts::ENGINE_ROLE.get(&lease.report));
             // Its stopping containers still need its DNS, and so its copy of the state.
             let awaits_containers = lease.is_some_and(|lease| {
-                let waiting = lease.report.get(facts::STOPPING_CONTAINERS);
+                let waiting = facts::STOPPING_CONTAINERS.get(&lease.report);
                 Duration::from_millis(lease.age) < UNREACHABLE_AFTER
                     && waiting.is_some_and(|text| !text.is_empty())
             });

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::store::Store;
 use crate::store::report::Report;
-use swarmer_core::model::facts;
+use swarmer_plan::facts;
 use swarmer_runtime::machine::own_architecture;
 use swarmer_runtime::task::{Shutdown, clock};
 
@@ -16,8 +16,8 @@ const INTERVAL: Duration = Duration::from_secs(20);
 const LOOK: Duration = Duration::from_secs(1);
 
 pub async fn run(store: Arc<Store>, report: Arc<Report>, data_dir: PathBuf, shutdown: Shutdown) {
-    report.set(facts::IPVS, has_ipvs().to_string());
-    report.set(facts::ARCHITECTURE, own_architecture());
+    report.set(facts::IPVS, has_ipvs());
+    report.set(facts::ARCHITECTURE, own_architecture().to_owned());
     let mut leader = None;
     let mut due = clock::now();
     loop {
@@ -37,8 +37,8 @@ pub async fn run(store: Arc<Store>, report: Arc<Report>, data_dir: PathBuf, shut
 
 fn report_disk(report: &Report, data_dir: &Path) {
     if let Ok(disk) = swarmer_runtime::disk::space(data_dir) {
-        report.set(facts::DISK_FREE, disk.free.to_string());
-        report.set(facts::DISK_SIZE, disk.total.to_string());
+        report.set(facts::DISK_FREE, disk.free);
+        report.set(facts::DISK_SIZE, disk.total);
     }
 }
 

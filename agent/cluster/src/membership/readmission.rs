@@ -13,6 +13,7 @@ use swarmer_api::join_client::{JoinChannel, JoinError};
 use swarmer_clouds::Sources;
 use swarmer_core::model::{MemberStatus, NodeId};
 use swarmer_core::state::epoch::Epoch;
+use swarmer_plan::facts;
 use swarmer_plan::membership::returning::{ABSENT, Readmission, has_authority};
 use swarmer_plan::membership::rollback::{RejoinRequest, SERVER_LOGS};
 use swarmer_plan::spec::swarm::EngineRole;
@@ -179,7 +180,7 @@ async fn answer_rolled_back(store: &Store, node: NodeId) -> Option<Readmission> 
         return None;
     }
     let leases = report.leases.iter().filter(|lease| is_alive(lease.node));
-    let mut engines = leases.filter_map(|lease| EngineRole::reported(&lease.report));
+    let mut engines = leases.filter_map(|lease| facts::ENGINE_ROLE.get(&lease.report));
     let request = RejoinRequest {
         node,
         unreachable_for: report.time.since(member.since),

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use swarmer_core::model::{Member, NodeId, Role, facts};
+use swarmer_core::model::{Member, NodeId, Role};
+use swarmer_plan::facts;
 use swarmer_plan::health::slow_servers::{Latency, Measurement, Samples, ServerLatency};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
@@ -96,9 +97,7 @@ impl Round for LatencyProbe {
         let measurement = self.measure().await;
         let slow_servers = measurement.slow_servers(clock::multiplier());
         if self.raft.is_some() {
-            let json = slow_servers.as_ref().map(serde_json::to_string);
-            let json = json.and_then(Result::ok).unwrap_or_default();
-            self.report.set(facts::SLOW_SERVERS, json);
+            self.report.set(facts::SLOW_SERVERS, slow_servers.clone());
         }
         let log = self.raft.as_ref().map(|raft| raft.log().stats());
         let others = measurement.servers.into_iter();

@@ -8,8 +8,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use swarmer_core::model::{Member, MemberStatus, Role, facts};
+use swarmer_core::model::{Member, MemberStatus, Role};
 use swarmer_core::state::epoch::{Recovery, first_index};
+use swarmer_plan::facts;
 use swarmer_plan::recovery::Contact;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
@@ -109,10 +110,8 @@ impl Recoveries {
         let answering = targets.iter().zip(contacts);
         let answering = answering.filter(|(_, contact)| *contact != Contact::Unreachable);
         let former = answering.filter_map(|(target, _)| recovery.former.get(&target.node));
-        let names: Vec<&str> = former.map(|server| server.name.as_str()).collect();
-        self.parts
-            .report
-            .set(facts::FORMER_SERVERS, names.join(","));
+        let names: Vec<String> = former.map(|server| server.name.to_string()).collect();
+        self.parts.report.set(facts::FORMER_SERVERS, names);
     }
 }
 

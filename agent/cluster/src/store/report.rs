@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 
-use swarmer_core::model::facts;
+use swarmer_core::model::Fact;
+use swarmer_plan::facts;
 use swarmer_runtime::task::clock;
 
 /// A small map of facts, sent only when it changed.
@@ -14,11 +15,15 @@ pub struct Report {
 }
 
 impl Report {
-    pub fn set(&self, key: &str, value: impl Into<String>) {
-        let value = value.into();
+    /// `None` reports that the fact has no value at present.
+    pub fn set<T>(&self, fact: Fact<T>, value: impl Into<Option<T>>) {
+        let value = value
+            .into()
+            .as_ref()
+            .map_or(fact.unset.to_owned(), fact.encode);
         let mut inner = self.inner.lock();
-        if inner.0.get(key) != Some(&value) {
-            inner.0.insert(key.to_owned(), value);
+        if inner.0.get(fact.key) != Some(&value) {
+            inner.0.insert(fact.key.to_owned(), value);
             inner.1 += 1;
         }
     }
@@ -34,7 +39,10 @@ impl Report {
         let inner = self.inner.lock();
         let changed = (inner.1 != version).then(|| {
             let mut facts = inner.0.clone();
-            facts.insert(facts::CLOCK.to_owned(), clock::unix_millis().to_string());
+            facts.insert(
+                facts::CLOCK.key.to_owned(),
+                clock::unix_millis().to_string(),
+            );
             facts
         });
         (changed, inner.1)

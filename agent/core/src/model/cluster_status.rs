@@ -4,7 +4,6 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +11,7 @@ use super::amounts::Amounts;
 use super::finding::Finding;
 use super::id::NodeId;
 use super::member::{MemberStatus, Ports, Role};
-use super::{CheckStatus, Lenient};
+use super::{CheckStatus, Fact, Lenient};
 
 /// The cluster as one node and the leader see it. Times are in milliseconds.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -106,6 +105,16 @@ pub struct ServerRollback {
 }
 
 impl ClusterStatus {
+    /// Reads a fact from the report of the cluster's leader, or else of another server.
+    #[must_use]
+    pub fn fact<T>(&self, fact: Fact<T>) -> Option<T> {
+        let servers = self.members.iter().filter(|member| member.is_server());
+        let servers = servers.filter(|server| server.report.contains_key(fact.key));
+        let best =
+            servers.max_by_key(|server| (server.leader, server.status == MemberStatus::Alive));
+        best?.fact(fact)
+    }
+
     /// Whether the answering server is still catching up, so that its member list is out of date. This is the case if
     /// the list lacks the leader, or a voter or learner that the leader names.
     #[must_use]
@@ -225,16 +234,16 @@ impl MemberSummary {
         matches!(self.status, Lenient::Known(status) if status.is_unreachable())
     }
 
-    /// What the node reports under `key`; empty if nothing.
+    /// Returns `None` if the node does not report the fact, or if its value is unreadable.
     #[must_use]
-    pub fn reported(&self, key: &str) -> String {
-        self.report.get(key).cloned().unwrap_or_default()
+    pub fn fact<T>(&self, fact: Fact<T>) -> Option<T> {
+        fact.get(&self.report)
     }
 
-    /// The number that the node reports under `key`.
+    /// Like [`Self::fact`], but a missing value is empty.
     #[must_use]
-    pub fn number<T: FromStr>(&self, key: &str) -> Option<T> {
-        self.report.get(key)?.parse().ok()
+    pub fn reported<T: Default>(&self, fact: Fact<T>) -> T {
+        self.fact(fact).unwrap_or_default()
     }
 }
 

@@ -2,7 +2,6 @@
 //! the commands that change them, and the replies.
 
 pub mod duration;
-pub mod facts;
 pub mod grant;
 pub mod termination;
 pub mod text;
@@ -13,6 +12,7 @@ mod catalog;
 pub mod cluster_status;
 mod command;
 mod event;
+mod fact;
 mod finding;
 mod id;
 mod impact;
@@ -44,6 +44,7 @@ pub use command::{
     Command, Genesis, KvOp, LeaseEvent, Op, Operator, Refusal, Reply, RequestId, Requester, Saved,
 };
 pub use event::{Author, Change, Event, EventSummary, NewEvent, RemovalReason, Subject};
+pub use fact::Fact;
 pub use finding::{Finding, Severity};
 pub use id::{BootId, ClusterId, KeyFingerprint, NodeId};
 pub use impact::Impact;

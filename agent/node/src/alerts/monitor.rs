@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarmer_cluster::store::report::Report;
-use swarmer_core::model::{ClusterStatus, facts};
+use swarmer_core::model::ClusterStatus;
 use swarmer_plan::alerts::targets::{Target, Targets};
 use swarmer_plan::alerts::{
     ALERTS, HEARTBEAT_NAME, Observation, TaskFailure, add_task_failures, needs_task_failures,
 };
+use swarmer_plan::facts;
 use swarmer_runtime::task::{self, AbortOnDrop, Looper, Next, Round, clock};
 
 use super::context::{AlertError, Context};
@@ -82,15 +83,14 @@ impl Round for Monitor {
     async fn round(&mut self) -> Result<Next, AlertError> {
         if !self.context.is_responsible() {
             self.deliveries.clear();
-            self.report.set(facts::ALERT_FINDINGS, "");
+            self.report.set(facts::ALERT_FINDINGS, None);
             return Ok(Next::OnTick);
         }
         let targets = self.context.targets()?;
         self.start_deliveries(&targets);
         let (alerts, _) = ALERTS.read_or_default(&self.context.store.state())?;
         let findings = alerts.findings(clock::unix_millis());
-        let fact = serde_json::to_string(&findings).ok();
-        let fact = fact.filter(|_| !findings.is_empty()).unwrap_or_default();
+        let fact = (!findings.is_empty()).then_some(findings);
         self.report.set(facts::ALERT_FINDINGS, fact);
         if targets.targets.is_empty() && alerts.is_idle() {
             return Ok(Next::OnTick);

@@ -12,7 +12,8 @@ use swarmer_cluster::membership::swarm_status::SwarmStatus;
 use swarmer_cluster::store::Store;
 use swarmer_core::config::ContainerAccess;
 use swarmer_core::config::{Config, SwarmMode};
-use swarmer_core::model::{Role, facts};
+use swarmer_core::model::Role;
+use swarmer_plan::facts;
 use swarmer_plan::proxy::Task;
 use swarmer_plan::spec::swarm::EngineRole;
 use swarmer_runtime::disk::DataDir;
@@ -85,10 +86,8 @@ pub(super) fn swarm(joined: &Joined<'_>) -> Option<watch::Receiver<SwarmStatus>>
     let agent = joined.agent;
     let docker = &agent.config.docker;
     if !docker.enabled || docker.swarm == SwarmMode::Off {
-        joined.report.set(facts::SWARM, "off");
-        joined
-            .report
-            .set(facts::ENGINE_ROLE, EngineRole::Off.to_string());
+        joined.report.set(facts::SWARM, EngineRole::Off.to_string());
+        joined.report.set(facts::ENGINE_ROLE, EngineRole::Off);
         return None;
     }
     let server = joined.server.as_ref().map(|server| {
@@ -271,7 +270,7 @@ pub(super) fn checks_and_registrator(joined: &Joined<'_>) -> watch::Receiver<Opt
     let checks = checks::run(services(), store, engine.clone(), ports, shutdown);
     tasks.critical("checks", checks);
     if docker.enabled && agent.config.http.containers == ContainerAccess::Full {
-        joined.report.set(facts::CONTAINERS_WRITE, "true");
+        joined.report.set(facts::CONTAINERS_WRITE, true);
     }
     let found = Tasks::new(None);
     if let Some(engine) = engine
@@ -369,9 +368,9 @@ fn admit_operators(joined: &Joined<'_>) -> Admit {
     })
 }
 
-fn unix_seconds(time: std::time::SystemTime) -> String {
+fn unix_seconds(time: std::time::SystemTime) -> u64 {
     let since = time.duration_since(std::time::UNIX_EPOCH);
-    since.unwrap_or_default().as_secs().to_string()
+    since.unwrap_or_default().as_secs()
 }
 
 /// Called with every new certificate: reports its expiry, and writes it where the engine looks for

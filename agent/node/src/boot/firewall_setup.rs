@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use swarmer_core::config::Config;
-use swarmer_core::model::facts;
+use swarmer_plan::facts;
 use swarmer_plan::network::firewall::Rules;
 use swarmer_plan::node_checks::public_address;
 use swarmer_runtime::task::Chain;

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use swarmer_cluster::membership::leave::{Force, LeaveReason};
-use swarmer_core::model::{MemberStatus, Role, facts};
+use swarmer_core::model::{MemberStatus, Role};
+use swarmer_plan::facts;
 use swarmer_runtime::task::clock;
 
 use super::member::Joined;
@@ -50,7 +51,7 @@ pub(super) async fn run(joined: &Joined<'_>, reason: LeaveReason) -> Option<Leav
         tokio::time::sleep(patience).await;
     };
     let begun = clock::now();
-    joined.report.set(facts::IMAGES_NOT_HANDED_OVER, "");
+    joined.report.set(facts::IMAGES_NOT_HANDED_OVER, None);
     let result = tokio::select! {
         result = Box::pin(attempts) => result.map_err(|error| error.to_string()),
         () = deadline => Err("the handover has timed out".to_owned()),

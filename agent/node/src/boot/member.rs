@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use rustls::pki_types::CertificateDer;
-use serde_json::json;
 use swarmer_api::credentials::NodeCredentials;
 use swarmer_cluster::leases::machine_facts;
 use swarmer_cluster::membership::certificate::Certificates;
@@ -14,8 +13,8 @@ use swarmer_cluster::membership::swarm_status::SwarmStatus;
 use swarmer_cluster::peers::connections::Peers;
 use swarmer_cluster::peers::leader_client::LeaderClient;
 use swarmer_cluster::store::report::Report;
-use swarmer_core::model::facts;
 use swarmer_http::server::listeners::{self, Holder, Tls};
+use swarmer_plan::facts;
 use swarmer_runtime::pki::{FrontCertificate, tls};
 use swarmer_runtime::site::of_this_host;
 use swarmer_runtime::task::clock;
@@ -157,8 +156,7 @@ fn start_parts(
         shutdown.clone(),
     );
     tasks.spawn("machine facts", facts);
-    let site = json!(crate::site::report(None));
-    joined.report.set(facts::SITE, site.to_string());
+    joined.report.set(facts::SITE, crate::site::report(None));
     report_machine_image(&joined.report);
     let store = &agent.store;
     let engine = &agent.engine;
@@ -174,7 +172,7 @@ fn start_parts(
 
 fn report_machine_image(report: &Report) {
     if let Some(built) = crate::machine::image::built() {
-        report.set(facts::MACHINE_IMAGE_BUILT, built.to_string());
+        report.set(facts::MACHINE_IMAGE_BUILT, built);
     }
     if let Some(error) = crate::machine::image::user_data_error() {
         report.set(facts::USER_DATA_ERROR, error);

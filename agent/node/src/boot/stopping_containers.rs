@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use swarmer_cluster::membership::leave::Force;
 use swarmer_cluster::membership::swarm_status::SwarmStatus;
-use swarmer_core::model::facts;
+use swarmer_plan::facts;
 use swarmer_plan::spec::grace::{self, StoppingContainer};
 use swarmer_runtime::task::clock;
 use tokio::sync::watch;
@@ -30,7 +30,7 @@ pub(super) async fn wait(
         () = tokio::time::sleep(limit) => {}
         _ = swarm.wait_for(SwarmStatus::is_settled) => {}
     }
-    joined.report.set(facts::STOPPING_CONTAINERS, "");
+    joined.report.set(facts::STOPPING_CONTAINERS, None);
 }
 
 /// The report keeps the Swarm loop from making the engine leave.

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde_json::json;
 use swarmer_cluster::store::Watch;
 use swarmer_cluster::store::report::Report;
-use swarmer_core::model::{Topic, facts};
+use swarmer_core::model::Topic;
 use swarmer_plan::deploys::DEPLOYS;
 use swarmer_plan::deploys::verdict::verdict_of;
+use swarmer_plan::facts;
 use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown};
 
 use super::variables::revision;
@@ -89,10 +89,11 @@ impl Round for UndeployedReporter {
             self.known
                 .extend(names.map(|names| (stack, (version, names))));
         }
-        let stacks = self.known.iter().map(|(stack, (_, names))| (stack, names));
-        let stacks: BTreeMap<_, _> = stacks.filter(|(_, names)| !names.is_empty()).collect();
+        let stacks = self.known.iter();
+        let stacks = stacks.filter(|(_, (_, names))| !names.is_empty());
+        let stacks = stacks.map(|(stack, (_, names))| (stack.clone(), names.clone()));
         self.report
-            .set(facts::VARIABLES_UNDEPLOYED, json!(stacks).to_string());
+            .set(facts::VARIABLES_UNDEPLOYED, BTreeMap::from_iter(stacks));
         Ok(Next::OnTick)
     }
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 use serde::{Deserialize, Serialize};
 use swarmer_cluster::store::report::Report;
 use swarmer_cluster::store::{Answer, Question, Store, StoreError};
-use swarmer_core::model::{JsonVersion, NodeId, Role, duration, facts};
+use swarmer_core::model::{JsonVersion, NodeId, Role, duration};
 use swarmer_core::state::RecordError;
 use swarmer_plan::deploys::DEPLOYS;
 use swarmer_plan::deploys::variables::is_or_was_preview;
@@ -16,6 +16,7 @@ use swarmer_plan::disks::{
     Builds, CacheRecord, EngineImage, ImageUses, Observation, OwnImages, add_previews,
     collects_images, has_unlimited_logs, image_uses,
 };
+use swarmer_plan::facts;
 use swarmer_plan::spec::json::string;
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
@@ -123,7 +124,7 @@ impl Collector {
         let driver = string(&info["LoggingDriver"]);
         let is_unlimited =
             read_engine_settings(|arguments, file| has_unlimited_logs(driver, arguments, file));
-        (self.report).set(facts::UNLIMITED_LOGS, is_unlimited.to_string());
+        (self.report).set(facts::UNLIMITED_LOGS, is_unlimited);
         *self.disk.root.lock() = Some(EngineRoot {
             data: string(&info["DockerRootDir"]).into(),
             images: image_root(&info),

@@ -1,5 +1,6 @@
 //! The operations on a Docker Engine that keep the Swarm together.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use futures_util::future::BoxFuture;
@@ -71,7 +72,7 @@ pub trait Engine: Send + Sync + 'static {
         services: &'a [ReplicatedService],
     ) -> BoxFuture<'a, Result<Vec<WantedTask>, EngineError>>;
     /// Which of this engine's Swarm containers have a volume, as the fact `TASK_VOLUMES`.
-    fn task_volumes(&self) -> BoxFuture<'_, Result<String, EngineError>>;
+    fn task_volumes(&self) -> BoxFuture<'_, Result<BTreeMap<String, bool>, EngineError>>;
     /// Whether the engine or the proxy of the node at `address` accepts a connection.
     fn probe(&self, address: IpAddr) -> BoxFuture<'_, bool>;
 }

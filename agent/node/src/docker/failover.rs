@@ -54,7 +54,7 @@ impl LocalEngine {
         Ok(tasks.collect())
     }
 
-    pub(super) async fn read_task_volumes(&self) -> Result<String, EngineError> {
+    pub(super) async fn read_task_volumes(&self) -> Result<BTreeMap<String, bool>, EngineError> {
         let request = Request::get("/containers/json");
         let body = self.send("container ls", request).await?;
         let fact = self.polled.task_volumes.parse(body, |body| {
@@ -66,7 +66,7 @@ impl LocalEngine {
             });
             Ok(task_volumes_fact(tasks))
         })?;
-        Ok(String::clone(&fact))
+        Ok(BTreeMap::clone(&fact))
     }
 
     /// Returns `false` if somebody else has changed or removed the service since the change was planned.

@@ -1,5 +1,6 @@
 //! The client for the engine's local socket.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -441,7 +442,7 @@ impl Engine for LocalEngine {
         Box::pin(self.list_wanted_tasks(services))
     }
 
-    fn task_volumes(&self) -> BoxFuture<'_, Result<String, EngineError>> {
+    fn task_volumes(&self) -> BoxFuture<'_, Result<BTreeMap<String, bool>, EngineError>> {
         Box::pin(self.read_task_volumes())
     }
 

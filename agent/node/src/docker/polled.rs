@@ -3,6 +3,7 @@
 //! The agent on the Swarm leader's node lists all services every 2 s, and in an idle cluster the lists do not change.
 //! Parsing them was most of that agent's CPU time. The engine is still asked every time, so no result is outdated.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bollard::models::Service;
@@ -25,7 +26,7 @@ pub(super) struct Polled {
     pub(super) registrator_services: LastResponse<Vec<SwarmService>>,
     pub(super) containers: LastResponse<Value>,
     pub(super) placeholders: LastResponse<Vec<Value>>,
-    pub(super) task_volumes: LastResponse<String>,
+    pub(super) task_volumes: LastResponse<BTreeMap<String, bool>>,
 }
 
 #[derive(Default)]

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, getuid, kill_process};
-use serde_json::{Value, json};
+use serde_json::Value;
 use swarmer_cluster::store::report::Report;
 use swarmer_core::config::{decode, encode_like};
-use swarmer_core::model::facts;
 use swarmer_plan::daemon_json::{
     self, DaemonJson, MissingGuard, Obstacle, RUNTIME, RUNTIME_WRAPPER, supports_guard,
 };
+use swarmer_plan::facts;
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::task::START_CANCELLED;
 use swarmer_plan::volumes::start_guard::DEADLINE;
@@ -214,15 +214,11 @@ impl RuntimeLoop {
 
     fn publish(&mut self, problem: Option<Problem>, containers: &ContainerFiles<'_>) {
         let obstacle = problem.as_ref().map(|problem| problem.obstacle);
-        let missing = obstacle.map(|obstacle| {
-            json!(MissingGuard {
-                obstacle,
-                has_task_with_data: containers.has_task_with_data()
-            })
-            .to_string()
+        let missing = obstacle.map(|obstacle| MissingGuard {
+            obstacle,
+            has_task_with_data: containers.has_task_with_data(),
         });
-        self.report
-            .set(facts::START_GUARD_MISSING, missing.unwrap_or_default());
+        self.report.set(facts::START_GUARD_MISSING, missing);
         if let Some(Problem { obstacle, cause }) = problem
             && self.logged != Some(obstacle)
         {
@@ -340,6 +336,7 @@ mod tests {
     use std::process::Command;
 
     use super::*;
+    use serde_json::json;
 
     /// Runs the script for a container with this `config.v2.json`, and returns whether it has run runc.
     fn starts(config: &Value, guard: &str) -> bool {

@@ -25,7 +25,8 @@ use nft::Nft;
 use swarm_peers::PeerLoop;
 use swarmer_cluster::store::report::Report;
 use swarmer_cluster::store::{Store, Watch};
-use swarmer_core::model::{JsonVersion, Topic, facts};
+use swarmer_core::model::{JsonVersion, Topic};
+use swarmer_plan::facts;
 use swarmer_plan::network::firewall::{Rules, SwarmPeers, TABLE, is_foreign_bridge};
 use swarmer_runtime::disk::{self, DataDir, DiskError};
 use swarmer_runtime::task::{Chain, Looper, Next, RepeatedLog, Round, Shutdown};
@@ -172,7 +173,6 @@ impl Round for TableLoop {
             Some(_) => {}
             None => _ = self.log.clear(),
         }
-        let error = error.unwrap_or_default();
         self.node.report.set(facts::FIREWALL_ERROR, error);
         Ok(Next::OnTick)
     }

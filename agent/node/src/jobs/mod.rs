@@ -13,10 +13,11 @@ pub(crate) use runner::Runner;
 
 use swarmer_cluster::store::report::Report;
 use swarmer_cluster::store::{StoreError, Watch};
-use swarmer_core::model::{NodeId, Topic, facts};
+use swarmer_core::model::{NodeId, Topic};
 use swarmer_core::state::{RecordError, State};
 use swarmer_plan::deploys::DEPLOYS;
 use swarmer_plan::deploys::executors::Executors;
+use swarmer_plan::facts;
 use swarmer_plan::jobs::{self, EXECUTOR, JOBS, Schedulers};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 

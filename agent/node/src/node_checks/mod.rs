@@ -18,13 +18,14 @@ pub(crate) use dns_settings::{engine_start, read_engine_settings};
 use futures_util::future::join_all;
 pub(crate) use overlay::OverlayProbes;
 pub use probes::server_resolves;
-use serde_json::{Value, json};
+use serde_json::Value;
 use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::store::Store;
 use swarmer_cluster::store::report::Report;
 use swarmer_core::config::{Config, ContainerAccess, SwarmMode};
-use swarmer_core::model::{Member, facts};
+use swarmer_core::model::Member;
 use swarmer_dns::bridges::{self, BridgeInterface};
+use swarmer_plan::facts;
 use swarmer_plan::node_checks::{
     self, Bridge, Confirmations, Packet, Port, Problem, Rules, swarm_tcp_ports,
 };
@@ -268,10 +269,9 @@ impl Round for NodeChecks {
             found.extend(probed.into_iter().flatten());
         }
         let confirmed = self.confirmations.confirm(&found);
-        let text = serde_json::to_string(&confirmed).unwrap_or_default();
-        self.report.set(facts::HOST_PROBLEMS, text);
-        let site = json!(crate::site::report(info.as_ref()));
-        self.report.set(facts::SITE, site.to_string());
+        self.report.set(facts::HOST_PROBLEMS, confirmed);
+        let site = crate::site::report(info.as_ref());
+        self.report.set(facts::SITE, site);
         Ok(if found.is_empty() {
             Next::OnTick
         } else {

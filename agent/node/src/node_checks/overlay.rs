@@ -13,7 +13,8 @@ use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::store::Store;
 use swarmer_cluster::store::report::Report;
 use swarmer_core::config::{Config, SwarmMode};
-use swarmer_core::model::{NodeId, facts};
+use swarmer_core::model::NodeId;
+use swarmer_plan::facts;
 use swarmer_plan::network::encryption::{ENCRYPTION, is_encrypted};
 use swarmer_plan::network::packet_loss::{self, Arrivals, IN_TRANSIT};
 use swarmer_plan::network::probes::{self, INTERVAL, Probe, ProbeReport, TABLE, WINDOW};
@@ -160,8 +161,7 @@ impl OverlayProbes {
     }
 
     fn publish(&self) {
-        let text = serde_json::to_string(&self.found).unwrap_or_default();
-        self.report.set(facts::OVERLAY_PROBES, text);
+        self.report.set(facts::OVERLAY_PROBES, self.found.clone());
     }
 }
 

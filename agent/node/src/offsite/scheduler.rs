@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde_json::json;
 use swarmer_cluster::store::Watch;
 use swarmer_cluster::store::report::Report;
-use swarmer_core::model::{Topic, facts};
+use swarmer_core::model::Topic;
 use swarmer_core::state::State;
 use swarmer_core::state::epoch::epoch_of;
+use swarmer_plan::facts;
 use swarmer_plan::offsite::{OFFSITE, Offsite};
 use swarmer_runtime::task::{self, AbortOnDrop, Looper, Next, Round, Shutdown, clock};
 
@@ -83,8 +83,7 @@ impl Round for Scheduler {
         let state = store.state();
         self.seen = index(&state);
         let offsite = OFFSITE.read_or_default(&state)?.0;
-        let summary = json!(offsite.summary()).to_string();
-        self.report.set(facts::OFFSITE_BACKUP, summary);
+        self.report.set(facts::OFFSITE_BACKUP, offsite.summary());
 
         let leads = store.contact().leader == Some(self.context.node.id);
         let is_wanted = |running: &Running| match running.request {

@@ -8,8 +8,9 @@ use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::membership::authority::Authority;
 use swarmer_cluster::store::report::Report;
 use swarmer_cluster::store::{Store, Watch};
-use swarmer_core::model::{Op, Topic, facts};
+use swarmer_core::model::{Op, Topic};
 use swarmer_core::state::State;
+use swarmer_plan::facts;
 use swarmer_plan::proxy::{
     CHALLENGES, Certificate, Due, Inventory, OrderFailure, Setting, Sites, retained_record,
 };
@@ -62,8 +63,8 @@ impl CertificateRenewal {
     }
 
     fn clear_report(&self) {
-        self.report.set(facts::PROXY_NAME_PROBLEMS, "");
-        self.report.set(facts::UPLOADS_EXPIRING, "");
+        self.report.set(facts::PROXY_NAME_PROBLEMS, None);
+        self.report.set(facts::UPLOADS_EXPIRING, None);
     }
 
     /// The client for the configured CA, or `None` for the cluster's own CA.
@@ -233,7 +234,7 @@ impl CertificateRenewal {
 }
 
 /// The problems with labels and certificates, in the JSON from which the cluster's findings are made.
-fn problems(sites: &Sites, inventory: &Inventory) -> String {
+fn problems(sites: &Sites, inventory: &Inventory) -> Option<Vec<(String, String)>> {
     let labels = sites.problems.iter().map(|problem| {
         let effect = if problem.closed {
             "is blocked by the proxy: "
@@ -250,11 +251,7 @@ fn problems(sites: &Sites, inventory: &Inventory) -> String {
         ))
     });
     let all: Vec<(String, String)> = labels.chain(failed).collect();
-    if all.is_empty() {
-        String::new()
-    } else {
-        serde_json::to_string(&all).unwrap_or_default()
-    }
+    (!all.is_empty()).then_some(all)
 }
 
 impl Round for CertificateRenewal {
@@ -278,9 +275,8 @@ impl Round for CertificateRenewal {
         let inventory = records::inventory(&state, &self.node)?;
         self.report
             .set(facts::PROXY_NAME_PROBLEMS, problems(&sites, &inventory));
-        let expiring = serde_json::to_string(&inventory.expiring_uploads());
-        self.report
-            .set(facts::UPLOADS_EXPIRING, expiring.unwrap_or_default());
+        let expiring = inventory.expiring_uploads();
+        self.report.set(facts::UPLOADS_EXPIRING, expiring);
         if self.tidy(&state, &inventory).await? {
             return Ok(AT_ONCE);
         }

@@ -8,10 +8,10 @@ use std::time::{Duration, SystemTime};
 use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::store::report::Report;
 use swarmer_cluster::store::{Answer, Question, Store, StoreError};
-use swarmer_core::model::facts;
 use swarmer_core::proxy::protocol::{AgentMessage, Credentials, Keys, ProxyMessage, Trouble};
 use swarmer_core::proxy::site::Site;
 use swarmer_core::proxy::traffic::TrafficBySite;
+use swarmer_plan::facts;
 use swarmer_plan::proxy::zone::{NOTICE, ZONE};
 use swarmer_plan::proxy::{Ask, Inspections, Instances, News, Task, Unreachable, diagnose};
 use swarmer_runtime::pki::{Csr, NodeKey, Validity};
@@ -233,8 +233,7 @@ impl Link {
     }
 
     fn report_traffic(&self, traffic: &TrafficBySite) {
-        let fact = serde_json::to_string(traffic).ok();
-        let fact = fact.filter(|_| !traffic.is_empty()).unwrap_or_default();
+        let fact = (!traffic.is_empty()).then(|| traffic.clone());
         self.report.set(facts::PROXY_TRAFFIC, fact);
     }
 
@@ -252,9 +251,10 @@ impl Link {
             Trouble::Service(unreachable.service.clone(), why)
         });
         let problems: Vec<Trouble> = lasting.chain(problems.iter().cloned()).collect();
-        self.report.set(facts::PROXY_TROUBLES, json_list(&problems));
-        self.report
-            .set(facts::PROXY_UNREACHABLE, json_list(unreachable));
+        let problems = (!problems.is_empty()).then_some(problems);
+        let unreachable = (!unreachable.is_empty()).then(|| unreachable.to_vec());
+        self.report.set(facts::PROXY_TROUBLES, problems);
+        self.report.set(facts::PROXY_UNREACHABLE, unreachable);
     }
 }
 
@@ -263,15 +263,6 @@ impl Inspector {
         if self.sites.borrow().as_deref() != sites {
             self.sites.send_replace(sites.map(<[Site]>::to_vec));
         }
-    }
-}
-
-/// An empty list is reported as an empty text.
-fn json_list(list: &[impl serde::Serialize]) -> String {
-    if list.is_empty() {
-        String::new()
-    } else {
-        serde_json::to_string(list).unwrap_or_default()
     }
 }
 

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use swarmer_cluster::store::{Answer, Question, Store};
-use swarmer_core::model::{MemberStatus, facts};
+use swarmer_core::model::MemberStatus;
+use swarmer_plan::facts;
 use swarmer_plan::proxy::Unreachable;
 
 use super::records;
@@ -25,9 +26,9 @@ pub async fn unreachable(store: &Store) -> Vec<(String, Unreachable)> {
     for lease in &status.leases {
         if let Some(member) = state.member(lease.node)
             && member.status == MemberStatus::Alive
-            && let Some(report) = lease.report.get(facts::PROXY_UNREACHABLE)
+            && let Some(reported) = facts::PROXY_UNREACHABLE.get(&lease.report)
         {
-            let reported = Unreachable::parse(report).into_iter();
+            let reported = reported.into_iter();
             found.extend(reported.map(|unreachable| (member.name.to_string(), unreachable)));
         }
     }

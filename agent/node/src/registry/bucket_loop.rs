@@ -8,7 +8,8 @@ use std::time::{Duration, Instant, SystemTime};
 use futures_util::future::BoxFuture;
 use swarmer_cluster::store::report::Report;
 use swarmer_cluster::store::{StoreError, Watch};
-use swarmer_core::model::{Op, facts};
+use swarmer_core::model::Op;
+use swarmer_plan::facts;
 use swarmer_plan::registry::{Digest, Repository};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
@@ -204,8 +205,7 @@ impl Round for BucketLoop {
     async fn round(&mut self) -> Result<Next, BucketLoopError> {
         let done = self.work().await;
         let problem = done.as_ref().err().map(ToString::to_string);
-        self.report
-            .set(facts::IMAGES_BUCKET, problem.unwrap_or_default());
+        self.report.set(facts::IMAGES_BUCKET, problem);
         done.map(|()| Next::OnTick)
     }
 }

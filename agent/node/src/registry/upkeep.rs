@@ -9,7 +9,8 @@ use futures_util::future::BoxFuture;
 use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::store::Watch;
 use swarmer_cluster::store::report::Report;
-use swarmer_core::model::{facts, list};
+use swarmer_core::model::list;
+use swarmer_plan::facts;
 use swarmer_plan::losses::{AfterRecovery, lost_images};
 use swarmer_plan::registry::Digest;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
@@ -58,7 +59,7 @@ impl UpkeepLoop {
         shutdown: &Shutdown,
     ) -> BoxFuture<'static, ()> {
         // A new server is not healthy until it has checked which replicas it lacks.
-        report.set(facts::IMAGES_MISSING, "?");
+        report.set(facts::IMAGES_MISSING, None);
         let store = Arc::clone(images.peers.store());
         let this = Self {
             watch: images.index.watch(),
@@ -134,12 +135,11 @@ impl UpkeepLoop {
     fn tell(&mut self, left: &Missing) {
         let now = clock::unix_millis();
         self.missing_since = (left.count > 0).then(|| self.missing_since.unwrap_or(now));
-        let since = self.missing_since.map(|since| since.to_string());
         let bytes: u64 = left.bytes.values().sum();
         let report = &self.report;
-        report.set(facts::IMAGES_MISSING, left.count.to_string());
-        report.set(facts::IMAGES_MISSING_BYTES, bytes.to_string());
-        report.set(facts::IMAGES_MISSING_SINCE, since.unwrap_or_default());
+        report.set(facts::IMAGES_MISSING, left.count as u64);
+        report.set(facts::IMAGES_MISSING_BYTES, bytes);
+        report.set(facts::IMAGES_MISSING_SINCE, self.missing_since);
     }
 
     async fn clean(&self, needed: BTreeSet<Digest>) {

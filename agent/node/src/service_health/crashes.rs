@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarmer_cluster::store::{Answer, Question, Store};
-use swarmer_core::model::{NewEvent, Requester, facts};
-use swarmer_plan::deploys::exit_causes::EXIT_CAUSES;
+use swarmer_core::model::{NewEvent, Requester};
+use swarmer_plan::facts;
 use swarmer_plan::health::crashes::{CRASHES, Crash, Crashes, KILLED, MemoryKill};
 use swarmer_plan::spec::health_output::is_unhealthy;
 
@@ -45,8 +45,10 @@ pub(super) async fn record(
         && let Answer::Status(status) = store.leader()?.ask(Question::Status).await?
     {
         let reports = status.leases.iter().map(|lease| &lease.report);
-        let engines = reports.filter(|report| report.contains_key(facts::SWARM_NODE));
-        let causes: Vec<_> = engines.map(|report| report.get(EXIT_CAUSES)).collect();
+        let engines = reports.filter(|report| report.contains_key(facts::SWARM_NODE.key));
+        let causes: Vec<_> = engines
+            .map(|report| report.get(facts::EXIT_CAUSES.key))
+            .collect();
         let kills = reported_kills(store).await;
         for (name, (_, found)) in &mut services {
             found.retain(|crash| {
@@ -135,9 +137,7 @@ async fn reported_kills(store: &Store) -> Vec<MemoryKill> {
     let Ok(Answer::Status(status)) = leader.ask(Question::Status).await else {
         return Vec::new();
     };
-    let reports = status
-        .leases
-        .iter()
-        .map(|lease| lease.report.get(facts::MEMORY_KILLS));
-    reports.flat_map(MemoryKill::reported).collect()
+    let reports = status.leases.iter().map(|lease| &lease.report);
+    let kills = reports.filter_map(|report| facts::MEMORY_KILLS.get(report));
+    kills.flatten().collect()
 }

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use swarmer_cluster::store::Store;
 use swarmer_cluster::store::report::Report;
-use swarmer_core::model::{NodeId, facts};
+use swarmer_core::model::NodeId;
+use swarmer_plan::facts;
 use swarmer_plan::swarm::NODES;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 
@@ -69,12 +70,10 @@ impl FailureReporter {
     }
 
     fn publish(&self, problems: &ServiceProblems) {
-        let failed = serde_json::to_string(&problems.failed).ok();
-        let failed = failed.filter(|_| !problems.failed.is_empty());
-        self.report
-            .set(facts::SWARM_EXITS, failed.unwrap_or_default());
-        self.report
-            .set(facts::SWARM_CROWDED, problems.crowded.join(","));
+        let failed = (!problems.failed.is_empty()).then(|| problems.failed.clone());
+        let crowded = problems.crowded.clone();
+        self.report.set(facts::SWARM_EXITS, failed);
+        self.report.set(facts::SWARM_CROWDED, crowded);
     }
 }
 

@@ -6,10 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use serde_json::json;
 use swarmer_cluster::store::report::Report;
-use swarmer_core::model::facts;
-use swarmer_plan::volumes::local::{self, Volume};
+use swarmer_plan::facts;
+use swarmer_plan::volumes::local::Volume;
 use swarmer_runtime::task::Shutdown;
 
 use crate::docker::{Inventory, LocalEngine, LocalVolume};
@@ -33,17 +32,17 @@ pub(crate) async fn run(engine: Arc<LocalEngine>, report: Arc<Report>, shutdown:
 
 async fn set_facts(inventory: Inventory, report: &Report) {
     let services: Vec<String> = inventory.services().into_iter().take(MOST).collect();
-    report.set(facts::SWARM_TASKS, services.join(","));
+    report.set(facts::SWARM_TASKS, services);
     let Ok((found, mounts)) = inventory.into_volumes() else {
         return;
     };
     let searched = tokio::task::spawn_blocking(move || (with_data(found), mounts.with_data()));
     // The task is never aborted, and a panic ends the process.
     let (found, mounts) = searched.await.unwrap_or_default();
-    report.set(facts::VOLUMES, local::report(&found));
+    report.set(facts::VOLUMES, found);
     let anonymous = mounts.into_iter().filter(|mount| mount.device.is_none());
     let anonymous: Vec<_> = anonymous.take(MOST).collect();
-    report.set(facts::VOLUMES_ANONYMOUS, json!(anonymous).to_string());
+    report.set(facts::VOLUMES_ANONYMOUS, anonymous);
 }
 
 /// Returns the volumes that are in use or have data, in a fixed order. Nobody misses a cache, so it is left out.

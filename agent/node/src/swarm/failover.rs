@@ -1,7 +1,7 @@
 //! Collects what failover needs besides the Swarm's own state: probes of nodes without a lease, and the nodes'
 //! reports on the volumes of their containers.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,8 @@ use futures_util::future::join_all;
 use swarmer_cluster::store::Store;
 use swarmer_cluster::store::report::Report;
 use swarmer_core::state::State;
-use swarmer_plan::swarm::{FailoverView, Records, SwarmView, TASK_VOLUMES};
+use swarmer_plan::facts;
+use swarmer_plan::swarm::{FailoverView, Records, SwarmView};
 use swarmer_runtime::task::{Shutdown, clock};
 
 use super::revive;
@@ -22,7 +23,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 /// A slow cluster leader must not delay a failover for longer.
 const REPORTS_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Keeps this node's fact [`TASK_VOLUMES`] up to date.
+/// Keeps this node's fact [`facts::TASK_VOLUMES`] up to date.
 pub(super) async fn report_volumes(
     engine: Arc<dyn Engine>,
     report: Arc<Report>,
@@ -32,7 +33,7 @@ pub(super) async fn report_volumes(
         loop {
             // An engine that does not answer is reported elsewhere.
             if let Ok(fact) = engine.task_volumes().await {
-                report.set(TASK_VOLUMES, fact);
+                report.set(facts::TASK_VOLUMES, fact);
             }
             tokio::time::sleep(REPORT_INTERVAL + engine.latency().rest()).await;
         }
@@ -83,7 +84,7 @@ impl Observer {
         store: &Store,
         records: &Records,
         seen: &FailoverView,
-    ) -> Vec<String> {
+    ) -> Vec<BTreeMap<String, bool>> {
         let now = clock::now();
         let is_known =
             |key| (records.failovers.iter()).any(|at| at.value.volumes.contains_key(key));
@@ -106,7 +107,7 @@ impl Observer {
         };
         self.reports_read = Some(now);
         let leases = status.leases.iter();
-        let reports = leases.filter_map(|lease| lease.report.get(TASK_VOLUMES).cloned());
+        let reports = leases.filter_map(|lease| facts::TASK_VOLUMES.get(&lease.report));
         reports.collect()
     }
 }

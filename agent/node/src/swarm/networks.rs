@@ -9,7 +9,7 @@ use std::time::Duration;
 use ipnet::{IpNet, Ipv4Net};
 use swarmer_cluster::store::report::Report;
 use swarmer_core::config::{AdminNetwork, Docker};
-use swarmer_core::model::facts;
+use swarmer_plan::facts;
 use swarmer_plan::swarm::{Networks, free_pool, hiding};
 use swarmer_runtime::task::Shutdown;
 
@@ -45,7 +45,7 @@ pub async fn report_hidden(
         if let Ok(networks) = engine.swarm_networks().await {
             let hiding = hiding(&networks, &in_use(&admin)).into_iter();
             let hiding = hiding.map(|(name, subnet)| format!("{name}={subnet}"));
-            report.set(facts::SWARM_HIDES, hiding.collect::<Vec<_>>().join(","));
+            report.set(facts::SWARM_HIDES, Vec::from_iter(hiding));
         }
         tokio::select! {
             () = shutdown.begun() => return,

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use swarmer_cluster::membership::swarm_status::SwarmStatus;
 use swarmer_cluster::store::StoreError;
 use swarmer_cluster::store::report::Report as NodeReport;
-use swarmer_core::model::facts;
 use swarmer_core::state::RecordError;
+use swarmer_plan::facts;
 use swarmer_plan::spec::swarm::EngineRole;
 use swarmer_plan::swarm::{EngineInfo, EngineState, Records, Refusal, Status, SwarmView};
 use swarmer_runtime::disk::DiskError;
@@ -54,32 +54,30 @@ impl Report {
     pub(super) fn engine(&self, engine: &EngineInfo, swarm: Option<&SwarmView>) {
         // An engine that is starting does not know its node id yet.
         if engine.local == EngineState::Inactive || !engine.node.is_empty() {
-            self.node.set(facts::SWARM_NODE, engine.node.as_str());
+            self.node.set(facts::SWARM_NODE, engine.node.clone());
         }
-        self.node.set(facts::ENGINE_NAME, engine.name.as_str());
+        self.node.set(facts::ENGINE_NAME, engine.name.clone());
         if let Some(swarm) = swarm {
-            let generation = swarm.generation.to_string();
-            self.node.set(facts::SWARM_GENERATION, generation);
+            self.node.set(facts::SWARM_GENERATION, swarm.generation);
         }
     }
 
     /// Whether this node waits for its containers to stop. `None`: this process has not begun to leave the cluster.
     pub(super) fn awaits_containers(&self) -> Option<bool> {
-        let waiting = self.node.all().remove(facts::STOPPING_CONTAINERS)?;
+        let waiting = facts::STOPPING_CONTAINERS.get(&self.node.all())?;
         Some(!waiting.is_empty())
     }
 
     /// Why this node does not recover the Swarm, if that has lost its managers.
     pub(super) fn not_recovered(&self, why: Option<Refusal>) {
-        let why = why.map_or_else(String::new, |why| why.to_string());
+        let why = why.map(|why| why.to_string());
         self.node.set(facts::SWARM_NOT_RECOVERED, why);
     }
 
     pub(super) fn known(&mut self, status: &Status) {
         let text = status.to_string();
-        self.node.set(facts::SWARM, text.as_str());
-        self.node
-            .set(facts::ENGINE_ROLE, status.engine_role().to_string());
+        self.node.set(facts::SWARM, text.clone());
+        self.node.set(facts::ENGINE_ROLE, status.engine_role());
         let known = SwarmStatus::Known(status.clone());
         let changed = *self.status.borrow() != known;
         if changed {
@@ -97,26 +95,23 @@ impl Report {
 
     /// `swarm`: what this node's engine says, if it leads the Swarm.
     pub(super) fn services(&self, swarm: Option<&SwarmView>) {
-        self.node
-            .set(facts::SWARM_LEADS, swarm.is_some().to_string());
+        self.node.set(facts::SWARM_LEADS, swarm.is_some());
         let lacking = swarm.map(|swarm| &swarm.lacking[..]).unwrap_or_default();
         let lacking: Vec<String> = lacking
             .iter()
             .map(|(name, running, wanted)| format!("{name}={running}/{wanted}"))
             .collect();
-        self.node.set(facts::SWARM_LACKS, lacking.join(","));
+        self.node.set(facts::SWARM_LACKS, lacking);
         let single = swarm.map(|swarm| &swarm.single[..]).unwrap_or_default();
         let single = single.iter().map(|(name, nodes)| format!("{name}={nodes}"));
-        let single: Vec<String> = single.collect();
-        self.node.set(facts::SWARM_SINGLE, single.join(","));
+        self.node.set(facts::SWARM_SINGLE, Vec::from_iter(single));
     }
 
     /// The nodes that the agents have paused, if this node's engine leads the Swarm.
     pub(super) fn paused(&self, swarm: Option<&SwarmView>, records: &Records) {
         let recorded = records.paused.as_ref().filter(|_| swarm.is_some());
         let ids = recorded.map(|at| at.value.nodes.iter().cloned().collect::<Vec<_>>());
-        let ids = ids.unwrap_or_default();
-        self.node.set(facts::SWARM_PAUSED, ids.join(","));
+        self.node.set(facts::SWARM_PAUSED, ids);
     }
 
     pub(super) fn failed(&mut self, error: &WorkError) {
@@ -125,8 +120,7 @@ impl Report {
             tracing::warn!("Swarm: {text}");
         }
         if matches!(error, WorkError::Engine(error) if error.is_unreachable()) {
-            self.node
-                .set(facts::ENGINE_ROLE, EngineRole::Unreachable.to_string());
+            self.node.set(facts::ENGINE_ROLE, EngineRole::Unreachable);
         }
         self.node.set(facts::SWARM, format!("error: {text}"));
         let is_off = matches!(error, WorkError::Engine(error) if error.is_not_running());

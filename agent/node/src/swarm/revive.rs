@@ -4,10 +4,9 @@
 use std::time::{Duration, Instant};
 
 use swarmer_cluster::store::{Answer, Question, StatusReport, Store, StoreError};
-use swarmer_core::model::{
-    MemberStatus, NewEvent, NodeId, Operator, Requester, Role, Subject, facts,
-};
+use swarmer_core::model::{MemberStatus, NewEvent, NodeId, Operator, Requester, Role, Subject};
 use swarmer_core::state::{RecordError, State};
+use swarmer_plan::facts;
 use swarmer_plan::spec::swarm::EngineRole;
 use swarmer_plan::swarm::{LeaderView, RECOVERY, Records, ReportedEngine, Source};
 use swarmer_runtime::task::clock;
@@ -86,13 +85,10 @@ fn leader_view(report: &StatusReport, state: &State) -> LeaderView {
     };
     let leases = report.leases.iter().filter(|lease| holds_lease(lease.node));
     let engines = leases.filter_map(|lease| {
-        let said = |key| lease.report.get(key);
         let engine = ReportedEngine {
-            role: EngineRole::reported(&lease.report)?,
-            node: said(facts::SWARM_NODE).cloned(),
-            generation: said(facts::SWARM_GENERATION)
-                .and_then(|number| number.parse().ok())
-                .unwrap_or_default(),
+            role: facts::ENGINE_ROLE.get(&lease.report)?,
+            node: facts::SWARM_NODE.get(&lease.report),
+            generation: facts::SWARM_GENERATION.get(&lease.report).unwrap_or(0),
         };
         Some((lease.node, engine))
     });

@@ -1,3 +1,4 @@
+use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use swarmer_cluster::store::test_leader::{Cluster, member};
@@ -191,8 +192,8 @@ impl Engine for FakeEngine {
         Box::pin(async { Ok(Vec::new()) })
     }
 
-    fn task_volumes(&self) -> Asked<'_, String> {
-        Box::pin(async { Ok(String::new()) })
+    fn task_volumes(&self) -> Asked<'_, BTreeMap<String, bool>> {
+        Box::pin(async { Ok(BTreeMap::new()) })
     }
 
     fn probe(&self, _: std::net::IpAddr) -> BoxFuture<'_, bool> {

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde_json::json;
 use swarmer_cluster::store::report::Report;
 use swarmer_cluster::store::{Store, Watch};
-use swarmer_core::model::{Topic, facts};
+use swarmer_core::model::Topic;
 use swarmer_core::state::State;
+use swarmer_plan::facts;
 use swarmer_plan::volumes::{BACKUP_STATES, BackupState, BackupStates, VOLUMES, Volume};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 
@@ -87,8 +87,7 @@ impl Round for BackupReporter {
         self.seen = indexes(&state);
         if let (Some(states), _) = BACKUP_STATES.read(&state)? {
             let health = states.report(&VOLUMES.read_or_default(&state)?.0);
-            self.report
-                .set(facts::BACKUP_HEALTH, json!(health).to_string());
+            self.report.set(facts::BACKUP_HEALTH, health);
         }
         Ok(Next::OnTick)
     }

@@ -9,11 +9,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt as _, stream};
-use serde_json::{Value, json};
+use serde_json::Value;
 use swarmer_cluster::store::Watch;
 use swarmer_cluster::store::report::Report;
-use swarmer_core::model::{NodeId, Requester, Topic, facts};
+use swarmer_core::model::{NodeId, Requester, Topic};
 use swarmer_core::state::State;
+use swarmer_plan::facts;
 use swarmer_plan::spec::labels::REPLICATE_LABEL;
 use swarmer_plan::spec::pins::{ServiceVolumes, label, misuse};
 use swarmer_plan::swarm::{NODES, Nodes};
@@ -102,12 +103,12 @@ impl Coordinator {
         if indexes != self.records.indexes {
             let (volumes, index) = plan::VOLUMES.read_or_default(state)?;
             if index > 0 {
-                self.report.set(facts::VOLUMES_PINNED, volumes.to_fact());
+                self.report.set(facts::VOLUMES_PINNED, volumes.summaries());
             }
             let (pins, index) = PINS.read_or_default(state)?;
             if index > 0 {
-                let findings = json!(pins.findings(&volumes)).to_string();
-                self.report.set(plan::PIN_FINDINGS, findings);
+                let findings = Vec::from_iter(pins.findings(&volumes).into_iter().cloned());
+                self.report.set(facts::PIN_FINDINGS, findings);
             }
             self.records = Arc::new(Records {
                 indexes,

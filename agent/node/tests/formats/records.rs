@@ -1,14 +1,13 @@
 //! The internal keys, labels, JSON records and JSON messages that version 0.2.0 added. The messages of volume jobs
 //! are private to their module, so `src/volumes/test_format_2.rs` checks them.
 
-use swarmer_core::model::facts;
 use swarmer_core::proxy::names::DOMAIN;
 use swarmer_core::proxy::protocol::{AgentMessage, PORT, ProxyMessage};
 use swarmer_plan::services::failures;
 use swarmer_plan::spec::replicas::{Replicas, TEMPORARY_REPLICAS};
 use swarmer_plan::stacks::stack_changes::StackPlan;
 use swarmer_plan::upgrade::{self, rolling, settings};
-use swarmer_plan::{deploys, proxy, swarm, volumes};
+use swarmer_plan::{deploys, facts, proxy, swarm, volumes};
 
 use super::samples::{is_unchanged, round_trips, samples};
 
@@ -47,34 +46,34 @@ fn released_internal_labels_are_unchanged() {
 #[test]
 fn released_node_report_keys_are_unchanged() {
     let keys = [
-        facts::CA_BEGINS,
-        facts::CERTIFICATE_EXPIRES,
-        facts::CLOCK,
-        facts::CLOCK_OFFSET,
-        facts::DISK_FREE,
-        facts::DISK_SIZE,
-        facts::ENGINE_NAME,
-        facts::ENGINE_ROLE,
-        facts::PROXY_TROUBLES,
-        facts::PROXY_NAME_PROBLEMS,
-        facts::IMAGES_BUCKET,
-        facts::IMAGES_MISSING,
-        facts::IMAGES_MISSING_BYTES,
-        facts::IMAGES_MISSING_SINCE,
-        facts::SWARM_NOT_RECOVERED,
-        facts::SECOND_ADDRESS,
-        facts::SERVICES_FAIL,
-        facts::SWARM,
-        facts::SWARM_COPY,
-        facts::SWARM_GENERATION,
-        facts::SWARM_HIDES,
-        facts::SWARM_LACKS,
-        facts::SWARM_NODE,
-        facts::SWARM_NOT_COPIED,
-        facts::SWARM_PAUSED,
-        facts::SWARM_SINGLE,
-        facts::VOLUMES,
-        facts::VOLUMES_PINNED,
+        facts::CA_BEGINS.key,
+        facts::CERTIFICATE_EXPIRES.key,
+        facts::CLOCK.key,
+        facts::CLOCK_OFFSET.key,
+        facts::DISK_FREE.key,
+        facts::DISK_SIZE.key,
+        facts::ENGINE_NAME.key,
+        facts::ENGINE_ROLE.key,
+        facts::PROXY_TROUBLES.key,
+        facts::PROXY_NAME_PROBLEMS.key,
+        facts::IMAGES_BUCKET.key,
+        facts::IMAGES_MISSING.key,
+        facts::IMAGES_MISSING_BYTES.key,
+        facts::IMAGES_MISSING_SINCE.key,
+        facts::SWARM_NOT_RECOVERED.key,
+        facts::SECOND_ADDRESS.key,
+        facts::SERVICES_FAIL.key,
+        facts::SWARM.key,
+        facts::SWARM_COPY.key,
+        facts::SWARM_GENERATION.key,
+        facts::SWARM_HIDES.key,
+        facts::SWARM_LACKS.key,
+        facts::SWARM_NODE.key,
+        facts::SWARM_NOT_COPIED.key,
+        facts::SWARM_PAUSED.key,
+        facts::SWARM_SINGLE.key,
+        facts::VOLUMES.key,
+        facts::VOLUMES_PINNED.key,
     ];
     is_unchanged("node report keys", keys);
 }

@@ -3,14 +3,13 @@
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use swarmer_core::model::facts;
 use swarmer_core::state::{Record, epoch};
 use swarmer_plan::deploys::{project, verdict};
 use swarmer_plan::spec::{labels, one_off};
 use swarmer_plan::upgrade::rolling::in_place;
 use swarmer_plan::{
-    access, alerts, audit, jobs, losses, network, node_checks, offsite, policy, proxy, recovery,
-    registry, swarm, volumes,
+    access, alerts, audit, facts, jobs, losses, network, node_checks, offsite, policy, proxy,
+    recovery, registry, swarm, volumes,
 };
 
 use super::samples::{is_unchanged, round_trips};
@@ -34,22 +33,22 @@ fn released_internal_labels_are_unchanged() {
 #[test]
 fn released_node_reports_are_unchanged() {
     let keys = [
-        facts::ALERT_FINDINGS,
-        facts::BACKUP_HEALTH,
-        facts::FIREWALL_ERROR,
-        facts::FORMER_SERVERS,
-        facts::HOST_PROBLEMS,
-        facts::IMAGES_LOST,
-        facts::IPVS,
-        facts::JOB_FINDINGS,
-        facts::OFFSITE_BACKUP,
-        facts::PROXY_UNREACHABLE,
-        facts::RECOVERED_ELSEWHERE,
-        facts::SINGLE_REPLICA,
-        facts::SWARM_TASKS,
-        facts::VOLUMES_ANONYMOUS,
-        swarm::TASK_VOLUMES,
-        volumes::PIN_FINDINGS,
+        facts::ALERT_FINDINGS.key,
+        facts::BACKUP_HEALTH.key,
+        facts::FIREWALL_ERROR.key,
+        facts::FORMER_SERVERS.key,
+        facts::HOST_PROBLEMS.key,
+        facts::IMAGES_LOST.key,
+        facts::IPVS.key,
+        facts::JOB_FINDINGS.key,
+        facts::OFFSITE_BACKUP.key,
+        facts::PROXY_UNREACHABLE.key,
+        facts::RECOVERED_ELSEWHERE.key,
+        facts::SINGLE_REPLICA.key,
+        facts::SWARM_TASKS.key,
+        facts::VOLUMES_ANONYMOUS.key,
+        facts::TASK_VOLUMES.key,
+        facts::PIN_FINDINGS.key,
     ];
     is_unchanged("node report keys of 0.3.0", keys);
     round_trips::<node_checks::Problem>("host problem");

@@ -1,13 +1,12 @@
 //! The internal keys, labels, JSON records and JSON messages that version 0.4.0 added. The fields that it added to
 //! older formats are further samples for the tests of the earlier releases.
 
-use swarmer_core::model::facts;
 use swarmer_core::proxy::protocol::CHECK_HEADER;
 use swarmer_plan::deploys::{exit_causes, finished, logins, verdict};
 use swarmer_plan::health::{self, crashes};
 use swarmer_plan::spec::{image_copy, labels, stopped};
 use swarmer_plan::volumes::{self, replication};
-use swarmer_plan::{disks, membership, network, operations, registry, stats, swarm};
+use swarmer_plan::{disks, facts, membership, network, operations, registry, stats, swarm};
 
 use super::records_0_3_0::record_is_unchanged;
 use super::samples::{is_unchanged, round_trips, samples};
@@ -41,16 +40,16 @@ fn released_finding_codes_still_exist() {
 #[test]
 fn released_node_reports_are_unchanged() {
     let keys = [
-        facts::ARCHITECTURE,
-        facts::LOW_DISKS,
-        facts::MEMORY_KILLS,
-        facts::OVERLAY_PROBES,
-        facts::PROXY_TRAFFIC,
-        facts::SWARM_CROWDED,
-        facts::SWARM_EXITS,
-        facts::SWARM_LEADS,
-        facts::UNLIMITED_LOGS,
-        exit_causes::EXIT_CAUSES,
+        facts::ARCHITECTURE.key,
+        facts::LOW_DISKS.key,
+        facts::MEMORY_KILLS.key,
+        facts::OVERLAY_PROBES.key,
+        facts::PROXY_TRAFFIC.key,
+        facts::SWARM_CROWDED.key,
+        facts::SWARM_EXITS.key,
+        facts::SWARM_LEADS.key,
+        facts::UNLIMITED_LOGS.key,
+        facts::EXIT_CAUSES.key,
     ];
     is_unchanged("node report keys of 0.4.0", keys);
     round_trips::<exit_causes::ExitCause>("exit cause");

@@ -1,11 +1,10 @@
 //! The internal keys, JSON records and JSON messages that version 0.5.0 added. The fields that it added to older
 //! formats are further samples for the tests of the earlier releases.
 
-use swarmer_core::model::facts;
 use swarmer_plan::access::{join_tokens, previews};
 use swarmer_plan::deploys::{project, variables};
 use swarmer_plan::proxy::zone;
-use swarmer_plan::{membership, upgrade, volumes};
+use swarmer_plan::{facts, membership, upgrade, volumes};
 
 use super::records_0_3_0::record_is_unchanged;
 use super::records_0_4_0::finding_codes_exist;
@@ -28,7 +27,7 @@ fn released_variable_and_preview_formats_are_unchanged() {
 #[test]
 fn released_public_zone_formats_are_unchanged() {
     record_is_unchanged("public zone", &zone::ZONE);
-    is_unchanged("node report keys of 0.5.0", [facts::PUBLIC_ZONE]);
+    is_unchanged("node report keys of 0.5.0", [facts::PUBLIC_ZONE.key]);
     round_trips::<zone::ZoneReport>("zone report");
     is_unchanged("key of DNS challenge", zone::DNS_CHALLENGES);
     is_unchanged("file of the public zone", swarmer_node::public_zone::SAVED);

@@ -1,13 +1,13 @@
 //! The internal keys, labels, JSON records and JSON messages that version 0.6.0 added. The fields that it added to
 //! older formats are further samples for the tests of the earlier releases.
 
-use swarmer_core::model::{SlowServers, facts};
+use swarmer_core::model::SlowServers;
 use swarmer_plan::access::previews;
 use swarmer_plan::deploys::{variable_history, variables};
 use swarmer_plan::proxy::zone;
 use swarmer_plan::spec::{labels, stopped};
 use swarmer_plan::stacks::stack_changes::StackProblem;
-use swarmer_plan::{daemon_json, volumes};
+use swarmer_plan::{daemon_json, facts, volumes};
 use swarmer_runtime::http_client::NO_DOCKER_CODE;
 
 use super::records_0_3_0::record_is_unchanged;
@@ -40,12 +40,12 @@ fn released_labels_are_unchanged() {
 #[test]
 fn released_node_reports_are_unchanged() {
     let keys = [
-        facts::CONTAINERS_WRITE,
-        volumes::COPIED_VOLUMES,
-        facts::IMAGES_NOT_HANDED_OVER,
-        facts::SLOW_SERVERS,
-        facts::UPLOADS_EXPIRING,
-        facts::VARIABLES_UNDEPLOYED,
+        facts::CONTAINERS_WRITE.key,
+        facts::COPIED_VOLUMES.key,
+        facts::IMAGES_NOT_HANDED_OVER.key,
+        facts::SLOW_SERVERS.key,
+        facts::UPLOADS_EXPIRING.key,
+        facts::VARIABLES_UNDEPLOYED.key,
     ];
     is_unchanged("node report keys of 0.6.0", keys);
     round_trips::<SlowServers>("slow servers");

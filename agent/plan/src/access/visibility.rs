@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use swarmer_core::model::{ClusterStatus, facts};
+use swarmer_core::model::ClusterStatus;
 
+use crate::facts;
 use crate::spec::credentials::is_credential;
 use crate::spec::json::{container_spec, items, string};
 use crate::spec::labels::STACK_LABEL;
@@ -28,12 +29,12 @@ const HIDDEN_IN_SPEC: [&str; 4] = [
 ];
 /// What a deployer sees of a node's report. The other facts name services and volumes of other stacks.
 const DEPLOYER_FACTS: [&str; 6] = [
-    facts::CERTIFICATE_EXPIRES,
-    facts::ENGINE_NAME,
-    facts::ENGINE_ROLE,
-    facts::IPVS,
-    facts::SWARM,
-    facts::SWARM_NODE,
+    facts::CERTIFICATE_EXPIRES.key,
+    facts::ENGINE_NAME.key,
+    facts::ENGINE_ROLE.key,
+    facts::IPVS.key,
+    facts::SWARM.key,
+    facts::SWARM_NODE.key,
 ];
 
 /// The stack of a service or of a run, from its labels.

@@ -3,20 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use semver::Version;
-use swarmer_core::model::{
-    ClusterStatus, Finding, Member, MemberStatus, NodeId, Role, facts, is_alive,
-};
+use swarmer_core::model::{ClusterStatus, Finding, Member, MemberStatus, NodeId, Role, is_alive};
 use swarmer_core::state::State;
 
 use super::maintenance::Maintenance;
 use super::problems::{self, Key, Problem, SERVICE, WORKERS};
 use super::targets::Targets;
-use crate::codes;
 use crate::deploys::verdict::{DeployResult, Verdicts, verdict_of};
 use crate::deploys::{History, histories};
 use crate::spec::swarm::EngineRole;
 use crate::upgrade::rolling::ROLLING_UPGRADE;
 use crate::upgrade::rolling::in_place::IN_PLACE;
+use crate::{codes, facts};
 
 /// The first version that sends alerts.
 const SINCE: Version = Version::new(0, 3, 0);
@@ -119,13 +117,12 @@ impl Observation {
             unreachable.extend((!member.is_server()).then(|| WORKERS.to_owned()));
         }
         let managers = || {
-            members()
-                .filter(|member| EngineRole::reported(&member.report) == Some(EngineRole::Manager))
+            members().filter(|member| member.fact(facts::ENGINE_ROLE) == Some(EngineRole::Manager))
         };
         let has_lost_manager = managers().any(|manager| manager.status == MemberStatus::Lapsed);
         let mut live = managers().filter(|manager| is_alive(manager)).peekable();
         let only_followers_report = live.peek().is_some()
-            && live.all(|manager| manager.reported(facts::SWARM_LEADS) == "false");
+            && live.all(|manager| manager.fact(facts::SWARM_LEADS) == Some(false));
         let mut findings = status.findings.iter();
         Self {
             cluster: format!("{}:{}", status.stack, status.dc),

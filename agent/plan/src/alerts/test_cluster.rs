@@ -2,13 +2,13 @@
 
 use swarmer_core::model::{
     BootId, ClusterStatus, ClusterTime, Command, KeyFingerprint, LeaseEvent, Member, MemberStatus,
-    MemberSummary, Name, NodeId, Op, Ports, Role, facts,
+    MemberSummary, Name, NodeId, Op, Ports, Role,
 };
 use swarmer_core::state::{State, test_harness};
 
 use super::{Alerts, Observation};
-use crate::health;
 use crate::upgrade::rolling::RollingUpgrade;
+use crate::{facts, health};
 
 pub(super) const START: u64 = 1_800_000_000_000;
 
@@ -36,9 +36,12 @@ impl TestCluster {
                 leader: id == 1,
                 voter: is_server,
                 health: Some("passing".into()),
-                report: [(facts::ENGINE_ROLE, engine), (facts::SWARM_COPY, "copy")]
-                    .map(|(key, value)| (key.to_owned(), value.to_owned()))
-                    .into(),
+                report: [
+                    (facts::ENGINE_ROLE.key, engine),
+                    (facts::SWARM_COPY.key, "copy"),
+                ]
+                .map(|(key, value)| (key.to_owned(), value.to_owned()))
+                .into(),
                 ..MemberSummary::default()
             }
         });
@@ -77,7 +80,7 @@ impl TestCluster {
 
     /// Sets the services with missing tasks, as in `web=0/2`.
     pub(super) fn lacks(&mut self, tasks: &str) {
-        self.report("s1", facts::SWARM_LACKS, tasks);
+        self.report("s1", facts::SWARM_LACKS.key, tasks);
     }
 
     pub(super) fn set_status(&mut self, node: &str, status: &str) {

@@ -1,14 +1,14 @@
 //! Tells a container that has ended by itself from one that was stopped.
 //!
 //! Swarm marks both tasks as complete if the exit code is 0, and servers exit with 0 at `docker stop` or at a reboot.
-//! Only the container's own node sees the difference, and reports it in the fact [`EXIT_CAUSES`].
+//! Only the container's own node sees the difference, and reports it in the fact [`facts::EXIT_CAUSES`].
 
 use std::collections::{BTreeSet, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
-/// Why the node's most recent containers have exited. Nodes before 0.4.0 do not report it.
-pub const EXIT_CAUSES: &str = "exit_causes";
+use crate::facts;
+
 const REMEMBERED: usize = 20;
 const SHORT_ID: usize = 12;
 
@@ -64,14 +64,14 @@ impl ExitCauses {
     }
 
     #[must_use]
-    pub fn to_fact(&self) -> String {
-        serde_json::to_string(&self.exits).unwrap_or_default()
+    pub fn to_fact(&self) -> Vec<(String, ExitCause)> {
+        self.exits.clone().into()
     }
 
     /// `None` if the fact does not mention the container.
     #[must_use]
     pub fn find(fact: &str, container: &str) -> Option<ExitCause> {
-        let exits: Vec<(String, ExitCause)> = serde_json::from_str(fact).ok()?;
+        let exits = (facts::EXIT_CAUSES.decode)(fact)?;
         let found = exits.into_iter().find(|(id, _)| id == short(container));
         found.map(|(_, cause)| cause)
     }
@@ -95,11 +95,16 @@ mod tests {
             causes.exited(container, is_doubtful);
         }
         let all = ["stopped", "rebooted", "0123456789abcdef", "running"];
-        let found = all.map(|container| ExitCauses::find(&causes.to_fact(), container));
+        let found = all.map(|container| {
+            ExitCauses::find(&(facts::EXIT_CAUSES.encode)(&causes.to_fact()), container)
+        });
         assert_eq!(found, [Some(Stopped), Some(Stopped), Some(ByItself), None]);
         for number in 0..REMEMBERED {
             causes.exited(&number.to_string(), false);
         }
-        assert_eq!(ExitCauses::find(&causes.to_fact(), "rebooted"), None);
+        assert_eq!(
+            ExitCauses::find(&(facts::EXIT_CAUSES.encode)(&causes.to_fact()), "rebooted"),
+            None
+        );
     }
 }

@@ -1,11 +1,11 @@
 //! Findings about alert targets that keep failing, as the server that sends the alerts reports them.
 
-use swarmer_core::model::{ClusterStatus, Finding, facts, is_alive};
+use crate::facts;
+use swarmer_core::model::{ClusterStatus, Finding, is_alive};
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let servers = status.members.iter();
     let mut servers = servers.filter(|member| member.is_server() && is_alive(member));
-    let reported = servers
-        .find_map(|server| serde_json::from_str(&server.reported(facts::ALERT_FINDINGS)).ok());
+    let reported = servers.find_map(|server| server.fact(facts::ALERT_FINDINGS));
     reported.unwrap_or_default()
 }

@@ -4,15 +4,15 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use swarmer_core::model::duration::ago;
-use swarmer_core::model::{ClusterStatus, Finding, NewEvent, Subject, facts};
+use swarmer_core::model::{ClusterStatus, Finding, NewEvent, Subject};
 use swarmer_core::state::Record;
 
-use crate::codes;
 use crate::deploys::exit_causes::{ExitCause, ExitCauses};
 use crate::spec::checksum::checksum;
 use crate::spec::health_output::is_unhealthy;
 use crate::spec::json::{string, unix_millis};
 use crate::spec::task::{TaskState, TaskView, masked_error};
+use crate::{codes, facts};
 
 /// By the name of the service.
 pub const CRASHES: Record<Crashes> = Record::new("crashes/");
@@ -133,7 +133,7 @@ impl Crash {
     }
 
     /// Whether a node has seen the container exit without a signal from Docker. `causes` has each node's fact
-    /// [`EXIT_CAUSES`](crate::deploys::exit_causes::EXIT_CAUSES), which a node before 0.4.0 lacks.
+    /// [`facts::EXIT_CAUSES`], which a node before 0.4.0 lacks.
     #[must_use]
     pub fn is_confirmed(&self, causes: &[Option<&String>]) -> bool {
         causes.iter().any(|fact| {
@@ -223,13 +223,6 @@ impl MemoryKill {
         crash.exit_code == KILLED && self.time.abs_diff(crash.time) <= KILL_MARGIN
     }
 
-    /// The kills in a node's report.
-    #[must_use]
-    pub fn reported(fact: Option<&String>) -> Vec<Self> {
-        fact.and_then(|fact| serde_json::from_str(fact).ok())
-            .unwrap_or_default()
-    }
-
     /// What has happened, without a subject.
     #[must_use]
     pub fn problem(&self) -> &'static str {
@@ -270,7 +263,7 @@ impl MemoryKill {
 pub(super) fn add_memory_kills(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     let mut kills = Vec::new();
     for member in &status.members {
-        let reported = MemoryKill::reported(member.report.get(facts::MEMORY_KILLS)).into_iter();
+        let reported = member.reported(facts::MEMORY_KILLS).into_iter();
         kills.extend(
             reported.map(|kill| (status.time.saturating_sub(kill.time), &member.name, kill)),
         );
@@ -395,7 +388,7 @@ mod tests {
             .unwrap();
         let node = MemberSummary {
             name: "s1".into(),
-            report: [(facts::MEMORY_KILLS.into(), fact)].into(),
+            report: [(facts::MEMORY_KILLS.key.into(), fact)].into(),
             ..MemberSummary::default()
         };
         let status = ClusterStatus {

@@ -1,9 +1,9 @@
 //! Disks that are filling up, and container logs that have no limit.
 
-use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, facts, is_alive, list, size};
+use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, is_alive, list, size};
 
 use crate::disks::{LOG_OPTIONS, LowDisk, Usage};
-use crate::{codes, disk_limits};
+use crate::{codes, disk_limits, facts};
 
 /// The finding lists at most this many uses of the disk.
 const LISTED: usize = 5;
@@ -14,18 +14,18 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
         let low = low_disks(member).into_iter();
         low.map(move |disk| low_disk(member, &disk))
     });
-    let unlimited = alive().filter(|member| member.reported(facts::UNLIMITED_LOGS) == "true");
+    let unlimited = alive().filter(|member| member.reported(facts::UNLIMITED_LOGS));
     let unlimited: Vec<&str> = unlimited.map(|member| member.name.as_str()).collect();
     disks.chain(unlimited_logs(&unlimited)).collect()
 }
 
 /// Nodes before 0.4.0 report only the size and the free space of one disk.
 fn low_disks(member: &MemberSummary) -> Vec<LowDisk> {
-    if let Ok(disks) = serde_json::from_str(&member.reported(facts::LOW_DISKS)) {
+    if let Some(disks) = member.fact(facts::LOW_DISKS) {
         return disks;
     }
-    let free = member.number(facts::DISK_FREE);
-    let figures = free.zip(member.number(facts::DISK_SIZE));
+    let free = member.fact(facts::DISK_FREE);
+    let figures = free.zip(member.fact(facts::DISK_SIZE));
     Vec::from_iter(figures.and_then(|(free, total)| LowDisk::of(free, total)))
 }
 
@@ -177,8 +177,16 @@ mod tests {
             (GB / 10, 100 * GB, Some(Severity::Fails)),
         ] {
             let mut status = whole();
-            report(&mut status.members[0], facts::DISK_FREE, &free.to_string());
-            report(&mut status.members[0], facts::DISK_SIZE, &total.to_string());
+            report(
+                &mut status.members[0],
+                facts::DISK_FREE.key,
+                &free.to_string(),
+            );
+            report(
+                &mut status.members[0],
+                facts::DISK_SIZE.key,
+                &total.to_string(),
+            );
             status.findings = findings(&status);
             let severity = status.findings.first().map(|finding| finding.severity);
             assert_eq!(severity, expected, "{free} of {total}");
@@ -191,7 +199,11 @@ mod tests {
         let mut status = whole();
         let usage = json!({ "volumes": 2 * GB, "container_logs": 15 * GB, "build_cache": 10 });
         let disk = json!([{ "path": "/srv", "free": free, "total": 20 * GB, "usage": usage }]);
-        report(&mut status.members[3], facts::LOW_DISKS, &disk.to_string());
+        report(
+            &mut status.members[3],
+            facts::LOW_DISKS.key,
+            &disk.to_string(),
+        );
         status
     }
 
@@ -222,7 +234,7 @@ mod tests {
     fn nodes_without_a_log_limit_share_one_warning() {
         let mut status = whole();
         for (member, value) in status.members.iter_mut().zip(["true", "false", "true"]) {
-            report(member, facts::UNLIMITED_LOGS, value);
+            report(member, facts::UNLIMITED_LOGS.key, value);
         }
         let [finding] = &findings(&status)[..] else {
             panic!("{:?}", findings(&status));

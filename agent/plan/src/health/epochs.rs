@@ -1,8 +1,8 @@
 //! Servers that still run the cluster's history from before a recovery, and rehearsed restores.
 
-use swarmer_core::model::{ClusterStatus, Finding, facts, list};
+use swarmer_core::model::{ClusterStatus, Finding, list};
 
-use crate::codes;
+use crate::{codes, facts};
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -18,7 +18,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let leader = status.members.iter().find(|member| member.leader);
     let former = leader.map(|leader| leader.reported(facts::FORMER_SERVERS));
     if let Some(former) = former.filter(|names| !names.is_empty()) {
-        let names = list(&former.split(',').collect::<Vec<_>>());
+        let names = list(&Vec::from_iter(former.iter().map(String::as_str)));
         findings.push(
             Finding::fails(codes::OLD_SERVERS_RUNNING, "the cluster", format!("was recovered without {names}, whose old agents still run"))
                 .evidence("They answer with the cluster's state from before the recovery.")

@@ -2,10 +2,10 @@
 //! and those in a crash loop, which run for most of the time.
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{ClusterStatus, Finding, facts};
+use swarmer_core::model::{ClusterStatus, Finding};
 
 use super::is_heard;
-use crate::codes;
+use crate::{codes, facts};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -28,12 +28,8 @@ pub struct FailedService {
 /// `missing` has the findings from Swarm's task counts, which are not repeated.
 pub(super) fn findings(status: &ClusterStatus, missing: &[Finding]) -> Vec<Finding> {
     let reports = status.members.iter().filter(|member| is_heard(member));
-    let mut failed: Vec<FailedService> = reports
-        .filter_map(|member| {
-            serde_json::from_str::<Vec<_>>(&member.reported(facts::SWARM_EXITS)).ok()
-        })
-        .flatten()
-        .collect();
+    let failed = reports.flat_map(|member| member.reported(facts::SWARM_EXITS));
+    let mut failed: Vec<FailedService> = failed.collect();
     failed.retain(|service| {
         service.kind != ExitKind::NotRestarted
             || !missing.iter().any(|known| known.subject == service.service)

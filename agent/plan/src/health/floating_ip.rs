@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use swarmer_core::model::{ClusterStatus, Finding, facts, is_alive, list};
+use swarmer_core::model::{ClusterStatus, Finding, is_alive, list};
 
-use crate::codes;
-use crate::floating_ip::{FloatingReport, channel};
+use crate::floating_ip::channel;
+use crate::{codes, facts};
 
 const SEE_LOG: &str =
     "On a server, `journalctl -u swarmer-floating-ip` shows why it does not take the address.";
@@ -27,8 +27,7 @@ pub struct Holders<'s> {
 pub fn holders(status: &ClusterStatus) -> BTreeMap<Ipv4Addr, Holders<'_>> {
     let mut all: BTreeMap<Ipv4Addr, Holders<'_>> = BTreeMap::new();
     for server in status.members.iter().filter(|member| is_alive(member)) {
-        let reported = server.reported(facts::FLOATING_IP);
-        if let Ok(report) = serde_json::from_str::<FloatingReport>(&reported) {
+        if let Some(report) = server.fact(facts::FLOATING_IP) {
             let holders = all.entry(report.address).or_default();
             holders
                 .names
@@ -87,6 +86,7 @@ fn finding(address: Ipv4Addr, holders: &Holders<'_>) -> Option<Finding> {
 
 #[cfg(test)]
 mod tests {
+    use crate::floating_ip::FloatingReport;
     use serde_json::json;
 
     use super::super::tests::{report, whole};
@@ -104,7 +104,7 @@ mod tests {
                 answers: true,
                 is_proxy_on: true,
             });
-            report(member, facts::FLOATING_IP, &fact.to_string());
+            report(member, facts::FLOATING_IP.key, &fact.to_string());
         }
         let found: Vec<String> = findings(&status).iter().map(Finding::to_string).collect();
         assert_eq!(
@@ -132,7 +132,7 @@ mod tests {
                     answers,
                     is_proxy_on,
                 });
-                report(member, facts::FLOATING_IP, &fact.to_string());
+                report(member, facts::FLOATING_IP.key, &fact.to_string());
             }
             let found = findings(&status).pop().map(|finding| finding.code);
             assert_eq!(found.as_deref(), expected, "{held} {answers}");

@@ -1,27 +1,22 @@
 //! Findings about the replicas of images: servers or a bucket that lack some, and what a recovery has lost.
 
-use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, facts, is_alive};
+use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, is_alive};
 
-use crate::codes;
+use crate::{codes, facts};
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let alive = status.members.iter().filter(|member| is_alive(member));
-    let servers = alive.filter_map(|member| {
-        let missing = member.report.get(facts::IMAGES_MISSING)?;
-        Some((member, missing.as_str()))
-    });
-    let (whole, lacking): (Vec<_>, Vec<_>) = servers.partition(|(_, missing)| *missing == "0");
-    let lacking = lacking.into_iter();
-    let mut findings: Vec<Finding> = lacking
-        .map(|(server, missing)| {
-            let finding = copies(status, server, missing);
-            if whole.is_empty() {
-finding.next("If this persists, the missing images are not on any server: push them again, or remove them with `swarmer registry rm`.")
-} else {
-finding.cost("An image that is stored on only one server is lost if that server fails.")
-}
-        })
-        .collect();
+    let servers = alive.filter(|member| member.report.contains_key(facts::IMAGES_MISSING.key));
+    let (complete, lacking): (Vec<_>, Vec<_>) =
+        servers.partition(|server| server.fact(facts::IMAGES_MISSING) == Some(0));
+    let cost = "An image that is stored on only one server is lost if that server fails.";
+    let next = "If this persists, the missing images are not on any server: push them again, or remove them with `swarmer registry rm`.";
+    let lacking = lacking.into_iter().map(|server| copies(status, server));
+    let mut findings: Vec<Finding> = if complete.is_empty() {
+        lacking.map(|finding| finding.next(next)).collect()
+    } else {
+        lacking.map(|finding| finding.cost(cost)).collect()
+    };
     findings.extend(status.members.iter().filter_map(refused_leave));
     findings.extend(bucket(status));
     findings.extend(after_recovery(status));
@@ -30,8 +25,7 @@ finding.cost("An image that is stored on only one server is lost if that server 
 
 fn refused_leave(server: &MemberSummary) -> Option<Finding> {
     let why = server
-        .report
-        .get(facts::IMAGES_NOT_HANDED_OVER)
+        .fact(facts::IMAGES_NOT_HANDED_OVER)
         .filter(|why| !why.is_empty())?;
     let name = server.name.as_str();
     let finding = Finding::warns(
@@ -50,7 +44,7 @@ fn after_recovery(status: &ClusterStatus) -> Vec<Finding> {
         return Vec::new();
     };
     let mut findings = Vec::new();
-    if leader.reported(facts::SINGLE_REPLICA) == "true" && status.expect != Some(1) {
+    if leader.reported(facts::SINGLE_REPLICA) && status.expect != Some(1) {
         findings.push(
             Finding::warns(
                 codes::REGISTRY_SINGLE_REPLICA,
@@ -78,17 +72,19 @@ fn after_recovery(status: &ClusterStatus) -> Vec<Finding> {
     findings
 }
 
-fn copies(status: &ClusterStatus, server: &MemberSummary, missing: &str) -> Finding {
+fn copies(status: &ClusterStatus, server: &MemberSummary) -> Finding {
     let finding = Finding::fails(
         codes::NODE_IMAGES_MISSING,
         &server.name,
         "does not have all images yet",
     );
-    let Some(since) = server.number::<u64>(facts::IMAGES_MISSING_SINCE) else {
+    let Some(since) = server.fact(facts::IMAGES_MISSING_SINCE) else {
         return finding.evidence("The server is still checking which images it has to replicate.");
     };
-    let bytes: u64 = server.number(facts::IMAGES_MISSING_BYTES).unwrap_or(0);
-    let mib = bytes.div_ceil(1 << 20);
+    let missing = server.reported(facts::IMAGES_MISSING);
+    let mib = server
+        .reported(facts::IMAGES_MISSING_BYTES)
+        .div_ceil(1 << 20);
     finding
         .since(status.time.saturating_sub(since))
         .evidence(format!(
@@ -121,8 +117,8 @@ mod tests {
     fn lost_images_and_a_single_replica_are_only_warnings() {
         let mut status = whole();
         status.members[0].leader = true;
-        report(&mut status.members[0], facts::SINGLE_REPLICA, "true");
-        report(&mut status.members[0], facts::IMAGES_LOST, "shop:2");
+        report(&mut status.members[0], facts::SINGLE_REPLICA.key, "true");
+        report(&mut status.members[0], facts::IMAGES_LOST.key, "shop:2");
         status.findings = findings(&status);
         assert_eq!(
             (status.findings.len(), upgrade_blockers(&status).len()),

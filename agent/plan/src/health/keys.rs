@@ -1,8 +1,8 @@
 //! Warnings about the cluster's CA and its tokens.
 
-use swarmer_core::model::{ClusterStatus, Finding, facts, list};
+use swarmer_core::model::{ClusterStatus, Finding, list};
 
-use crate::codes;
+use crate::{codes, facts};
 
 const DAY: u64 = 86_400_000;
 
@@ -12,7 +12,7 @@ pub fn deployer_can_write(status: &ClusterStatus) -> Option<Finding> {
     let open = status
         .members
         .iter()
-        .filter(|member| member.report.contains_key(facts::CONTAINERS_WRITE));
+        .filter(|member| member.report.contains_key(facts::CONTAINERS_WRITE.key));
     let nodes: Vec<&str> = open.map(|member| member.name.as_str()).collect();
     (!nodes.is_empty()).then(|| {
         let problem = format!("can overwrite all keys and register any service through its containers, because of `http.containers: full` on {}", list(&nodes));
@@ -63,7 +63,7 @@ mod tests {
         let mut member = swarmer_core::model::MemberSummary::default();
         member
             .report
-            .insert(facts::CONTAINERS_WRITE.into(), "true".into());
+            .insert(facts::CONTAINERS_WRITE.key.into(), "true".into());
         for (members, has_deployer_token, warnings) in [
             (vec![member.clone()], true, 1),
             (vec![member], false, 0),

@@ -143,8 +143,9 @@ fn describe_backups(volumes: &[&Summary], now: u64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use crate::facts;
     use serde_json::json;
-    use swarmer_core::model::{NodeId, facts};
+    use swarmer_core::model::NodeId;
 
     use super::super::findings;
     use super::super::tests::{report, whole};
@@ -166,7 +167,7 @@ mod tests {
         ]);
         report(
             &mut status.members[0],
-            facts::VOLUMES_PINNED,
+            facts::VOLUMES_PINNED.key,
             &volumes.to_string(),
         );
         change(&mut status);

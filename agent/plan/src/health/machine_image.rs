@@ -1,8 +1,8 @@
 //! Warns about old machine images, and about user data that an image has rejected.
 
-use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, facts, is_alive, list};
+use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, is_alive, list};
 
-use crate::codes;
+use crate::{codes, facts};
 
 const MAX_AGE_DAYS: u64 = 90;
 const SECONDS_PER_DAY: u64 = 24 * 3600;
@@ -29,7 +29,7 @@ fn invalid_user_data(member: &MemberSummary) -> Option<Finding> {
 fn old_images(status: &ClusterStatus) -> Option<Finding> {
     let oldest = (status.time / 1000).saturating_sub(MAX_AGE_DAYS * SECONDS_PER_DAY);
     let is_old = |member: &&MemberSummary| {
-        let built = member.number::<u64>(facts::MACHINE_IMAGE_BUILT);
+        let built = member.fact(facts::MACHINE_IMAGE_BUILT);
         is_alive(member) && built.is_some_and(|built| built < oldest)
     };
     let old = status.members.iter().filter(is_old);
@@ -56,7 +56,7 @@ mod tests {
             let built = (day * SECONDS_PER_DAY).to_string();
             report(
                 &mut status.members[index],
-                facts::MACHINE_IMAGE_BUILT,
+                facts::MACHINE_IMAGE_BUILT.key,
                 &built,
             );
         }
@@ -69,7 +69,7 @@ mod tests {
     #[test]
     fn invalid_user_data_does_not_block_the_upgrade_that_corrects_it() {
         let mut status = whole();
-        report(&mut status.members[3], facts::USER_DATA_ERROR, "line 3");
+        report(&mut status.members[3], facts::USER_DATA_ERROR.key, "line 3");
         status.findings = findings(&status);
         let [finding] = &status.findings[..] else {
             panic!("{:?}", status.findings);

@@ -1,9 +1,9 @@
 //! Clocks, certificates, firewalls and leftover drains of the reachable nodes.
 
 use swarmer_core::model::duration::age;
-use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, facts, is_alive};
+use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, is_alive};
 
-use crate::codes;
+use crate::{codes, facts};
 
 /// A larger clock offset causes a warning, in milliseconds.
 const CLOCK_WARNS: u64 = 5_000;
@@ -33,15 +33,13 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
 /// The median of the clocks' offsets from the leader's: the leader's own clock may be the wrong one.
 fn usual_clock(status: &ClusterStatus) -> i64 {
     let alive = status.members.iter().filter(|member| is_alive(member));
-    let mut offsets: Vec<i64> = alive
-        .filter_map(|m| m.number(facts::CLOCK_OFFSET))
-        .collect();
+    let mut offsets: Vec<i64> = alive.filter_map(|m| m.fact(facts::CLOCK_OFFSET)).collect();
     offsets.sort_unstable();
     offsets.get(offsets.len() / 2).copied().unwrap_or_default()
 }
 
 fn clock(member: &MemberSummary, usual: i64) -> Option<Finding> {
-    let offset: i64 = member.number(facts::CLOCK_OFFSET)?;
+    let offset: i64 = member.fact(facts::CLOCK_OFFSET)?;
     let wrong = offset.saturating_sub(usual);
     let by = wrong.unsigned_abs();
     if by < CLOCK_WARNS {
@@ -63,7 +61,7 @@ fn clock(member: &MemberSummary, usual: i64) -> Option<Finding> {
 /// Warns of a CA that is not valid yet, because its creator's clock was ahead.
 fn authority(status: &ClusterStatus) -> Option<Finding> {
     let mut begins = status.members.iter().filter(|member| is_alive(member));
-    let begins: u64 = begins.find_map(|member| member.number(facts::CA_BEGINS))?;
+    let begins: u64 = begins.find_map(|member| member.fact(facts::CA_BEGINS))?;
     let left = begins.saturating_mul(1000).saturating_sub(status.time);
     (left > 0 && status.time > 0).then(|| {
         let problem = format!("is not valid yet: it becomes valid in {}", age(left));
@@ -100,7 +98,7 @@ fn missing_firewall(member: &MemberSummary) -> Option<Finding> {
 
 /// `now`: Unix time in milliseconds.
 fn certificate(member: &MemberSummary, now: u64) -> Option<Finding> {
-    let expires: u64 = member.number(facts::CERTIFICATE_EXPIRES)?;
+    let expires: u64 = member.fact(facts::CERTIFICATE_EXPIRES)?;
     let left = expires.saturating_mul(1000).saturating_sub(now);
     if now == 0 || left >= CERTIFICATE_WARNS {
         return None;
@@ -156,7 +154,7 @@ mod tests {
     fn a_cancelled_leave_is_a_finding_with_both_remedies() {
         let mut status = whole();
         status.cancelled_leaves = vec!["w1".to_owned()];
-        report(&mut status.members[3], facts::SWARM_NODE, "abc");
+        report(&mut status.members[3], facts::SWARM_NODE.key, "abc");
         let [finding] = &findings(&status)[..] else {
             panic!("{:?}", findings(&status));
         };
@@ -172,7 +170,7 @@ mod tests {
         status.members[0].address = "203.0.113.1".into();
         report(
             &mut status.members[3],
-            facts::UNPROTECTED_ADDRESS,
+            facts::UNPROTECTED_ADDRESS.key,
             "203.0.113.4",
         );
         status.findings = findings(&status);
@@ -190,10 +188,10 @@ mod tests {
     #[test]
     fn a_firewall_that_cannot_be_applied_is_a_finding() {
         let mut status = whole();
-        report(&mut status.members[0], facts::FIREWALL_ERROR, "");
+        report(&mut status.members[0], facts::FIREWALL_ERROR.key, "");
         report(
             &mut status.members[3],
-            facts::FIREWALL_ERROR,
+            facts::FIREWALL_ERROR.key,
             "cannot run nft",
         );
         let [finding] = &findings(&status)[..] else {

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, NodeId, facts, is_alive, list};
+use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, NodeId, is_alive, list};
 
-use crate::codes;
 use crate::node_checks::{Bridge, DnsSource, EngineDns, Firewall, Port, Problem, registry_names};
 use crate::spec::swarm::EngineRole;
+use crate::{codes, facts};
 
 /// A fix lists at most this many addresses. In a larger cluster it has a placeholder for the nodes' network.
 const MAX_ADDRESSES: usize = 10;
@@ -17,12 +17,7 @@ const NO_NAMES: &str = "Containers on this node cannot resolve cluster names or 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let alive = status.members.iter().filter(|member| is_alive(member));
     let reports: Vec<(&MemberSummary, Vec<Problem>)> = alive
-        .map(|node| {
-            (
-                node,
-                Problem::parse_all(&node.reported(facts::HOST_PROBLEMS)),
-            )
-        })
+        .map(|node| (node, node.reported(facts::HOST_PROBLEMS)))
         .collect();
     // The nodes that cannot connect to each peer and port.
     let mut failed: BTreeMap<NodeId, BTreeMap<u16, Vec<&str>>> = BTreeMap::new();
@@ -57,7 +52,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
 }
 
 pub(super) fn is_in_swarm(node: &MemberSummary) -> bool {
-    let role = EngineRole::reported(&node.report);
+    let role = node.fact(facts::ENGINE_ROLE);
     !matches!(role, None | Some(EngineRole::Off | EngineRole::Left))
 }
 
@@ -317,7 +312,7 @@ mod tests {
         }
         for (at, problems) in reports {
             let text = serde_json::to_string(problems).unwrap();
-            report(&mut status.members[*at], facts::HOST_PROBLEMS, &text);
+            report(&mut status.members[*at], facts::HOST_PROBLEMS.key, &text);
         }
         status
     }
@@ -402,9 +397,9 @@ mod tests {
         );
         assert!(found[0].evidence.contains("from s1 and s2"));
 
-        report(&mut status.members[W1], facts::ENGINE_ROLE, "off");
+        report(&mut status.members[W1], facts::ENGINE_ROLE.key, "off");
         assert_eq!(findings(&status), []);
-        report(&mut status.members[W1], facts::ENGINE_ROLE, "worker");
+        report(&mut status.members[W1], facts::ENGINE_ROLE.key, "worker");
         status.members[W1].status = "lapsed".into();
         assert_eq!(findings(&status), []);
 

@@ -140,7 +140,8 @@ fn findings_of(offsite: &Summary, is_locked: bool, now: u64) -> Vec<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use swarmer_core::model::{MemberSummary, Severity, facts};
+    use crate::facts;
+    use swarmer_core::model::{MemberSummary, Severity};
 
     use super::*;
 
@@ -159,7 +160,7 @@ mod tests {
             time: 100 * MINUTE,
             members: vec![MemberSummary {
                 role: "server".into(),
-                report: [(facts::OFFSITE_BACKUP.to_owned(), fact)].into(),
+                report: [(facts::OFFSITE_BACKUP.key.to_owned(), fact)].into(),
                 ..MemberSummary::default()
             }],
             ..ClusterStatus::default()

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use swarmer_core::model::{ClusterStatus, Finding, is_alive, list};
 
-use crate::codes;
-use crate::network::probes::ProbeReport;
+use crate::{codes, facts};
 
 /// A node gets a warning if its paths lose this percentage on average.
 const MANY: usize = 4;
@@ -20,7 +19,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let members = || status.members.iter().filter(|member| is_alive(member));
     let mut paths = Vec::new();
     for to in members() {
-        for (id, percent) in ProbeReport::of(&to.report).unwrap_or_default().loss {
+        for (id, percent) in to.fact(facts::OVERLAY_PROBES).unwrap_or_default().loss {
             let from = members().find(|member| member.id == id);
             paths.extend(from.map(|from| Path {
                 ends: [&from.name, &to.name],

@@ -1,18 +1,18 @@
 //! Findings about pinned volumes: lost owners, failed backups, and services that endanger the data.
 
-use swarmer_core::model::{ClusterStatus, Finding, MemberStatus, list};
+use swarmer_core::model::{ClusterStatus, Finding, list};
 
 use super::{replication, servers};
-use crate::codes;
 use crate::volumes::{
-    AWAITS_RESTORE, CopiedDirectory, PIN_FINDINGS, Summary, VolumeJobKind, backup_health, pinned,
+    AWAITS_RESTORE, CopiedDirectory, Summary, VolumeJobKind, backup_health, pinned,
 };
+use crate::{codes, facts};
 
 const HOUR: u64 = 3_600_000;
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let mut of_pins = of_pins(status);
+    let mut of_pins = status.fact(facts::PIN_FINDINGS).unwrap_or_default();
     for volume in pinned(status) {
         let subject = format!("volume {}", volume.name);
         if CopiedDirectory::of(status, &volume).is_some() {
@@ -61,16 +61,6 @@ fn failure_code(kind: VolumeJobKind) -> &'static str {
         VolumeJobKind::Cleanup => codes::VOLUME_CLEANUP_FAILED,
         VolumeJobKind::Replicate => codes::VOLUME_REPLICATION_FAILED,
     }
-}
-
-/// The findings of the leader's last review of the pins, as the cluster's leader reports them, or another server.
-fn of_pins(status: &ClusterStatus) -> Vec<Finding> {
-    let servers = status.members.iter().filter(|member| member.is_server());
-    let reports = servers.filter_map(|server| Some((server, server.report.get(PIN_FINDINGS)?)));
-    let best =
-        reports.max_by_key(|(server, _)| (server.leader, server.status == MemberStatus::Alive));
-    let read = best.and_then(|(_, text)| serde_json::from_str(text).ok());
-    read.unwrap_or_default()
 }
 
 fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<Finding> {
@@ -193,7 +183,6 @@ mod tests {
     use swarmer_core::model::MemberSummary;
 
     use super::*;
-    use crate::volumes::COPIED_VOLUMES;
 
     #[test]
     fn a_restore_is_advised_only_if_the_copy_of_a_directory_is_older_than_the_backup() {
@@ -211,7 +200,7 @@ mod tests {
             let copies = json!({ "db": { "mark": mark, "backup_counter": counter, "bytes": 9, "newest_write": newest_write } });
             owner
                 .report
-                .insert(COPIED_VOLUMES.into(), copies.to_string());
+                .insert(facts::COPIED_VOLUMES.key.into(), copies.to_string());
             let volume = json!({
                 "name": "db", "home": "s1", "node": owner.id, "blocked": "replaced", "backup_counter": { "mark": 7, "number": 5 }, "bytes": 9,
                 "newest": { "time": 500, "snapshot": "a", "paused": 0, "asked": false },

@@ -4,18 +4,14 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
-use swarmer_core::model::{ClusterStatus, Finding, facts, is_alive, list};
+use swarmer_core::model::{ClusterStatus, Finding, is_alive, list};
 use swarmer_core::proxy::protocol::{PORT, Trouble};
 
-use crate::codes;
-use crate::proxy::Unreachable;
+use crate::{codes, facts};
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let leaders = status.members.iter().filter(|member| member.leader);
-    let problems = leaders.flat_map(|leader| {
-        let problems = leader.reported(facts::PROXY_NAME_PROBLEMS);
-        serde_json::from_str::<Vec<(String, String)>>(&problems).unwrap_or_default()
-    });
+    let problems = leaders.flat_map(|leader| leader.reported(facts::PROXY_NAME_PROBLEMS));
     let problems = problems.map(|(subject, problem)| {
         Finding::fails(codes::PROXY_SITE_PROBLEM, subject, problem)
             .next("Run `swarmer proxy` to see all host names and certificates.")
@@ -29,10 +25,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
 
 fn expiring_uploads(status: &ClusterStatus) -> impl Iterator<Item = Finding> {
     let leaders = status.members.iter().filter(|member| member.leader);
-    let uploads = leaders.flat_map(|leader| {
-        let reported = leader.reported(facts::UPLOADS_EXPIRING);
-        serde_json::from_str::<BTreeMap<String, u64>>(&reported).unwrap_or_default()
-    });
+    let uploads = leaders.flat_map(|leader| leader.reported(facts::UPLOADS_EXPIRING));
     uploads.map(|(name, ends)| {
         let ends = i64::try_from(ends)
             .ok()
@@ -58,7 +51,7 @@ pub(super) fn failing_services(status: &ClusterStatus) -> Vec<Finding> {
     };
     let alive = status.members.iter().filter(|member| is_alive(member));
     let diagnosed = alive.flat_map(|member| {
-        let reported = Unreachable::parse(&member.reported(facts::PROXY_UNREACHABLE));
+        let reported = member.reported(facts::PROXY_UNREACHABLE);
         let lasting = reported.into_iter().filter(|diagnosis| !diagnosis.starting);
         lasting.map(move |diagnosis| {
             finding(diagnosis.service, member.name.as_str(), &diagnosis.error).next(diagnosis.fix)
@@ -89,7 +82,6 @@ fn troubles(status: &ClusterStatus) -> Vec<(&str, Trouble)> {
     alive
         .flat_map(|member| {
             let troubles = member.reported(facts::PROXY_TROUBLES);
-            let troubles = serde_json::from_str::<Vec<Trouble>>(&troubles).unwrap_or_default();
             let node = member.name.as_str();
             troubles.into_iter().map(move |trouble| (node, trouble))
         })

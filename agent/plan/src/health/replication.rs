@@ -159,10 +159,11 @@ pub(super) fn promotion(status: &ClusterStatus, volume: &Summary) -> Option<Stri
 
 #[cfg(test)]
 mod tests {
-    use swarmer_core::model::{NodeId, Severity, facts};
+    use swarmer_core::model::{NodeId, Severity};
 
     use super::super::tests::{report, whole};
     use super::*;
+    use crate::facts;
     use crate::volumes::replication::{Pair, PairState, Replica};
     use crate::volumes::{Owner, Volume, Volumes};
 
@@ -195,8 +196,8 @@ mod tests {
         };
         report(
             &mut status.members[0],
-            facts::VOLUMES_PINNED,
-            &all.to_fact(),
+            facts::VOLUMES_PINNED.key,
+            &(facts::VOLUMES_PINNED.encode)(&all.summaries()),
         );
         super::super::findings(&status)
     }

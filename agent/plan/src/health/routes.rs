@@ -1,9 +1,9 @@
 //! Findings about routes whose requests mostly fail or whose check fails, from the reports of all proxies.
 
-use swarmer_core::model::{ClusterStatus, Finding, facts, is_alive};
+use swarmer_core::model::{ClusterStatus, Finding, is_alive};
 use swarmer_core::proxy::traffic::{Check, Traffic, TrafficBySite};
 
-use crate::codes;
+use crate::{codes, facts};
 
 /// Fewer failed requests than this are no incident.
 const MIN_FAILURES: u64 = 5;
@@ -15,9 +15,7 @@ const MIN_SAMPLES: u32 = 3;
 pub fn failing_routes(status: &ClusterStatus) -> Vec<Finding> {
     let mut sites = TrafficBySite::new();
     for member in status.members.iter().filter(|member| is_alive(member)) {
-        let reported = member.reported(facts::PROXY_TRAFFIC);
-        let reported: TrafficBySite = serde_json::from_str(&reported).unwrap_or_default();
-        for (site, traffic) in reported {
+        for (site, traffic) in member.reported(facts::PROXY_TRAFFIC) {
             sites.entry(site).or_default().add(&traffic);
         }
     }
@@ -151,7 +149,7 @@ mod tests {
             for (member, traffic) in status.members.iter_mut().zip(reports) {
                 report(
                     member,
-                    facts::PROXY_TRAFFIC,
+                    facts::PROXY_TRAFFIC.key,
                     &json!({ "id": traffic }).to_string(),
                 );
             }
@@ -167,7 +165,7 @@ mod tests {
         let minority = json!({ "id": traffic(50, &[(2, None)], Failed(Some(500))) });
         report(
             &mut status.members[0],
-            facts::PROXY_TRAFFIC,
+            facts::PROXY_TRAFFIC.key,
             &minority.to_string(),
         );
         assert_eq!(

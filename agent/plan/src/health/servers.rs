@@ -2,12 +2,11 @@
 
 use swarmer_core::model::duration::{NEVER, age};
 use swarmer_core::model::{
-    CheckStatus, ClusterStatus, Finding, Lenient, MemberStatus, MemberSummary, facts, is_alive,
-    list,
+    CheckStatus, ClusterStatus, Finding, Lenient, MemberStatus, MemberSummary, is_alive, list,
 };
 
 use super::{is_heard, slow_servers, spare_servers};
-use crate::codes;
+use crate::{codes, facts};
 
 /// If more workers than this are unreachable, they probably share a cause and get one finding.
 const SEVERAL: usize = 3;
@@ -100,7 +99,7 @@ fn unreachable_node(member: &MemberSummary) -> Finding {
     // The Swarm keeps counting these tasks as running, so their services may have no finding of their own.
     let services = member.reported(facts::SWARM_TASKS);
     if !services.is_empty() {
-        let services = list(&services.split(',').collect::<Vec<_>>());
+        let services = list(&Vec::from_iter(services.iter().map(String::as_str)));
         evidence = format!(
             "{evidence} It had tasks of {services}: `swarmer ps` shows whether they were replaced."
         );

@@ -1,18 +1,14 @@
 //! Services whose checks fail.
 
-use std::collections::BTreeMap;
+use swarmer_core::model::{ClusterStatus, FailingInstance, FailingService, Finding, list};
 
-use swarmer_core::model::{ClusterStatus, FailingInstance, FailingService, Finding, facts, list};
-
-use crate::codes;
 use crate::services::failures::Begun;
+use crate::{codes, facts};
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let leader = status.members.iter().find(|member| member.leader);
-    let begun = leader.and_then(|leader| leader.report.get(facts::SERVICES_FAIL));
-    // A leader of version 0.1.0 does not tell.
-    let begun: Option<BTreeMap<String, Begun>> =
-        begun.and_then(|text| serde_json::from_str(text).ok());
+    // A leader of version 0.1.0 does not report this fact.
+    let begun = leader.and_then(|leader| leader.fact(facts::SERVICES_FAIL));
     let failing = status.failing.iter();
     failing
         .map(|service| {

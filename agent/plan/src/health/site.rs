@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarmer_core::config::Site;
-use swarmer_core::model::{ClusterStatus, Finding, facts, is_alive, list};
+use swarmer_core::model::{ClusterStatus, Finding, is_alive, list};
 
-use crate::codes;
-use crate::site::SiteReport;
+use crate::{codes, facts};
 
 const CHANGE: &str = "Give all nodes the same settings with `swarmer upgrade --site FILE`, or give image nodes the same user data. Remove what was set up by hand on single hosts.";
 
@@ -15,10 +14,10 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let mut reports = Vec::new();
     // Nodes before version 0.7.0 report nothing.
     for node in status.members.iter().filter(|member| is_alive(member)) {
-        match serde_json::from_str::<SiteReport>(&node.reported(facts::SITE)) {
-            Ok(report) if report.error.is_empty() => reports.push((node.name.as_str(), report)),
-            Ok(report) => findings.push(invalid(&node.name, report.error)),
-            Err(_) => {}
+        match node.fact(facts::SITE) {
+            Some(report) if report.error.is_empty() => reports.push((node.name.as_str(), report)),
+            Some(report) => findings.push(invalid(&node.name, report.error)),
+            None => {}
         }
     }
     let keys = reports
@@ -100,7 +99,7 @@ mod tests {
         let mut status = whole();
         for (index, text) in reports.into_iter().enumerate() {
             status.members[index].name = format!("n{index}");
-            report(&mut status.members[index], facts::SITE, text);
+            report(&mut status.members[index], facts::SITE.key, text);
         }
         let found = findings(&status).into_iter();
         found.map(|finding| finding.evidence).collect()

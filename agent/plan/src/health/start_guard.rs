@@ -2,23 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use swarmer_core::model::{ClusterStatus, Finding, facts, is_alive, list};
+use swarmer_core::model::{ClusterStatus, Finding, is_alive, list};
 
-use crate::codes;
-use crate::daemon_json::{MissingGuard, Obstacle, PATH, RUNTIME, RUNTIME_WRAPPER};
+use crate::daemon_json::{Obstacle, PATH, RUNTIME, RUNTIME_WRAPPER};
 use crate::volumes::pinned;
+use crate::{codes, facts};
 
 /// Nodes with the same cause share a finding.
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let mut by_obstacle: BTreeMap<Obstacle, Vec<&str>> = BTreeMap::new();
     for node in status.members.iter().filter(|member| is_alive(member)) {
-        let reported = node.reported(facts::START_GUARD_MISSING);
         let owns_volume = || {
             pinned(status)
                 .iter()
                 .any(|volume| volume.node == Some(node.id))
         };
-        if let Ok(missing) = serde_json::from_str::<MissingGuard>(&reported)
+        if let Some(missing) = node.fact(facts::START_GUARD_MISSING)
             && (missing.has_task_with_data || missing.obstacle.is_harmful() || owns_volume())
         {
             by_obstacle
@@ -109,7 +108,7 @@ mod tests {
         let volumes = json!([{ "name": "db", "home": "s2", "node": owner }]);
         report(
             &mut status.members[0],
-            facts::VOLUMES_PINNED,
+            facts::VOLUMES_PINNED.key,
             &volumes.to_string(),
         );
         let reports = [
@@ -120,7 +119,7 @@ mod tests {
         ];
         for (member, (obstacle, has_data)) in status.members.iter_mut().zip(reports) {
             let missing = json!({ "obstacle": obstacle, "has_task_with_data": has_data });
-            report(member, facts::START_GUARD_MISSING, &missing.to_string());
+            report(member, facts::START_GUARD_MISSING.key, &missing.to_string());
         }
         let [old, unknown] = &findings(&status)[..] else {
             panic!("{:?}", findings(&status));

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, Role, facts, is_alive, list};
+use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, Role, is_alive, list};
 
 use super::is_heard;
-use crate::codes;
 use crate::spec::swarm::{EngineRole, host};
 use crate::swarm::Waiting;
+use crate::{codes, facts};
 
 /// The milliseconds that the servers get to replicate a new snapshot of the Swarm's state.
 const COPY_TAKES: u64 = 60_000;
@@ -51,9 +51,7 @@ pub(super) fn missing_tasks(status: &ClusterStatus) -> Vec<Finding> {
 
 fn services(manager: &MemberSummary) -> Vec<Finding> {
     let lacking = manager.reported(facts::SWARM_LACKS);
-    let lacking = lacking
-        .split(',')
-        .filter_map(|entry| entry.rsplit_once('='));
+    let lacking = lacking.iter().filter_map(|entry| entry.rsplit_once('='));
     lacking
         .map(|(name, tasks)| {
             let code = if tasks.starts_with("0/") {
@@ -71,8 +69,8 @@ fn services(manager: &MemberSummary) -> Vec<Finding> {
 /// The services that would be down with one node, although they have several replicas.
 pub(super) fn crowded_services(status: &ClusterStatus) -> Vec<Finding> {
     let heard = || status.members.iter().filter(|member| is_heard(member));
-    let reports = heard().filter_map(|member| member.report.get(facts::SWARM_CROWDED));
-    let entries: BTreeSet<&str> = reports.flat_map(|report| report.split(',')).collect();
+    let entries = heard().flat_map(|member| member.reported(facts::SWARM_CROWDED));
+    let entries: BTreeSet<String> = entries.collect();
     let findings = entries.into_iter().filter_map(|entry| {
         let (name, node) = entry.rsplit_once('=')?;
         let node = &heard()
@@ -131,7 +129,7 @@ fn not_copied(status: &ClusterStatus) -> Option<Finding> {
         .as_ref()
         .map(|(digest, _)| digest.as_str());
     let mut failing = status.members.iter().filter_map(|server| {
-        let since: u64 = server.number(facts::SWARM_NOT_COPIED)?;
+        let since: u64 = server.fact(facts::SWARM_NOT_COPIED)?;
         let has_newest = Some(server.reported(facts::SWARM_COPY).as_str()) == newest;
         has_newest.then_some((server, status.time.saturating_sub(since)))
     });
@@ -175,12 +173,9 @@ fn former_address(status: &ClusterStatus, member: &MemberSummary) -> Option<Find
 
 /// Networks of the Swarm with addresses that the site uses, too.
 fn hides(managers: &[&MemberSummary]) -> Option<Finding> {
-    let reported = managers
+    let reported: BTreeSet<String> = managers
         .iter()
-        .map(|manager| manager.reported(facts::SWARM_HIDES));
-    let reported: BTreeSet<String> = reported
-        .flat_map(|hides| hides.split(',').map(str::to_owned).collect::<Vec<_>>())
-        .filter(|entry| !entry.is_empty())
+        .flat_map(|manager| manager.reported(facts::SWARM_HIDES))
         .collect();
     let named = reported.iter().map(|entry| entry.replacen('=', " has ", 1));
     let named: Vec<String> = named.collect();
@@ -195,10 +190,8 @@ fn hides(managers: &[&MemberSummary]) -> Option<Finding> {
 /// Warns about a node that is still paused after it was unreachable.
 fn paused(managers: &[&MemberSummary], member: &MemberSummary) -> Option<Finding> {
     let node = member.reported(facts::SWARM_NODE);
-    let is_paused = |manager: &&MemberSummary| {
-        let paused = manager.reported(facts::SWARM_PAUSED);
-        !node.is_empty() && paused.split(',').any(|paused| paused == node)
-    };
+    let is_paused =
+        |manager: &&MemberSummary| manager.reported(facts::SWARM_PAUSED).contains(&node);
     managers.iter().any(is_paused).then(|| {
         Finding::warns(codes::NODE_PAUSED, &member.name, "is paused in the Swarm because it was unreachable")
             .cost("No new container starts on this node until its old containers have stopped and its volumes have been checked. This prevents a second writer, and a start on outdated data.")
@@ -222,7 +215,9 @@ fn unknown_swarm(name: &str) -> Finding {
 
 /// The role that a node reports. A node that has not reported one yet is starting.
 fn role_of(member: &MemberSummary) -> EngineRole {
-    EngineRole::reported(&member.report).unwrap_or(EngineRole::Starting)
+    member
+        .fact(facts::ENGINE_ROLE)
+        .unwrap_or(EngineRole::Starting)
 }
 
 /// `not_recovered` has the servers that could recover the Swarm, each with the reason why it does not.
@@ -291,8 +286,8 @@ mod tests {
         for servers in [1, 3] {
             let mut status = whole();
             for server in &mut status.members[..servers] {
-                report(server, facts::ENGINE_ROLE, "no-quorum");
-                report(server, facts::SWARM, &Waiting::UnknownSwarm.to_string());
+                report(server, facts::ENGINE_ROLE.key, "no-quorum");
+                report(server, facts::SWARM.key, &Waiting::UnknownSwarm.to_string());
             }
             let found = findings(&status);
             assert_eq!(found.len(), servers);

@@ -49,11 +49,11 @@ pub(super) fn finding(status: &ClusterStatus) -> Option<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use swarmer_core::model::facts;
 
     use super::super::tests::{report, whole};
     use super::super::{findings, upgrade_blockers};
     use super::*;
+    use crate::facts;
 
     #[test]
     fn older_members_are_named_with_the_missing_guarantees_and_block_no_upgrade() {
@@ -67,7 +67,7 @@ mod tests {
         ] {
             let mut status = whole();
             status.members[member].version = version.into();
-            report(&mut status.members[0], facts::VOLUMES_PINNED, volumes);
+            report(&mut status.members[0], facts::VOLUMES_PINNED.key, volumes);
             status.findings = findings(&status);
             assert_eq!(status.findings.len(), usize::from(expected.is_some()));
             assert_eq!(upgrade_blockers(&status), []);

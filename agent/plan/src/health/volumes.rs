@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, facts, is_alive, list};
+use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, is_alive, list};
 
-use crate::codes;
 use crate::volumes::local::{InUse, in_use, places};
 use crate::volumes::{ImmovableMount, Summary, pinned};
+use crate::{codes, facts};
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let places = places(status);
@@ -97,10 +97,8 @@ fn on_one_machine(in_use: &[InUse<'_>], pinned: &[Summary]) -> Option<Finding> {
 /// One warning names all anonymous volumes, because many images declare a `VOLUME` that only holds a cache.
 fn in_anonymous_volumes(status: &ClusterStatus) -> Option<Finding> {
     let members = status.members.iter().filter(|member| is_alive(member));
-    let reports = members.filter_map(|member| {
-        serde_json::from_str::<Vec<ImmovableMount>>(&member.reported(facts::VOLUMES_ANONYMOUS)).ok()
-    });
-    let mounts: BTreeSet<ImmovableMount> = reports.flatten().collect();
+    let reports = members.flat_map(|member| member.reported(facts::VOLUMES_ANONYMOUS));
+    let mounts: BTreeSet<ImmovableMount> = reports.collect();
     let first = mounts.first()?;
     let mut services: Vec<&str> = mounts.iter().map(|mount| mount.service.as_str()).collect();
     services.dedup();
@@ -124,9 +122,9 @@ fn in_anonymous_volumes(status: &ClusterStatus) -> Option<Finding> {
 
 /// The node's host name in Docker, which constraints must use. It may differ from the member's name.
 fn engine_name(node: &MemberSummary) -> String {
-    let reported = node.report.get(facts::ENGINE_NAME);
+    let reported = node.fact(facts::ENGINE_NAME);
     let reported = reported.filter(|name| !name.is_empty());
-    reported.unwrap_or(&node.name).clone()
+    reported.unwrap_or_else(|| node.name.clone())
 }
 
 #[cfg(test)]
@@ -142,7 +140,11 @@ mod tests {
         let db = r#"[{"service":"db","target":"/srv/data"}]"#;
         let cache = r#"[{"service":"cache","target":"/data"}]"#;
         for (member, fact) in [(0, db), (1, db), (2, ""), (3, cache)] {
-            report(&mut status.members[member], facts::VOLUMES_ANONYMOUS, fact);
+            report(
+                &mut status.members[member],
+                facts::VOLUMES_ANONYMOUS.key,
+                fact,
+            );
         }
         let found = findings(&status);
         assert_eq!((found.len(), found[0].severity), (1, Severity::Warns));
@@ -156,14 +158,14 @@ mod tests {
     fn the_unpinned_volume_of_a_pinned_service_is_reported_before_and_after_a_move() {
         let mut status = whole();
         for (member, key, fact) in [
-            (0, facts::SWARM_SINGLE, "db=1"),
+            (0, facts::SWARM_SINGLE.key, "db=1"),
             (
                 0,
-                facts::VOLUMES_PINNED,
+                facts::VOLUMES_PINNED.key,
                 r#"[{"name":"rows","services":["db"]}]"#,
             ),
-            (3, facts::VOLUMES, "logs=1"),
-            (4, facts::VOLUMES, "logs=2/db"),
+            (3, facts::VOLUMES.key, "logs=1"),
+            (4, facts::VOLUMES.key, "logs=2/db"),
         ] {
             report(&mut status.members[member], key, fact);
         }
@@ -172,7 +174,7 @@ mod tests {
             next.contains("swarmer volume move rows w1 --force"),
             "{next}"
         );
-        report(&mut status.members[3], facts::VOLUMES, "");
+        report(&mut status.members[3], facts::VOLUMES.key, "");
         let next = &findings(&status)[0].next;
         assert!(next.contains("swarmer volume pin logs"), "{next}");
     }

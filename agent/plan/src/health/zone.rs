@@ -3,14 +3,10 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, facts, is_alive};
+use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, is_alive};
 
-use crate::codes;
 use crate::proxy::zone::{PublicZone, ZoneReport};
-
-fn report(member: &MemberSummary) -> Option<ZoneReport> {
-    serde_json::from_str(member.report.get(facts::PUBLIC_ZONE)?).ok()
-}
+use crate::{codes, facts};
 
 /// The problems of the name servers' own records, which need no probe.
 #[must_use]
@@ -47,7 +43,7 @@ impl<'s> ZoneHealth<'s> {
         let alive = status.members.iter().filter(|member| is_alive(member));
         Self(
             alive
-                .filter_map(|member| Some((member.name.as_str(), report(member)?)))
+                .filter_map(|member| Some((member.name.as_str(), member.fact(facts::PUBLIC_ZONE)?)))
                 .collect(),
         )
     }
@@ -148,7 +144,7 @@ impl<'s> ZoneHealth<'s> {
             return None;
         }
         let zone = &self.0.first()?.1.zone;
-        let mut own = report(server).unwrap_or_default().local;
+        let mut own = server.fact(facts::PUBLIC_ZONE).unwrap_or_default().local;
         own.extend(server.address.parse::<IpAddr>());
         let record = zone
             .name_servers

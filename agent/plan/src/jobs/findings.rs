@@ -1,11 +1,11 @@
 //! The findings about scheduled jobs. Servers report them as a fact, because workers have no copy of the jobs.
 
-use swarmer_core::model::{ClusterStatus, Finding, MemberStatus, facts};
+use swarmer_core::model::{ClusterStatus, Finding};
 use swarmer_core::state::State;
 
 use super::records::{Job, Run, RunState, all};
-use crate::codes;
 use crate::spec::job_labels::TIMEOUT_LABEL;
+use crate::{codes, facts};
 
 /// The most findings in one report.
 const REPORTED: usize = 50;
@@ -83,26 +83,19 @@ fn failure(job: &Job, run: &Run) -> String {
 
 /// The value of the fact [`facts::JOB_FINDINGS`].
 #[must_use]
-pub fn report(state: &State) -> String {
+pub fn report(state: &State) -> Vec<(Finding, Option<u64>)> {
     let mut problems: Vec<_> = all(state)
         .filter_map(|(name, job)| problem(&name, &job))
         .collect();
     problems.sort_by_key(|(finding, _)| finding.severity);
     problems.truncate(REPORTED);
-    serde_json::to_string(&problems).unwrap_or_default()
+    problems
 }
 
 /// The findings that the leader has reported, or else another server.
 #[must_use]
 pub fn reported(status: &ClusterStatus) -> Vec<Finding> {
-    let members = status.members.iter();
-    let reports =
-        members.filter_map(|member| Some((member, member.report.get(facts::JOB_FINDINGS)?)));
-    let best =
-        reports.max_by_key(|(server, _)| (server.leader, server.status == MemberStatus::Alive));
-    let problems: Option<Vec<(Finding, Option<u64>)>> =
-        best.and_then(|(_, text)| serde_json::from_str(text).ok());
-    let problems = problems.into_iter().flatten();
+    let problems = status.fact(facts::JOB_FINDINGS).into_iter().flatten();
     problems
         .map(|(finding, began)| with_age(finding, began, status.time))
         .collect()

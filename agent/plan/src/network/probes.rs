@@ -10,9 +10,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use swarmer_core::model::{Member, MemberStatus, NodeId, facts};
+use swarmer_core::model::{Member, MemberStatus, NodeId};
 
 use super::encryption::{DEFAULT_MTU, mtu_of};
+use crate::facts;
 use crate::spec::json::{items, string};
 
 /// The name of the nftables table, in the family `inet`.
@@ -84,20 +85,12 @@ pub struct ProbeReport {
     pub loss: BTreeMap<NodeId, usize>,
 }
 
-impl ProbeReport {
-    /// Returns `None` for a node before 0.4.0, or without Docker.
-    #[must_use]
-    pub fn of(report: &BTreeMap<String, String>) -> Option<Self> {
-        serde_json::from_str(report.get(facts::OVERLAY_PROBES)?).ok()
-    }
-}
-
 /// The smallest MTU in these nodes' reports.
 pub fn smallest_mtu<'r>(
     reports: impl Iterator<Item = &'r BTreeMap<String, String>>,
 ) -> Option<u32> {
     reports
-        .filter_map(|report| ProbeReport::of(report)?.mtu)
+        .filter_map(|report| facts::OVERLAY_PROBES.get(report)?.mtu)
         .min()
 }
 

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{ClusterStatus, facts};
+use swarmer_core::model::ClusterStatus;
 use swarmer_core::state::Record;
 use swarmer_core::state::epoch::Epoch;
 
 use super::snapshots::OffsiteBackup;
-use crate::volumes::{Failure, Repository, Verification, reported};
+use crate::facts;
+use crate::volumes::{Failure, Repository, Verification};
 
 pub const OFFSITE: Record<Offsite> = Record::new("offsite-backup");
 
@@ -135,7 +136,7 @@ pub struct Details {
 /// Returns `None` if no server reports on the off-site backup.
 #[must_use]
 pub fn summary(status: &ClusterStatus) -> Option<Summary> {
-    reported(status, facts::OFFSITE_BACKUP)
+    status.fact(facts::OFFSITE_BACKUP)
 }
 
 impl Offsite {

@@ -183,7 +183,7 @@ impl Inventory {
 
     /// The uploads in use that expire soon or have expired, and that no public CA will replace, with their expiry.
     #[must_use]
-    pub fn expiring_uploads(&self) -> BTreeMap<&str, u64> {
+    pub fn expiring_uploads(&self) -> BTreeMap<String, u64> {
         let expiring = self.certificates.iter().filter(|(name, certificate)| {
             !is_public(&self.ca)
                 && certificate.by == BY_HAND
@@ -191,7 +191,7 @@ impl Inventory {
                 && self.is_in_use(name)
         });
         expiring
-            .map(|(name, certificate)| (name.as_str(), certificate.ends))
+            .map(|(name, certificate)| (name.clone(), certificate.ends))
             .collect()
     }
 

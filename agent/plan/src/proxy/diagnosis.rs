@@ -29,12 +29,6 @@ pub struct Unreachable {
 }
 
 impl Unreachable {
-    /// Reads a node's report.
-    #[must_use]
-    pub fn parse(report: &str) -> Vec<Self> {
-        serde_json::from_str(report).unwrap_or_default()
-    }
-
     #[must_use]
     pub fn describe(&self, node: &str) -> String {
         let Self {

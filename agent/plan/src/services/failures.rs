@@ -95,12 +95,6 @@ pub fn ongoing(events: &Events) -> BTreeMap<String, Begun> {
         .collect()
 }
 
-/// [`ongoing`] as the fact `SERVICES_FAIL`.
-#[must_use]
-pub fn to_fact(events: &Events) -> String {
-    serde_json::to_string(&ongoing(events)).unwrap_or_default()
-}
-
 /// The events that must be added so that they tell what is so now. `known`: the names of all services.
 #[must_use]
 pub fn news(

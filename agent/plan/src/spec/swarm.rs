@@ -5,7 +5,6 @@ use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::facts;
 
 use super::container::Port;
 
@@ -36,14 +35,6 @@ pub(crate) const ENGINE_ROLES: [(&str, EngineRole); 8] = [
     ("blocked", EngineRole::Blocked),
     ("left", EngineRole::Left),
 ];
-
-impl EngineRole {
-    /// What a node's report says; `None`: nothing yet.
-    #[must_use]
-    pub fn reported(report: &BTreeMap<String, String>) -> Option<Self> {
-        report.get(facts::ENGINE_ROLE)?.parse().ok()
-    }
-}
 
 impl fmt::Display for EngineRole {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

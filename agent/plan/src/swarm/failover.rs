@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use crate::spec::replicas::Replicas;
 pub use capacity::WantedTask;
 pub use crowding::crowded;
-pub use image_volumes::{TASK_VOLUMES, task_volumes_fact};
+pub use image_volumes::task_volumes_fact;
 pub use service::{ReplicatedService, UpdateState};
 
 use capacity::{Capacity, Slots};
@@ -39,8 +39,8 @@ pub struct FailoverView {
     pub has_down_node: bool,
     /// The tasks of all services. They are only listed if [`Self::needs_tasks`].
     pub tasks: Option<Vec<WantedTask>>,
-    /// Each node's fact [`TASK_VOLUMES`], if the facts were read in this round.
-    pub volume_reports: Vec<String>,
+    /// Each node's fact `TASK_VOLUMES`, if the facts were read in this round.
+    pub volume_reports: Vec<BTreeMap<String, bool>>,
 }
 
 impl FailoverView {

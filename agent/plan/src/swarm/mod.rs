@@ -27,8 +27,7 @@ use std::time::Duration;
 
 pub use failover::{
     Changing, DeclinedFailover, FailoverReason, FailoverView, Failovers, NoFailover,
-    ReplicatedService, TASK_VOLUMES, TemporaryReplicas, UpdateState, WantedTask, crowded,
-    task_volumes_fact,
+    ReplicatedService, TemporaryReplicas, UpdateState, WantedTask, crowded, task_volumes_fact,
 };
 pub use forward::{Forwarded, ForwardedPorts};
 pub use leadership::{EngineVersion, Leadership, leadership, may_return};

@@ -2,15 +2,11 @@
 //!
 //! Such a copy may be stale or torn, so only an operator can accept it (safety.md, V1).
 
-use std::collections::BTreeMap;
-
+use crate::facts;
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::{ClusterStatus, duration, size};
 
 use super::Summary;
-
-/// A node's fact: its copied directories by volume, as JSON.
-pub const COPIED_VOLUMES: &str = "copied_volumes";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -37,9 +33,7 @@ impl CopiedDirectory {
             .members
             .iter()
             .find(|member| Some(member.id) == volume.node)?;
-        let mut all: BTreeMap<String, Self> =
-            serde_json::from_str(owner.report.get(COPIED_VOLUMES)?).ok()?;
-        all.remove(&volume.name)
+        owner.fact(facts::COPIED_VOLUMES)?.remove(&volume.name)
     }
 
     /// Whether the volume's newest backup has data that the copy lacks.

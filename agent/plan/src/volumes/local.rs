@@ -4,8 +4,9 @@
 use std::fmt;
 use std::str::FromStr;
 
-use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, facts, is_alive};
+use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, is_alive};
 
+use crate::facts;
 use crate::spec::swarm::EngineRole;
 use crate::volumes::pinned;
 
@@ -17,13 +18,6 @@ pub struct Volume {
     pub made: u64,
     /// The Swarm service that uses the volume. It is empty for a plain container, and `None` if the volume is unused.
     pub used_by: Option<String>,
-}
-
-/// What a node reports about its volumes.
-#[must_use]
-pub fn report(volumes: &[Volume]) -> String {
-    let volumes: Vec<String> = volumes.iter().map(ToString::to_string).collect();
-    volumes.join(",")
 }
 
 impl fmt::Display for Volume {
@@ -77,8 +71,6 @@ pub(crate) fn places(status: &ClusterStatus) -> Vec<Place<'_>> {
     let members = status.members.iter();
     let reported = members.flat_map(|node| {
         let volumes = node.reported(facts::VOLUMES);
-        let volumes = volumes.split(',').filter_map(|entry| entry.parse().ok());
-        let volumes: Vec<Volume> = volumes.collect();
         volumes.into_iter().map(move |volume| (node, volume))
     });
     let places = reported.map(|(node, volume)| Place {
@@ -126,12 +118,9 @@ pub(crate) fn left_behind_by_drain(status: &ClusterStatus, node: NodeId) -> Vec<
 /// The services of one task, and how many nodes may run them, according to the Swarm's leader.
 fn single_services(status: &ClusterStatus) -> Vec<(String, usize)> {
     let managers = status.members.iter().filter(|member| {
-        is_alive(member) && EngineRole::reported(&member.report) == Some(EngineRole::Manager)
+        is_alive(member) && member.fact(facts::ENGINE_ROLE) == Some(EngineRole::Manager)
     });
-    let reported: Vec<String> = managers
-        .map(|manager| manager.reported(facts::SWARM_SINGLE))
-        .collect();
-    let services = reported.iter().flat_map(|services| services.split(','));
+    let services = managers.flat_map(|manager| manager.reported(facts::SWARM_SINGLE));
     let services = services.filter_map(|entry| {
         let (name, nodes) = entry.split_once('=')?;
         Some((name.to_owned(), nodes.parse().ok()?))
@@ -193,7 +182,7 @@ mod tests {
             (volume(Some("")), "db-data=7/"),
         ] {
             assert_eq!(
-                report(&[volume.clone(), volume.clone()]),
+                (facts::VOLUMES.encode)(&vec![volume.clone(), volume.clone()]),
                 format!("{text},{text}")
             );
             assert_eq!(text.parse(), Ok(volume));

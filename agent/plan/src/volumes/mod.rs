@@ -62,7 +62,7 @@ pub use backup_schedule::Schedule;
 pub use backup_state::{BACKUP_STATES, BackupHealth, BackupState, BackupStates, Thinning};
 pub use backup_verification::{REPAIR_EVERY, Slice, Verification};
 pub use compose::{missing_pins, warnings, with_pins};
-pub use copied::{COPIED_VOLUMES, CopiedDirectory};
+pub use copied::CopiedDirectory;
 pub use directory_check::{Directory, DirectoryCheck, DirectoryRequest, StoppedTask, Verdict};
 pub use enforcement::{Review, review};
 pub use holdings::{Holding, Holdings, ImmovableMount};
@@ -72,7 +72,7 @@ pub use left_behind::{LeftBehind, left_behind};
 pub use lost_packs::PackSearch;
 pub use move_result::{LONGEST_START, TaskStart, prevents_start, required_host_paths, task_start};
 pub use passes::{LONGEST_STOP, WriteActivity, final_pass_refusal, is_last_live_pass};
-pub use pin_records::{NOT_PINNABLE, PIN_FINDINGS, PINS, PinProgress, PinState, Pins, StrayTask};
+pub use pin_records::{NOT_PINNABLE, PINS, PinProgress, PinState, Pins, StrayTask};
 pub use placement::PlannedService;
 pub use records::{
     Backup, Failure, Owner, Repository, VOLUMES, Volume, VolumeJobKind, VolumeRequest, Volumes,
@@ -85,7 +85,6 @@ pub use scheduler::{Job, Next, backup_that_delays_start, next};
 pub use separate_restore::{RestorePlan, RestoreProgress, SeparateRestore, check_separate_name};
 pub use stack_pins::StackPins;
 pub use stacks::joins_backup;
-pub(crate) use summary::reported;
 pub use summary::{Summary, backup_group, backup_health, pinned, refresh_pinned};
 pub use undone_jobs::undone_jobs;
 pub use view::{Node, VolumesInput, unresolved_images};

@@ -11,8 +11,6 @@ use super::awaited::AwaitedRestore;
 use super::records::{Volume, Volumes};
 
 pub const PINS: Record<Pins> = Record::new("volume-pins");
-/// A fact of servers: the findings of [`Pins::findings`], as JSON.
-pub const PIN_FINDINGS: &str = "volume_pin_findings";
 /// Part of the reason why a volume with a driver or options gets no owner.
 pub const NOT_PINNABLE: &str = "has a driver or options, so it cannot be pinned";
 

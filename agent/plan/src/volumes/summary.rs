@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::de::DeserializeOwned;
+use crate::facts;
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{ClusterStatus, MemberStatus, NodeId, duration, facts};
+use swarmer_core::model::{ClusterStatus, NodeId, duration};
 
 use super::backup_state::BackupHealth;
 use super::records::{Backup, Failure, Volume, VolumeJobKind, VolumeRequest, Volumes};
@@ -118,12 +118,6 @@ impl Volumes {
         })
         .collect()
     }
-
-    /// The value of [`facts::VOLUMES_PINNED`] in a server's report.
-    #[must_use]
-    pub fn to_fact(&self) -> String {
-        serde_json::json!(self.summaries()).to_string()
-    }
 }
 
 /// Returns `name` and the volumes that are backed up together with it, because they share services with it, directly
@@ -151,14 +145,14 @@ pub(super) fn linked(name: &str, all: &[(&String, &BTreeSet<String>)]) -> BTreeS
 /// The pinned volumes.
 #[must_use]
 pub fn pinned(status: &ClusterStatus) -> Vec<Summary> {
-    reported(status, facts::VOLUMES_PINNED)
+    status.fact(facts::VOLUMES_PINNED).unwrap_or_default()
 }
 
 /// Replaces the pinned volumes in the servers' reports, which are seconds old, with the recorded ones.
 pub fn refresh_pinned(status: &mut ClusterStatus, recorded: &Volumes) {
-    let fact = recorded.to_fact();
+    let fact = (facts::VOLUMES_PINNED.encode)(&recorded.summaries());
     let members = status.members.iter_mut();
-    for reported in members.filter_map(|member| member.report.get_mut(facts::VOLUMES_PINNED)) {
+    for reported in members.filter_map(|member| member.report.get_mut(facts::VOLUMES_PINNED.key)) {
         reported.clone_from(&fact);
     }
 }
@@ -166,17 +160,7 @@ pub fn refresh_pinned(status: &mut ClusterStatus, recorded: &Volumes) {
 /// The problems of backups, by volume.
 #[must_use]
 pub fn backup_health(status: &ClusterStatus) -> BTreeMap<String, BackupHealth> {
-    reported(status, facts::BACKUP_HEALTH)
-}
-
-/// Reads a fact from the report of the cluster's leader, or else of another server.
-pub(crate) fn reported<T: DeserializeOwned + Default>(status: &ClusterStatus, fact: &str) -> T {
-    let servers = status.members.iter().filter(|member| member.is_server());
-    let reports = servers.filter_map(|server| Some((server, server.report.get(fact)?)));
-    let best =
-        reports.max_by_key(|(server, _)| (server.leader, server.status == MemberStatus::Alive));
-    let read = best.and_then(|(_, text)| serde_json::from_str(text).ok());
-    read.unwrap_or_default()
+    status.fact(facts::BACKUP_HEALTH).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -203,12 +187,12 @@ mod tests {
             all.volumes.insert("db".to_owned(), volume);
             all
         };
-        let reported = on(2).to_fact();
+        let reported = (facts::VOLUMES_PINNED.encode)(&on(2).summaries());
         let server = |number: u128| MemberSummary {
             id: NodeId::from_u128(number),
             name: format!("s{number}"),
             role: "server".into(),
-            report: [(facts::VOLUMES_PINNED.to_owned(), reported.clone())].into(),
+            report: [(facts::VOLUMES_PINNED.key.to_owned(), reported.clone())].into(),
             ..MemberSummary::default()
         };
         let mut status = ClusterStatus {

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use serde_json::json;
-use swarmer_core::model::{MemberStatus, MemberSummary, facts};
+use swarmer_core::model::{MemberStatus, MemberSummary};
+use swarmer_plan::facts;
 use swarmer_plan::network::NetworkSettings;
 use swarmer_plan::spec::swarm::EngineRole;
 use swarmer_runtime::http_client::{Request, escape_path};
@@ -104,7 +105,7 @@ async fn adopt(node: &str, yes: bool, connect: &Connect<'_>) -> Result<(), Failu
 
 fn manages(member: &MemberSummary) -> bool {
     member.status == MemberStatus::Alive
-        && EngineRole::reported(&member.report) == Some(EngineRole::Manager)
+        && member.fact(facts::ENGINE_ROLE) == Some(EngineRole::Manager)
 }
 
 /// Waits until the engine of `name` works as a manager.

@@ -242,9 +242,9 @@ mod tests {
         let node = Finding::fails("", "w1", "is unreachable");
         let service = |name| Finding::fails("", name, "is down").caused_by(&node);
         let all = vec![node.clone(), service("web"), service("db")];
-        assert_eq!(about(all.clone(), &["w1".into()]), all);
-        assert_eq!(about(all.clone(), &["web".into()]), all[..2]);
-        assert_eq!(about(all, &["w2".into()]), []);
+        assert_eq!(concerning(all.clone(), &["w1".into()]), all);
+        assert_eq!(concerning(all.clone(), &["web".into()]), all[..2]);
+        assert_eq!(concerning(all, &["w2".into()]), []);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use swarmer_core::model::{ClusterStatus, Role};
+use swarmer_plan::facts;
 use swarmer_plan::spec::swarm::EngineRole;
 use swarmer_plan::upgrade::rolling::{Machine, UpgradeState, UpgradeStep};
 use swarmer_runtime::task::clock;
@@ -58,7 +59,7 @@ impl Orchestrator<'_> {
     /// Whether the status has yet to show the last demotion. Once it does, the missing manager holds the upgrade.
     pub(super) fn awaits_demotion(&mut self, status: &ClusterStatus) -> bool {
         let managers = (status.members.iter())
-            .filter(|member| EngineRole::reported(&member.report) == Some(EngineRole::Manager))
+            .filter(|member| member.fact(facts::ENGINE_ROLE) == Some(EngineRole::Manager))
             .map(|member| member.name.as_str());
         self.demotion
             .take_if(|demotion| !demotion.is_unreported(managers, clock::now()));

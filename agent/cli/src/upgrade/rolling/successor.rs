@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use swarmer_core::model::{ClusterStatus, MemberSummary, facts};
+use swarmer_core::model::{ClusterStatus, MemberSummary};
+use swarmer_plan::facts;
 use swarmer_plan::upgrade::rolling::{Machine, UpgradeStep};
 use swarmer_runtime::task::clock;
 
@@ -100,7 +101,7 @@ impl Orchestrator<'_> {
             Ok(engine) => engine,
             Err(failure) => return Ok(stops(failure.to_string())),
         };
-        let built = new.number(facts::MACHINE_IMAGE_BUILT);
+        let built = new.fact(facts::MACHINE_IMAGE_BUILT);
         if machine.is_the_same_system(&new.version, &engine, built) && !self.options.same_versions {
             return Ok(StepOutcome::Stops(format!(
                 "the new machine runs the same versions of Swarmer ({}) and Docker Engine as the old one. Check that it was created from the new image. To accept the same image, use --same-versions",

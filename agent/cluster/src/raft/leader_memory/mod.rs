@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use swarmer_core::model::{Member, NodeId, SessionId, facts};
+use swarmer_core::model::{Member, NodeId, SessionId};
+use swarmer_plan::facts;
 use swarmer_plan::leases::table::{LeaseTable, Renewal, StreamId};
 use swarmer_runtime::task::clock;
 use tokio::sync::Notify;
@@ -226,7 +227,9 @@ impl LeaderMemory {
         let report = |node: &NodeId| {
             let mut report = inner.reports.get(node).cloned().unwrap_or_default();
             let second = inner.second.get(node);
-            report.extend(second.map(|(at, _)| (facts::SECOND_ADDRESS.to_owned(), at.to_string())));
+            report.extend(
+                second.map(|(at, _)| (facts::SECOND_ADDRESS.key.to_owned(), at.to_string())),
+            );
             report
         };
         let ages = inner.table.ages(now);
@@ -248,11 +251,11 @@ impl LeaderMemory {
 
 /// Replaces the time that a node has reported with its offset from this server's clock.
 fn compare_clocks(report: &mut BTreeMap<String, String>, here: u64) {
-    let there = report.remove(facts::CLOCK);
+    let there = report.remove(facts::CLOCK.key);
     let there: Option<u64> = there.and_then(|at| at.parse().ok());
     if let Some(there) = there {
         let offset = i128::from(there) - i128::from(here);
-        report.insert(facts::CLOCK_OFFSET.to_owned(), offset.to_string());
+        report.insert(facts::CLOCK_OFFSET.key.to_owned(), offset.to_string());
     }
 }
 

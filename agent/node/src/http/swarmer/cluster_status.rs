@@ -8,7 +8,7 @@ use swarmer_api::responses::Ca;
 use swarmer_cluster::store::{Answer, NO_LEADER, Question, StatusReport};
 use swarmer_core::model::{
     CheckStatus, ClusterStatus, Event, Finding, Lenient, Member, MemberStatus, MemberSummary,
-    NodeId, SlowServers, Topic, duration, facts, is_reserved,
+    NodeId, SlowServers, Topic, duration, is_reserved,
 };
 use swarmer_core::state::State;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint, read};
@@ -17,12 +17,12 @@ use swarmer_plan::access::visibility::limit_status;
 use swarmer_plan::access::{has_deployer_token, join_tokens};
 use swarmer_plan::deploys::DEPLOYS;
 use swarmer_plan::deploys::variable_history::stack_of_change;
-use swarmer_plan::health;
 use swarmer_plan::services::failures;
 use swarmer_plan::stacks::stack_changes::name_in_file;
 use swarmer_plan::swarm::node_settings::cancelled_leaves;
 use swarmer_plan::upgrade::rolling::in_place::IN_PLACE;
 use swarmer_plan::volumes::{VOLUMES, refresh_pinned};
+use swarmer_plan::{facts, health};
 use swarmer_runtime::pki::Validity;
 use swarmer_runtime::task::clock;
 
@@ -234,11 +234,11 @@ fn view(api: &Api, state: &State, report: &StatusReport, problem: Option<String>
     members.sort_by(|a, b| a.name.cmp(&b.name));
     // A server's own events are as new as its catalog; what the leader reports is a moment older.
     let leaders = members.iter_mut().find(|member| member.leader);
-    let told = leaders.and_then(|leader| leader.report.get_mut(facts::SERVICES_FAIL));
+    let told = leaders.and_then(|leader| leader.report.get_mut(facts::SERVICES_FAIL.key));
     if let Some(told) = told
         && api.store().is_replica()
     {
-        *told = failures::to_fact(state.events());
+        *told = (facts::SERVICES_FAIL.encode)(&failures::ongoing(state.events()));
     }
     let applied = if api.store().is_replica() {
         state.index()
@@ -294,7 +294,7 @@ fn slow_servers(api: &Api, report: &StatusReport) -> Option<SlowServers> {
         return api.store().latencies.lock().slow_servers.clone();
     };
     let lease = report.leases.iter().find(|lease| lease.node == leader)?;
-    serde_json::from_str(lease.report.get(facts::SLOW_SERVERS)?).ok()
+    facts::SLOW_SERVERS.get(&lease.report)
 }
 
 fn member_view(

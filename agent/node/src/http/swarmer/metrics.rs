@@ -2,9 +2,10 @@
 
 use std::sync::atomic::Ordering;
 
-use swarmer_core::model::{ClusterStatus, MemberStatus, Resource, Severity, facts};
+use swarmer_core::model::{ClusterStatus, MemberStatus, Resource, Severity};
 use swarmer_http::base::metrics::CLASSES;
 use swarmer_http::base::{Outcome, Reply};
+use swarmer_plan::facts;
 use swarmer_runtime::metrics::Metric;
 
 use super::cluster_status::cluster_status;
@@ -173,7 +174,7 @@ fn images(status: &ClusterStatus) -> [Metric; 2] {
     ]
     .map(|(name, help, fact)| {
         let members = status.members.iter();
-        let numbers = members.filter_map(|member| Some((&member.name, member.number(fact)?)));
+        let numbers = members.filter_map(|member| Some((&member.name, fact.get(&member.report)?)));
         Metric::gauge(name, help).by("node", numbers)
     })
 }

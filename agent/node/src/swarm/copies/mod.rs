@@ -21,8 +21,9 @@ pub(crate) use stored::{DEPLOY_FILES, SWARM_FILES};
 
 use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::store::{Store, StoreError, Watch};
-use swarmer_core::model::{NodeId, Role, Topic, facts};
+use swarmer_core::model::{NodeId, Role, Topic};
 use swarmer_core::state::RecordError;
+use swarmer_plan::facts;
 use swarmer_plan::swarm::{COPY, EngineState, SwarmCopy};
 use swarmer_runtime::disk::DiskError;
 use swarmer_runtime::pki::PkiError;
@@ -174,10 +175,7 @@ impl CopyLoop {
         let renewed = self.renew(recorded, index).await;
         let failed = matches!(&renewed, Err(error) if !matches!(error, CopyError::Engine(_)));
         self.failing = failed.then(|| self.failing.unwrap_or_else(clock::unix_millis));
-        let since = self
-            .failing
-            .map_or_else(String::new, |since| since.to_string());
-        self.report.set(facts::SWARM_NOT_COPIED, since);
+        self.report.set(facts::SWARM_NOT_COPIED, self.failing);
         renewed
     }
 
@@ -203,7 +201,7 @@ impl CopyLoop {
                 return Err(CopyError::Fetch(failures.join(", ")));
             }
         }
-        self.report.set(facts::SWARM_COPY, recorded.digest.as_str());
+        self.report.set(facts::SWARM_COPY, recorded.digest.clone());
         Ok(())
     }
 

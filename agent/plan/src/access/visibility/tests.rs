@@ -109,7 +109,7 @@ fn a_deployers_status_has_no_other_stack() {
     let mut status = ClusterStatus {
         members: vec![MemberSummary {
             name: "w1".to_owned(),
-            report: [facts::IPVS, facts::SWARM_TASKS]
+            report: [facts::IPVS.key, facts::SWARM_TASKS.key]
                 .map(|key| (key.to_owned(), "shop_eu_web".to_owned()))
                 .into(),
             ..MemberSummary::default()
@@ -130,5 +130,5 @@ fn a_deployers_status_has_no_other_stack() {
     ];
     assert_eq!(status.findings, expected);
     assert_eq!(status.failing, [failing("storefront")]);
-    assert!(status.members[0].report.keys().eq([facts::IPVS]));
+    assert!(status.members[0].report.keys().eq([facts::IPVS.key]));
 }

@@ -289,7 +289,7 @@ fn r11_a_leaving_server_votes_until_its_engine_has_left_the_swarm() {
 
 #[test]
 fn only_an_engine_that_can_leave_the_swarm_keeps_a_vote() {
-    use EngineRole::{Blocked, Left, Manager, Off, Silent, Starting, Worker};
+    use EngineRole::{Blocked, Left, Manager, Off, Starting, Unreachable, Worker};
     let server = member(1, Role::Server, MemberStatus::Leaving);
     let soon = ClusterTime(5_000);
     for (engine, in_swarm, at, keeps) in [
@@ -302,7 +302,7 @@ fn only_an_engine_that_can_leave_the_swarm_keeps_a_vote() {
         (Some(Left), false, soon, false),
         (Some(Left), true, soon, false),
         (Some(Off), true, soon, false),
-        (Some(Silent), true, soon, false),
+        (Some(Unreachable), true, soon, false),
         (Some(Blocked), true, soon, false),
         (Some(Manager), true, ClusterTime(30_000), false),
     ] {

@@ -1,7 +1,8 @@
 //! What it costs the others when a node leaves the cluster or is removed from it.
 
-use swarmer_core::model::{ClusterStatus, Impact, MemberSummary, facts, is_alive, list};
+use swarmer_core::model::{ClusterStatus, Impact, MemberSummary, is_alive, list};
 
+use crate::facts;
 use crate::spec::swarm::EngineRole;
 use crate::volumes::replication::promotion_cost;
 use crate::volumes::{local, pinned};
@@ -79,12 +80,9 @@ pub fn loses_quorum(impact: &Impact) -> bool {
 pub fn may_have_last_copies(status: &ClusterStatus, server: &MemberSummary) -> bool {
     let mut others = status.members.iter();
     let others_have_all = others.any(|other| {
-        let missing = other.report.get(facts::IMAGES_MISSING);
-        other.name != server.name
-            && is_alive(other)
-            && missing.is_some_and(|missing| missing == "0")
+        other.name != server.name && is_alive(other) && other.fact(facts::IMAGES_MISSING) == Some(0)
     });
-    server.report.contains_key(facts::IMAGES_MISSING) && !others_have_all
+    server.report.contains_key(facts::IMAGES_MISSING.key) && !others_have_all
 }
 
 /// A server whose copies are complete may be the only one with some images.
@@ -167,7 +165,7 @@ fn without_server(status: &ClusterStatus, server: &MemberSummary, how: Removal) 
 fn without_manager(status: &ClusterStatus, node: &MemberSummary) -> Option<Cost> {
     // The Swarm gives up an unreachable manager when its server has lost its vote.
     let manages = |member: &MemberSummary| {
-        let role = EngineRole::reported(&member.report);
+        let role = member.fact(facts::ENGINE_ROLE);
         matches!(role, Some(EngineRole::Manager | EngineRole::NoQuorum))
             && (is_alive(member) || member.voter)
     };
@@ -176,7 +174,7 @@ fn without_manager(status: &ClusterStatus, node: &MemberSummary) -> Option<Cost>
     }
     let others = status.members.iter();
     let is_stopped = |member: &MemberSummary| {
-        member.voter && EngineRole::reported(&member.report) == Some(EngineRole::Unreachable)
+        member.voter && member.fact(facts::ENGINE_ROLE) == Some(EngineRole::Unreachable)
     };
     let others =
         others.filter(|other| (manages(other) || is_stopped(other)) && other.name != node.name);

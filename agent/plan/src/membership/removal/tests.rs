@@ -1,6 +1,5 @@
-use swarmer_core::model::facts;
-
 use super::*;
+use crate::facts;
 
 /// Members as words such as `s1+`: a server that votes. `-`: a silent one that votes, `~`: one that
 /// has no vote yet; `w1` is a worker. Each server's engine manages the Swarm.
@@ -16,10 +15,10 @@ fn cluster(members: &str) -> ClusterStatus {
             } else {
                 "alive"
             }
-            .to_owned(),
+            .into(),
             voter: word.ends_with(['+', '-']),
             report: [(
-                facts::ENGINE_ROLE.to_owned(),
+                facts::ENGINE_ROLE.key.to_owned(),
                 if server { "manager" } else { "worker" }.to_owned(),
             )]
             .into(),
@@ -125,7 +124,7 @@ fn the_swarm_s_managers_need_a_quorum_of_their_own() {
     let mut status = cluster("s1+ s2+ s3+");
     let engine = |status: &mut ClusterStatus, at: usize, text: &str| {
         let report = &mut status.members[at].report;
-        report.insert(facts::ENGINE_ROLE.into(), text.into());
+        report.insert(facts::ENGINE_ROLE.key.into(), text.into());
     };
     let of = |status: &ClusterStatus| impact(status, "s1", &[], Removal::Leaves);
     assert!(of(&status).costs[1].contains("keeps 2 managers, of which none may fail"));
@@ -145,7 +144,7 @@ fn the_swarm_s_managers_need_a_quorum_of_their_own() {
 fn what_runs_only_there_is_named() {
     let mut status = cluster("s1+ s2+ s3+ w1");
     for (member, missing) in status.members.iter_mut().zip(["7", "?", "0"]) {
-        let fact = facts::IMAGES_MISSING.to_owned();
+        let fact = facts::IMAGES_MISSING.key.to_owned();
         member.report.insert(fact, missing.to_owned());
     }
     let found = impact(&status, "w1", &["db", "web"], Removal::Leaves);
@@ -158,7 +157,7 @@ fn what_runs_only_there_is_named() {
         found.costs[2].contains("No other server has a replica of every image"),
         "{found:?}"
     );
-    let fact = facts::IMAGES_MISSING.to_owned();
+    let fact = facts::IMAGES_MISSING.key.to_owned();
     status.members[0].report.insert(fact, "0".to_owned());
     let found = impact(&status, "s3", &[], Removal::Leaves);
     assert!(found.costs.len() == 2, "{found:?}");
@@ -171,15 +170,19 @@ fn volumes_whose_data_is_only_there_are_named() {
         let report = &mut status.members[at].report;
         report.insert(key.into(), text.into());
     };
-    report(0, facts::SWARM_SINGLE, "db=3,moved=3");
+    report(0, facts::SWARM_SINGLE.key, "db=3,moved=3");
     // A global service, one of one task, one that has moved to w2, one that has moved to w1, and one
     // that is gone.
     report(
         3,
-        facts::VOLUMES,
+        facts::VOLUMES.key,
         "agent=5/agent,db=5/db,moved=5,back=6,gone=5",
     );
-    report(4, facts::VOLUMES, "agent=6/agent,moved=6/moved,back=5/back");
+    report(
+        4,
+        facts::VOLUMES.key,
+        "agent=6/agent,moved=6/moved,back=5/back",
+    );
     let found = impact(&status, "w1", &[], Removal::Leaves);
     let text = "No other node has the data in the Docker volumes of w1: db, moved and gone.";
     assert_eq!(found.costs, [text]);
@@ -209,7 +212,7 @@ fn a_replicated_volume_is_lost_only_if_its_standby_is_incomplete() {
     };
     status.members[2]
         .report
-        .insert(facts::VOLUMES.into(), "db=5".into());
+        .insert(facts::VOLUMES.key.into(), "db=5".into());
     let mut cost = |pair: &Pair, node: &str| {
         let volume = Volume {
             owner: Some(Owner {
@@ -224,9 +227,10 @@ fn a_replicated_volume_is_lost_only_if_its_standby_is_incomplete() {
         let volumes = Volumes {
             volumes: [("db".to_owned(), volume)].into(),
         };
-        status.members[0]
-            .report
-            .insert(facts::VOLUMES_PINNED.to_owned(), volumes.to_fact());
+        status.members[0].report.insert(
+            facts::VOLUMES_PINNED.key.to_owned(),
+            (facts::VOLUMES_PINNED.encode)(&volumes.summaries()),
+        );
         impact(&status, node, &[], Removal::IsRemoved)
             .costs
             .join(" ")

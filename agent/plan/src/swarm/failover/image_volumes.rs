@@ -7,19 +7,19 @@ use std::collections::BTreeMap;
 use super::FailoverView;
 use crate::spec::image::ImageRef;
 
-/// A node's fact: whether its Swarm containers have a volume, as JSON by service id and image.
-pub const TASK_VOLUMES: &str = "task_volumes";
 /// This much of a digest tells the images of one service apart.
 const DIGEST_LENGTH: usize = "sha256:".len() + 12;
 
-/// Builds [`TASK_VOLUMES`] from each container's service id, its image, and whether it has a volume.
+/// Builds the fact `TASK_VOLUMES` from each container's service id, its image, and whether it has a volume.
 #[must_use]
-pub fn task_volumes_fact<'a>(containers: impl Iterator<Item = (&'a str, &'a str, bool)>) -> String {
+pub fn task_volumes_fact<'a>(
+    containers: impl Iterator<Item = (&'a str, &'a str, bool)>,
+) -> BTreeMap<String, bool> {
     let mut volumes: BTreeMap<String, bool> = BTreeMap::new();
     for (service, image, has_volume) in containers {
         *volumes.entry(image_key(service, image)).or_default() |= has_volume;
     }
-    serde_json::to_string(&volumes).unwrap_or_default()
+    volumes
 }
 
 /// The key is the same for the image name in a specification and the normalized name in its containers.
@@ -41,9 +41,7 @@ pub(super) fn learn(
     recorded: &BTreeMap<String, bool>,
     seen: &FailoverView,
 ) -> BTreeMap<String, bool> {
-    let reports = seen.volume_reports.iter();
-    let reports = reports.filter_map(|fact| serde_json::from_str(fact).ok());
-    let reports: Vec<BTreeMap<String, bool>> = reports.collect();
+    let reports = &seen.volume_reports;
     let services = seen
         .services
         .iter()

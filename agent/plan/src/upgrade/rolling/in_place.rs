@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use semver::Version;
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, cluster_status, facts};
+use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, cluster_status};
 use swarmer_core::state::Record;
 
 use super::{RollingUpgrade, UpgradeState, UpgradeStep};
+use crate::facts;
 use crate::spec::swarm::EngineRole;
 use crate::volumes::{Summary, local};
 
@@ -234,7 +235,7 @@ pub(super) fn reason_to_skip(
 pub fn can_drain(status: &ClusterStatus, node: NodeId) -> bool {
     // After an election, the leader has no reports for a moment.
     let may_be_in_swarm = |member: &MemberSummary| {
-        let role = EngineRole::reported(&member.report);
+        let role = member.fact(facts::ENGINE_ROLE);
         member.report.is_empty() || matches!(role, Some(EngineRole::Manager | EngineRole::Worker))
     };
     let members = || {
@@ -255,10 +256,8 @@ pub fn availability_to_restore(
     current: &str,
 ) -> String {
     let node = member.reported(facts::SWARM_NODE);
-    let has_paused_it = |manager: &MemberSummary| {
-        let paused = manager.reported(facts::SWARM_PAUSED);
-        !node.is_empty() && paused.split(',').any(|paused| paused == node)
-    };
+    let has_paused_it =
+        |manager: &MemberSummary| manager.reported(facts::SWARM_PAUSED).contains(&node);
     if current == "pause" && status.members.iter().any(has_paused_it) {
         "active".to_owned()
     } else {

@@ -58,11 +58,11 @@ fn without_numbers(finding: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, facts};
+    use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId};
 
     use super::*;
-    use crate::health;
     use crate::volumes::Summary;
+    use crate::{facts, health};
 
     /// What this version finds in a cluster with one server, volume `db` on `w1`, and these workers.
     fn findings(workers: u128, change: fn(&mut MemberSummary)) -> Vec<String> {
@@ -72,7 +72,7 @@ mod tests {
             role: "worker".into(),
             status: "alive".into(),
             health: Some("passing".into()),
-            report: [(facts::ENGINE_ROLE.into(), "off".into())].into(),
+            report: [(facts::ENGINE_ROLE.key.into(), "off".into())].into(),
             ..MemberSummary::default()
         };
         let volume = Summary {
@@ -86,7 +86,7 @@ mod tests {
         let volumes = serde_json::to_string(&[volume]).unwrap();
         members[0]
             .report
-            .insert(facts::VOLUMES_PINNED.into(), volumes);
+            .insert(facts::VOLUMES_PINNED.key.into(), volumes);
         members[1..].iter_mut().for_each(change);
         let status = ClusterStatus {
             cluster: Some("c".into()),

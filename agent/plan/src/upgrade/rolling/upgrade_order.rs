@@ -5,13 +5,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, Role, facts, text};
+use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, Role, text};
 
 use super::in_place::{self, HostUpdate};
 use super::{Driver, Machine, RollingUpgrade, UpgradeState, UpgradeStep, known_failures};
-use crate::health;
 use crate::registry::Digest;
 use crate::volumes::local;
+use crate::{facts, health};
 
 /// The options of a new upgrade.
 #[derive(Clone, Debug, Default)]
@@ -53,7 +53,7 @@ impl RollingUpgrade {
             id: member.id,
             version: member.version.clone(),
             engine: String::new(),
-            image_built: member.number(facts::MACHINE_IMAGE_BUILT),
+            image_built: member.fact(facts::MACHINE_IMAGE_BUILT),
             step: UpgradeStep::Waits,
             since: now,
             more: BTreeMap::new(),

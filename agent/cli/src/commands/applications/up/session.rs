@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarmer_compose::{Inputs, LoadedProject, Note, Translation};
-use swarmer_core::model::{MemberSummary, facts};
+use swarmer_core::model::MemberSummary;
 use swarmer_plan::deploys::inputs::ProjectInputs;
 use swarmer_plan::deploys::project::{ProjectState, Settings, UpRequest};
 use swarmer_plan::deploys::restarts::front_servers;
+use swarmer_plan::facts;
 use swarmer_plan::spec::choices::ImageFacts;
 use swarmer_plan::stacks::deferred::is_too_old;
 use swarmer_plan::stacks::stack_changes::{StackPlan, name_in_file};
@@ -305,9 +306,6 @@ impl Session {
 
 /// A node that is unreachable, or that runs version 0.2.0, reports nothing.
 fn lacks_ipvs(member: &MemberSummary, known_to_lack: &BTreeSet<String>) -> bool {
-    match member.reported(facts::IPVS).as_str() {
-        "true" => false,
-        "false" => true,
-        _ => known_to_lack.contains(&member.name),
-    }
+    let has_ipvs = member.fact(facts::IPVS);
+    has_ipvs.map_or(known_to_lack.contains(&member.name), |has_ipvs| !has_ipvs)
 }

@@ -139,9 +139,7 @@ fn s6_no_failover_for_a_service_with_a_volume() {
             world.seen().volume_reports.push(other_node);
         }),
         (unknown, |world| world.report(&[])),
-        (unknown, |world| {
-            world.seen().volume_reports = vec!["not JSON".into()];
-        }),
+        (unknown, |world| world.seen().volume_reports.clear()),
         (unknown, |world| runs(world, "app:2", "app:1")),
         (unknown, |world| runs(world, "a@sha256:1", "a@sha256:2")),
         (None, |world| runs(world, "a:1@sha256:1", "a@sha256:1")),

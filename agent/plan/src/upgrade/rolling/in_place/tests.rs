@@ -22,7 +22,7 @@ fn cluster() -> ClusterStatus {
             address: format!("10.0.0.{number}"),
             version: "0.3.0".into(),
             leader: number == 1,
-            report: [(facts::ENGINE_ROLE.into(), engine.into())].into(),
+            report: [(facts::ENGINE_ROLE.key.into(), engine.into())].into(),
             ..MemberSummary::default()
         }
     };
@@ -184,12 +184,17 @@ fn a_cluster_of_one_node_is_upgraded_without_a_drain() {
 fn old_agents_and_unpinned_data_that_would_be_left_behind_are_skipped() {
     let mut status = cluster();
     status.members[3].version = "0.2.0".into();
-    report(&mut status, 0, facts::SWARM_SINGLE, "db=4,constrained=1");
-    report(&mut status, 1, facts::VOLUMES, "db_data=1/db");
+    report(
+        &mut status,
+        0,
+        facts::SWARM_SINGLE.key,
+        "db=4,constrained=1",
+    );
+    report(&mut status, 1, facts::VOLUMES.key, "db_data=1/db");
     report(
         &mut status,
         2,
-        facts::VOLUMES,
+        facts::VOLUMES.key,
         "files=1/constrained,unused=1",
     );
     assert_eq!(
@@ -203,13 +208,13 @@ fn old_agents_and_unpinned_data_that_would_be_left_behind_are_skipped() {
 #[test]
 fn what_an_operator_drained_or_paused_stays_so() {
     let mut status = cluster();
-    report(&mut status, 3, facts::SWARM_NODE, "abc");
+    report(&mut status, 3, facts::SWARM_NODE.key, "abc");
     let restored = |status: &ClusterStatus| {
         let all = ["active", "pause", "drain"];
         all.map(|current| availability_to_restore(status, &status.members[3], current))
     };
     assert_eq!(restored(&status), ["active", "pause", "drain"]);
-    report(&mut status, 0, facts::SWARM_PAUSED, "abc");
+    report(&mut status, 0, facts::SWARM_PAUSED.key, "abc");
     assert_eq!(restored(&status), ["active", "active", "drain"]);
 }
 
