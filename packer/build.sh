@@ -75,7 +75,7 @@ wrap() {
     file=$out/$1
     link=$out/$2
     shift 2
-    file_hash=$hash-$(cat packer/iso.sh packer/wrap.sh packer/machine.ovf packer/box.Vagrantfile packer/box/* | sha256sum | cut -c1-12)
+    file_hash=$hash-$(cat packer/iso.sh packer/wrap.sh packer/root-partition.sh packer/machine.ovf packer/box.Vagrantfile packer/box/* | sha256sum | cut -c1-12)
     if [ ! -f "$file" ] || [ "$(cat "$file.stamp" 2>/dev/null)" != "$file_hash" ]; then
         rm -f "$file.stamp"
         "$@" "$made" "$file" >&2

@@ -15,9 +15,8 @@ trap 'exit 130' INT TERM
 
 mkdir -p "$work/root" "$work/iso/live" "$work/iso/boot/grub"
 qemu-img convert -O raw "$image" "$work/disk.raw"
-# The root is the largest partition; Debian's cloud images also have small ones for booting.
-largest=$(partx -grb -o START,SIZE "$work/disk.raw" | sort -k2 -n | tail -1)
-mount -o "ro,noload,loop,offset=$((${largest% *} * 512)),sizelimit=${largest#* }" "$work/disk.raw" "$work/root"
+partition=$("$(dirname "$0")/root-partition.sh" "$work/disk.raw")
+mount -o "ro,noload,loop,offset=${partition% *},sizelimit=${partition#* }" "$work/disk.raw" "$work/root"
 newest() { printf '%s\n' "$work/root/boot/$1"-* | sort -V | tail -1; }
 cp "$(newest vmlinuz)" "$work/iso/live/vmlinuz"
 cp "$(newest initrd.img)" "$work/iso/live/initrd"

@@ -16,9 +16,8 @@ trap 'exit 130' INT TERM
 cd "$work"
 
 add_vagrant_user() {
-    # The root is the largest partition.
-    start=$(partx --noheadings --bytes --output SIZE,START root.raw | sort -n | awk 'END { print $2 }')
-    root="root.raw?offset=$((start * 512))"
+    partition=$("$here/root-partition.sh" root.raw)
+    root="root.raw?offset=${partition% *}"
     install -m 755 "$here/box/vagrant-user" .
     install -m 644 "$here/box/vagrant-user.service" "$here/vagrant.pub" .
     debugfs -R 'cat /usr/share/swarmer-image.json' "$root" 2>/dev/null |

@@ -15,9 +15,8 @@ if [ $# = 2 ]; then
 else
     name=swarmer-image catalogers=dpkg-db-cataloger,go-module-binary-cataloger
     qemu-img convert -O raw "$3" "$work/disk.raw"
-    # The root is the largest partition.
-    start=$(partx --noheadings --bytes --output SIZE,START "$work/disk.raw" | sort -n | awk 'END { print $2 }')
-    mount -o "ro,noload,loop,offset=$((start * 512))" "$work/disk.raw" "$work/files"
+    partition=$("$root/packer/root-partition.sh" "$work/disk.raw")
+    mount -o "ro,noload,loop,offset=${partition% *}" "$work/disk.raw" "$work/files"
 fi
 # The SBOM lists packages, and not each of their files.
 export SYFT_RELATIONSHIPS_PACKAGE_FILE_OWNERSHIP=false SYFT_CHECK_FOR_APP_UPDATE=false

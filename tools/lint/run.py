@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 """Runs ruff, mypy, ShellCheck, ESLint and actionlint on the files that exempt.txt does not list.
 
+It also finds lines of Rust that have lost their indentation, which `cargo fmt --check` misses.
+
 `make lint` installs the linters and runs this script. A linter that is not installed is skipped. The skip is printed
 and appended to the file that SWARMER_SKIPPED names.
 """
@@ -26,9 +28,11 @@ class Language(Enum):
     SHELL = auto()
     TYPESCRIPT = auto()
     WORKFLOW = auto()
+    RUST = auto()
 
 
 SUFFIXES = {
+    ".rs": Language.RUST,
     **dict.fromkeys([".py", ".pyi"], Language.PYTHON),
     **dict.fromkeys([".sh", ".bash"], Language.SHELL),
     **dict.fromkeys([".ts", ".tsx", ".mts", ".cts", ".js", ".jsx", ".mjs", ".cjs"], Language.TYPESCRIPT),
@@ -37,6 +41,8 @@ SHEBANGS = {
     re.compile(rb"#!.*\bpython[0-9.]*(\s|$)"): Language.PYTHON,
     re.compile(rb"#!.*\b(a|ba|da|k)?sh(\s|$)"): Language.SHELL,
 }
+# Comments, raw strings, strings and characters.
+RUST_TEXT = re.compile(r"""//[^\n]*|/\*.*?\*/|\b[bc]?r(#*)".*?"\1|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])'""", re.DOTALL)
 
 
 def project_files() -> Iterator[Path]:
@@ -106,6 +112,26 @@ def run_linter(command: list[str], batches: list[list[Path]]) -> bool:
     return passed
 
 
+def unindented_lines(source: str) -> Iterator[int]:
+    """Lists the numbers of the lines of Rust that start in the first column although they are inside brackets."""
+    code = RUST_TEXT.sub(lambda text: "_" + "\n " * text[0].count("\n"), source)
+    depth = 0
+    for number, line in enumerate(code.split("\n"), start=1):
+        closed = len(line) - len(line.lstrip(")]}"))
+        if line[:1].strip() and depth > closed:
+            yield number
+        depth += sum(map(line.count, "([{")) - sum(map(line.count, ")]}"))
+
+
+def check_indentation(files: list[Path]) -> bool:
+    """rustfmt silently skips an expression that has an overlong string. Returns False if a line is unindented."""
+    found = [f"{path}:{number}" for path in files for number in unindented_lines(path.read_text(encoding="utf-8"))]
+    for place in found:
+        print(f"{place}: this line is not indented. Break or move the long string near it, and run `cargo fmt`.")
+    print(f"indentation: {'FAILED' if found else 'passed'} (files: {len(files)})", flush=True)
+    return not found
+
+
 def main() -> int:
     os.chdir(ROOT)
     files = files_to_lint()
@@ -119,6 +145,7 @@ def main() -> int:
         run_linter(["shellcheck", "--external-sources", "--source-path=SCRIPTDIR"], [files[Language.SHELL]]),
         run_linter(["eslint", "--max-warnings=0", "--config=agent/ui/eslint.config.mjs"], [files[Language.TYPESCRIPT]]),
         run_linter(["actionlint"], [files[Language.WORKFLOW]]),
+        check_indentation([path for path in files[Language.RUST] if "third_party" not in path.parts]),
     ]
     if all(results):
         return 0

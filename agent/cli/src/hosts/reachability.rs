@@ -10,6 +10,8 @@ use super::facts::Port;
 use super::host_problems::Problem;
 use super::protocol::Reach;
 
+const BEHIND_NAT: &str = "Nodes cannot reach each other through NAT. Connect the hosts with a private network or a VPN, and select it with --network.";
+
 pub(crate) const RPC: Port = Port::Tcp(DEFAULT_RPC_PORT);
 
 /// A port that other hosts must reach.
@@ -69,11 +71,17 @@ pub(crate) fn problems(
     });
     let translated = translated.map(|(label, seen)| {
         let next = if source.addresses().any(|address| address == *seen) {
-format!("Use that address for the node: --address {}={seen}", source.label)
-} else {
-"Nodes cannot reach each other through NAT. Connect the hosts with a private network or a VPN, and select it with --network.".to_owned()
-};
-        source.error(format!("its connections arrive at {label} from {seen} instead of {own}"), next)
+            format!(
+                "Use that address for the node: --address {}={seen}",
+                source.label
+            )
+        } else {
+            BEHIND_NAT.to_owned()
+        };
+        source.error(
+            format!("its connections arrive at {label} from {seen} instead of {own}"),
+            next,
+        )
     });
     closed.chain(translated).collect()
 }

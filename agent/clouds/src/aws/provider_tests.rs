@@ -149,7 +149,7 @@ async fn all_pages_are_read() {
         let mut text = String::from("<DescribeInstancesResponse><reservationSet>");
         for number in page * 500..(page + 1) * 500 {
             let high = number / 250;
-let low = number % 250 + 1;
+            let low = number % 250 + 1;
             write!(text, "<item><instancesSet><item><instanceId>i-{number}</instanceId><instanceState><name>running</name></instanceState><privateIpAddress>10.1.{high}.{low}</privateIpAddress></item></instancesSet></item>").unwrap();
         }
         text.push_str("</reservationSet>");

@@ -11,7 +11,7 @@ pub(super) fn read(context: &Context<'_>, services: &[Service<'_>]) -> BTreeSet<
             return false;
         };
         let policy = field.scalar().unwrap_or_default();
-let is_built = service.build_context.is_some();
+        let is_built = service.build_context.is_some();
         let is_periodic = ["daily", "weekly", "refresh"].contains(&policy.as_str()) || policy.starts_with("every_");
         let warn = |what: &str| context.notes.warn(service.name, format!("pull_policy {policy} {what}"));
         match policy.as_str() {

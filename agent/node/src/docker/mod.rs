@@ -7,6 +7,7 @@
 pub mod availability;
 pub(crate) mod container_files;
 mod containers;
+pub(crate) mod dockerd;
 mod edit;
 mod engine;
 mod error;
@@ -57,7 +58,7 @@ pub use local::LocalEngine;
 pub use networks::mtu_at;
 pub use pinned::VolumeUser;
 pub use proxy::{Admit, EngineProxy};
-pub(crate) use runtime::{PID_FILE, RuntimeLoop};
+pub(crate) use runtime::RuntimeLoop;
 pub use sequence::{Outdated, in_sequence};
 pub use service_log::LogQuery;
 pub use services::NewService;

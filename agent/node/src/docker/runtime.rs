@@ -25,9 +25,9 @@ use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
 use tokio::net::UnixStream;
 
 use super::container_files::ContainerFiles;
+use super::dockerd;
 use super::local::LocalEngine;
 
-pub(crate) const PID_FILE: &str = "/run/docker.pid";
 const SCRIPT: &str = include_str!("runtime.sh");
 const SCRIPT_MODE: u32 = 0o755;
 /// The script kills a guard that has not kept its own deadline.
@@ -236,16 +236,11 @@ impl RuntimeLoop {
         let socket = UnixStream::connect(&self.engine.socket).await?;
         let pid = match socket.peer_cred()?.pid() {
             // With socket activation, systemd has created the socket.
-            Some(1) => fs::read_to_string(PID_FILE)?.trim().parse()?,
+            Some(1) => dockerd::recorded_pid()?,
             other => other.unwrap_or(0),
         };
-        let command = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        let is_dockerd = command
-            .split('\0')
-            .next()
-            .is_some_and(|name| name.ends_with("dockerd"));
-        let pid = Pid::from_raw(pid).filter(|_| is_dockerd);
-        Ok((pid.ok_or("cannot find the process of dockerd")?, command))
+        let found = Pid::from_raw(pid).zip(dockerd::command_line(pid));
+        Ok(found.ok_or("cannot find the process of dockerd")?)
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use swarmer_plan::node_checks::{EngineDns, config_file};
 
-use crate::docker::PID_FILE;
+use crate::docker::dockerd::{self, PID_FILE};
 
 #[derive(Default)]
 pub(super) struct EngineDnsReader {
@@ -34,17 +34,8 @@ pub(crate) fn engine_start() -> Option<SystemTime> {
 
 /// Calls `read` with the arguments of `dockerd` and the text of its daemon.json.
 pub(crate) fn read_engine_settings<T>(read: impl FnOnce(&[&str], &str) -> T) -> T {
-    let pid = text(PID_FILE).trim().parse::<u32>();
-    let command = pid.map(|pid| text(&format!("/proc/{pid}/cmdline")));
-    let command = command.unwrap_or_default();
-    let mut arguments: Vec<&str> = command.split('\0').collect();
-    // A stale PID file may name another process.
-    if !arguments
-        .first()
-        .is_some_and(|name| name.ends_with("dockerd"))
-    {
-        arguments.clear();
-    }
+    let command = dockerd::recorded_pid().ok().and_then(dockerd::command_line);
+    let arguments: Vec<&str> = command.iter().flat_map(|line| line.split('\0')).collect();
     read(&arguments, &text(config_file(&arguments)))
 }
 

@@ -110,8 +110,8 @@ fn shrinkage(held: &Shrinkage, now: u64) -> Finding {
     let name = &held.volume;
     if held.is_rollback {
         return Finding::warns(codes::VOLUME_ROLLED_BACK, format!("volume {name}"), "has a held backup from before a rollback of its disk")
-.evidence("The backup has writes that the rollback removed from the disk, so it does not expire.")
-.next(format!("`swarmer volume ls {name}` marks the backup. When you no longer need it, run `swarmer volume release {name}`."));
+            .evidence("The backup has writes that the rollback removed from the disk, so it does not expire.")
+            .next(format!("`swarmer volume ls {name}` marks the backup. When you no longer need it, run `swarmer volume release {name}`."));
     }
     let amount = |backup: BackupSize| match backup.files {
         Some(1) => format!("{} in 1 file", size(backup.bytes)),

@@ -41,13 +41,14 @@ fn low_disk(member: &MemberSummary, disk: &LowDisk) -> Finding {
     } else {
         let thinned = disk_limits::backups_low(disk.total) >> 20;
         let refused = disk_limits::registry_reserve(disk.total) >> 20;
-        Finding::warns(codes::NODE_DISK_FILLING, name, problem).cost(if disk.has_registry {
-format!(
+        let cost = if disk.has_registry {
+            format!(
                 "Below {thinned} MiB, fewer backups are kept. Below {refused} MiB, this server stores no more images or backups."
             )
-} else {
-"When the disk is full, containers cannot write, and deploys and backups on this node fail.".to_owned()
-})
+        } else {
+            "When the disk is full, containers cannot write, and deploys and backups on this node fail.".to_owned()
+        };
+        Finding::warns(codes::NODE_DISK_FILLING, name, problem).cost(cost)
     };
     finding.evidence(usage(disk)).next(advice(name, disk))
 }

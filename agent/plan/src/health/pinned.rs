@@ -136,11 +136,13 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
         ),
         _ => volume.loss(status.time),
     };
+    let replication = volume.replication.as_ref();
+    let has_replica = replication.is_some_and(|replication| replication.has_files);
     Some(match (volume.node, &volume.newest) {
         (None, _) => finding.set_apart(true),
-_ if is_blocked && volume.replication.as_ref().is_some_and(|replication| replication.has_files) => {
-finding.next(format!("The replica is still on {owner}, and the services start when the cause is fixed. `journalctl -u swarmer-replication` there has details."))
-}
+        _ if is_blocked && has_replica => finding.next(format!(
+            "The replica is still on {owner}, and the services start when the cause is fixed. `journalctl -u swarmer-replication` there has details."
+        )),
         // The finding about the unreachable node has the steps.
         _ if finding.cause.is_some() => finding.next(loss),
         (_, Some(_)) => finding.steps([

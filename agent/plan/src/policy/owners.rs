@@ -153,12 +153,15 @@ impl Owners {
                 continue;
             };
             problems.push(if wanted.0.is_docker_object() {
-StackProblem::failure("object_of_other_stack", format!(
-                    "a deployer of stack {other} has created {wanted}, and has access to it: choose another name, or declare it with `external: true` to share it"
-                ))
-} else {
-StackProblem::warning("object_shared", format!("a deployer of stack {other} also uses {wanted}"))
-});
+                let text = format!(
+                    "a deployer of stack {other} has created {wanted}, and has access to it: \
+                     choose another name, or declare it with `external: true` to share it"
+                );
+                StackProblem::failure("object_of_other_stack", text)
+            } else {
+                let text = format!("a deployer of stack {other} also uses {wanted}");
+                StackProblem::warning("object_shared", text)
+            });
         }
         problems
     }

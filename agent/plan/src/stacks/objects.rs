@@ -100,7 +100,7 @@ impl<'n> Networks<'n> {
     pub fn problems(&self, strictness: Strictness<'_>) -> Vec<StackProblem> {
         let problems = self.changed().filter_map(|(network, keys, users)| {
             let name = string(&network["Name"]);
-let keys = keys.join(", ");
+            let keys = keys.join(", ");
             let what = format!("network {name} exists with other settings ({keys}), and Docker cannot change a network");
             if !self.is_own(network) {
                 return Some(StackProblem::warning("network_changed", format!(

@@ -185,7 +185,7 @@ impl StackPins<'_> {
             let is_mounted = |pin: &&String| services.iter().any(|service| service.mounts.contains(*pin));
             let pin = service.pins.iter().find(|pin| !is_mounted(pin))?;
             let name = &service.name;
-let own = service.unpinned_write()?;
+            let own = service.unpinned_write()?;
             Some(StackProblem {
                 service: Some(name.clone()),
                 ..StackProblem::failure("volume_not_mounted", format!(

@@ -155,11 +155,12 @@ pub(crate) fn summary(installed: &Installed, volumes: &[VolumeResult]) -> Vec<St
     lines.extend(installed.warnings.iter().map(|text| warning(text)));
     if !installed.stopped.is_empty() {
         lines.push(String::new());
-        lines.push((if installed.is_rehearsal {
-"These services stay stopped. They have production's credentials, so start only those that are harmless:"
-} else {
-"These services stay stopped. Provide their data, or correct their constraints, before you start or deploy them:"
-}).to_owned());
+        let heading = if installed.is_rehearsal {
+            "These services stay stopped. They have production's credentials, so start only those that are harmless:"
+        } else {
+            "These services stay stopped. Provide their data, or correct their constraints, before you start or deploy them:"
+        };
+        lines.push(heading.to_owned());
     }
     for service in &installed.stopped {
         lines.push(format!(

@@ -84,7 +84,7 @@ fn the_cost_of_replication_and_the_time_of_a_failover() -> Result<()> {
         }
         for _ in 0..rounds(1, 5) {
             let replicated = transactions(site, &owner, 5432)?;
-let plain = transactions(site, &owner, 5433)?;
+            let plain = transactions(site, &owner, 5433)?;
             eprintln!("pgbench: {replicated:.0} against {plain:.0} transactions a second, ratio {:.2}", replicated / plain);
             site.guest(&owner).sh("mount --bind /usr/bin/true /usr/bin/sync")?;
             let unflushed = transactions(site, &owner, 5432)?;
@@ -113,7 +113,7 @@ let plain = transactions(site, &owner, 5433)?;
             site.fails_over_from(&owner)?;
             let others: Vec<&str> = site.guests.iter().map(|guest| guest.name()).filter(|name| *name != owner).collect();
             let stateless = started_after(site, &others, &web, cut)?;
-let database = started_after(site, &others, "shop_db", cut)?;
+            let database = started_after(site, &others, "shop_db", cut)?;
             eprintln!("started after {database:.1} s, the stateless service after {stateless:.1} s; the node led the Swarm: {}", leads.trim());
             print_timeline(site, others[0], cut)?;
             let delay = Duration::from_secs_f64((database - stateless).max(0.0));

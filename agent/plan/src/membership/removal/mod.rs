@@ -97,9 +97,9 @@ fn without_images(status: &ClusterStatus, server: &MemberSummary) -> Option<Cost
 fn without_owner(status: &ClusterStatus, node: &MemberSummary, how: Removal) -> Vec<Cost> {
     let texts = pinned(status).into_iter().filter_map(|volume| {
         let name = &volume.name;
-let loss = volume.loss(status.time);
+        let loss = volume.loss(status.time);
         let is_owner = volume.node == Some(node.id);
-let node = &node.name;
+        let node = &node.name;
         let replication = volume.replication.clone().unwrap_or_default();
         let standby = &replication.standby;
         Some(match how {

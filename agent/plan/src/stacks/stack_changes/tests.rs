@@ -187,7 +187,7 @@ fn values_that_look_alike_are_a_change() {
 #[rustfmt::skip]
 fn another_spelling_of_the_same_value_is_no_change() {
     let logs = json!({ "Source": "/log", "Target": "/log" });
-let tmp = json!({ "Target": "/tmp" });
+    let tmp = json!({ "Target": "/tmp" });
     for (path, present, wanted) in [
         // moby/moby#29676 and #30844
         ("~.Env", json!(["B=2", "A=1"]), json!(["A=1", "B=2"])),
