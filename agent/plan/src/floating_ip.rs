@@ -83,7 +83,7 @@ pub fn keepalived_configuration(
     is_reluctant: bool,
 ) -> String {
     let (group, id) = channel(address);
-    // The priority decides who waits longest for a silent holder, so neighbouring addresses get distant priorities.
+    // The priority decides who waits longest for an unreachable holder, so neighbouring addresses get distant priorities.
     let rank = u32::from(own.octets()[3]) * 37 % 100;
     let priority = rank + if is_reluctant { 1 } else { 150 };
     format!(
@@ -155,7 +155,7 @@ mod tests {
         let members = [MemberSummary {
             name: "w1".to_owned(),
             address: "10.0.0.14".to_owned(),
-            status: "failed".to_owned(),
+            status: "failed".into(),
             ..MemberSummary::default()
         }];
         let refusal = |last| member_refusal(Ipv4Addr::new(10, 0, 0, last), &members);

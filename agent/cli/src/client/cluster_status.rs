@@ -7,7 +7,7 @@ use super::connect::{self, Connect};
 use super::login;
 use super::operator_files::Addresses;
 use crate::failure::Failure;
-use swarmer_core::model::{ClusterStatus, MemberSummary, Ports};
+use swarmer_core::model::{ClusterStatus, MemberStatus, MemberSummary, Ports};
 use swarmer_runtime::http_client::{AgentClient, Answer, Request};
 use swarmer_runtime::task::clock;
 
@@ -47,7 +47,7 @@ pub(crate) async fn fetch_newest(connect: &Connect<'_>) -> Result<ClusterStatus,
             Some(newest) => return Ok(newest),
             None if begun.elapsed() < ELECTION => tokio::time::sleep(POLL_INTERVAL).await,
             None => {
-                return Err(Failure::not(
+                return Err(Failure::new(
                     "the cluster has no leader, so its current state is unknown",
                     "Run `swarmer status` to see why.",
                 ));
@@ -100,7 +100,7 @@ pub(crate) async fn connect_to(node: &str, connect: &Connect<'_>) -> Result<Agen
     let member = members.find(|member| member.name.eq_ignore_ascii_case(node));
     let address = member.and_then(|member| member.address_of(|ports| ports.https));
     let address = address.ok_or_else(|| {
-        Failure::not(
+        Failure::new(
             format!("the cluster has no node {node}"),
             "Run `swarmer members` to list the nodes.",
         )
@@ -111,13 +111,13 @@ pub(crate) async fn connect_to(node: &str, connect: &Connect<'_>) -> Result<Agen
 /// The nodes' addresses: servers first, and live nodes before the others.
 pub(super) fn addresses(status: &ClusterStatus) -> Addresses {
     let mut members: Vec<&MemberSummary> = status.members.iter().collect();
-    members.sort_by_key(|member| (member.role != "server", member.status != "alive"));
+    members.sort_by_key(|member| (!member.is_server(), member.status != MemberStatus::Alive));
     let all = |port: fn(&Ports) -> u16| {
         let addresses = members.iter().filter_map(|member| member.address_of(port));
         addresses.collect()
     };
     let servers = |port: fn(&Ports) -> u16| {
-        let servers = members.iter().filter(|member| member.role == "server");
+        let servers = members.iter().filter(|member| member.is_server());
         servers
             .filter_map(|member| member.address_of(port))
             .collect()

@@ -11,8 +11,10 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use rustls::ClientConfig;
 use serde_json::Value;
-use swarmer_core::model::{ClusterStatus, MemberSummary, facts};
+use swarmer_core::model::{ClusterStatus, MemberStatus, MemberSummary};
+use swarmer_plan::facts;
 use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::swarm::EngineRole;
 use swarmer_runtime::http_client::{AgentClient, ClientError, Request, Target};
 use swarmer_runtime::pki::{CertStore, Csr, NodeKey, tls};
 
@@ -140,7 +142,7 @@ impl Engines {
             let before = known.members.iter().find(|known| known.id == member.id);
             if let (Some(before), "") = (before, member.reported(facts::SWARM_NODE).as_str()) {
                 let id = before.reported(facts::SWARM_NODE);
-                member.report.insert(facts::SWARM_NODE.to_owned(), id);
+                member.report.insert(facts::SWARM_NODE.key.to_owned(), id);
             }
         }
         *known = status;
@@ -163,18 +165,20 @@ impl Engines {
     pub(crate) fn node(&self, id: &str) -> Result<Engine, Failure> {
         let status = self.status.lock();
         let member = member(&status, id);
-        let reachable = member.filter(|member| matches!(&*member.status, "alive" | "leaving"));
+        let reachable = member.filter(|member| {
+            member.status == MemberStatus::Alive || member.status == MemberStatus::Leaving
+        });
         reachable
             .and_then(|member| self.engine(member))
             .ok_or_else(|| {
                 if is_outside(&status, id) {
-                    return Failure::not(
+                    return Failure::new(
                         format!("the Swarm node {id} is not a member of the cluster"),
                         "Run `swarmer members` to list the nodes.",
                     );
                 }
                 let name = member.map_or(id, |member| &member.name);
-                Failure::not(
+                Failure::new(
                     format!("node {name} is unreachable"),
                     "Run `swarmer status` to see why.",
                 )
@@ -197,7 +201,7 @@ impl Engines {
         let status = self.status.lock().clone();
         let servers = by_preference(&status)
             .into_iter()
-            .filter(|member| member.role == "server");
+            .filter(|member| member.is_server());
         let mut engines: Vec<Engine> = servers.filter_map(|server| self.engine(server)).collect();
         engines.sort_by_key(|engine| engine.name != *self.manager.lock());
         let mut first_failure = None;
@@ -216,7 +220,7 @@ impl Engines {
             first_failure.get_or_insert(failure);
         }
         Err(first_failure.unwrap_or_else(|| {
-            Failure::not(
+            Failure::new(
                 "no server of this cluster has a Docker Engine",
                 "To enable Docker on a server, remove `docker: {enabled: false}` from its configuration file.",
             )
@@ -244,13 +248,13 @@ pub(crate) async fn temporary_login(agent: &AgentClient) -> Result<Arc<ClientCon
     );
     let signed: Value = match connect::ask(agent, request).await {
         Err(Failure::Refused { status: 400, .. }) => {
-            return Err(Failure::not(
+            return Err(Failure::new(
                 "a worker has no operator access to other nodes",
                 LOG_IN,
             ));
         }
         Err(Failure::Refused { status: 404, .. }) => {
-            return Err(Failure::not(
+            return Err(Failure::new(
                 "this node's agent runs an older version, which cannot give access to other nodes",
                 "Upgrade the node, or log in with `swarmer login ADDRESS` and add --cluster STACK:DC to this command.",
             ));
@@ -268,9 +272,9 @@ pub(crate) fn by_preference(status: &ClusterStatus) -> Vec<&MemberSummary> {
     let mut members: Vec<&MemberSummary> = status.members.iter().collect();
     members.sort_by_key(|member| {
         (
-            member.status != "alive",
-            member.reported("swarm") != "manager",
-            member.role != "server",
+            member.status != MemberStatus::Alive,
+            member.reported(facts::SWARM) != EngineRole::Manager.to_string(),
+            !member.is_server(),
         )
     });
     members

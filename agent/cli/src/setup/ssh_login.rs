@@ -34,10 +34,7 @@ pub(crate) async fn access(
     if status.is_rehearsal && !has_directory {
         return Err(crate::client::login::needs_directory());
     }
-    let servers = status
-        .members
-        .iter()
-        .filter(|member| member.role == "server");
+    let servers = status.members.iter().filter(|member| member.is_server());
     let own = servers
         .clone()
         .find(|server| server.name == status.node)
@@ -67,7 +64,7 @@ pub(crate) async fn access(
     .await
     .contains(&true)
     {
-        return Err(Failure::not(
+        return Err(Failure::new(
             format!("this machine cannot reach {own} or any other server"),
             "Allow the TCP ports 8300, 8501, 5000 and 2376 from this machine, or connect to the hosts' network.",
         ));

@@ -11,7 +11,8 @@ use semver::Version;
 use serde_json::{Value, json};
 use swarmer_api::digest::digest_of;
 use swarmer_api::responses::PackageStatus;
-use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, facts};
+use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId};
+use swarmer_plan::facts;
 use swarmer_plan::registry::{Algorithm, Digest};
 use swarmer_plan::upgrade::rolling::{RollingUpgrade, UpgradeStep};
 use swarmer_runtime::http_client::{AgentClient, Request, escape};
@@ -80,7 +81,7 @@ impl Options {
         if let Some(newer) = status.members.iter().find(is_newer)
             && self.wants_own_version()
         {
-            return Err(Failure::not(
+            return Err(Failure::new(
                 format!(
                     "{} runs Swarmer {}, which is newer than this program ({VERSION})",
                     newer.name, newer.version
@@ -106,8 +107,8 @@ impl Options {
         for (member, architecture) in status.members.iter().zip(known) {
             let package = Box::pin(source.package(architecture.as_ref().unwrap_or(&likely))).await;
             let package = package.map_err(|failure| match failure {
-                Failure::Not { found, next } => {
-                    Failure::not(format!("{}: {found}", member.name), next)
+                Failure::Other { found, next } => {
+                    Failure::new(format!("{}: {found}", member.name), next)
                 }
                 other => other,
             })?;
@@ -129,8 +130,8 @@ impl Options {
 /// Agents before 0.4.0 do not report their architecture, but their engines do. If it stays unknown, apt still refuses
 /// a wrong package on that host.
 async fn architecture(connect: &Connect<'_>, member: &MemberSummary) -> Option<String> {
-    if let Some(reported) = member.report.get(facts::ARCHITECTURE) {
-        return Some(reported.clone());
+    if let Some(reported) = member.fact(facts::ARCHITECTURE) {
+        return Some(reported);
     }
     let engine = connect
         .client_at(member.address_of(|ports| ports.docker)?)
@@ -186,7 +187,7 @@ async fn push(
 ) -> Result<Digest, Failure> {
     let file = Path::new(&package.name);
     let package = &package.bytes;
-    let mut failed = Failure::not(
+    let mut failed = Failure::new(
         "cannot upload the package: no server with a registry is reachable",
         "",
     );

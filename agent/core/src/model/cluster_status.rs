@@ -1,17 +1,17 @@
 //! The JSON response of `/v1/swarmer/status`, which the agent sends and the CLI reads.
 //!
-//! Roles and states are strings, so that the CLI can read the response of a newer agent.
+//! Roles and statuses are [`Lenient`], so that the CLI can read the response of a newer agent.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
 use super::amounts::Amounts;
 use super::finding::Finding;
 use super::id::NodeId;
-use super::member::Ports;
+use super::member::{MemberStatus, Ports, Role};
+use super::{CheckStatus, Fact, Lenient};
 
 /// The cluster as one node and the leader see it. Times are in milliseconds.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -105,6 +105,16 @@ pub struct ServerRollback {
 }
 
 impl ClusterStatus {
+    /// Reads a fact from the report of the cluster's leader, or else of another server.
+    #[must_use]
+    pub fn fact<T>(&self, fact: Fact<T>) -> Option<T> {
+        let servers = self.members.iter().filter(|member| member.is_server());
+        let servers = servers.filter(|server| server.report.contains_key(fact.key));
+        let best =
+            servers.max_by_key(|server| (server.leader, server.status == MemberStatus::Alive));
+        best?.fact(fact)
+    }
+
     /// Whether the answering server is still catching up, so that its member list is out of date. This is the case if
     /// the list lacks the leader, or a voter or learner that the leader names.
     #[must_use]
@@ -172,15 +182,15 @@ pub struct SwarmSummary {
 pub struct MemberSummary {
     pub id: NodeId,
     pub name: String,
-    pub role: String,
-    pub status: String,
+    pub role: Lenient<Role>,
+    pub status: Lenient<MemberStatus>,
     pub address: String,
     pub ports: Ports,
     pub version: String,
     pub leader: bool,
     pub voter: bool,
     /// The status of its `serfHealth` check.
-    pub health: Option<String>,
+    pub health: Option<Lenient<CheckStatus>>,
     /// The time since the member's lease was last renewed.
     pub lease_age: Option<u64>,
     /// For a member that has recently been unreachable too often: the time until it counts as alive again.
@@ -205,29 +215,40 @@ impl MemberSummary {
 
     /// `leader`, `voter` or `server` for a server, else its role.
     #[must_use]
-    pub fn raft_role(&self) -> &str {
-        match self.role.as_str() {
-            "server" if self.leader => "leader",
-            "server" if self.voter => "voter",
-            role => role,
+    pub fn raft_role(&self) -> String {
+        match &self.role {
+            Lenient::Known(Role::Server) if self.leader => "leader".to_owned(),
+            Lenient::Known(Role::Server) if self.voter => "voter".to_owned(),
+            role => role.to_string(),
         }
     }
 
-    /// What the node reports under `key`; empty if nothing.
     #[must_use]
-    pub fn reported(&self, key: &str) -> String {
-        self.report.get(key).cloned().unwrap_or_default()
+    pub fn is_server(&self) -> bool {
+        self.role == Role::Server
     }
 
-    /// The number that the node reports under `key`.
+    /// Whether the member's lease has expired.
     #[must_use]
-    pub fn number<T: FromStr>(&self, key: &str) -> Option<T> {
-        self.report.get(key)?.parse().ok()
+    pub fn is_unreachable(&self) -> bool {
+        matches!(self.status, Lenient::Known(status) if status.is_unreachable())
+    }
+
+    /// Returns `None` if the node does not report the fact, or if its value is unreadable.
+    #[must_use]
+    pub fn fact<T>(&self, fact: Fact<T>) -> Option<T> {
+        fact.get(&self.report)
+    }
+
+    /// Like [`Self::fact`], but a missing value is empty.
+    #[must_use]
+    pub fn reported<T: Default>(&self, fact: Fact<T>) -> T {
+        self.fact(fact).unwrap_or_default()
     }
 }
 
 pub fn is_alive(member: &MemberSummary) -> bool {
-    member.status == "alive" && !member.restarting
+    member.status == MemberStatus::Alive && !member.restarting
 }
 
 #[cfg(test)]

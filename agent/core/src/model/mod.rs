@@ -2,7 +2,6 @@
 //! the commands that change them, and the replies.
 
 pub mod duration;
-pub mod facts;
 pub mod grant;
 pub mod termination;
 pub mod text;
@@ -13,11 +12,13 @@ mod catalog;
 pub mod cluster_status;
 mod command;
 mod event;
+mod fact;
 mod finding;
 mod id;
 mod impact;
 mod json_version;
 mod kv;
+mod lenient;
 mod member;
 mod name;
 mod prepared_query;
@@ -43,11 +44,13 @@ pub use command::{
     Command, Genesis, KvOp, LeaseEvent, Op, Operator, Refusal, Reply, RequestId, Requester, Saved,
 };
 pub use event::{Author, Change, Event, EventSummary, NewEvent, RemovalReason, Subject};
+pub use fact::Fact;
 pub use finding::{Finding, Severity};
 pub use id::{BootId, ClusterId, KeyFingerprint, NodeId};
 pub use impact::Impact;
 pub use json_version::{JsonVersion, Upgrade};
 pub use kv::KvEntry;
+pub use lenient::Lenient;
 pub use member::{CaRow, Member, MemberStatus, Ports, Role, version_of};
 pub use name::{Name, NameError};
 pub use prepared_query::{PreparedQuery, QueryId, QueryTemplate, ServiceQuery};

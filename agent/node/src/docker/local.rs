@@ -1,5 +1,6 @@
 //! The client for the engine's local socket.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -41,7 +42,7 @@ const REPEAT_AFTER: Duration = Duration::from_millis(500);
 /// background.
 const SWARM_TIMEOUT: Duration = Duration::from_secs(30);
 /// A recovered Swarm may have to wait for an election.
-const REVIVE_TIMEOUT: Duration = Duration::from_secs(60);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The prefix of each network's addresses, as Docker has it by default.
 const SUBNET: u32 = 24;
@@ -126,7 +127,7 @@ impl LocalEngine {
         let pinged = async {
             let client = Docker::connect_with_unix(
                 &self.socket.to_string_lossy(),
-                (REVIVE_TIMEOUT + MAX_EXTRA_TIME).as_secs(),
+                (RECOVERY_TIMEOUT + MAX_EXTRA_TIME).as_secs(),
                 API_DEFAULT_VERSION,
             )?;
             client.ping().await?;
@@ -313,7 +314,7 @@ impl Engine for LocalEngine {
                 ..SwarmInitRequest::default()
             };
             let (act, timeout) = if force {
-                ("swarm init --force-new-cluster", REVIVE_TIMEOUT)
+                ("swarm init --force-new-cluster", RECOVERY_TIMEOUT)
             } else {
                 ("swarm init", SWARM_TIMEOUT)
             };
@@ -443,7 +444,7 @@ impl Engine for LocalEngine {
         Box::pin(self.list_wanted_tasks(services))
     }
 
-    fn task_volumes(&self) -> BoxFuture<'_, Result<String, EngineError>> {
+    fn task_volumes(&self) -> BoxFuture<'_, Result<BTreeMap<String, bool>, EngineError>> {
         Box::pin(self.read_task_volumes())
     }
 

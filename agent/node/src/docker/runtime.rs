@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, getuid, kill_process};
-use serde_json::{Value, json};
+use serde_json::Value;
 use swarmer_cluster::store::report::Report;
 use swarmer_core::config::{decode, encode_like};
-use swarmer_core::model::facts;
 use swarmer_plan::daemon_json::{
     self, DaemonJson, MissingGuard, Obstacle, RUNTIME, RUNTIME_WRAPPER, supports_guard,
 };
+use swarmer_plan::facts;
 use swarmer_plan::spec::task::START_CANCELLED;
 use swarmer_plan::spec::views::InfoView;
 use swarmer_plan::volumes::start_guard::DEADLINE;
@@ -25,9 +25,9 @@ use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
 use tokio::net::UnixStream;
 
 use super::container_files::ContainerFiles;
+use super::dockerd;
 use super::local::LocalEngine;
 
-pub(crate) const PID_FILE: &str = "/run/docker.pid";
 const SCRIPT: &str = include_str!("runtime.sh");
 const SCRIPT_MODE: u32 = 0o755;
 /// The script kills a guard that has not kept its own deadline.
@@ -211,15 +211,11 @@ impl RuntimeLoop {
 
     fn publish(&mut self, problem: Option<Problem>, containers: &ContainerFiles<'_>) {
         let obstacle = problem.as_ref().map(|problem| problem.obstacle);
-        let missing = obstacle.map(|obstacle| {
-            json!(MissingGuard {
-                obstacle,
-                has_task_with_data: containers.has_task_with_data()
-            })
-            .to_string()
+        let missing = obstacle.map(|obstacle| MissingGuard {
+            obstacle,
+            has_task_with_data: containers.has_task_with_data(),
         });
-        self.report
-            .set(facts::START_GUARD_MISSING, missing.unwrap_or_default());
+        self.report.set(facts::START_GUARD_MISSING, missing);
         if let Some(Problem { obstacle, cause }) = problem
             && self.logged != Some(obstacle)
         {
@@ -237,16 +233,11 @@ impl RuntimeLoop {
         let socket = UnixStream::connect(&self.engine.socket).await?;
         let pid = match socket.peer_cred()?.pid() {
             // With socket activation, systemd has created the socket.
-            Some(1) => fs::read_to_string(PID_FILE)?.trim().parse()?,
+            Some(1) => dockerd::recorded_pid()?,
             other => other.unwrap_or(0),
         };
-        let command = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        let is_dockerd = command
-            .split('\0')
-            .next()
-            .is_some_and(|name| name.ends_with("dockerd"));
-        let pid = Pid::from_raw(pid).filter(|_| is_dockerd);
-        Ok((pid.ok_or("cannot find the process of dockerd")?, command))
+        let found = Pid::from_raw(pid).zip(dockerd::command_line(pid));
+        Ok(found.ok_or("cannot find the process of dockerd")?)
     }
 }
 
@@ -345,6 +336,7 @@ mod tests {
     use std::process::Command;
 
     use super::*;
+    use serde_json::json;
 
     /// Runs the script for a container with this `config.v2.json`, and returns whether it has run runc.
     fn starts(config: &Value, guard: &str) -> bool {

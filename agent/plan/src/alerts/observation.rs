@@ -3,20 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use semver::Version;
-use swarmer_core::model::{
-    ClusterStatus, Finding, Member, MemberStatus, NodeId, Role, facts, is_alive,
-};
+use swarmer_core::model::{ClusterStatus, Finding, Member, MemberStatus, NodeId, Role, is_alive};
 use swarmer_core::state::State;
 
 use super::maintenance::Maintenance;
 use super::problems::{self, Key, Problem, SERVICE, WORKERS};
 use super::targets::Targets;
-use crate::codes;
 use crate::deploys::verdict::{DeployResult, Verdicts, verdict_of};
 use crate::deploys::{History, histories};
 use crate::spec::swarm::EngineRole;
 use crate::upgrade::rolling::ROLLING_UPGRADE;
 use crate::upgrade::rolling::in_place::IN_PLACE;
+use crate::{codes, facts};
 
 /// The first version that sends alerts.
 const SINCE: Version = Version::new(0, 3, 0);
@@ -114,20 +112,17 @@ impl Observation {
     pub(super) fn of_status(status: &ClusterStatus) -> Self {
         let members = || status.members.iter();
         let mut unreachable = BTreeSet::new();
-        for member in
-            members().filter(|member| matches!(member.status.as_str(), "lapsed" | "failed"))
-        {
+        for member in members().filter(|member| member.is_unreachable()) {
             unreachable.insert(member.name.clone());
-            unreachable.extend((member.role != "server").then(|| WORKERS.to_owned()));
+            unreachable.extend((!member.is_server()).then(|| WORKERS.to_owned()));
         }
         let managers = || {
-            members()
-                .filter(|member| EngineRole::reported(&member.report) == Some(EngineRole::Manager))
+            members().filter(|member| member.fact(facts::ENGINE_ROLE) == Some(EngineRole::Manager))
         };
-        let has_lost_manager = managers().any(|manager| manager.status == "lapsed");
+        let has_lost_manager = managers().any(|manager| manager.status == MemberStatus::Lapsed);
         let mut live = managers().filter(|manager| is_alive(manager)).peekable();
         let only_followers_report = live.peek().is_some()
-            && live.all(|manager| manager.reported(facts::SWARM_LEADS) == "false");
+            && live.all(|manager| manager.fact(facts::SWARM_LEADS) == Some(false));
         let mut findings = status.findings.iter();
         Self {
             cluster: format!("{}:{}", status.stack, status.dc),
@@ -142,7 +137,7 @@ impl Observation {
             members: members().map(|member| member.name.clone()).collect(),
             unreachable,
             lacks_reports: members()
-                .any(|member| member.status == "alive" && member.report.is_empty()),
+                .any(|member| member.status == MemberStatus::Alive && member.report.is_empty()),
             lacks_swarm_leader: has_lost_manager
                 || only_followers_report
                 || findings.any(|finding| codes::code_of(finding) == codes::SWARM_NO_LEADER),

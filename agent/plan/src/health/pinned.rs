@@ -2,17 +2,17 @@
 
 use swarmer_core::model::{ClusterStatus, Finding, list};
 
-use super::{is_unreachable, replication, servers};
-use crate::codes;
+use super::{replication, servers};
 use crate::volumes::{
-    AWAITS_RESTORE, CopiedDirectory, PIN_FINDINGS, Summary, VolumeJobKind, backup_health, pinned,
+    AWAITS_RESTORE, CopiedDirectory, Summary, VolumeJobKind, backup_health, pinned,
 };
+use crate::{codes, facts};
 
 const HOUR: u64 = 3_600_000;
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let mut of_pins = of_pins(status);
+    let mut of_pins = status.fact(facts::PIN_FINDINGS).unwrap_or_default();
     for volume in pinned(status) {
         let subject = format!("volume {}", volume.name);
         if CopiedDirectory::of(status, &volume).is_some() {
@@ -63,18 +63,6 @@ fn failure_code(kind: VolumeJobKind) -> &'static str {
     }
 }
 
-/// The findings of the leader's last review of the pins, as the cluster's leader reports them, or another server.
-fn of_pins(status: &ClusterStatus) -> Vec<Finding> {
-    let servers = status
-        .members
-        .iter()
-        .filter(|member| member.role == "server");
-    let reports = servers.filter_map(|server| Some((server, server.report.get(PIN_FINDINGS)?)));
-    let best = reports.max_by_key(|(server, _)| (server.leader, server.status == "alive"));
-    let read = best.and_then(|(_, text)| serde_json::from_str(text).ok());
-    read.unwrap_or_default()
-}
-
 fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<Finding> {
     let name = &volume.name;
     let owner = &volume.owner;
@@ -93,7 +81,7 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
         return Some(finding.cost("Its services start when the volume has its data."));
     }
     let finding = match (member, &volume.blocked) {
-        (Some(member), _) if is_unreachable(member) => Finding::fails(
+        (Some(member), _) if member.is_unreachable() => Finding::fails(
             codes::VOLUME_NODE_UNREACHABLE,
             subject,
             format!("is unavailable: node {owner} is unreachable"),
@@ -148,11 +136,13 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
         ),
         _ => volume.loss(status.time),
     };
+    let replication = volume.replication.as_ref();
+    let has_replica = replication.is_some_and(|replication| replication.has_files);
     Some(match (volume.node, &volume.newest) {
         (None, _) => finding.set_apart(true),
-_ if is_blocked && volume.replication.as_ref().is_some_and(|replication| replication.has_files) => {
-finding.next(format!("The replica is still on {owner}, and the services start when the cause is fixed. `journalctl -u swarmer-replication` there has details."))
-}
+        _ if is_blocked && has_replica => finding.next(format!(
+            "The replica is still on {owner}, and the services start when the cause is fixed. `journalctl -u swarmer-replication` there has details."
+        )),
         // The finding about the unreachable node has the steps.
         _ if finding.cause.is_some() => finding.next(loss),
         (_, Some(_)) => finding.steps([
@@ -195,7 +185,6 @@ mod tests {
     use swarmer_core::model::MemberSummary;
 
     use super::*;
-    use crate::volumes::COPIED_VOLUMES;
 
     #[test]
     fn a_restore_is_advised_only_if_the_copy_of_a_directory_is_older_than_the_backup() {
@@ -213,7 +202,7 @@ mod tests {
             let copies = json!({ "db": { "mark": mark, "backup_counter": counter, "bytes": 9, "newest_write": newest_write } });
             owner
                 .report
-                .insert(COPIED_VOLUMES.into(), copies.to_string());
+                .insert(facts::COPIED_VOLUMES.key.into(), copies.to_string());
             let volume = json!({
                 "name": "db", "home": "s1", "node": owner.id, "blocked": "replaced", "backup_counter": { "mark": 7, "number": 5 }, "bytes": 9,
                 "newest": { "time": 500, "snapshot": "a", "paused": 0, "asked": false },

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, facts, is_alive, list};
+use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, Role, is_alive, list};
 
 use super::is_heard;
-use crate::codes;
 use crate::spec::swarm::{EngineRole, host};
 use crate::swarm::Waiting;
+use crate::{codes, facts};
 
 /// The milliseconds that the servers get to replicate a new snapshot of the Swarm's state.
 const COPY_TAKES: u64 = 60_000;
@@ -23,11 +23,11 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
         .filter(|member| role_of(member) == EngineRole::NoQuorum && !has_unknown_swarm(member))
         .map(|member| member.name.as_str())
         .collect();
-    let not_revived = alive().map(|member| (member, member.reported(facts::SWARM_NOT_RECOVERED)));
-    let not_revived = not_revived.filter(|(_, why)| !why.is_empty());
-    let not_revived: Vec<_> = not_revived.collect();
-    if managers.is_empty() && !(cut_off.is_empty() && not_revived.is_empty()) {
-        return vec![no_leader(&cut_off, &not_revived)];
+    let not_recovered = alive().map(|member| (member, member.reported(facts::SWARM_NOT_RECOVERED)));
+    let not_recovered = not_recovered.filter(|(_, why)| !why.is_empty());
+    let not_recovered: Vec<_> = not_recovered.collect();
+    if managers.is_empty() && !(cut_off.is_empty() && not_recovered.is_empty()) {
+        return vec![no_leader(&cut_off, &not_recovered)];
     }
     let mut findings: Vec<Finding> = alive().filter_map(engine).collect();
     if !managers.is_empty() {
@@ -51,9 +51,7 @@ pub(super) fn missing_tasks(status: &ClusterStatus) -> Vec<Finding> {
 
 fn services(manager: &MemberSummary) -> Vec<Finding> {
     let lacking = manager.reported(facts::SWARM_LACKS);
-    let lacking = lacking
-        .split(',')
-        .filter_map(|entry| entry.rsplit_once('='));
+    let lacking = lacking.iter().filter_map(|entry| entry.rsplit_once('='));
     lacking
         .map(|(name, tasks)| {
             let code = if tasks.starts_with("0/") {
@@ -71,8 +69,8 @@ fn services(manager: &MemberSummary) -> Vec<Finding> {
 /// The services that would be down with one node, although they have several replicas.
 pub(super) fn crowded_services(status: &ClusterStatus) -> Vec<Finding> {
     let heard = || status.members.iter().filter(|member| is_heard(member));
-    let reports = heard().filter_map(|member| member.report.get(facts::SWARM_CROWDED));
-    let entries: BTreeSet<&str> = reports.flat_map(|report| report.split(',')).collect();
+    let entries = heard().flat_map(|member| member.reported(facts::SWARM_CROWDED));
+    let entries: BTreeSet<String> = entries.collect();
     let findings = entries.into_iter().filter_map(|entry| {
         let (name, node) = entry.rsplit_once('=')?;
         let node = &heard()
@@ -97,7 +95,7 @@ pub(super) fn crowded_services(status: &ClusterStatus) -> Vec<Finding> {
 /// Warns unless two servers have the newest snapshot of the Swarm's state.
 fn copies(status: &ClusterStatus) -> Option<Finding> {
     let servers = status.members.iter();
-    let servers = servers.filter(|member| member.role == "server" && is_alive(member));
+    let servers = servers.filter(|member| member.is_server() && is_alive(member));
     let (newest, made) = status.swarm.copy.clone().unwrap_or_default();
     let having = servers
         .clone()
@@ -131,7 +129,7 @@ fn not_copied(status: &ClusterStatus) -> Option<Finding> {
         .as_ref()
         .map(|(digest, _)| digest.as_str());
     let mut failing = status.members.iter().filter_map(|server| {
-        let since: u64 = server.number(facts::SWARM_NOT_COPIED)?;
+        let since: u64 = server.fact(facts::SWARM_NOT_COPIED)?;
         let has_newest = Some(server.reported(facts::SWARM_COPY).as_str()) == newest;
         has_newest.then_some((server, status.time.saturating_sub(since)))
     });
@@ -175,12 +173,9 @@ fn former_address(status: &ClusterStatus, member: &MemberSummary) -> Option<Find
 
 /// Networks of the Swarm with addresses that the site uses, too.
 fn hides(managers: &[&MemberSummary]) -> Option<Finding> {
-    let reported = managers
+    let reported: BTreeSet<String> = managers
         .iter()
-        .map(|manager| manager.reported(facts::SWARM_HIDES));
-    let reported: BTreeSet<String> = reported
-        .flat_map(|hides| hides.split(',').map(str::to_owned).collect::<Vec<_>>())
-        .filter(|entry| !entry.is_empty())
+        .flat_map(|manager| manager.reported(facts::SWARM_HIDES))
         .collect();
     let named = reported.iter().map(|entry| entry.replacen('=', " has ", 1));
     let named: Vec<String> = named.collect();
@@ -195,10 +190,8 @@ fn hides(managers: &[&MemberSummary]) -> Option<Finding> {
 /// Warns about a node that is still paused after it was unreachable.
 fn paused(managers: &[&MemberSummary], member: &MemberSummary) -> Option<Finding> {
     let node = member.reported(facts::SWARM_NODE);
-    let is_paused = |manager: &&MemberSummary| {
-        let paused = manager.reported(facts::SWARM_PAUSED);
-        !node.is_empty() && paused.split(',').any(|paused| paused == node)
-    };
+    let is_paused =
+        |manager: &&MemberSummary| manager.reported(facts::SWARM_PAUSED).contains(&node);
     managers.iter().any(is_paused).then(|| {
         Finding::warns(codes::NODE_PAUSED, &member.name, "is paused in the Swarm because it was unreachable")
             .cost("No new container starts on this node until its old containers have stopped and its volumes have been checked. This prevents a second writer, and a start on outdated data.")
@@ -222,16 +215,18 @@ fn unknown_swarm(name: &str) -> Finding {
 
 /// The role that a node reports. A node that has not reported one yet is starting.
 fn role_of(member: &MemberSummary) -> EngineRole {
-    EngineRole::reported(&member.report).unwrap_or(EngineRole::Starting)
+    member
+        .fact(facts::ENGINE_ROLE)
+        .unwrap_or(EngineRole::Starting)
 }
 
-/// `not_revived` has the servers that could recover the Swarm, each with the reason why it does not.
-fn no_leader(managers: &[&str], not_revived: &[(&MemberSummary, String)]) -> Finding {
+/// `not_recovered` has the servers that could recover the Swarm, each with the reason why it does not.
+fn no_leader(managers: &[&str], not_recovered: &[(&MemberSummary, String)]) -> Finding {
     let evidence = match managers {
         [] => "None of the Swarm managers responds.".to_owned(),
         some => format!("{} cannot reach enough other managers.", list(some)),
     };
-    let why = not_revived.iter();
+    let why = not_recovered.iter();
     let why: Vec<String> = why
         .map(|(member, why)| format!("{} is not recovering the Swarm yet: {why}.", member.name))
         .collect();
@@ -246,10 +241,10 @@ fn no_leader(managers: &[&str], not_revived: &[(&MemberSummary, String)]) -> Fin
 
 fn engine(member: &MemberSummary) -> Option<Finding> {
     let said = member.reported(facts::SWARM);
-    let finding = match (role_of(member), member.role.as_str()) {
-        (EngineRole::Off | EngineRole::Manager | EngineRole::Left, _)
-        | (EngineRole::Worker, "worker") => return None,
-        (EngineRole::Silent, _) => {
+    let finding = match role_of(member) {
+        EngineRole::Off | EngineRole::Manager | EngineRole::Left => return None,
+        EngineRole::Worker if member.role == Role::Worker => return None,
+        EngineRole::Unreachable => {
             let finding = Finding::fails(
                 codes::ENGINE_NOT_ANSWERING,
                 &member.name,
@@ -259,15 +254,15 @@ fn engine(member: &MemberSummary) -> Option<Finding> {
                 .cost("No container can be started on this node.")
                 .next("Run `systemctl status docker` on the node to see why.")
         }
-        (EngineRole::NoQuorum, _) if has_unknown_swarm(member) => {
+        EngineRole::NoQuorum if has_unknown_swarm(member) => {
             return Some(unknown_swarm(&member.name));
         }
-        (EngineRole::Blocked, _) => Finding::fails(
+        EngineRole::Blocked => Finding::fails(
             codes::ENGINE_OUTSIDE_SWARM,
             &member.name,
             "has an engine that is not in the Swarm",
         ),
-        (_, "server") => Finding::fails(
+        _ if member.is_server() => Finding::fails(
             codes::NODE_NOT_MANAGER_YET,
             &member.name,
             "is not a Swarm manager yet",
@@ -291,8 +286,8 @@ mod tests {
         for servers in [1, 3] {
             let mut status = whole();
             for server in &mut status.members[..servers] {
-                report(server, facts::ENGINE_ROLE, "no-quorum");
-                report(server, facts::SWARM, &Waiting::UnknownSwarm.to_string());
+                report(server, facts::ENGINE_ROLE.key, "no-quorum");
+                report(server, facts::SWARM.key, &Waiting::UnknownSwarm.to_string());
             }
             let found = findings(&status);
             assert_eq!(found.len(), servers);

@@ -36,7 +36,7 @@ pub struct Begun {
     pub after: Option<String>,
 }
 
-/// The services with instances that fail, by name. Instances on silent nodes don't count, since that is
+/// The services with instances that fail, by name. Instances on unreachable nodes don't count, since that is
 /// the node's failure, nor do those in maintenance, which somebody wants.
 #[must_use]
 pub fn failing(catalog: &Catalog) -> Vec<FailingService> {
@@ -93,12 +93,6 @@ pub fn ongoing(events: &Events) -> BTreeMap<String, Begun> {
             (name.to_owned(), Begun { since, after })
         })
         .collect()
-}
-
-/// [`ongoing`] as the fact `SERVICES_FAIL`.
-#[must_use]
-pub fn to_fact(events: &Events) -> String {
-    serde_json::to_string(&ongoing(events)).unwrap_or_default()
 }
 
 /// The events that must be added so that they tell what is so now. `known`: the names of all services.

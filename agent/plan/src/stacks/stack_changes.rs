@@ -408,7 +408,7 @@ fn how(act: Act, changes: &[Change], present: Option<&Value>, wanted: &Value) ->
     let stays = old.zip(new).map(|(old, new)| old.min(new));
     let mut parts = Vec::new();
     if replaces_tasks(changes) && stays != Some(0) {
-        let pace = match SpecView(wanted).update_parallelism() {
+        let parallelism = match SpecView(wanted).update_parallelism() {
             Some(0) => "all at once".to_owned(),
             Some(several @ 2..) => format!("{several} at a time"),
             _ => "one at a time".to_owned(),
@@ -423,8 +423,8 @@ fn how(act: Act, changes: &[Change], present: Option<&Value>, wanted: &Value) ->
                     .to_owned()
             }
             Some(1) => format!("The replica is replaced; {order}."),
-            Some(stays) => format!("{stays} replicas are replaced, {pace}; {order}."),
-            None => format!("The task on each node is replaced, {pace}."),
+            Some(stays) => format!("{stays} replicas are replaced, {parallelism}; {order}."),
+            None => format!("The task on each node is replaced, {parallelism}."),
         });
     }
     match old.zip(new) {

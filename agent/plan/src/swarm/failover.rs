@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use crate::spec::replicas::Replicas;
 pub use capacity::WantedTask;
 pub use crowding::crowded;
-pub use image_volumes::{TASK_VOLUMES, task_volumes_fact};
+pub use image_volumes::task_volumes_fact;
 pub use service::{ReplicatedService, UpdateState};
 
 use capacity::{Capacity, Slots};
@@ -39,8 +39,8 @@ pub struct FailoverView {
     pub has_down_node: bool,
     /// The tasks of all services. They are only listed if [`Self::needs_tasks`].
     pub tasks: Option<Vec<WantedTask>>,
-    /// Each node's fact [`TASK_VOLUMES`], if the facts were read in this round.
-    pub volume_reports: Vec<String>,
+    /// Each node's fact `TASK_VOLUMES`, if the facts were read in this round.
+    pub volume_reports: Vec<BTreeMap<String, bool>>,
 }
 
 impl FailoverView {
@@ -141,9 +141,9 @@ pub(super) fn steps(view: &SwarmInput<'_>, swarm: &SwarmView, nodes: &Nodes) -> 
     if seen.needs_tasks() && seen.tasks.is_none() {
         return Vec::new();
     }
-    let silent = swarm.nodes.iter();
-    let silent = silent.filter(|node| is_unreachable(view, nodes, node));
-    let dead = silent.filter(|node| node.down || seen.unreachable.contains(&node.id));
+    let unreachable = swarm.nodes.iter();
+    let unreachable = unreachable.filter(|node| is_unreachable(view, nodes, node));
+    let dead = unreachable.filter(|node| node.down || seen.unreachable.contains(&node.id));
     // After an election no node is ready for some seconds, so readiness is not required.
     let takes_tasks = |node: &&SwarmNode| {
         node.availability == Availability::Active

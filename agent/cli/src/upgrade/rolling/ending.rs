@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use swarmer_core::model::ClusterStatus;
+use swarmer_core::model::{ClusterStatus, Role};
+use swarmer_plan::facts;
 use swarmer_plan::spec::swarm::EngineRole;
 use swarmer_plan::upgrade::rolling::{Machine, UpgradeState, UpgradeStep};
 use swarmer_runtime::task::clock;
@@ -23,7 +24,7 @@ impl Orchestrator<'_> {
     /// changing.
     pub(super) async fn hand_over(&mut self, status: &ClusterStatus) -> Result<bool, Failure> {
         let is_new =
-            |machine: &Machine| machine.role == "server" && machine.step == UpgradeStep::Done;
+            |machine: &Machine| machine.role == Role::Server && machine.step == UpgradeStep::Done;
         let since = *self.leads_since.get_or_insert_with(clock::now);
         if since.elapsed() > LEADS_WITHIN || !self.roll.machines.iter().any(is_new) {
             return Ok(false);
@@ -58,7 +59,7 @@ impl Orchestrator<'_> {
     /// Whether the status has yet to show the last demotion. Once it does, the missing manager holds the upgrade.
     pub(super) fn awaits_demotion(&mut self, status: &ClusterStatus) -> bool {
         let managers = (status.members.iter())
-            .filter(|member| EngineRole::reported(&member.report) == Some(EngineRole::Manager))
+            .filter(|member| member.fact(facts::ENGINE_ROLE) == Some(EngineRole::Manager))
             .map(|member| member.name.as_str());
         self.demotion
             .take_if(|demotion| !demotion.is_unreported(managers, clock::now()));
@@ -67,12 +68,12 @@ impl Orchestrator<'_> {
 
     pub(super) async fn end(&mut self, status: &ClusterStatus) -> Result<bool, Failure> {
         self.roll.leave_out_removed(status);
-        let silent: Vec<&str> = self.roll.names_at(&UpgradeStep::Waits);
-        if !silent.is_empty() {
-            let names = silent.join(", ");
+        let waiting: Vec<&str> = self.roll.names_at(&UpgradeStep::Waits);
+        if !waiting.is_empty() {
+            let names = waiting.join(", ");
             self.roll.state = UpgradeState::Paused;
             self.keep(status).await?;
-            return Err(Failure::not(
+            return Err(Failure::new(
                 format!(
                     "the upgrade is paused because the remaining nodes are unreachable: {names}"
                 ),
@@ -89,7 +90,7 @@ impl Orchestrator<'_> {
             Ok(true) => return Ok(false),
             // The machines are new all the same.
             Err(
-                Failure::Not { .. }
+                Failure::Other { .. }
                 | Failure::Refused {
                     status: 400..=499, ..
                 },

@@ -1,7 +1,8 @@
 //! What it costs the others when a node leaves the cluster or is removed from it.
 
-use swarmer_core::model::{ClusterStatus, Impact, MemberSummary, facts, is_alive, list};
+use swarmer_core::model::{ClusterStatus, Impact, MemberSummary, is_alive, list};
 
+use crate::facts;
 use crate::spec::swarm::EngineRole;
 use crate::volumes::replication::promotion_cost;
 use crate::volumes::{local, pinned};
@@ -79,12 +80,9 @@ pub fn loses_quorum(impact: &Impact) -> bool {
 pub fn may_have_last_copies(status: &ClusterStatus, server: &MemberSummary) -> bool {
     let mut others = status.members.iter();
     let others_have_all = others.any(|other| {
-        let missing = other.report.get(facts::IMAGES_MISSING);
-        other.name != server.name
-            && is_alive(other)
-            && missing.is_some_and(|missing| missing == "0")
+        other.name != server.name && is_alive(other) && other.fact(facts::IMAGES_MISSING) == Some(0)
     });
-    server.report.contains_key(facts::IMAGES_MISSING) && !others_have_all
+    server.report.contains_key(facts::IMAGES_MISSING.key) && !others_have_all
 }
 
 /// A server whose copies are complete may be the only one with some images.
@@ -99,9 +97,9 @@ fn without_images(status: &ClusterStatus, server: &MemberSummary) -> Option<Cost
 fn without_owner(status: &ClusterStatus, node: &MemberSummary, how: Removal) -> Vec<Cost> {
     let texts = pinned(status).into_iter().filter_map(|volume| {
         let name = &volume.name;
-let loss = volume.loss(status.time);
+        let loss = volume.loss(status.time);
         let is_owner = volume.node == Some(node.id);
-let node = &node.name;
+        let node = &node.name;
         let replication = volume.replication.clone().unwrap_or_default();
         let standby = &replication.standby;
         Some(match how {
@@ -118,12 +116,12 @@ let node = &node.name;
 
 /// What the other servers can do without this one.
 fn without_server(status: &ClusterStatus, server: &MemberSummary, how: Removal) -> Option<Cost> {
-    if server.role != "server" {
+    if !server.is_server() {
         return None;
     }
     let name = &server.name;
     let others = status.members.iter();
-    let others = others.filter(|other| other.role == "server" && other.name != *name);
+    let others = others.filter(|other| other.is_server() && other.name != *name);
     let (voters, spare): (Vec<_>, Vec<_>) = others.partition(|other| other.voter);
     if voters.is_empty() && spare.is_empty() {
         let text = format!(
@@ -165,9 +163,9 @@ fn without_server(status: &ClusterStatus, server: &MemberSummary, how: Removal) 
 
 /// What the Docker Swarm can do without this node's engine.
 fn without_manager(status: &ClusterStatus, node: &MemberSummary) -> Option<Cost> {
-    // The Swarm gives up a silent manager when its server has lost its vote.
+    // The Swarm gives up an unreachable manager when its server has lost its vote.
     let manages = |member: &MemberSummary| {
-        let role = EngineRole::reported(&member.report);
+        let role = member.fact(facts::ENGINE_ROLE);
         matches!(role, Some(EngineRole::Manager | EngineRole::NoQuorum))
             && (is_alive(member) || member.voter)
     };
@@ -176,7 +174,7 @@ fn without_manager(status: &ClusterStatus, node: &MemberSummary) -> Option<Cost>
     }
     let others = status.members.iter();
     let is_stopped = |member: &MemberSummary| {
-        member.voter && EngineRole::reported(&member.report) == Some(EngineRole::Silent)
+        member.voter && member.fact(facts::ENGINE_ROLE) == Some(EngineRole::Unreachable)
     };
     let others =
         others.filter(|other| (manages(other) || is_stopped(other)) && other.name != node.name);
@@ -213,16 +211,16 @@ fn may_fail(
     answers: impl Fn(&MemberSummary) -> bool,
 ) -> Result<String, String> {
     let needed = group.len() / 2 + 1;
-    let silent = group.iter().filter(|member| !answers(member));
-    let silent: Vec<&str> = silent.map(|member| member.name.as_str()).collect();
-    match (group.len() - silent.len()).checked_sub(needed) {
+    let unreachable = group.iter().filter(|member| !answers(member));
+    let unreachable: Vec<&str> = unreachable.map(|member| member.name.as_str()).collect();
+    match (group.len() - unreachable.len()).checked_sub(needed) {
         Some(0) => Ok("none".to_owned()),
         Some(more) => Ok(more.to_string()),
-        None if silent.is_empty() => Err(format!("but a quorum needs {needed}")),
+        None if unreachable.is_empty() => Err(format!("but a quorum needs {needed}")),
         None => Err(format!(
             "but a quorum needs {needed}, and {} {} unreachable",
-            list(&silent),
-            if silent.len() == 1 { "is" } else { "are" }
+            list(&unreachable),
+            if unreachable.len() == 1 { "is" } else { "are" }
         )),
     }
 }

@@ -5,13 +5,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, facts, text};
+use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, Role, text};
 
 use super::in_place::{self, HostUpdate};
 use super::{Driver, Machine, RollingUpgrade, UpgradeState, UpgradeStep, known_failures};
-use crate::health;
 use crate::registry::Digest;
 use crate::volumes::local;
+use crate::{facts, health};
 
 /// The options of a new upgrade.
 #[derive(Clone, Debug, Default)]
@@ -33,15 +33,15 @@ pub struct UpgradeRequest {
 impl RollingUpgrade {
     /// One worker first, as a canary; then the other workers, then the servers.
     #[must_use]
-    pub fn plan(status: &ClusterStatus, wishes: &UpgradeRequest, driver: Driver) -> Self {
+    pub fn plan(status: &ClusterStatus, request: &UpgradeRequest, driver: Driver) -> Self {
         let wanted = |member: &&MemberSummary| {
-            let only = wishes.only.as_ref();
+            let only = request.only.as_ref();
             only.is_none_or(|only| only.contains(&member.id))
         };
         let mut members: Vec<&MemberSummary> = status.members.iter().filter(wanted).collect();
         members.sort_by_key(|member| {
             (
-                (member.role == "server") != wishes.changes_site,
+                member.is_server() != request.changes_site,
                 member.leader,
                 &member.name,
             )
@@ -53,7 +53,7 @@ impl RollingUpgrade {
             id: member.id,
             version: member.version.clone(),
             engine: String::new(),
-            image_built: member.number(facts::MACHINE_IMAGE_BUILT),
+            image_built: member.fact(facts::MACHINE_IMAGE_BUILT),
             step: UpgradeStep::Waits,
             since: now,
             more: BTreeMap::new(),
@@ -72,12 +72,12 @@ impl RollingUpgrade {
                 .filter_map(known_failures::identity)
                 .collect(),
             driver,
-            accepted: wishes.accepted.clone(),
-            package: wishes.package.clone(),
+            accepted: request.accepted.clone(),
+            package: request.package.clone(),
             other_packages: BTreeMap::new(),
-            in_place: wishes.in_place,
-            changes_site: wishes.changes_site,
-            keep_volumes: wishes.keep_volumes,
+            in_place: request.in_place,
+            changes_site: request.changes_site,
+            keep_volumes: request.keep_volumes,
             local_node: None,
             now: String::new(),
             lost: BTreeMap::new(),
@@ -125,7 +125,7 @@ impl RollingUpgrade {
                 .iter()
                 .filter(|machine| machine.step == UpgradeStep::Waits);
             waiting
-                .filter(|machine| (machine.role == "server") == is_server)
+                .filter(|machine| (machine.role == Role::Server) == is_server)
                 .count()
         };
         let workers = waiting(false);
@@ -164,11 +164,8 @@ fn left_out(status: &ClusterStatus, member: &MemberSummary, accepted: bool) -> O
     if accepted {
         return None;
     }
-    let servers = status
-        .members
-        .iter()
-        .filter(|member| member.role == "server");
-    if member.role == "server" && servers.count() == 1 {
+    let servers = status.members.iter().filter(|member| member.is_server());
+    if member.is_server() && servers.count() == 1 {
         return Some(
             "it is the only server: keys, tokens and the CA would be lost with it".to_owned(),
         );

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use hyper::header::LOCATION;
 use serde_json::{Value, json};
 use swarmer_compose::builds::identity;
-use swarmer_core::model::REGISTRY_SERVICE;
+use swarmer_core::model::{MemberStatus, REGISTRY_SERVICE};
 use swarmer_plan::deploys::project::{ImageAnswer, ImageRequest};
 use swarmer_plan::outbound::engine_proxies;
 use swarmer_plan::registry::ImageSummary;
@@ -41,21 +41,18 @@ impl Registry {
     pub(super) async fn find(connect: &Connect<'_>, is_dry_run: bool) -> Result<Self, Failure> {
         let agent = connect.operator()?;
         let (_, status) = cluster_status::fetch_from(&agent).await?;
-        let servers = status
-            .members
-            .iter()
-            .filter(|member| member.role == "server");
+        let servers = status.members.iter().filter(|member| member.is_server());
         let mut servers: Vec<_> = servers
             .filter_map(|server| {
                 Some((
-                    server.status != "alive",
+                    server.status != MemberStatus::Alive,
                     server.address_of(|it| it.registry)?,
                 ))
             })
             .collect();
         servers.sort_unstable();
         let Some((_, first)) = servers.first() else {
-            return Err(Failure::not(
+            return Err(Failure::new(
                 "cannot build images, because no server of the cluster runs the registry",
                 "Enable the registry in the servers' configuration, or replace `build` with `image`.",
             ));
@@ -90,7 +87,7 @@ impl Registry {
         let (name, _) = self.host.split_once(':')?;
         let node = &node.name;
         engine_proxies(&info, &self.host).then(|| {
-            Failure::not(
+            Failure::new(
                 format!("Docker on {node} has sent the push for the cluster's registry to its HTTP proxy, so nothing was deployed"),
                 format!("Add {name} to Docker's NO_PROXY on {node} and on the other nodes, and restart Docker there."),
             )
@@ -184,7 +181,7 @@ async fn upload_blob(client: &AgentClient, repository: &str, blob: &Blob) -> Res
 async fn send(client: &AgentClient, request: Request<'_>) -> Result<String, Failure> {
     let failed = |why: String, next: &str| {
         let found = format!("cannot upload the image to the cluster's registry: {why}");
-        Failure::not(found, next)
+        Failure::new(found, next)
     };
     let (from, response) = client.fetch(request).await.map_err(|error| {
         let next = "Check that this machine can reach the servers' registry port, and run the command again.";
