@@ -1,7 +1,7 @@
 //! Chooses the platform of a build, and the nodes that can build it.
 
 use serde_json::{Value, json};
-use swarmer_plan::spec::json::{items, string};
+use swarmer_plan::spec::json::items;
 use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::stacks::agent_ports::allowed_nodes;
 
@@ -17,7 +17,7 @@ fn normalized(architecture: &str) -> &str {
 }
 
 fn of_node(node: &Value) -> &str {
-    normalized(string(&node["Description"]["Platform"]["Architecture"]))
+    normalized(NodeView(node).architecture())
 }
 
 fn of_platform(platform: &str) -> &str {
@@ -70,7 +70,7 @@ pub fn most_common(nodes: &Value, services: &[&Value]) -> String {
 pub fn other_nodes<'n>(nodes: &'n Value, platform: &str) -> Vec<&'n str> {
     items(nodes)
         .filter(|node| !["", of_platform(platform)].contains(&of_node(node)))
-        .map(|node| string(&node["Description"]["Hostname"]))
+        .map(|node| NodeView(node).hostname())
         .collect()
 }
 
@@ -78,7 +78,7 @@ pub fn other_nodes<'n>(nodes: &'n Value, platform: &str) -> Vec<&'n str> {
 #[must_use]
 pub fn constraint(nodes: &Value, platform: &str) -> Option<String> {
     let node = items(nodes).find(|node| of_node(node) == of_platform(platform))?;
-    let reported = string(&node["Description"]["Platform"]["Architecture"]);
+    let reported = NodeView(node).architecture();
     let is_mixed = !other_nodes(nodes, platform).is_empty();
     is_mixed.then(|| format!("node.platform.arch == {reported}"))
 }
@@ -87,17 +87,10 @@ pub fn constraint(nodes: &Value, platform: &str) -> Option<String> {
 /// can take all of a node's CPU time. The order is stable, so that the next build finds the cache.
 #[must_use]
 pub fn builders<'n>(nodes: &'n Value, platform: &str) -> Vec<&'n str> {
-    let mut ready: Vec<&Value> = items(nodes)
-        .filter(|node| NodeView(node).is_ready() && of_node(node) == of_platform(platform))
-        .collect();
-    ready.sort_by_key(|&node| {
-        (
-            !NodeView(node).is_active(),
-            node["Spec"]["Role"] == "manager",
-            string(&node["Description"]["Hostname"]),
-        )
-    });
-    ready.into_iter().map(|node| string(&node["ID"])).collect()
+    let can_build = |node: &NodeView| node.is_ready() && of_node(node.0) == of_platform(platform);
+    let mut ready: Vec<_> = items(nodes).map(NodeView).filter(can_build).collect();
+    ready.sort_by_key(|node| (!node.is_active(), node.is_manager(), node.hostname()));
+    ready.into_iter().map(NodeView::id).collect()
 }
 
 #[cfg(test)]

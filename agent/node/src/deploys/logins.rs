@@ -147,7 +147,7 @@ impl Deploys {
             || specs
                 .iter()
                 .any(|spec| options.context.pull.contains(&name(spec)));
-        let ask = |login| Box::pin(self.engine.access_soon(image(first), login));
+        let ask = |login| Box::pin(self.engine.access_soon(SpecView(first).image(), login));
         let mut offer = Offer::of(offered, logins.get(first), has_new_image, is_looked_up);
         if options.context.inherited_logins.contains(offered) {
             offer = offer.when_inherited(specs.iter().all(|spec| {
@@ -209,10 +209,6 @@ impl Deploys {
 
 fn name(spec: &Value) -> String {
     SpecView(spec).name().to_owned()
-}
-
-fn image(spec: &Value) -> &str {
-    SpecView(spec).image()
 }
 
 /// A deploy has given its logins only to the services that it has written.

@@ -181,11 +181,9 @@ pub async fn protected_images(
     let mut found = Box::pin(engine.privileged_images()).await?;
     let cluster = Box::pin(survey(store, engine)).await?;
     for spec in Policy::new(stack, &cluster).protected_services() {
-        let spec = SpecView(spec);
-        found.extend(
-            spec.images()
-                .map(|image| (spec.name().to_owned(), image.to_owned())),
-        );
+        for image in SpecView(spec).images() {
+            found.push((SpecView(spec).name().to_owned(), image.to_owned()));
+        }
     }
     Ok(found)
 }

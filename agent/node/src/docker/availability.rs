@@ -5,6 +5,7 @@ use swarmer_api::swarm::{NodeTask, SwarmNode};
 use swarmer_plan::spec::grace::is_stopped_by_swarm;
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::image_copy::original;
+use swarmer_plan::spec::json::entries;
 use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::task::{TaskState, TaskView};
 use swarmer_plan::spec::views::{NodeSpecView, ServiceView};
@@ -123,12 +124,7 @@ impl LocalEngine {
     ) -> Result<(), EngineError> {
         let edited = self.edit_node(id, |_, spec| {
             let mut labels = json!(settings.labels);
-            for (key, value) in NodeSpecView(spec)
-                .labels()
-                .as_object()
-                .into_iter()
-                .flatten()
-            {
+            for (key, value) in entries(NodeSpecView(spec).labels()) {
                 labels[key] = value.clone();
             }
             NodeSpecView::set_labels(spec, labels);

@@ -19,7 +19,6 @@ use swarmer_plan::spec::container::Container;
 use swarmer_plan::spec::latency::Latency;
 use swarmer_plan::spec::mask::Secrets;
 use swarmer_plan::spec::swarm::SwarmService;
-use swarmer_plan::spec::views::NetworkView;
 use swarmer_runtime::http_client::{Request, escape_path};
 use swarmer_runtime::task::clock;
 
@@ -172,16 +171,7 @@ impl Containers for LocalEngine {
                 Err(EngineError::Api { status: 404, .. }) => return Ok(BTreeMap::new()),
                 found => found?,
             };
-            let endpoints = NetworkView(&network)
-                .containers()
-                .as_object()
-                .into_iter()
-                .flatten();
-            let addresses = endpoints.filter_map(|(id, endpoint)| {
-                let (address, _) = endpoint["IPv4Address"].as_str()?.split_once('/')?;
-                Some((id.clone(), address.parse().ok()?))
-            });
-            Ok(addresses.collect())
+            Ok(super::networks::containers(&network))
         })
     }
 

@@ -6,10 +6,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bollard::models::Service;
-use serde::Serialize;
 use serde_json::Value;
-use swarmer_plan::spec::json::{items, string, unix_millis};
+use swarmer_plan::spec::json::{string, unix_millis};
 use swarmer_plan::spec::replicas::{PASSING, Replicas, TEMPORARY_REPLICAS, is_half_way};
 use swarmer_plan::spec::task::TaskView;
 use swarmer_plan::spec::views::{ListedContainerView, PortView, ServiceView, SpecView, spec_of};
@@ -61,17 +59,12 @@ impl LocalEngine {
         let body = self.send("container ls", request).await?;
         let fact = self.polled.task_volumes.parse(body, |body| {
             let containers = parse_list("container ls", body)?;
-            let tasks = containers
-                .iter()
-                .map(ListedContainerView)
-                .filter_map(|container| {
-                    let has_volume = container.mounts().any(|mount| mount.kind() == "volume");
-                    Some((
-                        container.find_label(SERVICE_ID)?,
-                        container.image(),
-                        has_volume,
-                    ))
-                });
+            let containers = containers.iter().map(ListedContainerView);
+            let tasks = containers.filter_map(|container| {
+                let service = container.find_label(SERVICE_ID)?;
+                let has_volume = container.mounts().any(|mount| mount.kind() == "volume");
+                Some((service, container.image(), has_volume))
+            });
             Ok(task_volumes_fact(tasks))
         })?;
         Ok(BTreeMap::clone(&fact))
@@ -154,18 +147,17 @@ impl LocalEngine {
     }
 }
 
-/// The replicated services in Docker's raw list, each with the time of its last change. bollard's types lack the
-/// previous specification.
+/// The replicated services in Docker's raw list, each with the time of its last change.
 #[derive(Default)]
 pub(super) struct ReplicatedServices(Vec<(ReplicatedService, Value)>);
 
 impl ReplicatedServices {
-    pub(super) fn read(services: &Value) -> Self {
+    pub(super) fn read(services: &[Value]) -> Self {
         let read = |service: &Value| {
             let read = ReplicatedService::read(service, false)?;
             Some((read, service["UpdatedAt"].clone()))
         };
-        Self(items(services).filter_map(read).collect())
+        Self(services.iter().filter_map(read).collect())
     }
 
     /// Returns the services as of now. A service becomes quiet with time, although its listing does not change.
@@ -178,11 +170,6 @@ impl ReplicatedServices {
         });
         services.collect()
     }
-}
-
-/// One of bollard's objects as Docker's JSON.
-pub(super) fn as_json(object: &impl Serialize) -> Value {
-    serde_json::to_value(object).unwrap_or_default()
 }
 
 pub(super) fn is_old(timestamp: &Value) -> bool {
@@ -216,11 +203,6 @@ pub(super) fn as_asked(spec: &mut Value) {
     }
 }
 
-/// `None`: the service is not replicated.
-pub(super) fn replicas_of(service: &Service) -> Option<Replicas> {
-    Replicas::of_spec(&as_json(&service.spec))
-}
-
 /// The previous specification, changed so that the service can pass through it without harm: new tasks come
 /// first, and are gone before they start. `None`: there is none, or passing through it would close a port.
 fn version_before(found: &Value, wanted: Replicas) -> Option<Value> {
@@ -242,16 +224,14 @@ fn version_before(found: &Value, wanted: Replicas) -> Option<Value> {
         },
     );
     SpecView::set_update_order(&mut before, "start-first");
-    SpecView::set_label(
-        &mut before,
-        PASSING,
-        ServiceView(found).version().to_string(),
-    );
+    let version = ServiceView(found).version();
+    SpecView::set_label(&mut before, PASSING, version.to_string());
     Some(before)
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
     use std::sync::{Arc, Mutex};
 
     use axum::http::StatusCode;

@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use bollard::models::{ContainerSummary, VolumeListResponse};
 use serde_json::Value;
 use swarmer_plan::spec::json::{items, string};
 use swarmer_plan::spec::views::ListedContainerView;
@@ -15,7 +14,6 @@ use super::error::EngineError;
 use super::lists::parse_list;
 use super::local::LocalEngine;
 use super::real_mounts::{RealMounts, classify};
-use super::specs::typed;
 use super::volumes::{LocalVolume, SERVICE, local};
 
 pub struct Inventory {
@@ -69,11 +67,9 @@ impl Inventory {
 
     /// The named volumes on this machine's disk, and the mounts of tasks that are in no such volume.
     pub fn into_volumes(self) -> Result<(Vec<LocalVolume>, RealMounts), EngineError> {
-        let raw = self.volumes?;
-        let listed: VolumeListResponse = typed("volume ls", &raw)?;
-        let running: Vec<ContainerSummary> = typed("container ls", &self.containers)?;
-        let volumes = local(listed.volumes.unwrap_or_default(), &running);
-        Ok((volumes, classify(&raw["Volumes"], &self.containers)))
+        let listed = &self.volumes?["Volumes"];
+        let running = &self.containers;
+        Ok((local(listed, running), classify(listed, running)))
     }
 }
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bollard::models::{Service, SwarmInitRequest, SwarmJoinRequest, SwarmSpec};
+use bollard::models::{SwarmInitRequest, SwarmJoinRequest, SwarmSpec};
 use bollard::query_parameters::{
     DeleteNodeOptionsBuilder, LeaveSwarmOptionsBuilder, UpdateSwarmOptionsBuilder,
 };
@@ -15,9 +15,11 @@ use bollard::{API_DEFAULT_VERSION, Docker};
 use futures_util::TryFutureExt as _;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use serde_json::Value;
 use swarmer_plan::network::encryption::DEFAULT_MTU;
 use swarmer_plan::spec::latency::{Latency, MAX_EXTRA_TIME};
 use swarmer_plan::spec::task::TaskView;
+use swarmer_plan::spec::views::ServiceView;
 use swarmer_plan::swarm::Availability::{Active, Drain, Pause};
 use swarmer_plan::swarm::{
     EngineInfo, JoinOffer, LABEL, Networks, ReplicatedService, SwarmView, TemporaryReplicas,
@@ -30,7 +32,6 @@ use super::error::EngineError;
 use super::failover::ReplicatedServices;
 use super::lists::{Filter, parse_list};
 use super::polled::Polled;
-use super::specs::typed;
 use super::{Additions, Engine, NodeChange, reach, read};
 
 /// The timeout of most calls. A slow engine gets more time for all calls: see [`Latency`].
@@ -192,17 +193,21 @@ impl LocalEngine {
         }
     }
 
-    /// All services with their task counts, as failover needs them and as bollard's types.
+    /// All services with their task counts, as failover needs them and as JSON.
     async fn services_with_counts(
         &self,
-    ) -> Result<Arc<(ReplicatedServices, Vec<Service>)>, EngineError> {
+    ) -> Result<Arc<(ReplicatedServices, Vec<Value>)>, EngineError> {
         let act = "service ls";
         let listing = self.send(act, Request::get("/services?status=true"));
         let body = self.within(act, QUORUM_TIMEOUT, listing).await??;
         self.polled.services_with_counts.parse(body, |body| {
-            let raw = parse_list(act, body)?.into();
-            let services = typed(act, &raw)?;
-            Ok((ReplicatedServices::read(&raw), services))
+            let mut services = parse_list(act, body)?;
+            let replicated = ReplicatedServices::read(&services);
+            // Only failover reads the previous specifications, which are half of the list's size.
+            for service in &mut services {
+                ServiceView::set_previous_spec(service, Value::Null);
+            }
+            Ok((replicated, services))
         })
     }
 
@@ -273,12 +278,11 @@ impl Engine for LocalEngine {
                     repeated(self.repeat_after(), || docker.inspect_swarm()).await
                 })
                 .await?;
-            let nodes = self
-                .within("node ls", QUORUM_TIMEOUT, self.nodes())
-                .await??;
+            let nodes = self.list_nodes(Filter::ALL);
+            let nodes = self.within("node ls", QUORUM_TIMEOUT, nodes).await??;
             let listed = self.services_with_counts().await?;
             let (for_failover, services) = &*listed;
-            let mut view = read::swarm(swarm, nodes, services);
+            let mut view = read::swarm(swarm, &nodes, services);
             self.count_tasks(&mut view).await?;
             let replicated = &mut view.failover.services;
             *replicated = for_failover.current();

@@ -9,7 +9,7 @@ use rustix::net::sockopt;
 use serde_json::{Value, json};
 use swarmer_plan::network::encryption::{MTU, mtu_of};
 use swarmer_plan::network::firewall::Observation;
-use swarmer_plan::spec::json::items;
+use swarmer_plan::spec::json::{entries, items};
 use swarmer_plan::spec::views::{ClusterView, NetworkView};
 use swarmer_runtime::http_client::{Request, escape};
 use swarmer_runtime::task::clock;
@@ -122,15 +122,10 @@ impl LocalEngine {
     }
 }
 
-fn containers(network: &Value) -> BTreeMap<String, IpAddr> {
-    let containers = NetworkView(network)
-        .containers()
-        .as_object()
-        .into_iter()
-        .flatten();
-    let found = containers.filter_map(|(id, container)| {
+pub(super) fn containers(network: &Value) -> BTreeMap<String, IpAddr> {
+    let found = entries(NetworkView(network).containers()).filter_map(|(id, container)| {
         let address = container["IPv4Address"].as_str()?.split('/').next()?;
-        Some((id.clone(), address.parse().ok()?))
+        Some((id.to_owned(), address.parse().ok()?))
     });
     found.collect()
 }

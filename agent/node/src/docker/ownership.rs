@@ -92,11 +92,9 @@ impl LocalEngine {
         let specs = self.with_network_names(&networks, versions).await;
         let mut found = Vec::new();
         for spec in specs.iter().filter(|spec| host_access(spec).is_some()) {
-            let spec = SpecView(spec);
-            found.extend(
-                spec.images()
-                    .map(|image| (spec.name().to_owned(), image.to_owned())),
-            );
+            for image in SpecView(spec).images() {
+                found.push((SpecView(spec).name().to_owned(), image.to_owned()));
+            }
         }
         Ok(found)
     }

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bollard::models::Service;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -21,7 +20,7 @@ use super::lists::parse_list;
 #[derive(Default)]
 pub(super) struct Polled {
     pub(super) services: LastResponse<Vec<(Value, pins::ServiceVolumes)>>,
-    pub(super) services_with_counts: LastResponse<(ReplicatedServices, Vec<Service>)>,
+    pub(super) services_with_counts: LastResponse<(ReplicatedServices, Vec<Value>)>,
     pub(super) tasks: LastResponse<Vec<Value>>,
     pub(super) registrator_services: LastResponse<Vec<SwarmService>>,
     pub(super) containers: LastResponse<Value>,

@@ -5,26 +5,26 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use bollard::models::{
-    ContainerConfig, ContainerInspectResponse, EndpointPortConfig, EndpointPortConfigProtocolEnum,
-    EndpointPortConfigPublishModeEnum, HealthStatusEnum, LocalNodeState, NetworkSettings, Node,
-    NodeSpecAvailabilityEnum, NodeSpecRoleEnum, NodeState, PortBinding, Reachability, Service,
-    ServiceSpec, Swarm, SystemInfo, TaskSpecRestartPolicyConditionEnum,
+    ContainerConfig, ContainerInspectResponse, HealthStatusEnum, LocalNodeState, NetworkSettings,
+    PortBinding, Swarm, SystemInfo,
 };
 use serde_json::Value;
 use swarmer_plan::proxy;
 use swarmer_plan::services::registrator::is_ours;
 use swarmer_plan::spec::container::{Binding, Container, Health, HealthStatus, Port, Protocol};
-use swarmer_plan::spec::labels::API_LABEL;
-use swarmer_plan::spec::labels::STACK_LABEL;
+use swarmer_plan::spec::json::{entries, string};
+use swarmer_plan::spec::labels::{API_LABEL, STACK_LABEL};
 use swarmer_plan::spec::mask::Secrets;
+use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::stopped::is_stopped;
 use swarmer_plan::spec::swarm::{SwarmPort, SwarmService};
 use swarmer_plan::spec::task::TaskView;
+use swarmer_plan::spec::views::{PortView, ServiceView};
 use swarmer_plan::swarm::{
     Availability, EngineInfo, EngineState, FailoverView, LABEL, SwarmNode, SwarmView,
 };
 
-use super::{failover, volumes};
+use super::volumes;
 
 /// Docker's own, which need not be recorded.
 const STOP_TIMEOUT: u64 = 10;
@@ -67,12 +67,12 @@ pub(super) fn info(answer: SystemInfo) -> EngineInfo {
     }
 }
 
-pub(super) fn swarm(swarm: Swarm, nodes: Vec<Node>, services: &[Service]) -> SwarmView {
+pub(super) fn swarm(swarm: Swarm, nodes: &[Value], services: &[Value]) -> SwarmView {
     let spec = swarm.spec.unwrap_or_default();
     let label = spec.labels.and_then(|mut labels| labels.remove(LABEL));
     let encryption = spec.encryption_config.unwrap_or_default();
-    let specs = services.iter().filter_map(|service| service.spec.as_ref());
-    let mut names: Vec<String> = specs.filter_map(|spec| spec.name.clone()).collect();
+    let views = || services.iter().map(ServiceView);
+    let mut names: Vec<String> = views().map(|service| service.name().to_owned()).collect();
     names.sort();
     SwarmView {
         generation: label.and_then(|label| label.parse().ok()).unwrap_or(0),
@@ -83,73 +83,44 @@ pub(super) fn swarm(swarm: Swarm, nodes: Vec<Node>, services: &[Service]) -> Swa
             .and_then(|tokens| tokens.worker)
             .unwrap_or_default(),
         service_names: names,
-        lacking: services.iter().filter_map(lacking).collect(),
-        single: services
-            .iter()
-            .filter_map(|service| volumes::single(service, &nodes))
+        lacking: views().filter_map(lacking).collect(),
+        single: views()
+            .filter_map(|service| volumes::single(service.spec(), nodes))
             .collect(),
         failover: FailoverView {
-            has_down_node: nodes.iter().any(is_down),
+            has_down_node: nodes.iter().map(NodeView).any(NodeView::is_down),
             ..FailoverView::default()
         },
         services: registrator_services(services),
-        nodes: nodes.into_iter().map(node).collect(),
+        nodes: nodes.iter().map(NodeView).map(node).collect(),
     }
 }
 
 /// Returns the name and the running and desired task counts of a service that lacks tasks. Jobs never lack any.
-fn lacking(service: &Service) -> Option<(String, u64, u64)> {
-    let spec = service.spec.as_ref()?;
-    let mode = spec.mode.as_ref()?;
-    let tasks = service.service_status.as_ref()?;
-    let running = tasks.running_tasks?;
-    let wanted = tasks.desired_tasks?;
-    let job = mode.replicated_job.is_some() || mode.global_job.is_some();
-    (running < wanted && !job && !runs_once(spec))
-        .then(|| (spec.name.clone().unwrap_or_default(), running, wanted))
+fn lacking(service: ServiceView) -> Option<(String, u64, u64)> {
+    let running = service.running_tasks()?;
+    let wanted = service.desired_tasks()?;
+    let runs_once = service.spec().is_job() || service.spec().restart_condition() == "none";
+    (running < wanted && !runs_once).then(|| (service.name().to_owned(), running, wanted))
 }
 
-/// Whether its tasks are not started again once they have ended.
-pub(super) fn runs_once(spec: &ServiceSpec) -> bool {
-    let task = spec.task_template.as_ref();
-    let restart = task.and_then(|task| task.restart_policy.as_ref());
-    restart.is_some_and(|policy| policy.condition == Some(TaskSpecRestartPolicyConditionEnum::NONE))
-}
-
-fn is_down(node: &Node) -> bool {
-    let status = node.status.as_ref();
-    status.is_some_and(|status| status.state == Some(NodeState::DOWN))
-}
-
-fn node(answer: Node) -> SwarmNode {
-    let inspect = failover::as_json(&answer);
-    let down = is_down(&answer);
-    let spec = answer.spec.unwrap_or_default();
-    let status = answer.status.unwrap_or_default();
-    let manages = answer.manager_status;
-    let description = answer.description.unwrap_or_default();
-    let engine = description.engine.and_then(|engine| engine.engine_version);
-    let reachability = manages.as_ref().and_then(|manages| manages.reachability);
+fn node(node: NodeView) -> SwarmNode {
+    let mut availabilities = Availability::NAMES.into_iter().map(|(_, value)| value);
+    let availability = availabilities.find(|value| node.has_availability(*value));
     SwarmNode {
-        id: answer.id.unwrap_or_default(),
-        address: status.addr.unwrap_or_default(),
-        engine: engine.unwrap_or_default(),
-        manager: spec.role == Some(NodeSpecRoleEnum::MANAGER),
-        reachable: reachability == Some(Reachability::REACHABLE),
-        leader: manages
-            .as_ref()
-            .is_some_and(|manages| manages.leader == Some(true)),
-        manages_at: manages.and_then(|manages| manages.addr),
-        ready: status.state == Some(NodeState::READY),
-        down,
-        availability: match spec.availability {
-            Some(NodeSpecAvailabilityEnum::DRAIN) => Availability::Drain,
-            Some(NodeSpecAvailabilityEnum::PAUSE) => Availability::Pause,
-            _ => Availability::Active,
-        },
+        id: node.id().to_owned(),
+        address: node.address().to_owned(),
+        engine: node.engine_version().to_owned(),
+        manager: node.is_manager(),
+        reachable: node.reachability() == "reachable",
+        leader: node.is_leader(),
+        manages_at: Some(node.manager_address().to_owned()).filter(|at| !at.is_empty()),
+        ready: node.is_ready(),
+        down: node.is_down(),
+        availability: availability.unwrap_or_default(),
         outdated_tasks: 0,
-        inspect,
-        nameless: description.hostname.is_none_or(|name| name.is_empty()),
+        inspect: node.0.clone(),
+        nameless: node.hostname().is_empty(),
     }
 }
 
@@ -162,8 +133,8 @@ pub(super) fn is_outdated(task: &Value) -> bool {
 
 /// The services that have labels, ports or a stop time-out for the registrator, and those that the proxy asks for
 /// forward authentication, sorted by id.
-pub(super) fn registrator_services(services: &[Service]) -> Vec<SwarmService> {
-    let mut offers: Vec<SwarmService> = services.iter().filter_map(offer).collect();
+pub(super) fn registrator_services(services: &[Value]) -> Vec<SwarmService> {
+    let mut offers: Vec<SwarmService> = services.iter().map(ServiceView).map(offer).collect();
     let auth = offers.iter();
     let auth = auth.flat_map(|offer| proxy::auth_service_names(&offer.labels));
     let auth: Vec<String> = auth.collect();
@@ -176,80 +147,63 @@ pub(super) fn registrator_services(services: &[Service]) -> Vec<SwarmService> {
     offers
 }
 
-fn offer(service: &Service) -> Option<SwarmService> {
-    let spec = service.spec.as_ref()?;
-    let labels = spec.labels.iter().flatten();
-    let labels = labels.filter(|(key, _)| {
-        is_ours(key) || proxy::is_ours(key) || proxy::is_rule(key) || *key == API_LABEL
-    });
-    let ports = service.endpoint.as_ref().and_then(|at| at.ports.as_ref());
-    let mut ports: Vec<SwarmPort> = ports.into_iter().flatten().filter_map(ingress).collect();
+fn offer(service: ServiceView) -> SwarmService {
+    let mut ports: Vec<SwarmPort> = service.published_ports().filter_map(ingress).collect();
     ports.sort();
-    Some(SwarmService {
-        id: service.id.clone()?,
-        name: spec.name.clone()?,
-        labels: with_facts(service, labels),
+    let grace = service.spec().container().stop_grace_period();
+    let seconds = grace.map(|nanos| Duration::from_nanos(nanos).as_secs());
+    SwarmService {
+        id: service.id().to_owned(),
+        name: service.name().to_owned(),
+        labels: labels_with_facts(service),
         ports,
-        stop_timeout: stop_timeout(spec).filter(|seconds| *seconds != STOP_TIMEOUT),
-    })
+        stop_timeout: seconds.filter(|seconds| *seconds != STOP_TIMEOUT),
+    }
 }
 
 /// The labels, plus the facts that the proxy needs and that only managers know.
-fn with_facts<'l>(
-    service: &Service,
-    labels: impl Iterator<Item = (&'l String, &'l String)>,
-) -> BTreeMap<String, String> {
-    let labels = labels.map(|(key, value)| (key.clone(), value.clone()));
+fn labels_with_facts(service: ServiceView) -> BTreeMap<String, String> {
+    let labels = entries(service.labels()).filter(|(key, _)| {
+        is_ours(key) || proxy::is_ours(key) || proxy::is_rule(key) || *key == API_LABEL
+    });
+    let labels = labels.map(|(key, value)| (key.to_owned(), string(value).to_owned()));
     let mut labels: BTreeMap<String, String> = labels.collect();
     if !labels.keys().any(|key| proxy::is_ours(key)) {
         return labels;
     }
     // The name of an authentication service is relative to the stack.
-    let spec = service.spec.as_ref();
-    let stack = spec.and_then(|spec| spec.labels.as_ref()?.get(STACK_LABEL));
-    if let Some(stack) = stack
+    let spec = service.spec();
+    if let Some(stack) = spec.stack()
         && !proxy::auth_service_names(&labels).is_empty()
     {
-        labels.insert(STACK_LABEL.to_owned(), stack.clone());
+        labels.insert(STACK_LABEL.to_owned(), stack.to_owned());
     }
-    if let Some(created) = &service.created_at {
-        labels.insert(proxy::CREATED.to_owned(), created.to_string());
+    if let Some(created) = service.created_text() {
+        labels.insert(proxy::CREATED.to_owned(), created.to_owned());
     }
-    let mode = service.spec.as_ref().and_then(|spec| spec.mode.as_ref());
-    let replicated = mode.and_then(|mode| mode.replicated.as_ref());
     // Only whether there should be any: a number would write a record at each change.
-    if replicated.map_or_else(
-        || is_stopped(&failover::as_json(&spec)),
-        |mode| mode.replicas == Some(0),
-    ) {
+    if spec.replicas() == Some(0) || !spec.is_replicated() && is_stopped(spec.0) {
         labels.insert(proxy::REPLICAS.to_owned(), "0".to_owned());
     }
     labels
 }
 
-/// In seconds.
-fn stop_timeout(service: &ServiceSpec) -> Option<u64> {
-    let task = service.task_template.as_ref()?.container_spec.as_ref()?;
-    let nanoseconds = u64::try_from(task.stop_grace_period?).ok()?;
-    Some(Duration::from_nanos(nanoseconds).as_secs())
-}
-
-fn ingress(port: &EndpointPortConfig) -> Option<SwarmPort> {
-    if port.publish_mode == Some(EndpointPortConfigPublishModeEnum::HOST) {
+fn ingress(port: PortView) -> Option<SwarmPort> {
+    if port.is_host_mode() {
         return None;
     }
-    let number = |port: Option<i64>| u16::try_from(port?).ok().filter(|port| *port != 0);
-    let protocol = match port.protocol {
-        Some(EndpointPortConfigProtocolEnum::UDP) => Protocol::Udp,
-        Some(EndpointPortConfigProtocolEnum::SCTP) => Protocol::Sctp,
+    let number = |port: u64| u16::try_from(port).ok().filter(|port| *port != 0);
+    let protocol = match port.protocol_or_tcp() {
+        "udp" => Protocol::Udp,
+        "sctp" => Protocol::Sctp,
         _ => Protocol::Tcp,
     };
     Some(SwarmPort {
         target: Port {
-            number: number(port.target_port)?,
+            number: number(port.target())?,
             protocol,
         },
-        published: number(port.published_port)?,
+        published: number(port.published()?)?,
     })
 }
 
@@ -485,7 +439,7 @@ mod tests {
             },
             { "ID": "a", "Spec": { "Name": "labelled", "Labels": { "SERVICE_NAME": "n" } } },
         ]);
-        let services: Vec<Service> = serde_json::from_value(services).unwrap();
+        let services: Vec<Value> = serde_json::from_value(services).unwrap();
         let found = registrator_services(&services);
         let names: Vec<&str> = found.iter().map(|offer| offer.name.as_str()).collect();
         assert_eq!(names, ["labelled", "web"]);

@@ -132,7 +132,8 @@ mod tests {
         let disk = tempfile::tempdir().unwrap();
         let mounts = ["/srv", "/srv/db/data", "/srv/db/settings"];
         let container = json!({ "Mounts": mounts.map(|path| json!({ "Destination": path })) });
-        let directory = Directory::of(&json!({ "Mountpoint": disk.path() }), "/srv", &container);
+        let volume = json!({ "Mountpoint": disk.path() });
+        let directory = Directory::of(VolumeView(&volume), "/srv", ListedContainerView(&container));
         fs::create_dir_all(disk.path().join("db/data")).unwrap();
         fs::write(disk.path().join("db/settings"), "").unwrap();
         assert!(!directory.has_data());

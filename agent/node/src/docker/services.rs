@@ -6,7 +6,6 @@ pub mod usage;
 
 use std::collections::{BTreeMap, HashMap};
 
-use bollard::models::{Node, Service};
 use serde_json::{Value, json};
 use swarmer_api::swarm::{SwarmServiceStatus, TaskError};
 use swarmer_plan::operations::change_check::{ChangeCheck, ServiceChange, ServiceState};
@@ -14,17 +13,17 @@ use swarmer_plan::operations::stop::contested_data;
 use swarmer_plan::operations::{selection, task};
 use swarmer_plan::spec::image_copy::original;
 use swarmer_plan::spec::job_labels::is_template;
+use swarmer_plan::spec::json::items;
 use swarmer_plan::spec::node::{NodeView, find_node};
 use swarmer_plan::spec::one_off::is_run_of;
+use swarmer_plan::spec::replicas::Replicas;
 use swarmer_plan::spec::slow_stop::start_waits;
 use swarmer_plan::spec::task::{TaskState, TaskView, masked_error};
-use swarmer_plan::spec::views::{ServiceView, SpecView, spec_of};
+use swarmer_plan::spec::views::{ServiceView, SpecView, into_spec, spec_of};
 
 use super::error::EngineError;
-use super::failover;
 use super::lists::Filter;
 use super::local::LocalEngine;
-use super::specs::typed;
 
 pub use overview::{ClusterNode, ClusterNodes, ServiceProblems, cluster_nodes};
 pub use usage::{UsageByTask, UsageReader};
@@ -43,8 +42,15 @@ impl LocalEngine {
     pub async fn service_images(&self) -> Result<Option<Vec<String>>, EngineError> {
         match self.list_services(Filter::ALL).await {
             Ok(listed) => {
-                let listed: Vec<Service> = typed("service ls", &listed.into())?;
-                Ok(Some(listed.into_iter().filter_map(image).collect()))
+                let images = listed
+                    .iter()
+                    .map(|service| ServiceView(service).spec().image());
+                Ok(Some(
+                    images
+                        .filter(|image| !image.is_empty())
+                        .map(str::to_owned)
+                        .collect(),
+                ))
             }
             Err(EngineError::Api { .. }) => Ok(None),
             Err(error) => Err(error),
@@ -53,8 +59,7 @@ impl LocalEngine {
 
     pub async fn services(&self) -> Result<Vec<SwarmServiceStatus>, EngineError> {
         let (services, tasks, nodes) = self.listings().await?;
-        let services = typed("service ls", &services)?;
-        Ok(statuses(services, &tasks, &names(&nodes)))
+        Ok(statuses(&services, &tasks, &names(&nodes)))
     }
 
     /// All services with their task counts, all tasks, and all nodes.
@@ -65,10 +70,6 @@ impl LocalEngine {
             self.list_nodes(Filter::ALL),
         )?;
         Ok((services.into(), tasks, nodes))
-    }
-
-    pub(super) async fn nodes(&self) -> Result<Vec<Node>, EngineError> {
-        typed("node ls", &self.list_nodes(Filter::ALL).await?.into())
     }
 
     pub async fn create_service(&self, new: NewService) -> Result<(), EngineError> {
@@ -151,17 +152,10 @@ impl LocalEngine {
         let mut tasks = task::Task::list(&tasks.into());
         // Swarm lists the tasks of a dead node as running for a day.
         tasks.retain(|task| task.is_running() && nodes.contains(&task.node));
-        others.retain(|other| {
-            tasks
-                .iter()
-                .any(|task| ServiceView(other).id() == task.service_id)
-        });
-        Ok(others.iter().map(|other| spec_of(other).clone()).collect())
+        let running = Vec::from_iter(tasks.iter().map(|task| task.service_id.as_str()));
+        others.retain(|other| running.contains(&ServiceView(other).id()));
+        Ok(others.into_iter().map(into_spec).collect())
     }
-}
-
-fn image(service: Service) -> Option<String> {
-    service.spec?.task_template?.container_spec?.image
 }
 
 /// Hostnames by id.
@@ -172,105 +166,79 @@ pub(super) fn names(nodes: &[Value]) -> HashMap<&str, &str> {
 }
 
 fn statuses(
-    services: Vec<Service>,
+    services: &Value,
     tasks: &[Value],
     names: &HashMap<&str, &str>,
 ) -> Vec<SwarmServiceStatus> {
-    let mut statuses: Vec<_> = services
-        .into_iter()
-        .map(|service| {
-            let id = service.id.as_deref();
-            let own = tasks
-                .iter()
-                .filter(|task| Some(TaskView::of(task).service_id()) == id);
-            let own = places(own, replicas(&service));
-            let count = |fits: fn(&[&Value]) -> bool| {
-                let found = own.iter().filter(|tasks| fits(tasks));
-                found.count() as u64
-            };
-            let ended = count(has_ended);
-            let given_up = count(is_given_up);
-            let counted = service.service_status.clone().unwrap_or_default();
-            let all = counted.running_tasks.unwrap_or(0) + ended;
-            // Tasks that failed once on a node that takes none any more are no loss.
-            let lacks = all < counted.desired_tasks.unwrap_or(0);
-            SwarmServiceStatus {
-                given_up: if lacks { given_up } else { 0 },
-                ..status(service, errors(own, names, lacks), ended)
-            }
-        })
-        .collect();
+    let statuses = items(services).map(|service| status(ServiceView(service), tasks, names));
+    let mut statuses: Vec<_> = statuses.collect();
     statuses.sort_by(|left, other| left.name.cmp(&other.name));
     statuses
 }
 
-fn status(service: Service, errors: Vec<TaskError>, ended: u64) -> SwarmServiceStatus {
-    let tasks = service.service_status.clone().unwrap_or_default();
-    let stand_ins = failover::replicas_of(&service).map_or(0, |replicas| replicas.stand_ins);
-    let update = service.update_status.as_ref().and_then(|update| {
-        let state = update.state?.to_string();
-        let message = update.message.clone().unwrap_or_default();
-        (state != "completed").then(|| format!("{state}: {message}"))
-    });
-    let spec = service.spec.clone().unwrap_or_default();
-    let container = spec.task_template.and_then(|task| task.container_spec);
-    let container = container.unwrap_or_default();
-    let variables = container.env.unwrap_or_default();
-    let variable = |text: &String| Some(text.strip_prefix("SERVICE_NAME=")?.to_owned());
-    let label = |labels: Option<HashMap<String, String>>| labels?.remove("SERVICE_NAME");
+fn status(
+    service: ServiceView,
+    tasks: &[Value],
+    names: &HashMap<&str, &str>,
+) -> SwarmServiceStatus {
+    let spec = service.spec();
+    let own = places(TaskView::all_of(tasks, service.0), spec.replicas());
+    let count = |fits: fn(&[TaskView]) -> bool| own.iter().filter(|tasks| fits(tasks)).count();
+    let ended = count(has_ended) as u64;
+    let running = service.running_tasks().unwrap_or(0);
+    let desired = service.desired_tasks().unwrap_or(0);
+    // Tasks that failed once on a node that takes none any more are no loss.
+    let lacks = running + ended < desired;
+    let replicas = Replicas::of_spec(spec.0);
+    let stand_ins = replicas.map_or(0, |replicas| replicas.stand_ins);
+    let state = service.update_state();
     // Labels take precedence, those of the service over its containers'.
-    let registered = label(spec.labels).or_else(|| label(container.labels));
+    let registered = (spec.find_label("SERVICE_NAME"))
+        .or(spec.container().find_label("SERVICE_NAME"))
+        .or((spec.container().env()).find_map(|text| text.strip_prefix("SERVICE_NAME=")));
     SwarmServiceStatus {
-        registered: registered.or_else(|| variables.iter().find_map(variable)),
-        name: spec.name.unwrap_or_default(),
-        replicas: replicas(&service).map(|all| all.saturating_sub_unsigned(stand_ins)),
-        image: original(&image(service).unwrap_or_default()),
-        running: tasks.running_tasks.unwrap_or(0),
-        desired: (tasks.desired_tasks.unwrap_or(0)).saturating_sub(ended + stand_ins),
+        registered: registered.map(str::to_owned),
+        name: spec.name().to_owned(),
+        replicas: replicas.map(|replicas| replicas.asked.cast_signed()),
+        image: original(spec.image()),
+        running,
+        desired: desired.saturating_sub(ended + stand_ins),
         stand_ins,
         ended,
-        given_up: 0,
-        update,
-        errors,
+        given_up: if lacks { count(is_given_up) as u64 } else { 0 },
+        update: (!matches!(state, "" | "completed"))
+            .then(|| format!("{state}: {}", service.update_message())),
+        errors: errors(own, names, lacks),
     }
-}
-
-fn replicas(service: &Service) -> Option<i64> {
-    let mode = service.spec.as_ref()?.mode.as_ref()?;
-    mode.replicated.as_ref()?.replicas
 }
 
 /// The tasks that took the same place one after the other, the newest first. Without the places that were
 /// given up when the service got fewer `replicas`.
 fn places<'t>(
-    tasks: impl Iterator<Item = &'t Value>,
-    replicas: Option<i64>,
-) -> Vec<Vec<&'t Value>> {
-    let mut places: BTreeMap<_, Vec<&Value>> = BTreeMap::new();
-    for task in tasks.map(TaskView::of) {
-        let slot = task.slot();
-        if replicas.is_none_or(|replicas| slot.cast_signed() <= replicas) {
-            let node = (slot == 0).then(|| task.node_id());
-            places.entry((slot, node)).or_default().push(task.json);
-        }
+    tasks: impl Iterator<Item = TaskView<'t>>,
+    replicas: Option<u64>,
+) -> Vec<Vec<TaskView<'t>>> {
+    let mut places: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for task in tasks.filter(|task| task.slot() <= replicas.unwrap_or(u64::MAX)) {
+        let node = (task.slot() == 0).then(|| task.node_id());
+        places.entry((task.slot(), node)).or_default().push(task);
     }
     let mut places: Vec<_> = places.into_values().collect();
     for tasks in &mut places {
-        tasks.sort_by_key(|task| std::cmp::Reverse(TaskView::of(task).version()));
+        tasks.sort_by_key(|task| std::cmp::Reverse(task.version()));
     }
     places
 }
 
 /// Swarm makes a new task for each that is to run again.
-fn has_ended(place: &[&Value]) -> bool {
+fn has_ended(place: &[TaskView]) -> bool {
     let newest = place.first();
-    newest.is_some_and(|task| TaskView::of(task).raw_state() == TaskState::Complete)
+    newest.is_some_and(|task| task.raw_state() == TaskState::Complete)
 }
 
 /// Swarm makes a new task at once for each that it starts again.
-fn is_given_up(place: &[&Value]) -> bool {
+fn is_given_up(place: &[TaskView]) -> bool {
     place.first().is_some_and(|task| {
-        let task = TaskView::of(task);
         task.desired_state() == TaskState::Shutdown && task.raw_state().is_failure()
     })
 }
@@ -278,21 +246,20 @@ fn is_given_up(place: &[&Value]) -> bool {
 /// A place's newest task says whether it runs, and if it does not, the newest that has an error says why.
 /// Errors of an older version of the service, or of an earlier run of a job, are left out.
 /// `lacks`: the service has fewer tasks than it is to have.
-fn errors(places: Vec<Vec<&Value>>, names: &HashMap<&str, &str>, lacks: bool) -> Vec<TaskError> {
+fn errors(places: Vec<Vec<TaskView>>, names: &HashMap<&str, &str>, lacks: bool) -> Vec<TaskError> {
     let errors = places.into_iter().filter_map(|tasks| {
-        let is_wanted = |task: &&&Value| TaskView::of(task).is_wanted();
         let given_up = tasks.first().filter(|_| lacks && is_given_up(&tasks));
-        let wanted = given_up.or_else(|| tasks.iter().find(is_wanted))?;
-        let state = TaskView::of(wanted).raw_state();
-        if matches!(state, TaskState::Running | TaskState::Complete) {
+        let wanted = given_up.or_else(|| tasks.iter().find(|task| task.is_wanted()))?;
+        if matches!(wanted.raw_state(), TaskState::Running | TaskState::Complete) {
             return None;
         }
         let mut same_version = tasks.iter().filter(|task| {
-            spec_of(task) == spec_of(wanted) && task["JobIteration"] == wanted["JobIteration"]
+            task.template() == wanted.template()
+                && task.json["JobIteration"] == wanted.json["JobIteration"]
         });
         same_version.find_map(|task| {
-            let error = masked_error(task);
-            let node = names.get(TaskView::of(task).node_id());
+            let error = masked_error(task.json);
+            let node = names.get(task.node_id());
             (!error.is_empty()).then(|| TaskError {
                 node: node.copied().unwrap_or_default().to_owned(),
                 error,

@@ -17,11 +17,6 @@ use super::local::LocalEngine;
 /// Docker's names for its own registry.
 const HUB: [&str; 2] = ["docker.io/library/", "docker.io/"];
 
-/// Converts a response that was read as raw JSON to bollard's types.
-pub(super) fn typed<T: DeserializeOwned>(act: &'static str, raw: &Value) -> Result<T, EngineError> {
-    T::deserialize(raw).map_err(|cause| EngineError::Unparsable { act, cause })
-}
-
 pub(super) fn parse<T: DeserializeOwned>(act: &'static str, body: &[u8]) -> Result<T, EngineError> {
     serde_json::from_slice(body).map_err(|cause| EngineError::Unparsable { act, cause })
 }

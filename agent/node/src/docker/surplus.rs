@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use bollard::models::Service;
 use serde_json::Value;
 use swarmer_plan::spec::task::{TaskState, TaskView};
+use swarmer_plan::spec::views::ServiceView;
 use swarmer_plan::swarm::ReplicatedService;
 
 use super::error::EngineError;
@@ -15,13 +15,11 @@ impl LocalEngine {
     /// Sets [`ReplicatedService::surplus`]. Lists tasks only for services that Docker shows with more than their replicas.
     pub(super) async fn find_surplus(
         &self,
-        services: &[Service],
+        services: &[Value],
         replicated: &mut [ReplicatedService],
     ) -> Result<(), EngineError> {
-        let suspects = services.iter().filter(|service| is_suspect(service));
-        let mut ids: Vec<&str> = suspects
-            .filter_map(|service| service.id.as_deref())
-            .collect();
+        let suspects = services.iter().map(ServiceView).filter(is_suspect);
+        let mut ids: Vec<&str> = suspects.map(ServiceView::id).collect();
         // Services without failover are left alone, unless an older agent gave them temporary replicas.
         let may_repeat = |service: &ReplicatedService| {
             service.quiet && (service.obstacle.is_none() || service.follows_failover)
@@ -46,9 +44,8 @@ impl LocalEngine {
 }
 
 /// Only a suspicion: Docker's count includes tasks that are stopping, and those of dead nodes.
-fn is_suspect(service: &Service) -> bool {
-    let status = service.service_status.as_ref();
-    status.is_some_and(|status| status.running_tasks > status.desired_tasks)
+fn is_suspect(service: &ServiceView) -> bool {
+    service.running_tasks() > service.desired_tasks()
 }
 
 /// Counts the slots in which Swarm wants a task to run. While a task is replaced, its slot has two.
@@ -90,8 +87,9 @@ mod tests {
             "UpdatedAt": changed.format(&Rfc3339).unwrap(),
             "ServiceStatus": { "RunningTasks": 3, "DesiredTasks": 2 },
         });
-        let mut found = failover::ReplicatedServices::read(&json!([service])).current();
-        let services = [serde_json::from_value(service).unwrap()];
+        let mut found =
+            failover::ReplicatedServices::read(std::slice::from_ref(&service)).current();
+        let services = [service];
         let engine = LocalEngine::new(&socket);
         engine.find_surplus(&services, &mut found).await.unwrap();
         found[0].surplus

@@ -3,8 +3,13 @@
 use std::collections::HashMap;
 use std::path::PathBuf;
 
-use bollard::models::{ContainerSummary, MountType, Node, Service, Volume};
+use serde_json::Value;
+use swarmer_plan::spec::json::items;
 use swarmer_plan::spec::labels::CACHE_LABEL;
+use swarmer_plan::spec::node::NodeView;
+use swarmer_plan::spec::views::{
+    ListedContainerView, MountPointView, MountView, SpecView, VolumeView,
+};
 
 pub(super) const SERVICE: &str = "com.docker.swarm.service.name";
 /// The length of the name that Docker generates for an anonymous volume.
@@ -27,62 +32,36 @@ pub(super) fn is_anonymous(name: &str) -> bool {
 }
 
 /// The volumes on this machine's disk that have a name.
-pub(super) fn local(listed: Vec<Volume>, running: &[ContainerSummary]) -> Vec<LocalVolume> {
-    let mut users: HashMap<&str, String> = HashMap::new();
-    for container in running {
-        let labels = container.labels.as_ref();
-        let service = labels.and_then(|labels| labels.get(SERVICE)).cloned();
-        let mounts = container.mounts.iter().flatten();
-        for volume in mounts.filter_map(|mount| mount.name.as_deref()) {
+pub(super) fn local(listed: &Value, running: &Value) -> Vec<LocalVolume> {
+    let mut users: HashMap<&str, &str> = HashMap::new();
+    for container in items(running).map(ListedContainerView) {
+        for volume in container.mounts().filter_map(MountPointView::name) {
             let user = users.entry(volume).or_default();
-            if let Some(service) = &service {
-                user.clone_from(service);
-            }
+            *user = container.find_label(SERVICE).unwrap_or(user);
         }
     }
-    // A volume with options stores its data elsewhere, for example on NFS.
-    let is_local = |volume: &Volume| volume.driver == "local" && volume.options.is_empty();
-    let named = listed
-        .into_iter()
-        .filter(|volume| is_local(volume) && !is_anonymous(&volume.name));
-    named
-        .map(|volume| LocalVolume {
-            used_by: users.get(volume.name.as_str()).cloned(),
-            is_cache: volume
-                .labels
-                .get(CACHE_LABEL)
-                .is_some_and(|it| it == "true"),
-            name: volume.name,
-            directory: volume.mountpoint.into(),
-        })
-        .collect()
+    let all = items(listed).map(VolumeView);
+    let named = all.filter(|volume| volume.is_plain() && !is_anonymous(volume.name()));
+    let volumes = named.map(|volume| LocalVolume {
+        name: volume.name().to_owned(),
+        directory: volume.mountpoint().into(),
+        used_by: users.get(volume.name()).map(|user| (*user).to_owned()),
+        is_cache: volume.label(CACHE_LABEL) == "true",
+    });
+    volumes.collect()
 }
 
 /// The name of a service of one task that needs a volume, and how many nodes may run it.
-pub(super) fn single(service: &Service, nodes: &[Node]) -> Option<(String, usize)> {
-    let spec = service.spec.as_ref()?;
-    let replicated = spec.mode.as_ref()?.replicated.as_ref()?;
-    let task = spec.task_template.as_ref()?;
-    let mounts = task.container_spec.as_ref()?.mounts.as_ref()?;
-    let needs_volume = mounts.iter().any(|mount| {
-        let is_named = mount.source.as_ref().is_some_and(|name| !name.is_empty());
-        mount.typ == Some(MountType::VOLUME) && is_named
-    });
-    if replicated.replicas != Some(1) || !needs_volume {
-        return None;
-    }
-    let placement = task.placement.as_ref();
-    let constraints = placement.and_then(|placement| placement.constraints.as_ref());
-    let constraints = constraints.map_or(&[][..], |constraints| &constraints[..]);
-    let fit = nodes
-        .iter()
-        .filter(|node| constraints.iter().all(|constraint| meets(node, constraint)));
-    Some((spec.name.clone()?, fit.count()))
+pub(super) fn single(spec: SpecView, nodes: &[Value]) -> Option<(String, usize)> {
+    let is_named_volume = |mount: MountView| mount.is_volume() && !mount.source().is_empty();
+    let is_single = spec.replicas() == Some(1) && spec.mounts().any(is_named_volume);
+    let fits = |node: &&Value| spec.constraints().all(|text| meets(NodeView(node), text));
+    is_single.then(|| (spec.name().to_owned(), nodes.iter().filter(fits).count()))
 }
 
 /// Whether a node meets a constraint such as `node.labels.disk == fast`, considering only the ID, host
 /// name, role, architecture and labels. Other constraints count as met.
-fn meets(node: &Node, constraint: &str) -> bool {
+fn meets(node: NodeView, constraint: &str) -> bool {
     let (equal, parts) = match constraint.split_once("==") {
         Some(parts) => (true, Some(parts)),
         None => (false, constraint.split_once("!=")),
@@ -90,27 +69,22 @@ fn meets(node: &Node, constraint: &str) -> bool {
     let Some((key, value)) = parts else {
         return true;
     };
-    let spec = node.spec.as_ref();
-    let description = node.description.as_ref();
     let found = match key.trim() {
-        "node.id" => node.id.clone(),
-        "node.hostname" => description.and_then(|description| description.hostname.clone()),
-        "node.platform.arch" => {
-            description.and_then(|description| description.platform.as_ref()?.architecture.clone())
-        }
-        "node.role" => spec.and_then(|spec| spec.role).map(|role| role.to_string()),
+        "node.id" => node.id(),
+        "node.hostname" => node.hostname(),
+        "node.platform.arch" => node.architecture(),
+        "node.role" => node.role_name(),
         key => match key.strip_prefix("node.labels.") {
-            Some(label) => spec.and_then(|spec| spec.labels.as_ref()?.get(label).cloned()),
+            Some(label) => node.label(label),
             None => return true,
         },
     };
-    let is_equal = found.is_some_and(|found| found.eq_ignore_ascii_case(value.trim()));
-    is_equal == equal
+    found.eq_ignore_ascii_case(value.trim()) == equal
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     use super::*;
 
@@ -136,8 +110,7 @@ mod tests {
             { "Labels": {}, "Mounts": uses("tools") },
             { "Labels": null, "Mounts": null },
         ]);
-        let running: Vec<ContainerSummary> = serde_json::from_value(running).unwrap();
-        let found = local(serde_json::from_value(listed).unwrap(), &running);
+        let found = local(&listed, &running);
         let found: Vec<_> = found
             .iter()
             .map(|volume| (volume.name.as_str(), volume.used_by.as_deref()))
@@ -161,7 +134,7 @@ mod tests {
             node("w1", "worker", "slow"),
             node("w2", "worker", "fast"),
         ]);
-        let nodes: Vec<Node> = serde_json::from_value(nodes).unwrap();
+        let nodes: Vec<Value> = serde_json::from_value(nodes).unwrap();
         let service = |replicas: u64, mount: &str, constraints: &[&str]| {
             let service = json!({ "Spec": {
                 "Name": "db", "Mode": { "Replicated": { "Replicas": replicas } },
@@ -170,8 +143,7 @@ mod tests {
                     "Placement": { "Constraints": constraints },
                 },
             }});
-            let service: Service = serde_json::from_value(service).unwrap();
-            single(&service, &nodes).map(|(_, nodes)| nodes)
+            single(SpecView(&service["Spec"]), &nodes).map(|(_, nodes)| nodes)
         };
         for (constraints, expected) in [
             (&[][..], 3),

@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::images;
-use super::specs::{entries, has_driver_options, is_empty, is_reserved_label};
+use super::specs::{has_driver_options, is_empty, is_reserved_label};
 use crate::proxy::{auth_service_names, misspelled, of_traefik, sites};
 use crate::services::registrator::{given_names, given_routes};
-use crate::spec::json::{container_spec, items, string};
+use crate::spec::json::{container_spec, entries, items, string};
 use crate::spec::labels::{
     ALLOWED_NAMES, ALLOWED_ROUTES, API_LABEL, CACHE_LABEL, IMAGE_LABEL, REPLICATE_LABEL,
     SHARED_LABEL, STACK_LABEL,

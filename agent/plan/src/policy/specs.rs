@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::spec::json::{container_spec, items, string};
+use crate::spec::json::{container_spec, entries, items, string};
 use crate::spec::labels::STACK_LABEL;
 use crate::spec::views::{AttachmentView, MountView, SpecView};
 
@@ -188,9 +188,4 @@ pub(super) fn is_empty(value: &Value) -> bool {
         Value::Array(all) => all.is_empty(),
         Value::Object(all) => all.values().all(is_empty),
     }
-}
-
-pub(super) fn entries(value: &Value) -> impl Iterator<Item = (&str, &Value)> {
-    let all = value.as_object().into_iter().flatten();
-    all.map(|(key, value)| (key.as_str(), value))
 }

@@ -14,6 +14,12 @@ pub fn items(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }
 
+/// The keys and values of an object.
+pub fn entries(value: &Value) -> impl Iterator<Item = (&str, &Value)> {
+    let all = value.as_object().into_iter().flatten();
+    all.map(|(key, value)| (key.as_str(), value))
+}
+
 #[must_use]
 pub fn string(value: &Value) -> &str {
     value.as_str().unwrap_or_default()

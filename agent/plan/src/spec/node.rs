@@ -45,6 +45,7 @@ views! {
         state_name: &'j str = Status.State;
         address: &'j str = Status.Addr;
         manager_address: &'j str = ManagerStatus.Addr;
+        reachability: &'j str = ManagerStatus.Reachability;
         is_leader: bool = ManagerStatus.Leader;
         hostname: &'j str = Description.Hostname;
         os: &'j str = Description.Platform.OS;
@@ -77,6 +78,10 @@ impl NodeView<'_> {
         is_alive.map_or(self.is_ready(), |is_alive| {
             is_alive && (self.is_ready() || self.is_awaited())
         })
+    }
+
+    pub fn is_manager(self) -> bool {
+        self.role_name() == "manager"
     }
 
     pub fn has_availability(self, availability: Availability) -> bool {
@@ -120,7 +125,7 @@ mod tests {
             ("down", Some(true), false),
         ] {
             let node = serde_json::json!({ "Status": { "State": state } });
-            let found = NodeView(node).is_reachable(is_alive);
+            let found = NodeView(&node).is_reachable(is_alive);
             assert_eq!(found, expected, "{state}, {is_alive:?}");
         }
     }

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::stack_changes::StackProblem;
 use crate::spec::checksum::checksum;
-use crate::spec::json::{items, string};
+use crate::spec::json::{entries, items, string};
 use crate::spec::labels::STACK_LABEL;
 use crate::spec::one_off::is_run;
 use crate::spec::pins::ServiceVolumes;
@@ -47,14 +47,9 @@ fn network_differences(present: &Value, wanted: &Value) -> Vec<String> {
     if !subnets(wanted).is_subset(&subnets(present)) {
         keys.push("ipam".to_owned());
     }
-    for (option, value) in NetworkView(wanted)
-        .options()
-        .as_object()
-        .into_iter()
-        .flatten()
-    {
+    for (option, value) in entries(NetworkView(wanted).options()) {
         let had = &NetworkView(present).options()[option];
-        let differs = match option.as_str() {
+        let differs = match option {
             // Docker encrypts a network that has this option, whatever its value.
             "encrypted" => had.is_null() && !string(value).eq_ignore_ascii_case("false"),
             _ => had != value,

@@ -261,7 +261,7 @@ mod tests {
         ] {
             let error = format!("OCI runtime create failed: {error}: unknown");
             let task = json!({ "Status": { "State": "failed", "Err": error } });
-            assert_eq!(TaskView::of(task).state(), expected);
+            assert_eq!(TaskView::of(&task).state(), expected);
         }
     }
 

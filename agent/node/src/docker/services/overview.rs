@@ -34,7 +34,6 @@ use swarmer_runtime::task::clock;
 
 use super::{names, statuses};
 use crate::docker::lists::parse_list;
-use crate::docker::specs::typed;
 use crate::docker::{EngineError, Filter, LocalEngine};
 
 /// What the cluster knows about one of the Swarm's nodes.
@@ -185,7 +184,7 @@ fn overviews(
     failing_routes: &[Finding],
     now: u64,
 ) -> Result<Vec<ServiceOverview>, EngineError> {
-    let statuses = statuses(typed("service ls", services)?, tasks, &names(nodes));
+    let statuses = statuses(services, tasks, &names(nodes));
     let nodes = node_states(nodes, members);
     let tasks = TasksByService::new(tasks);
     let by_name = items(services).map(|service| (ServiceView(service).name(), service));
@@ -346,6 +345,8 @@ fn task_overview(task: Task, current: bool) -> TaskOverview {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use swarmer_plan::spec::json::unix_millis;
+    use swarmer_plan::spec::labels::STACK_LABEL;
 
     const NOW: &str = "2026-01-01T00:01:00.5Z";
 

@@ -147,7 +147,7 @@ impl LocalEngine {
         names.sort();
         names.dedup();
         for name in names {
-            let mut versions = versions(&all, &name);
+            let mut versions = versions(&all, name);
             versions.truncate(versions.len().saturating_sub(2));
             for (_, old) in versions {
                 let path = format!("{}/{}", kind.path(), FileView(old).id());

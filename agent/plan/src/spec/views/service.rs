@@ -12,12 +12,14 @@ views! {
         id: &'j str = ID;
         version, set_version: u64 = Version.Index;
         created: u64 = CreatedAt with unix_millis;
+        created_text: Option<&'j str> = CreatedAt;
         updated: u64 = UpdatedAt with unix_millis;
         spec: SpecView<'j> = Spec;
-        previous_spec: SpecView<'j> = PreviousSpec;
+        previous_spec, set_previous_spec: SpecView<'j> = PreviousSpec;
         name: &'j str = Spec.Name;
         labels: &'j Value = Spec.Labels;
         update_state: &'j str = UpdateStatus.State;
+        update_message: &'j str = UpdateStatus.Message;
         update_started: u64 = UpdateStatus.StartedAt with unix_millis;
         job_status: &'j Value = JobStatus;
         /// The ports as they are published, including those that Docker has chosen.

@@ -59,7 +59,7 @@ fn every_key_of_a_view_is_in_dockers_api_definition() {
 #[test]
 fn a_missing_or_mistyped_value_reads_as_empty() {
     let spec = json!({ "Name": 7, "Labels": [], "TaskTemplate": { "Networks": "front" } });
-    let spec = SpecView(spec);
+    let spec = SpecView(&spec);
     assert_eq!(spec.name(), "");
     assert_eq!(spec.find_label("a"), None);
     assert_eq!(spec.networks().count(), 0);
@@ -69,8 +69,8 @@ fn a_missing_or_mistyped_value_reads_as_empty() {
 #[test]
 fn an_edit_keeps_the_keys_that_no_view_knows() {
     let mut spec = json!({ "TaskTemplate": { "ContainerSpec": { "Future": 1 } } });
-    SpecView::set_image(spec, "web:2");
-    SpecView::set_label(spec, "a", "b");
+    SpecView::set_image(&mut spec, "web:2");
+    SpecView::set_label(&mut spec, "a", "b");
     let container = json!({ "Future": 1, "Image": "web:2" });
     let expected =
         json!({ "Labels": { "a": "b" }, "TaskTemplate": { "ContainerSpec": container } });

@@ -93,7 +93,7 @@ async fn a_deleted_tag_is_not_missing_while_the_registry_has_the_running_digest(
         let failure = engine.resolve(&mut wanted, Some(&present), None).await;
         let failure = failure.unwrap();
         assert_eq!(failure.is_missing, is_missing, "{running}");
-        assert_eq!(container_spec(&wanted)["Image"], running);
+        assert_eq!(SpecView(&wanted).image(), running);
         // The executor plans again without asking the nodes, so the planner itself must not refuse.
         assert!(
             !failure
