@@ -27,7 +27,7 @@ pub mod verdict;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{NodeId, Operator};
+use swarmer_core::model::{Lenient, NodeId, Operator};
 use swarmer_core::state::{Record, State};
 
 use self::verdict::Report;
@@ -97,6 +97,17 @@ pub enum Progress {
     Replaced,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum DeployState {
+    Wanted,
+    Done,
+    /// All replicas have run for a while.
+    Running,
+    Failed,
+    Replaced,
+}
+
 /// A deploy as the API tells it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeploySummary {
@@ -105,8 +116,7 @@ pub struct DeploySummary {
     pub time: u64,
     pub by: String,
     pub back_to: Option<u64>,
-    /// `wanted`, `done`, `running` (all instances ran for a while), `failed` or `replaced`.
-    pub state: String,
+    pub state: Lenient<DeployState>,
     /// Why it failed.
     pub error: Option<String>,
     pub images: BTreeMap<String, String>,
@@ -119,7 +129,8 @@ impl DeploySummary {
     /// Whether the deploy can be the default target of a rollback.
     #[must_use]
     pub fn has_succeeded(&self) -> bool {
-        self.state == "running" || self.report.result == Some(verdict::DeployResult::Succeeded)
+        self.state == DeployState::Running
+            || self.report.result == Some(verdict::DeployResult::Succeeded)
     }
 }
 
@@ -184,11 +195,11 @@ impl Deploy {
     #[must_use]
     pub fn summary(&self) -> DeploySummary {
         let (state, error) = match &self.progress {
-            Progress::Wanted => ("wanted", None),
-            Progress::Done if self.ran => ("running", None),
-            Progress::Done => ("done", None),
-            Progress::Failed(why) => ("failed", Some(why.clone())),
-            Progress::Replaced => ("replaced", None),
+            Progress::Wanted => (DeployState::Wanted, None),
+            Progress::Done if self.ran => (DeployState::Running, None),
+            Progress::Done => (DeployState::Done, None),
+            Progress::Failed(why) => (DeployState::Failed, Some(why.clone())),
+            Progress::Replaced => (DeployState::Replaced, None),
         };
         let changes = self.changes.iter().map(|change| match change.act {
             Act::Create => format!("{} is new", change.service),
@@ -201,7 +212,7 @@ impl Deploy {
             time: self.begun,
             by: self.by.clone(),
             back_to: self.back_to,
-            state: state.to_owned(),
+            state: Lenient::Known(state),
             error,
             images: self.images.clone(),
             changes: changes.collect(),

@@ -64,7 +64,7 @@ pub const PROXY_UNREACHABLE: Fact<Vec<proxy::Unreachable>> = Fact::json("proxy_u
 pub const PROXY_TRAFFIC: Fact<TrafficBySite> = Fact::json("proxy_traffic");
 /// Reported by the cluster's leader: the problems of host names and certificates, each with its subject.
 pub const PROXY_NAME_PROBLEMS: Fact<Vec<(String, String)>> = Fact::json("entry_wrong");
-/// Reported by the cluster's leader: the uploaded certificates that nothing will replace, and their expiry (Unix seconds).
+/// Reported by the cluster's leader: when the uploaded certificates that nothing will replace expire (Unix seconds).
 pub const UPLOADS_EXPIRING: Fact<ByName<u64>> = Fact::json("uploads_expiring");
 /// `true` if all of this node's containers may write through the HTTP API.
 pub const CONTAINERS_WRITE: Fact<bool> = Fact::text("containers_write");
@@ -176,6 +176,7 @@ mod tests {
     fn each_format_writes_what_earlier_versions_wrote() {
         keeps_its_bytes(IPVS, "true");
         keeps_its_bytes(ENGINE_ROLE, "silent");
+        keeps_its_bytes(ENGINE_ROLE, "no-quorum");
         keeps_its_bytes(SWARM_TASKS, "");
         keeps_its_bytes(VOLUMES, "data=7/db,logs=8");
         keeps_its_bytes(

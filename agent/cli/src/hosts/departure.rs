@@ -155,11 +155,7 @@ fn accepted(problem: Problem) -> Problem {
 /// What becomes of the cluster when only these members remain.
 fn consequence(status: &ClusterStatus, remaining: &[&MemberSummary]) -> Option<Problem> {
     let name = format!("{}:{}", status.stack, status.dc);
-    let before = status
-        .members
-        .iter()
-        .filter(|member| member.is_server())
-        .count();
+    let before = status.servers().count();
     let servers = remaining.iter().filter(|member| member.is_server()).count();
     let expect = status.expect.unwrap_or(0) as usize;
     let names: Vec<&str> = remaining

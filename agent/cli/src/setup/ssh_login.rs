@@ -34,7 +34,7 @@ pub(crate) async fn access(
     if status.is_rehearsal && !has_directory {
         return Err(crate::client::login::needs_directory());
     }
-    let servers = status.members.iter().filter(|member| member.is_server());
+    let servers = status.servers();
     let own = servers
         .clone()
         .find(|server| server.name == status.node)

@@ -42,8 +42,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The servers that hold their lease.
 fn servers(status: &ClusterStatus) -> impl Iterator<Item = &MemberSummary> {
-    let members = status.members.iter();
-    members.filter(|member| member.is_server() && member.status == MemberStatus::Alive)
+    let servers = status.servers();
+    servers.filter(|server| server.status == MemberStatus::Alive)
 }
 
 #[derive(Args)]

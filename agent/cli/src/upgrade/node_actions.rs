@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarmer_api::swarm::{SwarmNode, SwarmServiceStatus};
 use swarmer_core::model::{ClusterStatus, Impact, MemberSummary, NodeId};
 use swarmer_plan::facts;
+use swarmer_plan::spec::node::Availability;
 use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::spec::swarm::EngineRole;
 use swarmer_plan::spec::task::TaskState;
@@ -185,7 +186,7 @@ impl<'a> NodeActions<'a> {
             Next::Wait => {}
             Next::Done => {
                 // A node without replicated tasks is only paused so far. A node that leaves is drained by the agents.
-                if in_place && node.availability != "drain" {
+                if in_place && node.availability != Availability::Drain.name() {
                     set(&server, &name, "drain").await?;
                 }
                 self.give_back(&server, machine).await?;
@@ -196,7 +197,7 @@ impl<'a> NodeActions<'a> {
     }
 
     pub(super) async fn drain(&self, member: &MemberSummary) -> Result<(), Failure> {
-        if self.swarm_node(member).await?.availability == "drain" {
+        if self.swarm_node(member).await?.availability == Availability::Drain.name() {
             return Ok(());
         }
         let (server, name) = self.server(member)?;
@@ -305,7 +306,10 @@ pub(super) fn unfinished_run(node: &SwarmNode) -> Option<&str> {
 fn running(node: &SwarmNode) -> BTreeMap<String, u64> {
     let mut running = BTreeMap::new();
     for task in &node.tasks {
-        if !task.global && !is_run(&task.service) && task.state == "running" {
+        if !task.global
+            && !is_run(&task.service)
+            && TaskState::parse(&task.state) == TaskState::Running
+        {
             *running.entry(task.service.clone()).or_default() += 1;
         }
     }

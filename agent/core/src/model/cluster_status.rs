@@ -105,11 +105,16 @@ pub struct ServerRollback {
 }
 
 impl ClusterStatus {
+    pub fn servers(&self) -> impl Iterator<Item = &MemberSummary> + Clone {
+        self.members.iter().filter(|member| member.is_server())
+    }
+
     /// Reads a fact from the report of the cluster's leader, or else of another server.
     #[must_use]
     pub fn fact<T>(&self, fact: Fact<T>) -> Option<T> {
-        let servers = self.members.iter().filter(|member| member.is_server());
-        let servers = servers.filter(|server| server.report.contains_key(fact.key));
+        let servers = self
+            .servers()
+            .filter(|server| server.report.contains_key(fact.key));
         let best =
             servers.max_by_key(|server| (server.leader, server.status == MemberStatus::Alive));
         best?.fact(fact)

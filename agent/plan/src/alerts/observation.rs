@@ -10,7 +10,7 @@ use super::maintenance::Maintenance;
 use super::problems::{self, Key, Problem, SERVICE, WORKERS};
 use super::targets::Targets;
 use crate::deploys::verdict::{DeployResult, Verdicts, verdict_of};
-use crate::deploys::{History, histories};
+use crate::deploys::{DeployState, History, histories};
 use crate::spec::swarm::EngineRole;
 use crate::upgrade::rolling::ROLLING_UPGRADE;
 use crate::upgrade::rolling::in_place::IN_PLACE;
@@ -181,7 +181,7 @@ impl Observation {
                     self.maintenance.add_deploy(deploy);
                     break;
                 }
-                None if summary.state == "wanted" => break,
+                None if summary.state == DeployState::Wanted => break,
                 Some(DeployResult::Failed | DeployResult::RolledBack) if !is_rollback => {
                     let reason = report.reason.unwrap_or_default();
                     let finding = Finding::fails(codes::DEPLOY_FAILED, format!("deploy {number} of stack {stack}"), "failed")

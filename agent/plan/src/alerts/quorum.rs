@@ -33,7 +33,7 @@ impl QuorumLoss {
     pub fn new(state: &State, alerts: &Alerts, status: &ClusterStatus, lasted: Duration) -> Self {
         let cluster = format!("{}:{}", status.stack, status.dc);
         let cluster_id = status.cluster.as_deref().unwrap_or_default();
-        let servers = status.members.iter().filter(|member| member.is_server());
+        let servers = status.servers();
         let servers: BTreeSet<String> = servers.map(|server| server.id.to_string()).collect();
         let servers = Vec::from_iter(servers).join(",");
         let key = format!("quorum/{}/{servers}", epoch_of(state));

@@ -9,12 +9,12 @@ fn fail_requests(cluster: &mut TestCluster) {
     let traffic = json!({ "id": {
         "service": "web", "route": "a.test", "errors": 30, "check": { "failed": 502 },
     }});
-    cluster.report("s2", facts::PROXY_TRAFFIC.key, &traffic.to_string());
+    cluster.report("s2", facts::PROXY_TRAFFIC, &traffic.to_string());
 }
 
 fn exit(cluster: &mut TestCluster, kind: &str) {
     let failed = json!([{ "service": "web", "kind": kind, "reason": "exit (1)", "running": 0 }]);
-    cluster.report("s1", facts::SWARM_EXITS.key, &failed.to_string());
+    cluster.report("s1", facts::SWARM_EXITS, &failed.to_string());
 }
 
 fn assert_one(messages: &[String], expected: &str) {
@@ -32,7 +32,7 @@ fn a_failing_route_is_alerted_and_resolved() {
         &cluster.run(35),
         "web fails most requests to https://a.test",
     );
-    cluster.report("s2", facts::PROXY_TRAFFIC.key, "");
+    cluster.report("s2", facts::PROXY_TRAFFIC, "");
     assert_one(&cluster.run(20), "web fails most requests");
 }
 
@@ -65,12 +65,12 @@ fn a_container_that_is_not_restarted_is_alerted_but_a_failed_job_only_warns() {
 fn an_outage_is_not_resolved_while_the_agent_of_the_swarm_s_leader_is_down() {
     let mut cluster = TestCluster::new();
     for (node, leads) in [("s1", "false"), ("s2", "true"), ("s3", "false")] {
-        cluster.report(node, facts::SWARM_LEADS.key, leads);
+        cluster.report(node, facts::SWARM_LEADS, leads);
     }
-    cluster.report("s2", facts::SWARM_LACKS.key, "web=0/2");
+    cluster.report("s2", facts::SWARM_LACKS, "web=0/2");
     assert_eq!(cluster.run(40), ["web has 0 of 2 tasks running"]);
     cluster.set_status("s2", "failed");
     assert_eq!(cluster.run(600), ["s2 is unreachable"]);
-    cluster.report("s3", facts::SWARM_LEADS.key, "true");
+    cluster.report("s3", facts::SWARM_LEADS, "true");
     assert_eq!(cluster.run(20), ["Resolved: web has 0 of 2 tasks running"]);
 }

@@ -1,8 +1,8 @@
 //! A cluster for the tests of alerts. Its findings come from the real rules, so that a reworded finding is noticed.
 
 use swarmer_core::model::{
-    BootId, ClusterStatus, ClusterTime, Command, KeyFingerprint, LeaseEvent, Member, MemberStatus,
-    MemberSummary, Name, NodeId, Op, Ports, Role,
+    BootId, ClusterStatus, ClusterTime, Command, Fact, KeyFingerprint, LeaseEvent, Member,
+    MemberStatus, MemberSummary, Name, NodeId, Op, Ports, Role,
 };
 use swarmer_core::state::{State, test_harness};
 
@@ -72,15 +72,13 @@ impl TestCluster {
         members.find(|member| member.name == name).unwrap()
     }
 
-    pub(super) fn report(&mut self, node: &str, key: &str, value: &str) {
-        self.node(node)
-            .report
-            .insert(key.to_owned(), value.to_owned());
+    pub(super) fn report<T>(&mut self, node: &str, fact: Fact<T>, value: &str) {
+        self.node(node).report.insert(fact.key.into(), value.into());
     }
 
     /// Sets the services with missing tasks, as in `web=0/2`.
     pub(super) fn lacks(&mut self, tasks: &str) {
-        self.report("s1", facts::SWARM_LACKS.key, tasks);
+        self.report("s1", facts::SWARM_LACKS, tasks);
     }
 
     pub(super) fn set_status(&mut self, node: &str, status: &str) {

@@ -91,7 +91,7 @@ fn a_flapping_service_is_reported_but_does_not_flood() {
 fn a_dead_node_and_its_consequences_are_one_message() {
     let mut cluster = TestCluster::new();
     cluster.targets.push(("unread", true));
-    cluster.report("s3", facts::SWARM_TASKS.key, "db,web");
+    cluster.report("s3", facts::SWARM_TASKS, "db,web");
     cluster.set_status("s3", "lapsed");
     cluster.run(15);
     cluster.lacks("db=0/1,web=1/2");
@@ -121,7 +121,7 @@ fn an_outage_is_not_hidden_by_an_earlier_incident() {
     assert_eq!(cluster.run(60), [WEB_DOWN]);
 
     let mut cluster = TestCluster::new();
-    cluster.report("w1", facts::SWARM_TASKS.key, "web");
+    cluster.report("w1", facts::SWARM_TASKS, "web");
     cluster.set_status("w1", "failed");
     assert_eq!(cluster.run(300), ["w1 is unreachable"]);
     cluster.lacks("web=0/2");
@@ -131,14 +131,10 @@ fn an_outage_is_not_hidden_by_an_earlier_incident() {
 #[test]
 fn changing_numbers_and_symptoms_are_the_same_incident() {
     let mut cluster = TestCluster::new();
-    cluster.report("w1", facts::DISK_SIZE.key, "100000000000");
+    cluster.report("w1", facts::DISK_SIZE, "100000000000");
     let mut received = Vec::new();
     for step in 0..20_u64 {
-        cluster.report(
-            "w1",
-            facts::DISK_FREE.key,
-            &((200 - step) << 20).to_string(),
-        );
+        cluster.report("w1", facts::DISK_FREE, &((200 - step) << 20).to_string());
         cluster.lacks(["web=0/2", ""][usize::from(step % 2 == 1)]);
         cluster.status.failing = vec![FailingService {
             name: "web".to_owned(),
@@ -163,7 +159,7 @@ fn changing_numbers_and_symptoms_are_the_same_incident() {
 fn missing_information_resolves_nothing() {
     let mut cluster = TestCluster::new();
     cluster.lacks("web=0/2");
-    cluster.report("w1", facts::FIREWALL_ERROR.key, "cannot run nft");
+    cluster.report("w1", facts::FIREWALL_ERROR, "cannot run nft");
     assert_eq!(cluster.run(31).len(), 2);
     let members = cluster.status.members.clone();
     for member in &mut cluster.status.members {
@@ -216,22 +212,14 @@ fn warnings_are_optional_but_failed_backups_and_renewals_are_not() {
         failures: [(Job::Backup, failure)].into(),
         ..Summary::default()
     };
-    cluster.report(
-        "s1",
-        facts::VOLUMES_PINNED.key,
-        &json!([volume]).to_string(),
-    );
+    cluster.report("s1", facts::VOLUMES_PINNED, &json!([volume]).to_string());
     cluster.report(
         "w1",
-        facts::CERTIFICATE_EXPIRES.key,
+        facts::CERTIFICATE_EXPIRES,
         &(START / 1000 + 36_000).to_string(),
     );
     let certificates = json!([["shop.test", "cannot get a new certificate: 429"]]);
-    cluster.report(
-        "s1",
-        facts::PROXY_NAME_PROBLEMS.key,
-        &certificates.to_string(),
-    );
+    cluster.report("s1", facts::PROXY_NAME_PROBLEMS, &certificates.to_string());
     cluster.status.swarm.locked = true;
     let expected = [
         "shop.test cannot get a new certificate: 429",
@@ -299,7 +287,7 @@ fn a_rolling_upgrade_is_quiet_until_it_stops_or_something_else_fails() {
     let upgrading = || {
         let mut cluster = TestCluster::new();
         cluster.upgrade = Some(upgrade_of_s3());
-        cluster.report("s3", facts::SWARM_TASKS.key, "db");
+        cluster.report("s3", facts::SWARM_TASKS, "db");
         cluster.set_status("s3", "failed");
         cluster.node("s3").voter = false;
         cluster.status.voters.pop();
@@ -330,11 +318,7 @@ fn a_failing_target_is_a_finding_that_the_other_targets_receive() {
     assert_eq!(cluster.alerts.findings(START + 59_000), []);
     let findings = cluster.alerts.findings(START + 60_000);
     assert!(findings[0].apart);
-    cluster.report(
-        "s1",
-        facts::ALERT_FINDINGS.key,
-        &json!(findings).to_string(),
-    );
+    cluster.report("s1", facts::ALERT_FINDINGS, &json!(findings).to_string());
     assert_eq!(
         cluster.run(31),
         ["alert target chat does not accept messages"]

@@ -233,10 +233,10 @@ mod tests {
     #[test]
     fn a_default_target_hears_of_a_filling_disk_and_again_when_it_is_full() {
         let mut cluster = TestCluster::new();
-        cluster.report("w1", facts::DISK_SIZE.key, "100000000000");
-        cluster.report("w1", facts::DISK_FREE.key, "15000000000");
+        cluster.report("w1", facts::DISK_SIZE, "100000000000");
+        cluster.report("w1", facts::DISK_FREE, "15000000000");
         assert_eq!(cluster.run(60), ["w1 has 14305 MiB left on its disk"]);
-        cluster.report("w1", facts::DISK_FREE.key, "0");
+        cluster.report("w1", facts::DISK_FREE, "0");
         assert_eq!(cluster.run(60), ["w1 has 0 MiB left on its disk"]);
     }
 

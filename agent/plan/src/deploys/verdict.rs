@@ -452,7 +452,8 @@ mod tests {
     fn the_released_state_says_running_only_after_success() {
         for (script, state) in [("s", "running"), ("f", "done"), ("p", "done")] {
             let (history, verdicts) = stack(script);
-            assert_eq!(verdicts.summary(&history, &history.deploys[0]).state, state);
+            let summary = verdicts.summary(&history, &history.deploys[0]);
+            assert_eq!(summary.state.to_string(), state);
         }
         let (mut history, verdicts) = stack("f");
         history.deploys[0].progress = Progress::Wanted;

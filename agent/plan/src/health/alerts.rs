@@ -4,8 +4,7 @@ use crate::facts;
 use swarmer_core::model::{ClusterStatus, Finding, is_alive};
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
-    let servers = status.members.iter();
-    let mut servers = servers.filter(|member| member.is_server() && is_alive(member));
+    let mut servers = status.servers().filter(|member| is_alive(member));
     let reported = servers.find_map(|server| server.fact(facts::ALERT_FINDINGS));
     reported.unwrap_or_default()
 }

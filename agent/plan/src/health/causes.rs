@@ -80,7 +80,7 @@ mod tests {
 
     fn troubles(member: &mut MemberSummary, troubles: &[Trouble]) {
         let text = serde_json::to_string(troubles).unwrap();
-        report(member, facts::PROXY_TROUBLES.key, &text);
+        report(member, facts::PROXY_TROUBLES, &text);
     }
 
     fn peer(name: &str) -> Trouble {
@@ -131,7 +131,7 @@ mod tests {
         let mut status = whole();
         status.members[3].status = "failed".into();
         status.members[3].id = NodeId::from_u128(7);
-        report(&mut status.members[3], facts::SWARM_TASKS.key, "api,web");
+        report(&mut status.members[3], facts::SWARM_TASKS, "api,web");
         let volume = Summary {
             name: "data".into(),
             owner: "w1".into(),
@@ -141,8 +141,8 @@ mod tests {
         };
         let server = &mut status.members[0];
         let volumes = serde_json::to_string(&[volume]).unwrap();
-        report(server, facts::VOLUMES_PINNED.key, &volumes);
-        report(server, facts::SWARM_LACKS.key, "db=0/1,other=0/1");
+        report(server, facts::VOLUMES_PINNED, &volumes);
+        report(server, facts::SWARM_LACKS, "db=0/1,other=0/1");
         troubles(server, &[no_answer("web")]);
         let expected = [
             "w1 is unreachable > db has 0 of 1 tasks running > volume data is unavailable: node w1 is unreachable > web fails to answer requests from the proxy",
@@ -171,9 +171,9 @@ mod tests {
         status.members.extend_from_within(3..);
         for worker in &mut status.members[3..] {
             worker.status = "lapsed".into();
-            report(worker, facts::SWARM_TASKS.key, "web");
+            report(worker, facts::SWARM_TASKS, "web");
         }
-        report(&mut status.members[0], facts::SWARM_LACKS.key, "web=4/8");
+        report(&mut status.members[0], facts::SWARM_LACKS, "web=4/8");
         let expected = "4 workers are unreachable > web has 4 of 8 tasks running";
         assert_eq!(grouped(&status), [expected]);
     }
@@ -181,7 +181,7 @@ mod tests {
     #[test]
     fn a_crashing_service_is_one_cause() {
         let mut status = whole();
-        report(&mut status.members[0], facts::SWARM_LACKS.key, "web=1/2");
+        report(&mut status.members[0], facts::SWARM_LACKS, "web=1/2");
         status.failing = vec![fails("web", 1, &["w1"])];
         for server in &mut status.members[..3] {
             troubles(server, &[no_answer("web")]);

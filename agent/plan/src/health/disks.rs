@@ -178,16 +178,8 @@ mod tests {
             (GB / 10, 100 * GB, Some(Severity::Fails)),
         ] {
             let mut status = whole();
-            report(
-                &mut status.members[0],
-                facts::DISK_FREE.key,
-                &free.to_string(),
-            );
-            report(
-                &mut status.members[0],
-                facts::DISK_SIZE.key,
-                &total.to_string(),
-            );
+            report(&mut status.members[0], facts::DISK_FREE, &free.to_string());
+            report(&mut status.members[0], facts::DISK_SIZE, &total.to_string());
             status.findings = findings(&status);
             let severity = status.findings.first().map(|finding| finding.severity);
             assert_eq!(severity, expected, "{free} of {total}");
@@ -200,11 +192,7 @@ mod tests {
         let mut status = whole();
         let usage = json!({ "volumes": 2 * GB, "container_logs": 15 * GB, "build_cache": 10 });
         let disk = json!([{ "path": "/srv", "free": free, "total": 20 * GB, "usage": usage }]);
-        report(
-            &mut status.members[3],
-            facts::LOW_DISKS.key,
-            &disk.to_string(),
-        );
+        report(&mut status.members[3], facts::LOW_DISKS, &disk.to_string());
         status
     }
 
@@ -235,7 +223,7 @@ mod tests {
     fn nodes_without_a_log_limit_share_one_warning() {
         let mut status = whole();
         for (member, value) in status.members.iter_mut().zip(["true", "false", "true"]) {
-            report(member, facts::UNLIMITED_LOGS.key, value);
+            report(member, facts::UNLIMITED_LOGS, value);
         }
         let [finding] = &findings(&status)[..] else {
             panic!("{:?}", findings(&status));

@@ -104,7 +104,7 @@ mod tests {
                 answers: true,
                 is_proxy_on: true,
             });
-            report(member, facts::FLOATING_IP.key, &fact.to_string());
+            report(member, facts::FLOATING_IP, &fact.to_string());
         }
         let found: Vec<String> = findings(&status).iter().map(Finding::to_string).collect();
         assert_eq!(
@@ -132,7 +132,7 @@ mod tests {
                     answers,
                     is_proxy_on,
                 });
-                report(member, facts::FLOATING_IP.key, &fact.to_string());
+                report(member, facts::FLOATING_IP, &fact.to_string());
             }
             let found = findings(&status).pop().map(|finding| finding.code);
             assert_eq!(found.as_deref(), expected, "{held} {answers}");

@@ -117,8 +117,8 @@ mod tests {
     fn lost_images_and_a_single_replica_are_only_warnings() {
         let mut status = whole();
         status.members[0].leader = true;
-        report(&mut status.members[0], facts::SINGLE_REPLICA.key, "true");
-        report(&mut status.members[0], facts::IMAGES_LOST.key, "shop:2");
+        report(&mut status.members[0], facts::SINGLE_REPLICA, "true");
+        report(&mut status.members[0], facts::IMAGES_LOST, "shop:2");
         status.findings = findings(&status);
         assert_eq!(
             (status.findings.len(), upgrade_blockers(&status).len()),

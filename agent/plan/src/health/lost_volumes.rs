@@ -167,7 +167,7 @@ mod tests {
         ]);
         report(
             &mut status.members[0],
-            facts::VOLUMES_PINNED.key,
+            facts::VOLUMES_PINNED,
             &volumes.to_string(),
         );
         change(&mut status);

@@ -56,7 +56,7 @@ mod tests {
             let built = (day * SECONDS_PER_DAY).to_string();
             report(
                 &mut status.members[index],
-                facts::MACHINE_IMAGE_BUILT.key,
+                facts::MACHINE_IMAGE_BUILT,
                 &built,
             );
         }
@@ -69,7 +69,7 @@ mod tests {
     #[test]
     fn invalid_user_data_does_not_block_the_upgrade_that_corrects_it() {
         let mut status = whole();
-        report(&mut status.members[3], facts::USER_DATA_ERROR.key, "line 3");
+        report(&mut status.members[3], facts::USER_DATA_ERROR, "line 3");
         status.findings = findings(&status);
         let [finding] = &status.findings[..] else {
             panic!("{:?}", status.findings);

@@ -154,7 +154,7 @@ mod tests {
     fn a_cancelled_leave_is_a_finding_with_both_remedies() {
         let mut status = whole();
         status.cancelled_leaves = vec!["w1".to_owned()];
-        report(&mut status.members[3], facts::SWARM_NODE.key, "abc");
+        report(&mut status.members[3], facts::SWARM_NODE, "abc");
         let [finding] = &findings(&status)[..] else {
             panic!("{:?}", findings(&status));
         };
@@ -170,7 +170,7 @@ mod tests {
         status.members[0].address = "203.0.113.1".into();
         report(
             &mut status.members[3],
-            facts::UNPROTECTED_ADDRESS.key,
+            facts::UNPROTECTED_ADDRESS,
             "203.0.113.4",
         );
         status.findings = findings(&status);
@@ -188,10 +188,10 @@ mod tests {
     #[test]
     fn a_firewall_that_cannot_be_applied_is_a_finding() {
         let mut status = whole();
-        report(&mut status.members[0], facts::FIREWALL_ERROR.key, "");
+        report(&mut status.members[0], facts::FIREWALL_ERROR, "");
         report(
             &mut status.members[3],
-            facts::FIREWALL_ERROR.key,
+            facts::FIREWALL_ERROR,
             "cannot run nft",
         );
         let [finding] = &findings(&status)[..] else {

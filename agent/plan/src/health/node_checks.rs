@@ -312,7 +312,7 @@ mod tests {
         }
         for (at, problems) in reports {
             let text = serde_json::to_string(problems).unwrap();
-            report(&mut status.members[*at], facts::HOST_PROBLEMS.key, &text);
+            report(&mut status.members[*at], facts::HOST_PROBLEMS, &text);
         }
         status
     }
@@ -397,9 +397,9 @@ mod tests {
         );
         assert!(found[0].evidence.contains("from s1 and s2"));
 
-        report(&mut status.members[W1], facts::ENGINE_ROLE.key, "off");
+        report(&mut status.members[W1], facts::ENGINE_ROLE, "off");
         assert_eq!(findings(&status), []);
-        report(&mut status.members[W1], facts::ENGINE_ROLE.key, "worker");
+        report(&mut status.members[W1], facts::ENGINE_ROLE, "worker");
         status.members[W1].status = "lapsed".into();
         assert_eq!(findings(&status), []);
 

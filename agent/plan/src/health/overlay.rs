@@ -230,7 +230,7 @@ mod tests {
             member.id = NodeId::from_u128(id);
             report(
                 member,
-                facts::OVERLAY_PROBES.key,
+                facts::OVERLAY_PROBES,
                 &serde_json::to_string(&probes).unwrap(),
             );
         }

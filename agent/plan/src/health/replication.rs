@@ -196,7 +196,7 @@ mod tests {
         };
         report(
             &mut status.members[0],
-            facts::VOLUMES_PINNED.key,
+            facts::VOLUMES_PINNED,
             &(facts::VOLUMES_PINNED.encode)(&all.summaries()),
         );
         super::super::findings(&status)

@@ -34,9 +34,8 @@ fn finding(status: &ClusterStatus, name: &str, rollback: &ServerRollback) -> Fin
             ));
     }
     let mut intact = status
-        .members
-        .iter()
-        .filter(|member| member.is_server() && !status.rolled_back.contains_key(&member.name));
+        .servers()
+        .filter(|member| !status.rolled_back.contains_key(&member.name));
     let survivor = intact
         .clone()
         .find(|member| member.name == status.node)

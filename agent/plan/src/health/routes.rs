@@ -149,7 +149,7 @@ mod tests {
             for (member, traffic) in status.members.iter_mut().zip(reports) {
                 report(
                     member,
-                    facts::PROXY_TRAFFIC.key,
+                    facts::PROXY_TRAFFIC,
                     &json!({ "id": traffic }).to_string(),
                 );
             }
@@ -165,7 +165,7 @@ mod tests {
         let minority = json!({ "id": traffic(50, &[(2, None)], Failed(Some(500))) });
         report(
             &mut status.members[0],
-            facts::PROXY_TRAFFIC.key,
+            facts::PROXY_TRAFFIC,
             &minority.to_string(),
         );
         assert_eq!(

@@ -69,9 +69,8 @@ pub(super) fn no_leader(status: &ClusterStatus) -> Option<Finding> {
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings: Vec<Finding> = status
-        .members
-        .iter()
-        .filter(|member| member.is_server() && member.is_unreachable())
+        .servers()
+        .filter(|member| member.is_unreachable())
         .map(|server| unreachable_node(server).cost(spare(status)))
         .collect();
     findings.extend(unreachable_workers(status));
@@ -171,9 +170,9 @@ fn missing_voters(status: &ClusterStatus) -> Option<Finding> {
     if voters >= expect {
         return None;
     }
-    let new = status.members.iter();
-    let new: Vec<&str> = new
-        .filter(|member| member.is_server() && !member.voter && is_alive(member))
+    let new: Vec<&str> = status
+        .servers()
+        .filter(|member| !member.voter && is_alive(member))
         .map(|member| member.name.as_str())
         .collect();
     let finding = Finding::fails(
@@ -182,9 +181,9 @@ fn missing_voters(status: &ClusterStatus) -> Option<Finding> {
         format!("has {voters} of {expect} voting servers"),
     );
     let mut finding = finding.cost(spare(status));
-    let lost = status.members.iter();
-    let lost: Vec<&MemberSummary> = lost
-        .filter(|member| member.is_server() && !member.voter && member.is_unreachable())
+    let lost: Vec<&MemberSummary> = status
+        .servers()
+        .filter(|member| !member.voter && member.is_unreachable())
         .collect();
     if let Some(server) = lost.first()
         && voters + lost.len() >= expect

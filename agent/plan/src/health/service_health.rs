@@ -6,6 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use crate::spec::task::TaskState;
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::duration::{age, ago};
 
@@ -110,16 +111,28 @@ pub struct Verdict {
 }
 
 impl Task {
+    #[must_use]
+    pub fn state(&self) -> TaskState {
+        TaskState::parse(&self.state)
+    }
+
+    fn desired_state(&self) -> TaskState {
+        TaskState::parse(&self.desired_state)
+    }
+
     fn is_wanted(&self) -> bool {
-        !matches!(self.desired_state.as_str(), "shutdown" | "remove")
+        !matches!(
+            self.desired_state(),
+            TaskState::Shutdown | TaskState::Remove
+        )
     }
 
     fn has_failed(&self) -> bool {
-        matches!(self.state.as_str(), "failed" | "rejected")
+        self.state().is_failure()
     }
 
     fn has_completed(&self) -> bool {
-        self.state == "complete"
+        self.state() == TaskState::Complete
     }
 
     /// Whether the task ended without being told to, in the service's current version.
@@ -136,7 +149,9 @@ impl Task {
     /// Whether the task is running on a reachable node, and is meant to keep running.
     #[must_use]
     pub fn is_available(&self) -> bool {
-        self.state == "running" && self.is_wanted() && self.node_state != NodeState::Unreachable
+        self.state() == TaskState::Running
+            && self.is_wanted()
+            && self.node_state != NodeState::Unreachable
     }
 
     fn exit_reason(&self) -> String {
@@ -195,19 +210,21 @@ impl Slot<'_> {
         }
         let previous = self.earlier.first().filter(|task| task.has_exited());
         let elapsed = now.saturating_sub(task.since);
-        Some(match (task.state.as_str(), previous) {
-            ("running", Some(previous)) if previous.has_failed() && elapsed < RECOVERED_AFTER => {
+        Some(match (task.state(), previous) {
+            (TaskState::Running, Some(previous))
+                if previous.has_failed() && elapsed < RECOVERED_AFTER =>
+            {
                 let when = ago(elapsed);
                 let why = previous.exit_reason();
                 SlotState::Starting(format!("restarted {when}: {why}"))
             }
-            ("running", _) => SlotState::Running,
-            ("pending", _) if task.error.is_some() => self.unschedulable(now),
+            (TaskState::Running, _) => SlotState::Running,
+            (TaskState::Pending, _) if task.error.is_some() => self.unschedulable(now),
             (_, Some(previous)) if previous.has_failed() => {
                 SlotState::Failing(previous.exit_reason())
             }
             // A periodic service waits for its restart delay.
-            (_, Some(_)) if task.desired_state == "ready" => SlotState::Completed,
+            (_, Some(_)) if task.desired_state() == TaskState::Ready => SlotState::Completed,
             _ => SlotState::Starting(progress(task)),
         })
     }
@@ -252,7 +269,8 @@ impl Slot<'_> {
         };
         let lifetime = last.since.saturating_sub(last.created);
         let needed = RECOVERED_AFTER.max(lifetime.saturating_mul(2));
-        if self.task.state == "running" && now.saturating_sub(self.task.since) >= needed {
+        if self.task.state() == TaskState::Running && now.saturating_sub(self.task.since) >= needed
+        {
             return None;
         }
         let count = exits.len();
@@ -276,9 +294,9 @@ impl Slot<'_> {
             SlotState::Failing(format!("the job failed: {}", failed.exit_reason()))
         } else if task.node_state == NodeState::Unreachable {
             SlotState::Vacant(unreachable(task))
-        } else if task.state == "pending" && task.error.is_some() {
+        } else if task.state() == TaskState::Pending && task.error.is_some() {
             self.unschedulable(now)
-        } else if task.state == "running" {
+        } else if task.state() == TaskState::Running {
             SlotState::Starting("the job is running".to_owned())
         } else {
             SlotState::Starting(progress(task))
@@ -292,10 +310,10 @@ fn unreachable(task: &Task) -> String {
 
 fn progress(task: &Task) -> String {
     let node = &task.node;
-    match task.state.as_str() {
+    match task.state() {
         _ if node.is_empty() => "a task is waiting to be assigned to a node".to_owned(),
-        "preparing" => format!("{node} is pulling the image or creating the container"),
-        "starting" => format!("a container on {node} is starting, or is not healthy yet"),
+        TaskState::Preparing => format!("{node} is pulling the image or creating the container"),
+        TaskState::Starting => format!("a container on {node} is starting, or is not healthy yet"),
         _ => format!("a task on {node} is waiting to start"),
     }
 }
@@ -317,7 +335,9 @@ impl Service {
             let wanted = tasks.iter().position(|task| task.is_wanted());
             let mut tasks = tasks.into_iter().skip(wanted.unwrap_or(0));
             Some(Slot {
-                task: tasks.next().filter(|task| task.desired_state != "remove")?,
+                task: tasks
+                    .next()
+                    .filter(|task| task.desired_state() != TaskState::Remove)?,
                 earlier: tasks.collect(),
             })
         });

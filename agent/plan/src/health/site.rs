@@ -99,7 +99,7 @@ mod tests {
         let mut status = whole();
         for (index, text) in reports.into_iter().enumerate() {
             status.members[index].name = format!("n{index}");
-            report(&mut status.members[index], facts::SITE.key, text);
+            report(&mut status.members[index], facts::SITE, text);
         }
         let found = findings(&status).into_iter();
         found.map(|finding| finding.evidence).collect()

@@ -108,7 +108,7 @@ mod tests {
         let volumes = json!([{ "name": "db", "home": "s2", "node": owner }]);
         report(
             &mut status.members[0],
-            facts::VOLUMES_PINNED.key,
+            facts::VOLUMES_PINNED,
             &volumes.to_string(),
         );
         let reports = [
@@ -119,7 +119,7 @@ mod tests {
         ];
         for (member, (obstacle, has_data)) in status.members.iter_mut().zip(reports) {
             let missing = json!({ "obstacle": obstacle, "has_task_with_data": has_data });
-            report(member, facts::START_GUARD_MISSING.key, &missing.to_string());
+            report(member, facts::START_GUARD_MISSING, &missing.to_string());
         }
         let [old, unknown] = &findings(&status)[..] else {
             panic!("{:?}", findings(&status));

@@ -94,8 +94,7 @@ pub(super) fn crowded_services(status: &ClusterStatus) -> Vec<Finding> {
 
 /// Warns unless two servers have the newest snapshot of the Swarm's state.
 fn copies(status: &ClusterStatus) -> Option<Finding> {
-    let servers = status.members.iter();
-    let servers = servers.filter(|member| member.is_server() && is_alive(member));
+    let servers = status.servers().filter(|member| is_alive(member));
     let (newest, made) = status.swarm.copy.clone().unwrap_or_default();
     let having = servers
         .clone()
@@ -286,8 +285,8 @@ mod tests {
         for servers in [1, 3] {
             let mut status = whole();
             for server in &mut status.members[..servers] {
-                report(server, facts::ENGINE_ROLE.key, "no-quorum");
-                report(server, facts::SWARM.key, &Waiting::UnknownSwarm.to_string());
+                report(server, facts::ENGINE_ROLE, "no-quorum");
+                report(server, facts::SWARM, &Waiting::UnknownSwarm.to_string());
             }
             let found = findings(&status);
             assert_eq!(found.len(), servers);

@@ -1,5 +1,5 @@
 use crate::facts;
-use swarmer_core::model::{Amount, Amounts, FailingInstance, FailingService, SwarmSummary};
+use swarmer_core::model::{Amount, Amounts, Fact, FailingInstance, FailingService, SwarmSummary};
 
 use super::*;
 
@@ -54,8 +54,8 @@ pub(super) fn whole() -> ClusterStatus {
     }
 }
 
-pub(super) fn report(member: &mut MemberSummary, key: &str, value: &str) {
-    member.report.insert(key.into(), value.into());
+pub(super) fn report<T>(member: &mut MemberSummary, fact: Fact<T>, value: &str) {
+    member.report.insert(fact.key.into(), value.into());
 }
 
 pub(super) fn fails(service: &str, passing: usize, nodes: &[&str]) -> FailingService {
@@ -111,13 +111,13 @@ const CASES: &[(Change, &[&str])] = &[
     ),
     (
         |s| {
-            report(&mut s.members[0], facts::SWARM_PAUSED.key, "n2,n4");
-            report(&mut s.members[3], facts::SWARM_NODE.key, "n4");
+            report(&mut s.members[0], facts::SWARM_PAUSED, "n2,n4");
+            report(&mut s.members[3], facts::SWARM_NODE, "n4");
         },
         &["warns w1: is paused in the Swarm because it was unreachable"],
     ),
     (
-        |s| report(&mut s.members[1], facts::SWARM_HIDES.key, "a_b=10.0.1.0/24"),
+        |s| report(&mut s.members[1], facts::SWARM_HIDES, "a_b=10.0.1.0/24"),
         &["warns the Swarm: has networks that overlap with addresses used outside Docker"],
     ),
     (
@@ -159,35 +159,35 @@ const CASES: &[(Change, &[&str])] = &[
         &["warns web: fails on w1"],
     ),
     (
-        |s| report(&mut s.members[3], facts::CA_BEGINS.key, "1002592000"),
+        |s| report(&mut s.members[3], facts::CA_BEGINS, "1002592000"),
         &["warns the cluster's CA: is not valid yet: it becomes valid in 30 d"],
     ),
     (
-        |s| report(&mut s.members[3], facts::CA_BEGINS.key, "999999999"),
+        |s| report(&mut s.members[3], facts::CA_BEGINS, "999999999"),
         &[],
     ),
     (
-        |s| report(&mut s.members[1], facts::ENGINE_ROLE.key, "worker"),
+        |s| report(&mut s.members[1], facts::ENGINE_ROLE, "worker"),
         &["fails s2: is not a Swarm manager yet"],
     ),
     (
-        |s| report(&mut s.members[4], facts::ENGINE_ROLE.key, "starting"),
+        |s| report(&mut s.members[4], facts::ENGINE_ROLE, "starting"),
         &["fails w2: is not in the Swarm yet"],
     ),
     (
-        |s| report(&mut s.members[4], facts::ENGINE_ROLE.key, "silent"),
+        |s| report(&mut s.members[4], facts::ENGINE_ROLE, "silent"),
         &["fails w2: has a Docker Engine that does not answer"],
     ),
     (
         |s| {
             for server in &mut s.members[..3] {
-                report(server, facts::ENGINE_ROLE.key, "no-quorum");
+                report(server, facts::ENGINE_ROLE, "no-quorum");
             }
         },
         &["fails the Swarm: has no leader"],
     ),
     (
-        |s| report(&mut s.members[0], facts::SWARM_LACKS.key, "web=2/3,api=0/1"),
+        |s| report(&mut s.members[0], facts::SWARM_LACKS, "web=2/3,api=0/1"),
         &[
             "fails web: has 2 of 3 tasks running",
             "fails api: has 0 of 1 tasks running",
@@ -196,7 +196,7 @@ const CASES: &[(Change, &[&str])] = &[
     (
         |s| {
             for server in &mut s.members[1..3] {
-                report(server, facts::SWARM_COPY.key, "old");
+                report(server, facts::SWARM_COPY, "old");
             }
         },
         &["warns the Swarm: has its latest snapshot on only one server"],
@@ -206,35 +206,19 @@ const CASES: &[(Change, &[&str])] = &[
         &["warns the Swarm: has no snapshot of its state"],
     ),
     (
-        |s| {
-            report(
-                &mut s.members[0],
-                facts::SWARM_NOT_COPIED.key,
-                "999999400000",
-            )
-        },
+        |s| report(&mut s.members[0], facts::SWARM_NOT_COPIED, "999999400000"),
         &["warns the Swarm: has changed since its latest snapshot"],
     ),
     // It may succeed with the next attempt.
     (
-        |s| {
-            report(
-                &mut s.members[0],
-                facts::SWARM_NOT_COPIED.key,
-                "999999990000",
-            )
-        },
+        |s| report(&mut s.members[0], facts::SWARM_NOT_COPIED, "999999990000"),
         &[],
     ),
     // It has an old copy, but others have the newest.
     (
         |s| {
-            report(&mut s.members[0], facts::SWARM_COPY.key, "old");
-            report(
-                &mut s.members[0],
-                facts::SWARM_NOT_COPIED.key,
-                "999999400000",
-            );
+            report(&mut s.members[0], facts::SWARM_COPY, "old");
+            report(&mut s.members[0], facts::SWARM_NOT_COPIED, "999999400000");
         },
         &[],
     ),
@@ -245,47 +229,35 @@ const CASES: &[(Change, &[&str])] = &[
     (
         |s| {
             s.members[1].address = "10.0.0.9".into();
-            report(&mut s.members[1], facts::SWARM_NODE.key, "n2");
+            report(&mut s.members[1], facts::SWARM_NODE, "n2");
             let listed = ("n2".to_owned(), "10.0.0.2:2377".to_owned());
             s.swarm.managers.extend([listed]);
         },
         &["warns s2: is listed in the Swarm at 10.0.0.2, which is not its address"],
     ),
     (
-        |s| report(&mut s.members[3], facts::CLOCK_OFFSET.key, "2592000999"),
+        |s| report(&mut s.members[3], facts::CLOCK_OFFSET, "2592000999"),
         &["fails w1: has a clock that is 30 d ahead"],
     ),
     // The leader's own clock is wrong, so all others seem to be.
     (
         |s| {
             for other in &mut s.members[1..] {
-                report(other, facts::CLOCK_OFFSET.key, "-9000");
+                report(other, facts::CLOCK_OFFSET, "-9000");
             }
         },
         &["warns s1: has a clock that is 9 s ahead"],
     ),
     (
-        |s| report(&mut s.members[3], facts::DISK_FREE.key, "1073741824"),
+        |s| report(&mut s.members[3], facts::DISK_FREE, "1073741824"),
         &["warns w1: has 1024 MiB left on its disk"],
     ),
     (
-        |s| {
-            report(
-                &mut s.members[3],
-                facts::CERTIFICATE_EXPIRES.key,
-                "999999999",
-            )
-        },
+        |s| report(&mut s.members[3], facts::CERTIFICATE_EXPIRES, "999999999"),
         &["fails w1: has an expired certificate"],
     ),
     (
-        |s| {
-            report(
-                &mut s.members[3],
-                facts::CERTIFICATE_EXPIRES.key,
-                "1000003600",
-            )
-        },
+        |s| report(&mut s.members[3], facts::CERTIFICATE_EXPIRES, "1000003600"),
         &["warns w1: has a certificate that expires in 60 min"],
     ),
     (
@@ -316,7 +288,7 @@ fn r12_a_copied_data_folder_is_named_with_both_addresses() {
         status.members[1].address = "10.0.0.2".into();
         report(
             &mut status.members[1],
-            facts::SECOND_ADDRESS.key,
+            facts::SECOND_ADDRESS,
             "10.0.0.9:8300",
         );
     });
@@ -356,9 +328,9 @@ const VOLUMES: &[([&str; 4], &[&str])] = &[
 fn a_service_that_moved_away_from_its_data_fails() {
     for ([services, s1, w1, w2], expected) in VOLUMES {
         let found = found(|status| {
-            report(&mut status.members[0], facts::SWARM_SINGLE.key, services);
+            report(&mut status.members[0], facts::SWARM_SINGLE, services);
             for (member, volumes) in [(0, s1), (3, w1), (4, w2)] {
-                report(&mut status.members[member], facts::VOLUMES.key, volumes);
+                report(&mut status.members[member], facts::VOLUMES, volumes);
             }
         });
         assert_eq!(found, *expected, "{services}; {s1}; {w1}; {w2}");
@@ -368,17 +340,9 @@ fn a_service_that_moved_away_from_its_data_fails() {
 #[test]
 fn the_data_on_a_silent_machine_is_remembered() {
     let mut status = whole();
-    report(&mut status.members[0], facts::SWARM_SINGLE.key, "db=3");
-    report(
-        &mut status.members[3],
-        facts::VOLUMES.key,
-        "data=999999000/db",
-    );
-    report(
-        &mut status.members[4],
-        facts::VOLUMES.key,
-        "data=999999990/db",
-    );
+    report(&mut status.members[0], facts::SWARM_SINGLE, "db=3");
+    report(&mut status.members[3], facts::VOLUMES, "data=999999000/db");
+    report(&mut status.members[4], facts::VOLUMES, "data=999999990/db");
     status.members[3].status = "lapsed".into();
     let findings = findings(&status);
     let problems: Vec<String> = findings.iter().map(ToString::to_string).collect();
@@ -421,18 +385,16 @@ fn a_machine_that_has_not_joined_is_missed_only_by_whoever_expects_it() {
 #[test]
 fn a_server_without_all_images_is_not_whole() {
     let copying = |status: &mut ClusterStatus| {
-        report(&mut status.members[0], facts::IMAGES_MISSING.key, "0");
-        report(&mut status.members[2], facts::IMAGES_MISSING.key, "?");
+        report(&mut status.members[0], facts::IMAGES_MISSING, "0");
+        report(&mut status.members[2], facts::IMAGES_MISSING, "?");
     };
     assert_eq!(found(copying), ["fails s3: does not have all images yet"]);
-    assert!(
-        found(|status| report(&mut status.members[0], facts::IMAGES_MISSING.key, "0")).is_empty()
-    );
+    assert!(found(|status| report(&mut status.members[0], facts::IMAGES_MISSING, "0")).is_empty());
     let mut status = whole();
     for (fact, text) in [
-        (facts::IMAGES_MISSING.key, "3"),
-        (facts::IMAGES_MISSING_BYTES.key, "5000000"),
-        (facts::IMAGES_MISSING_SINCE.key, "999999999000"),
+        (facts::IMAGES_MISSING, "3"),
+        (facts::IMAGES_MISSING_BYTES, "5000000"),
+        (facts::IMAGES_MISSING_SINCE, "999999999000"),
     ] {
         report(&mut status.members[2], fact, text);
     }
@@ -467,7 +429,7 @@ fn a_roll_waits_for_services_that_failed_after_a_node_was_lost() {
     let down = |status: &mut ClusterStatus, since: Option<&str>| {
         status.failing = vec![fails("web", 0, &["w1"])];
         if let Some(since) = since {
-            report(&mut status.members[0], facts::SERVICES_FAIL.key, since);
+            report(&mut status.members[0], facts::SERVICES_FAIL, since);
         }
     };
     let waits = ["web is down: it fails on w1"];

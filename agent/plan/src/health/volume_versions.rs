@@ -67,7 +67,7 @@ mod tests {
         ] {
             let mut status = whole();
             status.members[member].version = version.into();
-            report(&mut status.members[0], facts::VOLUMES_PINNED.key, volumes);
+            report(&mut status.members[0], facts::VOLUMES_PINNED, volumes);
             status.findings = findings(&status);
             assert_eq!(status.findings.len(), usize::from(expected.is_some()));
             assert_eq!(upgrade_blockers(&status), []);

@@ -140,11 +140,7 @@ mod tests {
         let db = r#"[{"service":"db","target":"/srv/data"}]"#;
         let cache = r#"[{"service":"cache","target":"/data"}]"#;
         for (member, fact) in [(0, db), (1, db), (2, ""), (3, cache)] {
-            report(
-                &mut status.members[member],
-                facts::VOLUMES_ANONYMOUS.key,
-                fact,
-            );
+            report(&mut status.members[member], facts::VOLUMES_ANONYMOUS, fact);
         }
         let found = findings(&status);
         assert_eq!((found.len(), found[0].severity), (1, Severity::Warns));
@@ -167,14 +163,15 @@ mod tests {
             (3, facts::VOLUMES.key, "logs=1"),
             (4, facts::VOLUMES.key, "logs=2/db"),
         ] {
-            report(&mut status.members[member], key, fact);
+            let report = &mut status.members[member].report;
+            report.insert(key.into(), fact.into());
         }
         let next = &findings(&status)[0].next;
         assert!(
             next.contains("swarmer volume move rows w1 --force"),
             "{next}"
         );
-        report(&mut status.members[3], facts::VOLUMES.key, "");
+        report(&mut status.members[3], facts::VOLUMES, "");
         let next = &findings(&status)[0].next;
         assert!(next.contains("swarmer volume pin logs"), "{next}");
     }

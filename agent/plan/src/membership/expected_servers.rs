@@ -5,8 +5,7 @@ use swarmer_core::model::{ClusterStatus, Impact};
 /// `voters`: how many shall vote from now on.
 #[must_use]
 pub fn impact(status: &ClusterStatus, voters: usize) -> Impact {
-    let servers = status.members.iter().filter(|node| node.is_server());
-    let servers = servers.count();
+    let servers = status.servers().count();
     let vote = status.voters.len();
     let mut costs = Vec::new();
     if voters.is_multiple_of(2) {

@@ -32,7 +32,7 @@ pub fn is_too_early(earlier: &[Task], tasks: &[Task]) -> bool {
         .filter(|task| earlier.iter().all(|old| old.id != task.id));
     new.clone()
         .all(|task| task.error.is_empty() && !task.has_ended())
-        && new.any(|task| TaskState::parse(&task.state) != TaskState::Running)
+        && new.any(|task| task.state() != TaskState::Running)
 }
 
 #[cfg(test)]

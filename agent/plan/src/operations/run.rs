@@ -25,6 +25,7 @@ use crate::spec::pins::{ServiceVolumes, constraint, set_pin};
 use crate::spec::replicas::FAILOVER_LABEL;
 use crate::spec::slow_stop;
 use crate::spec::stopped::NO_NODE;
+use crate::spec::task::TaskState;
 use crate::volumes::Summary;
 
 pub const SHELL: &str = "/bin/sh";
@@ -312,18 +313,19 @@ pub enum Start {
 /// How far the run's task has come, `elapsed` after its service was created.
 #[must_use]
 pub fn start(task: &Task, main: MainProcess, elapsed: Duration) -> Start {
+    use TaskState::{Assigned, New, Pending};
     let error = match task.error.as_str() {
         "" => format!("the task is in the state {}", task.state),
         error => error.to_owned(),
     };
-    let has_exited = task.state == "complete" || error.contains("non-zero exit");
-    match (task.state.as_str(), main) {
-        ("running", _) => Start::Started,
+    let has_exited = task.state() == TaskState::Complete || error.contains("non-zero exit");
+    match (task.state(), main) {
+        (TaskState::Running, _) => Start::Started,
         (_, MainProcess::Command) if has_exited => Start::Started,
-        ("failed", MainProcess::Shell) if error.contains(SHELL) => Start::NoShell,
-        ("rejected", _) if error.to_lowercase().contains("image") => Start::NoImage(error),
+        (TaskState::Failed, MainProcess::Shell) if error.contains(SHELL) => Start::NoShell,
+        (TaskState::Rejected, _) if error.to_lowercase().contains("image") => Start::NoImage(error),
         _ if task.has_ended() || !task.is_wanted => Start::Failed(error),
-        ("new" | "pending" | "assigned", _) if elapsed > LONGEST_PENDING => Start::Failed(error),
+        (New | Pending | Assigned, _) if elapsed > LONGEST_PENDING => Start::Failed(error),
         _ => Start::Waiting(error),
     }
 }

@@ -55,23 +55,28 @@ impl Task {
         }
     }
 
+    #[must_use]
+    pub fn state(&self) -> TaskState {
+        TaskState::parse(&self.state)
+    }
+
     /// A task stays in the state `starting` until its health check has passed.
     #[must_use]
     pub fn is_running(&self) -> bool {
-        TaskState::parse(&self.state).is_started() && !self.container.is_empty()
+        self.state().is_started() && !self.container.is_empty()
     }
 
     /// A manager rejects or orphans a task without waiting for its container. All other ends are reported by its node.
     #[must_use]
     pub fn may_have_running_container(&self) -> bool {
         use TaskState::{Complete, Failed, Shutdown};
-        let has_exited = matches!(TaskState::parse(&self.state), Complete | Failed | Shutdown);
+        let has_exited = matches!(self.state(), Complete | Failed | Shutdown);
         !has_exited && !self.container.is_empty()
     }
 
     #[must_use]
     pub fn has_ended(&self) -> bool {
-        TaskState::parse(&self.state).is_final()
+        self.state().is_final()
     }
 }
 
@@ -98,7 +103,7 @@ pub fn choose_replica<'t>(
         (
             !is_reachable(&task.node),
             !task.is_wanted,
-            task.state != "running",
+            task.state() != TaskState::Running,
         )
     });
     let replica = index.map_or("replica".to_owned(), |index| format!("replica {index}"));

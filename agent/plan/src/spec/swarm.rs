@@ -4,16 +4,19 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
+use serde::de::value::{Error, StrDeserializer};
 use serde::{Deserialize, Serialize};
 
 use super::container::Port;
 
 /// What a node reports about its engine, for the verdict on the cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum EngineRole {
     /// The configuration leaves the engine alone.
     Off,
     /// The engine does not answer.
+    #[serde(rename = "silent")]
     Unreachable,
     Starting,
     Manager,
@@ -25,30 +28,17 @@ pub enum EngineRole {
     Left,
 }
 
-pub(crate) const ENGINE_ROLES: [(&str, EngineRole); 8] = [
-    ("off", EngineRole::Off),
-    ("silent", EngineRole::Unreachable),
-    ("starting", EngineRole::Starting),
-    ("manager", EngineRole::Manager),
-    ("no-quorum", EngineRole::NoQuorum),
-    ("worker", EngineRole::Worker),
-    ("blocked", EngineRole::Blocked),
-    ("left", EngineRole::Left),
-];
-
 impl fmt::Display for EngineRole {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let word = ENGINE_ROLES.iter().find(|(_, role)| role == self);
-        f.write_str(word.map_or("", |(word, _)| word))
+        self.serialize(f)
     }
 }
 
 impl FromStr for EngineRole {
-    type Err = ();
+    type Err = Error;
 
-    fn from_str(text: &str) -> Result<Self, ()> {
-        let role = ENGINE_ROLES.iter().find(|(word, _)| *word == text);
-        role.map(|(_, role)| *role).ok_or(())
+    fn from_str(text: &str) -> Result<Self, Error> {
+        Self::deserialize(StrDeserializer::new(text))
     }
 }
 

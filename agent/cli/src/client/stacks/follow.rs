@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
 use std::time::{Duration, Instant};
 
+use swarmer_core::model::Lenient::Known;
 use swarmer_core::model::list;
-use swarmer_plan::deploys::DeploySummary;
 use swarmer_plan::deploys::verdict::{DeployResult, Report, rollback_timeout};
+use swarmer_plan::deploys::{DeployState, DeploySummary};
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 use swarmer_runtime::http_client::{AgentClient, Target, escape_path};
 use swarmer_runtime::task::clock;
@@ -210,7 +211,7 @@ impl StackClient {
     ) -> Result<Poll<Reached>, Failure> {
         let report = &deploy.report;
         let writing = || Poll::Waiting("the Swarm services are being created or updated".into());
-        match (report.result, deploy.state.as_str()) {
+        match (report.result, &deploy.state) {
             (Some(DeployResult::Succeeded), _) => {
                 Ok(Poll::Done(Reached::Succeeded(report.failing_urls.clone())))
             }
@@ -245,13 +246,15 @@ impl StackClient {
             } else {
                 Poll::Waiting(report.waiting.join("; "))
             }),
-            (_, "wanted") if report.waiting.is_empty() => Ok(writing()),
-            (_, "wanted") => Ok(Poll::Done(Reached::Started)),
-            (_, "failed") => {
+            (_, Known(DeployState::Wanted)) if report.waiting.is_empty() => Ok(writing()),
+            (_, Known(DeployState::Wanted)) => Ok(Poll::Done(Reached::Started)),
+            (_, Known(DeployState::Failed)) => {
                 let error = deploy.error.clone().unwrap_or_default();
                 Err(Failure::new(error, self.see_history()))
             }
-            (_, "replaced") => Err(self.superseded("a newer deploy has replaced this one")),
+            (_, Known(DeployState::Replaced)) => {
+                Err(self.superseded("a newer deploy has replaced this one"))
+            }
             _ => Ok(Poll::Done(Reached::Written)),
         }
     }

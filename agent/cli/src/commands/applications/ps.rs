@@ -12,6 +12,7 @@ use swarmer_core::model::duration::age;
 use swarmer_plan::health::service_health::{Health, Mode};
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::json::{items, string};
+use swarmer_plan::spec::task::TaskState;
 use swarmer_plan::stacks::stack_changes::name_in_file;
 use swarmer_runtime::http_client::{AgentClient, escape_path};
 use swarmer_runtime::task::clock;
@@ -253,10 +254,8 @@ fn task_table(tasks: &[TaskOverview], now: u64) -> Table {
         "TASK", "SLOT", "NODE", "STATE", "FOR", "CPU", "MEMORY", "IMAGE", "ERROR",
     ]);
     for task in tasks {
-        let state = match (task.current, task.state.as_str()) {
-            (false, "running") => "stopping",
-            (_, state) => state,
-        };
+        let is_stopping = !task.current && TaskState::parse(&task.state) == TaskState::Running;
+        let state = if is_stopping { "stopping" } else { &task.state };
         let slot = (task.slot > 0).then(|| task.slot.to_string());
         let cpu = task.usage.cpu_percent.map(|cpu| format!("{cpu:.1}%"));
         table.row([

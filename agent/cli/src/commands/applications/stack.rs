@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use swarmer_api::responses::StackSummary;
-use swarmer_plan::deploys::DeploySummary;
 use swarmer_plan::deploys::backups::BackupLink;
 use swarmer_plan::deploys::verdict::DeployResult;
+use swarmer_plan::deploys::{DeployState, DeploySummary};
 use swarmer_plan::spec::stack::Stack;
 use swarmer_runtime::http_client::{Request, escape_path};
 use swarmer_runtime::task::clock;
@@ -124,16 +124,17 @@ impl Rollback {
 }
 
 /// A deploy by version 0.2.0 has no result, only a state.
-fn state(deploy: &DeploySummary) -> &str {
-    match deploy.report.result {
+fn state(deploy: &DeploySummary) -> String {
+    let word = match deploy.report.result {
         Some(DeployResult::InProgress) => "in progress",
         Some(DeployResult::Succeeded) => "succeeded",
         Some(DeployResult::Failed) => "failed",
         Some(DeployResult::RolledBack) => "rolled back",
         Some(DeployResult::Superseded) => "superseded",
-        None if deploy.state == "wanted" => "pending",
-        None => &deploy.state,
-    }
+        None if deploy.state == DeployState::Wanted => "pending",
+        None => return deploy.state.to_string(),
+    };
+    word.to_owned()
 }
 
 /// Explains why a deploy has failed, or what it waits for.
@@ -200,7 +201,7 @@ async fn list(connect: &Connect<'_>) -> Result<(), Failure> {
             of(|deploy| deploy.number.to_string()),
             of(|deploy| clock::utc(deploy.time)),
             of(|deploy| deploy.by.clone()),
-            of(|deploy| state(deploy).to_owned()),
+            of(state),
         ]);
     }
     output::raw(table.render().as_bytes())
@@ -239,7 +240,7 @@ async fn history(name: &str, connect: &Connect<'_>) -> Result<(), Failure> {
     deploys.reverse();
     let mut table = Table::new(&["DEPLOY", "COMMIT", "WHEN (UTC)", "BY", "STATE", "CHANGES"]);
     for deploy in deploys {
-        let state = state(&deploy).to_owned();
+        let state = state(&deploy);
         let back = deploy.back_to.map(|number| format!("rollback to {number}"));
         let what: Vec<String> = back
             .into_iter()

@@ -256,8 +256,7 @@ impl Restoration {
         let expect = plan.layout.cluster.expect;
         let status = Box::pin(server.status()).await?;
         // Servers may have been added since an interrupted run.
-        let servers = status.members.iter().filter(|member| member.is_server());
-        if status.expect != Some(expect) && servers.count() <= expect as usize {
+        if status.expect != Some(expect) && status.servers().count() <= expect as usize {
             server
                 .swarmer(&format!("members expect {expect} --yes"))
                 .await?;

@@ -26,7 +26,7 @@ use swarmer_plan::spec::pins::pinned_by;
 use swarmer_plan::spec::replicas::Replicas;
 use swarmer_plan::spec::slow_stop;
 use swarmer_plan::spec::stopped::is_stopped;
-use swarmer_plan::spec::task::{TaskView, is_current, masked_error};
+use swarmer_plan::spec::task::{TaskState, TaskView, is_current, masked_error};
 use swarmer_plan::stacks::retired_jobs::retired_at;
 use swarmer_plan::swarm::{Records, crowded};
 use swarmer_runtime::http_client::Request;
@@ -307,7 +307,8 @@ fn task(found: &Value, service: &Value, nodes: &NodeStates<'_>) -> Task {
     };
     let status = &found["Status"];
     let state = TaskView::of(found).state_name();
-    let error = Some(masked_error(found)).filter(|error| !error.is_empty() && state != "complete");
+    let error = Some(masked_error(found))
+        .filter(|error| !error.is_empty() && TaskState::parse(state) != TaskState::Complete);
     Task {
         id: string(&found["ID"]).to_owned(),
         slot: found["Slot"].as_u64().unwrap_or(0),
@@ -327,7 +328,8 @@ fn task(found: &Value, service: &Value, nodes: &NodeStates<'_>) -> Task {
 
 fn task_overview(task: Task, current: bool) -> TaskOverview {
     // Docker keeps the last state that a dead node has reported.
-    let is_unknown = task.node_state == NodeState::Unreachable && task.state == "running";
+    let is_unknown =
+        task.node_state == NodeState::Unreachable && task.state() == TaskState::Running;
     let unreachable = is_unknown.then(|| format!("node {} is unreachable", task.node));
     TaskOverview {
         id: task.id,

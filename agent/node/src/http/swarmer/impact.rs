@@ -51,10 +51,7 @@ async fn of_removal_now(api: &Api, node: &str, how: Removal) -> Impact {
         .any(|member| member.name == node && member.is_server());
     let unconfirmed = |status: &ClusterStatus, waited| -> Vec<NodeId> {
         let names = health::unconfirmed(status, waited);
-        let servers = status
-            .members
-            .iter()
-            .filter(|member| member.is_server() && member.name != node);
+        let servers = status.servers().filter(|member| member.name != node);
         let unheard = servers.filter(|server| {
             is_server && status.problem.is_none() && names.contains(&server.name.as_str())
         });

@@ -81,14 +81,14 @@ fn of_the_cluster(api: &Api) -> [Metric; 4] {
     let state = api.store().state();
     let contact = api.store().contact();
     let members = [
-        ("alive", MemberStatus::Alive),
-        ("lapsed", MemberStatus::Lapsed),
-        ("failed", MemberStatus::Failed),
-        ("leaving", MemberStatus::Leaving),
+        MemberStatus::Alive,
+        MemberStatus::Lapsed,
+        MemberStatus::Failed,
+        MemberStatus::Leaving,
     ];
-    let members = members.map(|(word, status)| {
+    let members = members.map(|status| {
         let such = state.members().filter(|member| member.status == status);
-        (word, such.count() as u64)
+        (status.as_str(), such.count() as u64)
     });
     let known = "1 if this node knows of a Raft leader that has a quorum, otherwise 0";
     let age = "Time since the last contact with the leader";

@@ -8,6 +8,7 @@ use swarmer_api::swarm::TaskOverview;
 use swarmer_core::model::Member;
 use swarmer_core::proxy::site::Site;
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
+use swarmer_plan::spec::task::TaskState;
 
 use crate::docker::services::{UsageByTask, cluster_nodes};
 use crate::http::Api;
@@ -68,7 +69,7 @@ async fn read_usage(api: &Api, service_id: &str, tasks: &[TaskOverview]) -> Usag
     let Some(reader) = api.parts().usage.get() else {
         return UsageByTask::new();
     };
-    let has_container = |task: &&TaskOverview| matches!(&*task.state, "starting" | "running");
+    let has_container = |task: &&TaskOverview| TaskState::parse(&task.state).is_started();
     let nodes = tasks.iter().filter(has_container);
     let nodes: BTreeSet<&str> = nodes.map(|task| task.node.as_str()).collect();
     let mut reads = Vec::new();

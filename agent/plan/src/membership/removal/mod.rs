@@ -120,8 +120,7 @@ fn without_server(status: &ClusterStatus, server: &MemberSummary, how: Removal) 
         return None;
     }
     let name = &server.name;
-    let others = status.members.iter();
-    let others = others.filter(|other| other.is_server() && other.name != *name);
+    let others = status.servers().filter(|other| other.name != *name);
     let (voters, spare): (Vec<_>, Vec<_>) = others.partition(|other| other.voter);
     if voters.is_empty() && spare.is_empty() {
         let text = format!(

@@ -164,8 +164,7 @@ fn left_out(status: &ClusterStatus, member: &MemberSummary, accepted: bool) -> O
     if accepted {
         return None;
     }
-    let servers = status.members.iter().filter(|member| member.is_server());
-    if member.is_server() && servers.count() == 1 {
+    if member.is_server() && status.servers().count() == 1 {
         return Some(
             "it is the only server: keys, tokens and the CA would be lost with it".to_owned(),
         );

@@ -17,6 +17,7 @@ use swarmer_plan::operations::logs::{Line, keep_tails, parse_time};
 use swarmer_plan::operations::selection::{display_name, name};
 use swarmer_plan::spec::job_labels::is_template;
 use swarmer_plan::spec::json::{string, unix_millis};
+use swarmer_plan::spec::task::TaskState;
 use swarmer_runtime::task::clock;
 
 use super::log_streams::{LogStream, Range};
@@ -65,7 +66,7 @@ impl Arguments {
                 gap = Some((covered, task.created));
             }
             // Nothing is missing after a job has completed.
-            covered = covered.max(if task.has_ended() && task.state != "complete" {
+            covered = covered.max(if task.has_ended() && task.state() != TaskState::Complete {
                 task.since
             } else {
                 u64::MAX

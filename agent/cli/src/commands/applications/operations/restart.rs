@@ -21,6 +21,7 @@ use swarmer_plan::spec::pins::ServiceVolumes;
 use swarmer_plan::spec::replicas::is_half_way;
 use swarmer_plan::spec::slow_stop::stop_time;
 use swarmer_plan::spec::stopped::is_stopped;
+use swarmer_plan::spec::task::TaskState;
 use swarmer_runtime::http_client::{Request, escape_path};
 use swarmer_runtime::task::clock;
 
@@ -130,7 +131,9 @@ pub(crate) async fn restart(
             .any(|candidate| candidate == name || candidate == short);
         let summary = ServiceVolumes::of(name, &service["Spec"]);
         let previous = services.tasks(&[name]).await?;
-        let has_finished = previous.last().is_some_and(|task| task.state == "complete");
+        let has_finished = previous
+            .last()
+            .is_some_and(|task| task.state() == TaskState::Complete);
         if let Some(obstacle) = nothing_to_restart(service, short) {
             output::note(&format!("{}. {}", obstacle.problem, obstacle.next));
             continue;

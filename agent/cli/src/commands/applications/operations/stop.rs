@@ -12,6 +12,7 @@ use swarmer_plan::operations::task::Task;
 use swarmer_plan::spec::job_labels::is_template;
 use swarmer_plan::spec::json::replica_count;
 use swarmer_plan::spec::stopped::is_stopped;
+use swarmer_plan::spec::task::TaskState;
 use swarmer_runtime::http_client::Request;
 
 use super::restart::{Change, Options, Until, carry_out, check, confirm, report};
@@ -157,7 +158,10 @@ fn is_active(spec: &Value, tasks: &[Task]) -> bool {
     let is_restarted = spec["TaskTemplate"]["RestartPolicy"]["Condition"]
         .as_str()
         .is_none_or(|when| when == "any");
-    let has_completed = !is_restarted && tasks.last().is_some_and(|task| task.state == "complete");
+    let has_completed = !is_restarted
+        && tasks
+            .last()
+            .is_some_and(|task| task.state() == TaskState::Complete);
     let is_idle = is_stopped(spec)
         || replica_count(spec) == Some(0) && !is_template(spec)
         || has_completed

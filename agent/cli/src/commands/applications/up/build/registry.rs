@@ -41,7 +41,7 @@ impl Registry {
     pub(super) async fn find(connect: &Connect<'_>, is_dry_run: bool) -> Result<Self, Failure> {
         let agent = connect.operator()?;
         let (_, status) = cluster_status::fetch_from(&agent).await?;
-        let servers = status.members.iter().filter(|member| member.is_server());
+        let servers = status.servers();
         let mut servers: Vec<_> = servers
             .filter_map(|server| {
                 Some((
