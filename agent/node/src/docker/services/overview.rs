@@ -25,7 +25,7 @@ use swarmer_plan::spec::pins::pinned_by;
 use swarmer_plan::spec::replicas::Replicas;
 use swarmer_plan::spec::slow_stop;
 use swarmer_plan::spec::stopped::is_stopped;
-use swarmer_plan::spec::task::{TaskView, is_current, masked_error};
+use swarmer_plan::spec::task::{TaskState, TaskView, is_current, masked_error};
 use swarmer_plan::spec::views::{ServiceView, SpecView, spec_of};
 use swarmer_plan::stacks::retired_jobs::retired_at;
 use swarmer_plan::swarm::{Records, crowded};
@@ -306,7 +306,8 @@ fn task(found: &Value, service: &Value, nodes: &NodeStates<'_>) -> Task {
         None => (id, NodeState::Unreachable, &Value::Null),
     };
     let state = task.state_name();
-    let error = Some(masked_error(found)).filter(|error| !error.is_empty() && state != "complete");
+    let is_complete = task.state() == TaskState::Complete;
+    let error = Some(masked_error(found)).filter(|error| !error.is_empty() && !is_complete);
     Task {
         id: task.id().to_owned(),
         slot: task.slot(),
@@ -325,7 +326,8 @@ fn task(found: &Value, service: &Value, nodes: &NodeStates<'_>) -> Task {
 
 fn task_overview(task: Task, current: bool) -> TaskOverview {
     // Docker keeps the last state that a dead node has reported.
-    let is_unknown = task.node_state == NodeState::Unreachable && task.state == "running";
+    let is_unknown =
+        task.node_state == NodeState::Unreachable && task.state() == TaskState::Running;
     let unreachable = is_unknown.then(|| format!("node {} is unreachable", task.node));
     TaskOverview {
         id: task.id,

@@ -11,6 +11,7 @@ use swarmer_plan::operations::stop::{Dependencies, start_rank, with_dependencies
 use swarmer_plan::operations::task::Task;
 use swarmer_plan::spec::job_labels::is_template;
 use swarmer_plan::spec::stopped::is_stopped;
+use swarmer_plan::spec::task::TaskState;
 use swarmer_plan::spec::views::{SpecView, spec_of};
 use swarmer_runtime::http_client::Request;
 
@@ -154,8 +155,8 @@ fn is_active(spec: &Value, tasks: &[Task]) -> bool {
     let has_task = tasks
         .iter()
         .any(|task| task.is_running() || task.is_wanted && !task.has_ended());
-    let has_completed =
-        SpecView(spec).may_end() && tasks.last().is_some_and(|task| task.state == "complete");
+    let last = tasks.last().map(Task::state);
+    let has_completed = SpecView(spec).may_end() && last == Some(TaskState::Complete);
     let is_idle = is_stopped(spec)
         || SpecView(spec).replicas() == Some(0) && !is_template(spec)
         || has_completed
