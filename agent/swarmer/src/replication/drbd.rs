@@ -12,7 +12,7 @@ use super::program::{Result, remove, run};
 use super::{mount, stall};
 
 /// The kernel freezes a primary that loses its peer, and detaches a disk that fails.
-/// `c-min-rate` limits a resync or verification while the application writes (docs/reference/benchmarks.md).
+/// `c-min-rate` limits a resync or verification while the application writes (decision 34).
 const DISK_OPTIONS: &str = "--fencing=resource-and-stonith --on-io-error=detach --c-fill-target=2048 --c-max-rate=100M --c-min-rate=40M";
 /// A write is complete when both disks have it. A peer counts as lost after 3 s.
 const NET_OPTIONS: &str = "--protocol=C --timeout=30 --ping-int=1 --ping-timeout=20 --connect-int=2 --ko-count=7 --max-buffers=8000 --cram-hmac-alg=sha256 --verify-alg=sha256";
