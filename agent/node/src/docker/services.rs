@@ -300,7 +300,13 @@ mod tests {
             node: "w1".to_owned(),
             error: "No such image".to_owned(),
         };
-        let of = |replicas| errors(places(tasks.iter(), replicas), &names, true);
+        let of = |replicas| {
+            errors(
+                places(tasks.iter().map(TaskView::of), replicas),
+                &names,
+                true,
+            )
+        };
         assert_eq!(of(Some(2)), [error]);
         let given_up = of(Some(3)).into_iter().map(|task_error| task_error.error);
         assert_eq!(given_up.collect::<Vec<_>>(), ["No such image", "exit (1)"]);
@@ -311,7 +317,7 @@ mod tests {
         let old = task(1, 1, "shutdown", "failed", "exit (1)");
         let mut new = task(1, 2, "running", "preparing", "");
         new["Spec"] = json!({});
-        let places = places([&old, &new].into_iter(), Some(1));
+        let places = places([&old, &new].map(TaskView::of).into_iter(), Some(1));
         assert_eq!(errors(places, &HashMap::new(), true), []);
     }
 
@@ -319,7 +325,11 @@ mod tests {
     fn a_job_has_ended_when_its_newest_task_has() {
         let done = task(0, 3, "complete", "complete", "");
         let again = task(0, 4, "running", "preparing", "");
-        assert!(has_ended(&places([&done].into_iter(), None)[0]));
-        assert!(!has_ended(&places([&done, &again].into_iter(), None)[0]));
+        assert!(has_ended(
+            &places([&done].map(TaskView::of).into_iter(), None)[0]
+        ));
+        assert!(!has_ended(
+            &places([&done, &again].map(TaskView::of).into_iter(), None)[0]
+        ));
     }
 }

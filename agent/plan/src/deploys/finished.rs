@@ -187,6 +187,8 @@ pub fn after_plan(stack: &mut Stack, may_finish: &BTreeSet<String>, plan: &mut S
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::stacks::stack_changes::service_changes;
 

@@ -4,6 +4,7 @@ use super::*;
 use crate::deploys::{Deploy, Progress};
 use crate::registry::{Algorithm, Manifest};
 use crate::spec::image_copy::original;
+use crate::spec::labels::STACK_LABEL;
 use crate::stacks::stack_changes::{Act, service_changes};
 
 fn digest(byte: u8) -> Digest {

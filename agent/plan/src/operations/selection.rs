@@ -130,6 +130,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::spec::labels::STACK_LABEL;
 
     #[test]
     fn names_select_services_and_typos_get_the_nearest_name() {

@@ -104,7 +104,7 @@ mod tests {
     fn codes(present: &[Value], wanted: &[Value]) -> Vec<String> {
         let services = wanted
             .iter()
-            .map(|spec| (string(&spec["Name"]).to_owned(), spec.clone()))
+            .map(|spec| (SpecView(spec).name().to_owned(), spec.clone()))
             .collect();
         let stack = Stack {
             name: "b".to_owned(),

@@ -291,6 +291,8 @@ pub fn misuse(volume: &str, services: &[ServiceVolumes]) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

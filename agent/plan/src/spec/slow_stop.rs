@@ -160,6 +160,8 @@ pub fn differ_in_tasks(one: &Value, other: &Value) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

@@ -72,6 +72,8 @@ pub fn start(spec: &mut Value) {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -96,7 +98,10 @@ mod tests {
         let mut spec = json!({ "Mode": { "Replicated": {} } });
         stop(&mut spec, 1);
         assert_eq!(
-            (replica_count(&spec), constraints(&spec).count()),
+            (
+                SpecView(&spec).replicas(),
+                SpecView(&spec).constraints().count()
+            ),
             (Some(0), 0)
         );
     }
@@ -108,6 +113,6 @@ mod tests {
         spec["Mode"]["Replicated"]["Replicas"] = json!(1);
         assert!(!is_stopped(&spec));
         start(&mut spec);
-        assert_eq!(replica_count(&spec), Some(1));
+        assert_eq!(SpecView(&spec).replicas(), Some(1));
     }
 }

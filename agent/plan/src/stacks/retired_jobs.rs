@@ -128,6 +128,8 @@ pub fn after_plan(stack: &mut Stack, plan: &StackPlan) {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::deploys::rollout::Goal;
     use crate::stacks::stack_changes::{Act, service_changes};
@@ -187,7 +189,7 @@ mod tests {
         let mut spec = retired(&active, [&failure]).unwrap();
         assert_eq!(spec["Mode"]["ReplicatedJob"]["TotalCompletions"], 0);
         assert_eq!(retired_at(&spec), None);
-        assert!(TaskView::of(failure).is_current(&service(&spec, 3)));
+        assert!(TaskView::of(&failure).is_current(&service(&spec, 3)));
         // Swarm may have deleted the failed task by the time of the next deploy.
         let present = Observation {
             services: vec![service(&spec, 3)],

@@ -3,6 +3,7 @@ use swarmer_core::model::grant::Grant;
 use swarmer_core::model::{FailingService, Finding, MemberSummary};
 
 use super::*;
+use crate::spec::labels::STACK_LABEL;
 
 fn spec(stack: &str, name: &str, variables: &[&str]) -> Value {
     json!({

@@ -4,6 +4,7 @@ mod dependencies;
 use serde_json::json;
 
 use super::*;
+use crate::spec::json::string;
 
 /// 2001-09-09T01:46:40Z, when each test begins.
 const START: u64 = 1_000_000_000_000;
