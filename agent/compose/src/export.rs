@@ -12,6 +12,7 @@ use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::image_copy::original_of;
 use swarmer_plan::spec::json::{container_spec, items, string};
 use swarmer_plan::spec::labels::{IMAGE_LABEL, STACK_LABEL};
+use swarmer_plan::spec::views::SpecView;
 use swarmer_plan::stacks::stack_changes::facts::{compose_key, line};
 use swarmer_plan::stacks::stack_changes::{name_in_file, service_changes};
 
@@ -89,10 +90,7 @@ pub fn compose_file(spec: &Value, networks: &BTreeMap<String, Value>) -> String 
         sections: BTreeMap::new(),
     };
     let service = Service {
-        image: dollars(json!(image(spec)))
-            .as_str()
-            .unwrap_or_default()
-            .to_owned(),
+        image: string(&dollars(json!(image(spec)))).to_owned(),
         keys: writer.service(spec, networks),
     };
     let file = File {
@@ -173,6 +171,7 @@ impl Writer<'_> {
         }
         let task = &spec["TaskTemplate"];
         let container = container_spec(spec);
+        let mounts = SpecView(spec).mounts();
         let reserved = &task["Resources"]["Reservations"]["GenericResources"];
         for (key, value) in [
             ("deploy.labels", labels(&spec["Labels"])),
@@ -195,12 +194,7 @@ impl Writer<'_> {
                 items(&spec["EndpointSpec"]["Ports"]).map(port).collect(),
             ),
             ("networks", self.networks(&task["Networks"], networks)),
-            (
-                "volumes",
-                items(&container["Mounts"])
-                    .map(|mount| self.mount(mount))
-                    .collect(),
-            ),
+            ("volumes", mounts.map(|mount| self.mount(mount.0)).collect()),
             (
                 "configs",
                 self.files("configs", &container["Configs"], "ConfigName"),

@@ -43,7 +43,7 @@ pub use self::translate::{
 };
 pub use keys::bytes;
 use swarmer_core::config::diagnostics::Diagnostics;
-use swarmer_core::config::error::{ConfigError, ConfigErrors, Problem};
+use swarmer_core::config::error::{ConfigErrors, Problem};
 use swarmer_core::config::field::Field;
 use swarmer_core::config::yaml::{self, Node};
 use swarmer_plan::spec::stack::{KeyPath, Stack};
@@ -111,14 +111,8 @@ impl ComposeFile<'_> {
     }
 
     fn parse(&self) -> Result<Node, ConfigErrors> {
-        yaml::read(self.text).map_err(|(place, problem)| {
-            ConfigErrors(vec![ConfigError {
-                file: self.name.to_owned(),
-                place,
-                key: String::new(),
-                problem,
-            }])
-        })
+        yaml::read(self.text)
+            .map_err(|(place, problem)| ConfigErrors::of_file(self.name, place, problem))
     }
 
     fn stack(&self, root: &Node, filled: &[KeyPath], errors: &RefCell<Diagnostics>) -> Stack {

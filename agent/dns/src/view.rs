@@ -3,9 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use swarmer_core::model::{
-    MemberStatus, NodeRow, Role, SERF_HEALTH, ServiceQuery, ServiceRow, duration,
-};
+use swarmer_core::model::{NodeRow, SERF_HEALTH, ServiceQuery, ServiceRow, duration};
 use swarmer_core::state::{Instance, State};
 use swarmer_plan::leases::flapping;
 use swarmer_plan::services::prepared_queries;
@@ -256,7 +254,7 @@ impl DnsCatalog<'_> {
         let members = self
             .state
             .members()
-            .filter(|member| member.role == Role::Server && member.status == MemberStatus::Alive);
+            .filter(|member| member.is_live_server());
         members.map(|member| (member.name.as_str().to_owned(), member.address))
     }
 

@@ -11,7 +11,7 @@ use ipnet::{IpNet, Ipv4Net};
 use swarmer_cluster::store::Store;
 use swarmer_cluster::store::report::Report;
 use swarmer_core::config::{FLOATING_LABEL, Site};
-use swarmer_core::model::{MemberStatus, NodeId, Role};
+use swarmer_core::model::NodeId;
 use swarmer_plan::facts;
 use swarmer_plan::floating_ip::{FloatingReport, RELEASE_FILE, RUN_DIRECTORY, in_use, refusal};
 use swarmer_plan::proxy::SETTING;
@@ -83,9 +83,7 @@ pub async fn is_in_use(address: Ipv4Addr) -> bool {
 
 /// Gives the address to another server, if this one holds it, and returns when it has gone or after a deadline.
 pub(crate) async fn release(node: NodeId, store: &Store, data_dir: &Path) -> Result<(), DiskError> {
-    let has_other_server = store.state().members().any(|member| {
-        member.id != node && member.role == Role::Server && member.status == MemberStatus::Alive
-    });
+    let has_other_server = store.state().has_other_live_server(node);
     if !has_other_server || !Path::new(Site::PATH).exists() {
         return Ok(());
     }

@@ -141,8 +141,7 @@ impl Round for LossesLoop {
         };
         let is_alone = !progress.has_second_server;
         self.report.set(facts::SINGLE_REPLICA, is_alone);
-        let servers = state.members().filter(|member| member.role == Role::Server);
-        let is_joining = is_alone && servers.count() > 1;
+        let is_joining = is_alone && state.servers().count() > 1;
         if !is_joining && progress.is_searched && progress.unchecked.is_empty() {
             return Ok(Next::OnTick);
         }

@@ -8,7 +8,7 @@ pub mod spread;
 
 use std::time::Duration;
 
-use swarmer_core::model::{ClusterTime, Member, Role, version_of};
+use swarmer_core::model::{ClusterTime, Member, version_of};
 use swarmer_core::state::{Record, State};
 
 pub use semver::Version;
@@ -146,16 +146,16 @@ impl Readers {
 #[must_use]
 pub fn can_list_api_labels(state: &State) -> bool {
     state
-        .members()
-        .all(|member| member.role != Role::Server || version_of(member) >= Version::new(0, 7, 0))
+        .servers()
+        .all(|member| version_of(member) >= Version::new(0, 7, 0))
 }
 
 /// Whether every server would end the wait for a container that stops slowly (V5).
 #[must_use]
 pub fn can_await_stops(state: &State) -> bool {
     state
-        .members()
-        .all(|member| member.role != Role::Server || version_of(member) >= Version::new(0, 5, 0))
+        .servers()
+        .all(|member| version_of(member) >= Version::new(0, 5, 0))
 }
 
 /// Whether this member answers the question of which containers still run.

@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
-use swarmer_core::config::{ConfigError, ConfigErrors, Problem, Site, decode};
+use swarmer_core::config::{ConfigErrors, Problem, Site, decode};
 
 const BEGIN: &str = "-----BEGIN ";
 const PEM_WIDTH: usize = 64;
@@ -28,12 +28,10 @@ pub fn of_this_host() -> Result<Site, ConfigErrors> {
     match fs::read(Site::PATH).and_then(|bytes| Ok(decode(&bytes)?)) {
         Ok(text) => parse(Path::new(Site::PATH), &text),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Site::default()),
-        Err(error) => Err(ConfigErrors(vec![ConfigError {
-            file: Site::PATH.to_owned(),
-            place: None,
-            key: String::new(),
-            problem: Problem::Unusable(error.to_string()),
-        }])),
+        Err(error) => {
+            let problem = Problem::Unusable(error.to_string());
+            Err(ConfigErrors::of_file(Site::PATH, None, problem))
+        }
     }
 }
 

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -344,10 +343,7 @@ impl OperatorFiles {
     }
 
     fn create(&self) -> Result<(), Failure> {
-        fs::DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&self.directory)
+        disk::create_private_directory(&self.directory)
             .map_err(|error| Failure::file("create", self.directory.display(), error))
     }
 

@@ -12,17 +12,13 @@ pub(crate) fn path(stack: &str) -> String {
 }
 
 pub(crate) async fn state(client: &AgentClient, stack: &str) -> Result<ProjectState, Failure> {
-    match connect::read(client, &path(stack)).await {
-        Err(Failure::Refused {
-            status: 404, from, ..
-        }) => Err(Failure::new(
-            format!(
-                "this command needs Swarmer 0.3.0 on all servers, but {from} runs an older version"
-            ),
-            "Upgrade the cluster first. Until then, use `swarmer deploy` and `swarmer stack rm`.",
-        )),
-        answer => answer,
-    }
+    let found = |from: &str| {
+        format!("this command needs Swarmer 0.3.0 on all servers, but {from} runs an older version")
+    };
+    let next =
+        "Upgrade the cluster first. Until then, use `swarmer deploy` and `swarmer stack rm`.";
+    let answer = connect::read(client, &path(stack)).await;
+    answer.map_err(|failure| failure.explain_404(found, next))
 }
 
 pub(crate) fn variables_path(stack: &str) -> String {
@@ -35,15 +31,10 @@ pub(crate) fn history_path(stack: &str) -> String {
 
 /// Explains the answer of a server that lacks a route.
 pub(crate) fn needs_0_5_0(failure: Failure) -> Failure {
-    match failure {
-        Failure::Refused {
-            status: 404, from, ..
-        } => Failure::new(
-            format!("this command needs Swarmer 0.5.0, but {from} runs an older version"),
-            "Upgrade the cluster first.",
-        ),
-        other => other,
-    }
+    failure.explain_404(
+        |from| format!("this command needs Swarmer 0.5.0, but {from} runs an older version"),
+        "Upgrade the cluster first.",
+    )
 }
 
 /// Returns the stored variables with their values. A cluster with an older server has none.

@@ -7,7 +7,7 @@ use swarmer_core::config::{AdminNetwork, Config};
 use swarmer_core::model::Name;
 
 use super::facts::{Facts, Swarm};
-use super::host_problems::Problem;
+use super::host_problems::{Problem, error, warning};
 use super::node_config;
 
 /// A larger difference between clocks is a failing finding, and a smaller one a warning.
@@ -90,23 +90,6 @@ impl Candidate {
     #[must_use]
     pub(crate) fn warning(&self, text: impl AsRef<str>, next: impl Into<String>) -> Problem {
         warning(format!("{}: {}", self.label, text.as_ref()), next)
-    }
-}
-
-#[must_use]
-pub(crate) fn error(text: impl Into<String>, next: impl Into<String>) -> Problem {
-    Problem {
-        text: text.into(),
-        next: next.into(),
-        is_fatal: true,
-    }
-}
-
-#[must_use]
-pub(crate) fn warning(text: impl Into<String>, next: impl Into<String>) -> Problem {
-    Problem {
-        is_fatal: false,
-        ..error(text, next)
     }
 }
 

@@ -3,8 +3,8 @@
 use swarmer_core::model::{ClusterStatus, MemberSummary, list};
 use swarmer_plan::membership::removal::{self, Removal};
 
-use super::candidate::{Candidate, error, warning};
-use super::host_problems::Problem;
+use super::candidate::Candidate;
+use super::host_problems::{Problem, error, warning};
 use super::node_config;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

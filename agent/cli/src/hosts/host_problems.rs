@@ -27,7 +27,8 @@ pub(crate) struct Problem {
     pub is_fatal: bool,
 }
 
-fn fatal(text: impl Into<String>, next: impl Into<String>) -> Problem {
+#[must_use]
+pub(crate) fn error(text: impl Into<String>, next: impl Into<String>) -> Problem {
     Problem {
         text: text.into(),
         next: next.into(),
@@ -35,10 +36,11 @@ fn fatal(text: impl Into<String>, next: impl Into<String>) -> Problem {
     }
 }
 
-fn warning(text: impl Into<String>, next: impl Into<String>) -> Problem {
+#[must_use]
+pub(crate) fn warning(text: impl Into<String>, next: impl Into<String>) -> Problem {
     Problem {
         is_fatal: false,
-        ..fatal(text, next)
+        ..error(text, next)
     }
 }
 
@@ -69,11 +71,11 @@ fn system(facts: &Facts) -> Option<Problem> {
     let system = &facts.system;
     let name = &system.name;
     if !system.has_apt {
-        return Some(fatal(format!("{name} has no apt"), SUPPORTED));
+        return Some(error(format!("{name} has no apt"), SUPPORTED));
     }
     if !system.has_systemd {
         let next = "Use a virtual or physical machine that boots with systemd, not a container.";
-        return Some(fatal("systemd is not running", next));
+        return Some(error("systemd is not running", next));
     }
     match (system.id.as_str(), system.version.as_str()) {
         ("debian", "12" | "13") | ("ubuntu", "24.04" | "26.04") => None,
@@ -92,7 +94,7 @@ fn disk(facts: &Facts) -> Option<Problem> {
     };
     let free = facts.disk_free / MIB;
     (free < needed && !facts.agent_running).then(|| {
-        fatal(
+        error(
             format!("the disk of /var/lib has only {free} MiB free"),
             format!("Free at least {needed} MiB. Images and backups need more."),
         )
@@ -134,11 +136,11 @@ fn ports(facts: &Facts, setup: &Setup) -> Vec<Problem> {
                 text,
                 "Free the port before you publish a service through Swarmer's proxy.",
             ),
-            Port::Tcp(53) | Port::Udp(53) => fatal(
+            Port::Tcp(53) | Port::Udp(53) => error(
                 text,
                 "Stop that DNS server, or bind it to another address, such as 127.0.0.2. The agent needs port 53 on 127.0.0.1, on the node's address and on Docker's bridges.",
             ),
-            _ => fatal(text, "Stop that program, or move it to another port."),
+            _ => error(text, "Stop that program, or move it to another port."),
         })
     };
     let mut problems: Vec<Problem> = needed.into_iter().filter_map(in_use).collect();
@@ -153,19 +155,19 @@ fn ports(facts: &Facts, setup: &Setup) -> Vec<Problem> {
 fn installation(docker: &Docker) -> Option<Problem> {
     Some(match docker {
         Docker::Missing | Docker::Running(_) => return None,
-        Docker::Snap => fatal(
+        Docker::Snap => error(
             "Docker is installed as a snap, which does not read /etc/docker",
             "Save its volumes, remove it with `snap remove docker`, and run this command again to install the distribution's Docker.",
         ),
-        Docker::Podman => fatal(
+        Docker::Podman => error(
             "the `docker` command is Podman, which has no Swarm mode",
             "Remove it with `apt-get remove podman-docker`, and run this command again to install Docker.",
         ),
-        Docker::Rootless => fatal(
+        Docker::Rootless => error(
             "Docker runs rootless, which does not support overlay networks",
             "Install the system-wide engine, and start it with `systemctl enable --now docker`.",
         ),
-        Docker::StoppedInSwarm => fatal(
+        Docker::StoppedInSwarm => error(
             "Docker is a member of a Swarm, but is not running, so that Swarm cannot be checked",
             "Run `systemctl start docker`, and then this command again.",
         ),
@@ -182,7 +184,7 @@ fn engine_settings(facts: &Facts) -> Option<Problem> {
         Ok(file) => file,
         Err(why) => {
             let next = "Correct the file. Docker cannot start with it either.";
-            return Some(fatal(format!("{path} is invalid: {why}"), next));
+            return Some(error(format!("{path} is invalid: {why}"), next));
         }
     };
     let allows_nftables = file
@@ -190,14 +192,14 @@ fn engine_settings(facts: &Facts) -> Option<Problem> {
         .is_some_and(|all| all["swarm-nftables"] == true);
     if file.get("firewall-backend").and_then(Value::as_str) == Some("nftables") && !allows_nftables
     {
-        return Some(fatal(
+        return Some(error(
             "Docker refuses Swarm mode with \"firewall-backend\": \"nftables\"",
             format!("Remove that setting from {path}, and run `systemctl restart docker`."),
         ));
     }
     let is_in_file = file.get("live-restore").and_then(Value::as_bool) == Some(true);
     (is_in_file || facts.engine().is_some_and(|engine| engine.live_restore)).then(|| {
-        fatal(
+        error(
             "Docker refuses Swarm mode while live-restore is on",
             format!("Set \"live-restore\": false in {path}, and run `systemctl reload docker`. Containers keep running."),
         )
@@ -210,7 +212,7 @@ fn running_engine(engine: &Engine, setup: &Setup) -> Vec<Problem> {
     if let (Some(Ok(major)), Some(Ok(minor))) = (numbers.next(), numbers.next())
         && (major, minor) < OLDEST_ENGINE
     {
-        problems.push(fatal(
+        problems.push(error(
             format!("Docker Engine {} is too old", engine.version),
             "Upgrade it to 20.10 or later.",
         ));
@@ -229,7 +231,7 @@ fn running_engine(engine: &Engine, setup: &Setup) -> Vec<Problem> {
         .as_ref()
         .is_some_and(|swarm| swarm.state == "locked")
     {
-        problems.push(fatal("its Swarm is locked", "Run `docker swarm unlock`."));
+        problems.push(error("its Swarm is locked", "Run `docker swarm unlock`."));
     }
     problems
 }
@@ -242,7 +244,7 @@ fn restart(engine: &Engine) -> Vec<Problem> {
         .as_ref()
         .is_some_and(|swarm| swarm.is_autolocked)
     {
-        problems.push(fatal(
+        problems.push(error(
             "Docker must be restarted, which would lock this Swarm manager",
             "Run `docker swarm update --autolock=false` first.",
         ));

@@ -7,9 +7,9 @@ use swarmer_plan::node_checks::{Bridge, Packet, Port, Rules};
 use swarmer_plan::volumes::replication::{TUNNEL_INTERFACE, TUNNEL_PORT};
 
 use super::facts::{Facts, HostFirewall};
-use super::host_problems::Problem;
+use super::host_problems::{self, Problem};
 use super::protocol::Setup;
-use super::{candidate, facts, reachability};
+use super::{facts, reachability};
 
 const A_CONTAINER: Ipv4Addr = Ipv4Addr::new(172, 18, 0, 2);
 const BRIDGES: [Bridge; 3] = [Bridge::Default, Bridge::Gateway, Bridge::UserDefined];
@@ -54,7 +54,7 @@ pub(crate) fn problem(facts: &Facts, setup: &Setup, nodes: &[IpAddr]) -> Option<
         ([], Some(_)) => nodes.iter().map(ToString::to_string).collect(),
         (networks, _) => networks.iter().map(ToString::to_string).collect(),
     };
-    Some(candidate::error(
+    Some(host_problems::error(
         format!("its iptables rules drop packets from {from}"),
         format!(
             "Run these commands there, and add the rules to those that the host loads at boot, such as /etc/iptables/rules.v4:\n    {}",

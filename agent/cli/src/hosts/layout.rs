@@ -6,8 +6,8 @@ use swarmer_core::config::{Config, DEFAULT_RPC_PORT, JoinSource, MAX_EXPECT, Sec
 use swarmer_core::model::{ClusterStatus, MemberStatus, MemberSummary, Name, Role, is_public};
 use swarmer_plan::network::NetworkSettings;
 
-use super::candidate::{self, Candidate, error, warning};
-use super::host_problems::Problem;
+use super::candidate::{self, Candidate};
+use super::host_problems::{Problem, error, warning};
 use super::node_config::{self, Cluster, DEFAULT_DATA_PORT, Node};
 
 const DEFAULT_STACK: &str = "swarmer";

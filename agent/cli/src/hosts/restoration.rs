@@ -5,9 +5,9 @@ use std::net::{IpAddr, SocketAddr};
 use swarmer_core::config::{DEFAULT_RPC_PORT, MAX_EXPECT};
 use swarmer_core::model::Role;
 
-use super::candidate::{Candidate, error};
+use super::candidate::Candidate;
 use super::facts::Docker;
-use super::host_problems::Problem;
+use super::host_problems::{Problem, error};
 use super::layout::{self, Layout, Options, USUAL_SERVERS};
 use super::node_config::{Cluster, DEFAULT_DATA_PORT};
 use super::protocol::Backup;

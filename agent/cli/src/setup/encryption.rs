@@ -13,9 +13,8 @@ use swarmer_runtime::pki::random;
 use super::plan::Plan;
 use super::report;
 use crate::failure::Failure;
-use crate::hosts::candidate;
 use crate::hosts::changes::Change;
-use crate::hosts::host_problems::Problem;
+use crate::hosts::host_problems::{self, Problem};
 use crate::hosts::node_config::DEFAULT_DATA_PORT;
 use crate::terminal::{consent, output};
 
@@ -96,7 +95,7 @@ impl Encryption {
             .map(|(name, version)| (*name, version.as_str()))
             .collect();
         let text = incompatible_engines(&all).filter(|_| self.is_on())?;
-        Some(candidate::warning(text, MATCH_ENGINES))
+        Some(host_problems::warning(text, MATCH_ENGINES))
     }
 
     pub(super) fn text(&self) -> String {
@@ -152,7 +151,7 @@ fn old_engines(plan: &Plan) -> Vec<String> {
 /// For hosts that are added to a cluster that does not encrypt.
 fn plaintext_warning(plan: &Plan) -> Option<Problem> {
     crosses_internet(plan).then(|| {
-        candidate::warning(
+        host_problems::warning(
             "traffic between containers on different hosts crosses public networks unencrypted",
             "If ESP passes between the hosts, run `swarmer swarm encryption on`.",
         )

@@ -11,9 +11,9 @@ use super::host::Host;
 use super::report;
 use super::shell::Process;
 use crate::failure::Failure;
-use crate::hosts::candidate::{self, Candidate};
+use crate::hosts::candidate::Candidate;
 use crate::hosts::facts::{HostFirewall, Port};
-use crate::hosts::host_problems::Problem;
+use crate::hosts::host_problems::{self, Problem};
 use crate::hosts::layout;
 use crate::hosts::protocol::{Listen, Listening, Probe, Reach};
 use crate::hosts::reachability::{self, RPC, Target};
@@ -48,7 +48,7 @@ impl NetworkTest<'_> {
                 let skipped = outcomes
                     .iter()
                     .any(|outcome: &Outcome| outcome.problems.is_empty());
-                outcome.problems.extend(skipped.then(|| candidate::warning(
+                outcome.problems.extend(skipped.then(|| host_problems::warning(
                     "the hosts seem to share a private network, but it is not used, because this machine cannot reach it",
                     "To use it anyway, add --network CIDR. You then need a VPN, or must run swarmer on a host.",
                 )));
@@ -63,7 +63,7 @@ impl NetworkTest<'_> {
         let mut best =
             best.ok_or_else(|| Failure::new("the hosts have no usable addresses", ""))?;
         if best.problems.is_empty() {
-            best.problems.push(candidate::warning(
+            best.problems.push(host_problems::warning(
                 format!("this machine cannot reach all hosts on port {DEFAULT_RPC_PORT}, so the login may fail"),
                 "Allow the TCP ports 8300, 8501, 5000 and 2376 from this machine, or run swarmer on a host.",
             ));

@@ -137,10 +137,11 @@ impl Survey {
             return Some(floating_problem(text));
         }
         let differs = !site.is_empty() && candidate.facts.site != Some(site.to_yaml());
-        (differs && candidate.membership().is_some()).then(|| Problem {
-            text: "the host is already a node, so it keeps its other site settings".to_owned(),
-            next: "Change them with `swarmer upgrade --site FILE`.".to_owned(),
-            is_fatal: false,
+        (differs && candidate.membership().is_some()).then(|| {
+            host_problems::warning(
+                "the host is already a node, so it keeps its other site settings",
+                "Change them with `swarmer upgrade --site FILE`.",
+            )
         })
     }
 
@@ -175,11 +176,10 @@ impl Survey {
 }
 
 fn floating_problem(text: String) -> Problem {
-    Problem {
+    host_problems::error(
         text,
-        next: "`floating_ip` in the site settings must be an unused address in the network of all servers.".to_owned(),
-        is_fatal: true,
-    }
+        "`floating_ip` in the site settings must be an unused address in the network of all servers.",
+    )
 }
 
 pub(super) struct Plan {

@@ -45,6 +45,15 @@ pub fn json(value: &impl Serialize) -> Result<(), Failure> {
     raw(pretty(value)?.as_bytes())
 }
 
+/// Prints a command's result: `value` for `--json`, and otherwise `text`.
+pub(crate) fn json_or_line(
+    as_json: bool,
+    value: &impl Serialize,
+    text: &str,
+) -> Result<(), Failure> {
+    if as_json { json(value) } else { line(text) }
+}
+
 pub(crate) fn pretty(value: &impl Serialize) -> Result<String, Failure> {
     let text = serde_json::to_string_pretty(value)
         .map_err(|error| Failure::file("write to", "standard output", error.into()))?;

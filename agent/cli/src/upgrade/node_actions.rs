@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarmer_api::swarm::{SwarmNode, SwarmServiceStatus};
-use swarmer_core::model::{ClusterStatus, Impact, MemberSummary, NodeId};
+use swarmer_core::model::{ClusterStatus, Impact, MemberSummary, NodeId, Ports};
 use swarmer_plan::facts;
 use swarmer_plan::spec::node::Availability;
 use swarmer_plan::spec::one_off::is_run;
@@ -223,11 +223,7 @@ impl<'a> NodeActions<'a> {
 
     /// Makes the node active again.
     pub(super) async fn fill(&self, machine: &mut Machine) -> Result<(), Failure> {
-        let member = self
-            .status
-            .members
-            .iter()
-            .find(|member| member.id == machine.id);
+        let member = self.status.member(machine.id);
         let Some(member) = member.filter(|member| Self::is_in_swarm(member)) else {
             return Ok(());
         };
@@ -238,11 +234,7 @@ impl<'a> NodeActions<'a> {
 
     /// Gives the node the availability that it had before an in-place upgrade, even if it is unreachable.
     pub(super) async fn restore(&self, machine: &mut Machine) -> Result<(), Failure> {
-        let member = self
-            .status
-            .members
-            .iter()
-            .find(|member| member.id == machine.id);
+        let member = self.status.member(machine.id);
         let (Some(member), Some(availability)) = (member, &machine.update.availability) else {
             return Ok(());
         };
@@ -281,17 +273,20 @@ pub(super) fn client_of(
     connect: &Connect<'_>,
     member: &MemberSummary,
 ) -> Result<AgentClient, Failure> {
-    let address = member.address_of(|ports| ports.https);
-    let none = || {
-        Failure::new(
-            format!(
-                "cannot connect to node {}: its HTTPS port is disabled",
-                member.name
-            ),
-            "",
-        )
-    };
-    connect.client_at(address.ok_or_else(none)?)
+    client_at_port(connect, member, "HTTPS", |ports| ports.https)
+}
+
+/// A client for one of the node's ports. `kind` names that port in the error.
+pub(super) fn client_at_port(
+    connect: &Connect<'_>,
+    member: &MemberSummary,
+    kind: &str,
+    port: fn(&Ports) -> u16,
+) -> Result<AgentClient, Failure> {
+    let name = &member.name;
+    let found = format!("cannot connect to node {name}: its {kind} port is disabled");
+    let address = member.address_of(port);
+    connect.client_at(address.ok_or_else(|| Failure::new(found, ""))?)
 }
 
 /// The name of a run that is starting or running on the node.

@@ -327,7 +327,7 @@ impl<'c> Orchestrator<'c> {
         status: &ClusterStatus,
     ) -> Result<StepOutcome, Failure> {
         let took = Duration::from_millis(clock::unix_millis().saturating_sub(machine.since));
-        let member = status.members.iter().find(|member| member.id == machine.id);
+        let member = status.member(machine.id);
         let hand = self.node_progress.get(&machine.id);
         if let Some(member) = member
             && hand.is_some_and(|hand| hand.waits_for_containers.is_some())

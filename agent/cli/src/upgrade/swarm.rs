@@ -13,7 +13,7 @@ use swarmer_plan::upgrade::spread::may_spread;
 use swarmer_runtime::http_client::{AgentClient, Request};
 use swarmer_runtime::task::clock;
 
-use super::node_actions::{self, NodeActions};
+use super::node_actions::{self, NodeActions, client_at_port};
 use super::state_store::StateStore;
 use super::state_store::keeps_rolls;
 use crate::client::connect::{self, Connect};
@@ -60,17 +60,7 @@ impl NodeActions<'_> {
 
     /// A client for the node's Docker Engine.
     pub(super) fn docker(&self, member: &MemberSummary) -> Result<AgentClient, Failure> {
-        let address = member.address_of(|ports| ports.docker);
-        let address = address.ok_or_else(|| {
-            Failure::new(
-                format!(
-                    "cannot connect to node {}: its Docker port is disabled",
-                    member.name
-                ),
-                "",
-            )
-        })?;
-        self.connect.client_at(address)
+        client_at_port(self.connect, member, "Docker", |ports| ports.docker)
     }
 
     /// Has an older engine that leads the Swarm hand over, if its agent says that this is safe.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{JsonVersion, NodeId, Role};
+use swarmer_core::model::{JsonVersion, NodeId};
 use swarmer_core::state::{RecordError, State};
 use swarmer_plan::audit::{Backlog, Class, Entry, storage};
 use swarmer_runtime::disk::{DataDir, DiskError};
@@ -182,9 +182,8 @@ fn is_possible(store: &Store) -> bool {
 }
 
 fn servers_accept_entries(state: &State) -> bool {
-    let mut servers = state.members().filter(|member| member.role == Role::Server);
     let is_old = |version: &str| ["0.1.", "0.2."].iter().any(|old| version.starts_with(old));
-    servers.all(|server| !is_old(&server.version))
+    state.servers().all(|server| !is_old(&server.version))
 }
 
 async fn send(store: &Store, class: Class, entries: &[Entry]) -> Result<(), DeliveryError> {

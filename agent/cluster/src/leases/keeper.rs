@@ -73,12 +73,8 @@ impl Leases {
             let silence = silence.as_secs_f32();
             format!("the previous leader was {node}, last heard from {silence:.1} s earlier")
         });
-        let event = NewEvent {
-            what: format!("{name} was elected leader"),
-            subject: Subject::Node(name),
-            seen: before.unwrap_or_default(),
-            cause: None,
-        };
+        let what = format!("{name} was elected leader");
+        let event = NewEvent::new(Subject::Node(name), what, before.unwrap_or_default());
         match context.propose(Op::Event(event.into())).await {
             Err(error) if error.is_known() => self.recorded,
             _ => term,

@@ -219,7 +219,7 @@ impl Authority {
             .map_err(|error| error.to_string())?;
         let row = self.ca_row();
         let state = self.store.state();
-        let servers = state.members().filter(|member| member.role == Role::Server);
+        let servers = state.servers();
         let credentials = NodeCredentials {
             node: member.id,
             place: (self.node.stack.clone(), self.node.dc.clone()),
@@ -275,7 +275,7 @@ impl Authority {
 
     fn https_addresses(&self) -> Vec<std::net::SocketAddr> {
         let state = self.store.state();
-        let servers = state.members().filter(|member| member.role == Role::Server);
+        let servers = state.servers();
         servers
             .map(|member| std::net::SocketAddr::new(member.address, member.ports.https))
             .collect()

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use swarmer_api::credentials;
-use swarmer_core::model::{LeaseEvent, MemberStatus, NodeId, Op, RemovalReason, Role};
+use swarmer_core::model::{LeaseEvent, NodeId, Op, RemovalReason};
 use swarmer_plan::swarm::Status;
 use swarmer_runtime::disk::{DataDir, DiskError};
 use swarmer_runtime::task::clock;
@@ -109,7 +109,7 @@ pub async fn leave(
     }: Workload<impl Future<Output = ()>, impl Future<Output = ()>>,
 ) -> Result<LeaveResult, DiskError> {
     let forced = reason == LeaveReason::OperatorRequest { force: true };
-    if raft.is_some() && !forced && !other_servers(store, node.id) {
+    if raft.is_some() && !forced && !store.state().has_other_live_server(node.id) {
         tracing::warn!(
             "this is the only server, so it does not leave the cluster and keeps running"
         );
@@ -158,7 +158,7 @@ pub async fn leave(
             return Ok(LeaveResult::StillVoting);
         }
     }
-    if other_servers(store, node.id) {
+    if store.state().has_other_live_server(node.id) {
         // Servers close a removed member's connections, so the reply may get lost.
         let removed = store.write(Op::MemberRemove(node.id, RemovalReason::Asked));
         if let Ok(Err(error)) = tokio::time::timeout(REMOVAL, removed).await {
@@ -189,7 +189,7 @@ async fn leave_swarm(mut status: watch::Receiver<SwarmStatus>) {
 /// Returns `true` once the leader reports that this server is neither a voter nor a learner, and `false` if there is no
 /// other server. The local Raft cannot know, because the leader has stopped replicating to it.
 async fn removed_from_raft(store: &Store, node: NodeId) -> bool {
-    while other_servers(store, node) {
+    while store.state().has_other_live_server(node) {
         if let Ok(leader) = store.leader()
             && let Ok(Answer::Status(report)) = leader.ask(Question::Status).await
             && report.leader != Some(node)
@@ -201,10 +201,4 @@ async fn removed_from_raft(store: &Store, node: NodeId) -> bool {
         tokio::time::sleep(POLL).await;
     }
     false
-}
-
-fn other_servers(store: &Store, node: NodeId) -> bool {
-    store.state().members().any(|member| {
-        member.id != node && member.role == Role::Server && member.status == MemberStatus::Alive
-    })
 }

@@ -62,12 +62,7 @@ impl RefusedJoins {
             1 => format!("{who} at {from} was not allowed to join"),
             more => format!("{who} at {from} was not allowed to join ({more} attempts)"),
         };
-        Some(NewEvent {
-            subject: Subject::Refused(name),
-            what,
-            seen: why.to_owned(),
-            cause: None,
-        })
+        Some(NewEvent::new(Subject::Refused(name), what, why))
     }
 }
 

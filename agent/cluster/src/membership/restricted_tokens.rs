@@ -118,11 +118,7 @@ async fn put(
 }
 
 async fn add_event(store: &Store, by: Operator, id: TokenId, grant: Grant, what: &str) {
-    let event = NewEvent {
-        subject: Subject::Cluster,
-        what: format!("token {id} ({grant}) was {what}"),
-        seen: String::new(),
-        cause: None,
-    };
+    let what = format!("token {id} ({grant}) was {what}");
+    let event = NewEvent::new(Subject::Cluster, what, "");
     store.add_event(Requester::Operator(by), event).await;
 }

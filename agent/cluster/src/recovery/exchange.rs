@@ -112,7 +112,7 @@ impl Recoveries {
 
     fn knowledge(&self) -> Knowledge {
         let state = self.parts.store.state();
-        let servers = state.members().filter(|member| member.role == Role::Server);
+        let servers = state.servers();
         // Without a quorum, this server could not write a new address into its row.
         let current = |server: &Member| {
             if server.id == self.parts.node.id {

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use swarmer_core::model::NodeId;
 use swarmer_core::model::cluster_status::ServerRollback;
-use swarmer_core::model::{NodeId, Role};
 use swarmer_plan::membership::rollback::SERVER_LOGS;
 
 use super::Recoveries;
@@ -36,7 +36,7 @@ impl Recoveries {
         for (node, index) in matched.chain(recorded.acknowledged) {
             rollbacks.acknowledge(node, index);
         }
-        let servers = state.members().filter(|member| member.role == Role::Server);
+        let servers = state.servers();
         LogEvidence {
             acknowledged: servers
                 .map(|server| (server.id, rollbacks.acknowledged(server.id)))

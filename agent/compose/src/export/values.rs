@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 use swarmer_plan::deploys::finished::MAY_FINISH;
-use swarmer_plan::spec::json::{items, string};
+use swarmer_plan::spec::json::{self, items, string};
 use swarmer_plan::spec::labels::FINISHED_LABEL;
 use swarmer_plan::stacks::stack_changes::canonical::{OWN_LABELS, default};
 use swarmer_plan::stacks::stack_changes::facts::{line, port_line, text};
@@ -68,13 +68,9 @@ pub(super) fn dollars(value: Value) -> Value {
 }
 
 pub(super) fn labels(all: &Value) -> Value {
-    let own = all.as_object().into_iter().flatten();
-    let own = own.filter(|(name, _)| {
-        !OWN_LABELS.contains(&name.as_str())
-            && ![MAY_FINISH, FINISHED_LABEL].contains(&name.as_str())
-    });
-    own.map(|(name, text)| (name.clone(), text.clone()))
-        .collect()
+    let is_own = |name| OWN_LABELS.contains(&name) || [MAY_FINISH, FINISHED_LABEL].contains(&name);
+    let kept = json::entries(all).filter(|(name, _)| !is_own(*name));
+    kept.map(|(name, text)| (name, text.clone())).collect()
 }
 
 pub(super) fn mode(mode: &Value) -> Value {

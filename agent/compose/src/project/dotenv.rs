@@ -5,7 +5,6 @@ use swarmer_core::config::error::{ConfigErrors, Place, Problem};
 use swarmer_plan::deploys::variables::is_variable_name;
 
 use super::interpolation::{Lookup, fill};
-use super::sources::file_error;
 
 pub(super) use swarmer_plan::spec::environment::Variables;
 
@@ -52,7 +51,7 @@ impl EnvFile<'_> {
                     line: line(),
                     column: 1,
                 };
-                file_error(self.name.to_owned(), Some(place), problem)
+                ConfigErrors::of_file(self.name, Some(place), problem)
             };
             let (statement, after) = statement(rest).map_err(error)?;
             rest = after.trim_start();

@@ -9,7 +9,6 @@ use swarmer_core::config::yaml;
 
 use super::dotenv::{EnvFile, Variables};
 use super::interpolation::{Lookup, fill};
-use super::sources::file_error;
 use super::{Project, paths, tree};
 
 /// The default file names, in the order of preference.
@@ -86,7 +85,7 @@ impl Project<'_> {
     }
 
     fn error(&self, path: &str, why: String) -> ConfigErrors {
-        file_error(self.shown(path), None, Problem::Project(why))
+        ConfigErrors::of_file(self.shown(path), None, Problem::Project(why))
     }
 
     fn absolute(&self, path: &str) -> String {

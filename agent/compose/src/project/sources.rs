@@ -24,7 +24,7 @@ impl Sources {
                 self.files.push((name, text));
                 Ok(root)
             }
-            Err((place, problem)) => Err(file_error(name, place, problem)),
+            Err((place, problem)) => Err(ConfigErrors::of_file(name, place, problem)),
         }
     }
 
@@ -45,13 +45,4 @@ impl Sources {
             problem,
         }])
     }
-}
-
-pub(super) fn file_error(file: String, place: Option<Place>, problem: Problem) -> ConfigErrors {
-    ConfigErrors(vec![ConfigError {
-        file,
-        place,
-        key: String::new(),
-        problem,
-    }])
 }

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use swarmer_core::config::diagnostics::Diagnostics;
-use swarmer_plan::spec::json::{container_spec, string};
+use swarmer_plan::spec::json::items;
 use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::spec::views::SpecView;
 
-use super::context::{Context, Service, items, texts_at};
+use super::context::{Context, Service, texts_at};
 use super::names::file_name;
 use super::ports;
 
@@ -46,8 +47,8 @@ impl Backends {
             .iter()
             .filter(|service| !service.is_job() && !context.inputs.has_old_servers)
         {
-            let names = items(&container_spec(&server.spec)["Configs"]);
-            let names = names.map(|config| string(&config["ConfigName"]));
+            let configs = SpecView(&server.spec).container().configs();
+            let names = configs.map(|config| config.name());
             let files = names.filter_map(|name| shipped.configs.get(name).or(declared.get(name)));
             let texts = files.filter_map(|file| str::from_utf8(&file.content).ok());
             let statements: Vec<Vec<&str>> = texts.flat_map(statements).collect();

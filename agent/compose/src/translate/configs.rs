@@ -3,10 +3,11 @@
 use serde_json::{Value, json};
 use swarmer_core::config::field::Field;
 use swarmer_core::model::size;
+use swarmer_plan::spec::json::{container_spec, items};
 use swarmer_plan::spec::stack::{Stack, StackFile};
 
 use super::classify::is_confidential;
-use super::context::{Context, Service, items, push};
+use super::context::{Context, Service, push};
 use super::file_modes::{ShippedFile, private_owner};
 use super::inputs::{LocalEntry, LocalFiles};
 use super::mounts::ServiceMount;
@@ -206,10 +207,7 @@ pub(super) fn fit(context: &Context<'_>, root: &Field<'_>, stack: &mut Stack) {
         ),
     ];
     for (files, section, list, label, limit) in kinds {
-        let containers = stack
-            .services
-            .values()
-            .map(|spec| &spec["TaskTemplate"]["ContainerSpec"]);
+        let containers = stack.services.values().map(container_spec);
         let references: Vec<&Value> = containers
             .flat_map(|container| items(&container[list]))
             .collect();

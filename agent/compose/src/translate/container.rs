@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use swarmer_core::config::field::Field;
+use swarmer_plan::spec::json::items;
 
 use super::super::container::spec;
 use super::super::keys::Keys;
 use super::build::Build;
-use super::context::{Context, Service, items, push, texts_at};
+use super::context::{Context, Service, push, texts_at};
 
 /// Later steps read these keys from the service's field.
 const READ_LATER: [&str; 13] = [

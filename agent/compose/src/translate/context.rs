@@ -6,6 +6,7 @@ use serde_json::Value;
 use swarmer_core::config::diagnostics::Diagnostics;
 use swarmer_core::config::error::Problem;
 use swarmer_core::config::field::Field;
+use swarmer_plan::spec::json::items;
 use swarmer_plan::spec::views::SpecView;
 
 use super::super::sections::Sections;
@@ -93,10 +94,6 @@ impl Service<'_> {
             push(constraints, constraint.into());
         }
     }
-}
-
-pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
 }
 
 /// Appends to a JSON list, which may be missing so far.

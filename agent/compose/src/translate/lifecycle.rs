@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use swarmer_core::config::diagnostics::Diagnostics;
 use swarmer_plan::spec::job_labels;
+use swarmer_plan::spec::json::items;
 use swarmer_plan::spec::stack::Condition;
 
 use super::super::deploy;
 use super::super::keys::Keys;
-use super::context::{Context, Service, items};
+use super::context::{Context, Service};
 
 pub(super) const SECOND: i64 = 1_000_000_000;
 /// Swarm kills an unhealthy task, whereas Compose only marks it. Failed checks do not count during this period,

@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use swarmer_core::config::field::Field;
 use swarmer_plan::spec::choices::Choices;
+use swarmer_plan::spec::json::items;
 use swarmer_plan::spec::labels::CACHE_LABEL;
 
 use super::super::Dialect;
 use super::super::keys::Keys;
 use super::super::mounts::{self, Mount};
-use super::context::{Context, Service, items, texts_at};
+use super::context::{Context, Service, texts_at};
 use super::names::{self, mount_key, normalized};
 
 /// One mount of one service.

@@ -1,9 +1,10 @@
 //! How services reach each other: `network_mode`, `container_name`, `links`, and the endpoint mode.
 
 use serde_json::{Value, json};
+use swarmer_plan::spec::json::items;
 use swarmer_plan::spec::stack::Stack;
 
-use super::context::{Context, Service, items, texts_at};
+use super::context::{Context, Service, texts_at};
 use super::ports::PortQuestion;
 
 /// Follows the service's name in the key of the operator's answer.

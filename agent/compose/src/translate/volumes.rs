@@ -5,17 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use swarmer_plan::spec::checksum::checksum;
 use swarmer_plan::spec::choices::MountKind;
-use swarmer_plan::spec::json::string;
+use swarmer_plan::spec::json::{items_mut, string};
 use swarmer_plan::spec::labels::{CACHE_LABEL, SHARED_LABEL};
 use swarmer_plan::spec::pins::holds_served_files;
 use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::spec::views::MountView;
+use swarmer_plan::spec::views::{MountView, SpecView};
 
 use super::super::keys::Keys;
 use super::super::mounts;
 use super::binds::{Bind, Binds};
 use super::classify::{holds_data, may_be_database, may_be_edited};
-use super::context::{Context, Service, items, push};
+use super::context::{Context, Service, push};
 use super::mounts::ServiceMount;
 use super::{configs, names};
 
@@ -304,19 +304,18 @@ impl Volumes {
         let is_writer = |name: &&String| {
             !jobs.contains(name.as_str()) && web_servers.is_none_or(|all| !all.contains(*name))
         };
-        let mut mounts = items(&service.spec["TaskTemplate"]["ContainerSpec"]["Mounts"]);
-        mounts.any(|mount| {
-            let source = mount["Source"].as_str().unwrap_or_default();
+        SpecView(&service.spec).mounts().any(|mount| {
+            let source = mount.source();
             let is_shared = self.by_name.get(source).is_some_and(|volume| {
                 let running = volume.writers.iter().filter(is_writer);
-                let target = mount["Target"].as_str().unwrap_or_default();
+                let target = mount.target();
                 volume.is_cache() || running.count() > 1 && !may_be_database(source, target)
             });
-            mount["ReadOnly"] != true
+            !mount.is_read_only()
                 && !source.is_empty()
                 && !source.ends_with(".sock")
                 && !is_shared
-                && !self.is_served(mount, service.is_behind_proxy(), web_servers)
+                && !self.is_served(mount.0, service.is_behind_proxy(), web_servers)
         })
     }
 
@@ -344,7 +343,7 @@ impl Volumes {
     ) {
         let is_behind_proxy = service.is_behind_proxy();
         let mounts = service.container().get_mut("Mounts");
-        for mount in mounts.and_then(Value::as_array_mut).into_iter().flatten() {
+        for mount in items_mut(mounts) {
             if mount["ReadOnly"] != true
                 && self.is_served(mount, is_behind_proxy, Some(web_servers))
             {

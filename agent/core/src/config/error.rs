@@ -92,6 +92,18 @@ impl std::error::Error for ConfigError {}
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigErrors(pub Vec<ConfigError>);
 
+impl ConfigErrors {
+    /// One error that concerns no key.
+    pub fn of_file(file: impl Into<String>, place: Option<Place>, problem: Problem) -> Self {
+        Self(vec![ConfigError {
+            file: file.into(),
+            place,
+            key: String::new(),
+            problem,
+        }])
+    }
+}
+
 impl fmt::Display for ConfigErrors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().enumerate().try_for_each(|(at, error)| {

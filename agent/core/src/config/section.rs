@@ -109,14 +109,8 @@ fn parse_text<S: Section>(
     read: yaml::Reader,
     check: impl FnOnce(&mut S, &Field<'_>, &mut Diagnostics),
 ) -> Result<S, ConfigErrors> {
-    let root = read(text).map_err(|(place, problem)| {
-        ConfigErrors(vec![ConfigError {
-            file: file_name.to_owned(),
-            place,
-            key: String::new(),
-            problem,
-        }])
-    })?;
+    let root =
+        read(text).map_err(|(place, problem)| ConfigErrors::of_file(file_name, place, problem))?;
     let mut errors = Diagnostics::default();
     let map = Field::root(&root);
     if !matches!(root.value, Value::Map(_)) {

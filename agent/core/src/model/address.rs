@@ -1,6 +1,6 @@
 //! Classifies IP addresses.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// The private, shared and link-local networks.
 pub const PRIVATE_NETWORKS: [&str; 7] = [
@@ -12,6 +12,15 @@ pub const PRIVATE_NETWORKS: [&str; 7] = [
     "fc00::/7",
     "fe80::/10",
 ];
+
+/// The address to which a socket binds in order to reach `peer` from any local address and port.
+#[must_use]
+pub fn any_address_for(peer: SocketAddr) -> SocketAddr {
+    match peer {
+        SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
+        SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
+    }
+}
 
 /// Whether an address may be reachable from the Internet.
 #[must_use]

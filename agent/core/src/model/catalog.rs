@@ -233,6 +233,28 @@ pub struct CheckRow {
     pub modify_index: u64,
 }
 
+impl CheckRow {
+    /// A check of the node itself, whose status the cluster sets.
+    #[must_use]
+    pub fn of_node(node: &str, id: &str, name: &str, status: CheckStatus, output: &str) -> Self {
+        Self {
+            node: node.to_owned(),
+            check_id: id.to_owned(),
+            name: name.to_owned(),
+            status,
+            notes: String::new(),
+            output: output.to_owned(),
+            service_id: String::new(),
+            service_name: String::new(),
+            service_tags: Vec::new(),
+            kind: String::new(),
+            definition: CheckDefinition::default(),
+            create_index: 0,
+            modify_index: 0,
+        }
+    }
+}
+
 /// Rows that are written to the catalog together, all or none.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Registration {

@@ -109,6 +109,16 @@ impl ClusterStatus {
         self.members.iter().filter(|member| member.is_server())
     }
 
+    #[must_use]
+    pub fn member(&self, id: NodeId) -> Option<&MemberSummary> {
+        self.members.iter().find(|member| member.id == id)
+    }
+
+    #[must_use]
+    pub fn member_named(&self, name: &str) -> Option<&MemberSummary> {
+        self.members.iter().find(|member| member.name == name)
+    }
+
     /// Reads a fact from the report of the cluster's leader, or else of another server.
     #[must_use]
     pub fn fact<T>(&self, fact: Fact<T>) -> Option<T> {

@@ -109,6 +109,18 @@ pub struct NewEvent {
     pub cause: Option<u64>,
 }
 
+impl NewEvent {
+    /// An event without a cause.
+    pub fn new(subject: Subject, what: impl Into<String>, seen: impl Into<String>) -> Self {
+        Self {
+            subject,
+            what: what.into(),
+            seen: seen.into(),
+            cause: None,
+        }
+    }
+}
+
 /// An event as text, as `/v1/swarmer/events` returns it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventSummary {

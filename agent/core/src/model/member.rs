@@ -124,6 +124,11 @@ pub struct Member {
 
 impl Member {
     #[must_use]
+    pub fn is_live_server(&self) -> bool {
+        self.role == Role::Server && self.status == MemberStatus::Alive
+    }
+
+    #[must_use]
     pub fn rpc(&self) -> SocketAddr {
         SocketAddr::new(self.address, self.ports.rpc)
     }

@@ -144,12 +144,9 @@ impl State {
         let Recovery {
             epoch, by, kept, ..
         } = recovery;
-        let event = NewEvent {
-            subject: Subject::Cluster,
-            what: format!("the cluster was recovered on {by}"),
-            seen: format!("writes after Raft index {} are lost", self.index()),
-            cause: None,
-        };
+        let seen = format!("writes after Raft index {} are lost", self.index());
+        let what = format!("the cluster was recovered on {by}");
+        let event = NewEvent::new(Subject::Cluster, what, seen);
         let records = vec![RECOVERY.put(Some(recovery), None)?, Op::Event(event.into())];
         let is_kept = |server| kept.contains_key(&server);
         self.begin_epoch(epoch.first_index(), epoch.time, is_kept, records);

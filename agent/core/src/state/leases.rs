@@ -3,8 +3,8 @@
 use super::State;
 use super::changes::Changes;
 use crate::model::{
-    BootId, Change, CheckDefinition, CheckRow, CheckStatus, LeaseEvent, Member, MemberStatus,
-    NodeId, Refusal, Reply, SERF_HEALTH, Session, SessionId,
+    BootId, Change, CheckRow, CheckStatus, LeaseEvent, Member, MemberStatus, NodeId, Refusal,
+    Reply, SERF_HEALTH, Session, SessionId,
 };
 
 impl State {
@@ -89,23 +89,9 @@ impl State {
         } else {
             (CheckStatus::Critical, "Agent not live or unreachable")
         };
-        let row = CheckRow {
-            node: member.name.as_str().to_owned(),
-            check_id: SERF_HEALTH.to_owned(),
-            name: "Serf Health Status".to_owned(),
-            status,
-            notes: String::new(),
-            output: output.to_owned(),
-            service_id: String::new(),
-            service_name: String::new(),
-            service_tags: Vec::new(),
-            kind: String::new(),
-            definition: CheckDefinition::default(),
-            create_index: 0,
-            modify_index: 0,
-        };
-        self.catalog
-            .ensure_check(member.name.as_str(), row, changes);
+        let node = member.name.as_str();
+        let row = CheckRow::of_node(node, SERF_HEALTH, "Serf Health Status", status, output);
+        self.catalog.ensure_check(node, row, changes);
     }
 }
 

@@ -39,6 +39,7 @@ mod user_events;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -55,7 +56,7 @@ pub use queries::Queries;
 pub use record::{Record, RecordError};
 pub use sessions::Sessions;
 
-use crate::model::{CaRow, ClusterTime, Member, NodeId, SessionId, TokenId, TokenRow};
+use crate::model::{CaRow, ClusterTime, Member, NodeId, Role, SessionId, TokenId, TokenRow};
 use internal::Internal;
 use lock_delays::LockDelays;
 use members::Members;
@@ -138,6 +139,23 @@ impl State {
     /// All members, by id.
     pub fn members(&self) -> impl Iterator<Item = &Arc<Member>> {
         self.members.iter()
+    }
+
+    /// The members that are servers, by id.
+    pub fn servers(&self) -> impl Iterator<Item = &Arc<Member>> {
+        self.members().filter(|member| member.role == Role::Server)
+    }
+
+    #[must_use]
+    pub fn has_other_live_server(&self, node: NodeId) -> bool {
+        let mut members = self.members();
+        members.any(|member| member.id != node && member.is_live_server())
+    }
+
+    /// The ports at which the members serve the registry.
+    #[must_use]
+    pub fn registry_ports(&self) -> BTreeSet<u16> {
+        self.members().map(|member| member.ports.registry).collect()
     }
 
     /// The member with this name, whatever the case.

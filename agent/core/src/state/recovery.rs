@@ -2,7 +2,7 @@
 
 use super::State;
 use super::changes::Changes;
-use crate::model::{Command, KvEntry, NodeId, Op, RemovalReason, Role};
+use crate::model::{Command, KvEntry, NodeId, Op, RemovalReason};
 
 impl State {
     /// Begins an epoch at the index `first`: ends all sessions, removes the servers that are not kept, and
@@ -24,9 +24,7 @@ impl State {
         }
         let sessions = self.sessions.iter().map(|session| session.id);
         let mut ops = vec![Op::SessionsExpire(sessions.collect())];
-        let lost = self
-            .members()
-            .filter(|member| member.role == Role::Server && !is_kept(member.id));
+        let lost = self.servers().filter(|member| !is_kept(member.id));
         ops.extend(lost.map(|server| Op::MemberRemove(server.id, RemovalReason::Asked)));
         for op in ops.into_iter().chain(records) {
             let command = Command {

@@ -3,6 +3,7 @@
 use axum::extract::{FromRequest, Request as HttpRequest};
 use axum::http::{HeaderMap, Method, Uri};
 use bytes::Bytes;
+use serde::de::DeserializeOwned;
 
 use super::body::BodyMemory;
 use super::caller::Caller;
@@ -73,6 +74,12 @@ pub struct Request {
 }
 
 impl Request {
+    /// Parses the body as JSON. `problem` begins the error's text.
+    pub fn json<T: DeserializeOwned>(&self, problem: &str) -> Result<T, Problem> {
+        let parsed = serde_json::from_slice(&self.body);
+        parsed.map_err(|error| Problem::Bad(format!("{problem}: {error}")))
+    }
+
     /// The body is added later: its limit depends on the endpoint.
     pub fn new(
         method: &Method,

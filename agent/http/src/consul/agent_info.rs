@@ -156,11 +156,7 @@ fn stats(api: &Api, state: &State) -> Value {
             "server": (node.role == Role::Server).to_string(),
             "leader": is_leader.to_string(),
             "leader_addr": super::status::leader_address(api, state),
-            "known_servers": state
-                .members()
-                .filter(|member| member.role == Role::Server)
-                .count()
-                .to_string(),
+            "known_servers": state.servers().count().to_string(),
         },
         "raft": {
             "applied_index": state.index().to_string(),

@@ -1,6 +1,6 @@
 //! `/v1/status/*` (<https://developer.hashicorp.com/consul/api-docs/status>).
 
-use swarmer_core::model::{Role, SERF_HEALTH};
+use swarmer_core::model::SERF_HEALTH;
 use swarmer_core::state::State;
 
 use crate::base::{Api, Outcome, Reply, Request};
@@ -26,11 +26,7 @@ pub async fn leader(api: Api, request: Request) -> Outcome {
 pub async fn peers(api: Api, request: Request) -> Outcome {
     api.check_dc(&request)?;
     let state = api.store().state();
-    let mut peers: Vec<_> = state
-        .members()
-        .filter(|member| member.role == Role::Server)
-        .map(|member| member.rpc())
-        .collect();
+    let mut peers: Vec<_> = state.servers().map(|member| member.rpc()).collect();
     peers.sort_unstable();
     let peers: Vec<_> = peers.iter().map(ToString::to_string).collect();
     Ok(Reply::json(request.pretty(), &peers))

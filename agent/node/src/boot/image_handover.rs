@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use swarmer_cluster::membership::leave::{Force, LeaveReason};
-use swarmer_core::model::{MemberStatus, Role};
 use swarmer_plan::facts;
 use swarmer_runtime::task::clock;
 
@@ -18,11 +17,7 @@ const FORCED: Duration = Duration::from_mins(5);
 /// Returns the reason with the time that is left, or `None` if this server stays.
 pub(super) async fn run(joined: &Joined<'_>, reason: LeaveReason) -> Option<LeaveReason> {
     let agent = joined.agent;
-    let has_other_server = agent.store.state().members().any(|member| {
-        member.id != agent.node.id
-            && member.role == Role::Server
-            && member.status == MemberStatus::Alive
-    });
+    let has_other_server = agent.store.state().has_other_live_server(agent.node.id);
     let (Some(images), true) = (agent.api.parts().images.get(), has_other_server) else {
         return Some(reason);
     };

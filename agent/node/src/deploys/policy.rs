@@ -199,10 +199,7 @@ pub(super) async fn survey_swarm(
     cluster.objects = objects;
     cluster.versions = versions;
     cluster.objects.extend(recorded_objects(&state)?);
-    cluster.registry_ports = state
-        .members()
-        .map(|member| member.ports.registry)
-        .collect();
+    cluster.registry_ports = state.registry_ports();
     Ok(cluster)
 }
 

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use swarmer_core::model::Role;
 use swarmer_core::state::State;
 use swarmer_plan::deploys::inputs::ProjectInputs;
 use swarmer_plan::deploys::project::{Command, PROJECTS, ProjectRecord, own_volumes};
@@ -99,8 +98,8 @@ impl Deploys {
             if self
                 .store
                 .state()
-                .members()
-                .any(|member| member.role == Role::Server && is_too_old(&member.version))
+                .servers()
+                .any(|member| is_too_old(&member.version))
             {
                 record.edited.clear();
             }

@@ -422,12 +422,8 @@ impl Deploys {
     async fn add_events(&self, deploy: &Deploy, written: &BTreeSet<String>, is_last: bool) {
         for changed in &deploy.changes {
             if written.contains(&changed.service) || is_last && changed.act == Act::Remove {
-                let event = NewEvent {
-                    subject: Subject::Service(changed.service.clone()),
-                    what: changed.text(),
-                    seen: deploy.evidence(changed),
-                    cause: None,
-                };
+                let subject = Subject::Service(changed.service.clone());
+                let event = NewEvent::new(subject, changed.text(), deploy.evidence(changed));
                 let by = Requester::Operator(deploy.operator);
                 self.store.add_event(by, event).await;
             }

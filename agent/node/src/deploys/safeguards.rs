@@ -13,7 +13,7 @@ use swarmer_plan::spec::views::MountView;
 use swarmer_plan::stacks::agent_ports::UsedPorts;
 use swarmer_plan::stacks::masking;
 use swarmer_plan::stacks::objects::{PresentVolume, declared_mounts, volume_problems};
-use swarmer_plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
+use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 use swarmer_plan::upgrade::can_await_stops;
 use swarmer_plan::volumes::{
     ImageVolumes, VOLUMES, anonymous_volume_warnings, declared_volumes, images_to_inspect,
@@ -38,11 +38,7 @@ pub(super) async fn check(
     proxy: Option<&Setting>,
 ) -> Result<(), DeployError> {
     let stack = &content.stack;
-    let removed = plan
-        .services
-        .iter()
-        .filter(|service| service.act == Act::Remove);
-    let removed: Vec<&str> = removed.map(|service| service.name.as_str()).collect();
+    let removed = plan.removed();
     let preflight = proxy::preflight(
         &server.deploys.store.state(),
         &stack.services,

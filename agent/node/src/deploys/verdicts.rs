@@ -108,12 +108,10 @@ impl Deploys {
         log_result(stack, deploy.number, &result);
         if let Err(failure) = result {
             // Everybody may read events, and the reason can quote a command line.
-            let event = NewEvent {
-                subject: failure.service.map_or(Subject::Cluster, Subject::Service),
-                what: format!("deploy {} of stack {stack} failed", deploy.number),
-                seen: format!("`swarmer stack history {stack}` shows the reason"),
-                cause: None,
-            };
+            let what = format!("deploy {} of stack {stack} failed", deploy.number);
+            let seen = format!("`swarmer stack history {stack}` shows the reason");
+            let subject = failure.service.map_or(Subject::Cluster, Subject::Service);
+            let event = NewEvent::new(subject, what, seen);
             let by = Requester::Operator(deploy.operator);
             self.store.add_event(by, event).await;
         }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 use serde::{Deserialize, Serialize};
 use swarmer_cluster::store::report::Report;
 use swarmer_cluster::store::{Answer, Question, Store, StoreError};
-use swarmer_core::model::{JsonVersion, NodeId, Role, duration};
+use swarmer_core::model::{JsonVersion, NodeId, duration};
 use swarmer_core::state::RecordError;
 use swarmer_plan::deploys::DEPLOYS;
 use swarmer_plan::deploys::variables::is_or_was_preview;
@@ -221,8 +221,7 @@ impl Collector {
     fn can_ask(&self) -> bool {
         let state = self.store.state();
         let leader = self.store.contact().leader;
-        let mut servers = state.members().filter(|member| member.role == Role::Server);
-        servers.any(|server| {
+        state.servers().any(|server| {
             let is_asked = !self.store.is_replica() || Some(server.id) == leader;
             is_asked && server.id != self.node && collects_images(&server.version)
         })

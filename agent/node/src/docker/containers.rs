@@ -12,7 +12,6 @@ use bollard::query_parameters::{
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
-use serde_json::Value;
 use swarmer_plan::services::checks::Tail;
 use swarmer_plan::services::registrator::signal_number;
 use swarmer_plan::spec::container::Container;
@@ -154,25 +153,12 @@ impl Containers for LocalEngine {
                         .await
                 })
                 .await;
-            match found {
-                Ok(found) => Ok(read::container(found)),
-                Err(EngineError::Api { status: 404, .. }) => Ok(None),
-                Err(error) => Err(error),
-            }
+            Ok(EngineError::optional(found)?.and_then(read::container))
         })
     }
 
     fn gateway_addresses(&self) -> BoxFuture<'_, Result<BTreeMap<String, IpAddr>, EngineError>> {
-        Box::pin(async {
-            let network: Value = match self
-                .get("network inspect", "/networks/docker_gwbridge")
-                .await
-            {
-                Err(EngineError::Api { status: 404, .. }) => return Ok(BTreeMap::new()),
-                found => found?,
-            };
-            Ok(super::networks::containers(&network))
-        })
+        Box::pin(self.on_bridge())
     }
 
     fn services(&self) -> BoxFuture<'_, Result<Option<Vec<SwarmService>>, EngineError>> {

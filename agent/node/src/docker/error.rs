@@ -122,6 +122,14 @@ impl EngineError {
         Self::refused("stack deploy", message)
     }
 
+    /// Turns the status 404 into `None`.
+    pub(crate) fn optional<T>(result: Result<T, Self>) -> Result<Option<T>, Self> {
+        match result {
+            Err(Self::Api { status: 404, .. }) => Ok(None),
+            result => result.map(Some),
+        }
+    }
+
     /// Whether Docker has answered with an error that contains this text.
     pub(super) fn mentions(&self, text: &str) -> bool {
         matches!(self, Self::Api { message, .. } if message.contains(text))

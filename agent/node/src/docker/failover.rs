@@ -140,10 +140,7 @@ impl LocalEngine {
 
     /// `None`: the service was removed.
     async fn inspect_raw(&self, id: &str) -> Result<Option<Value>, EngineError> {
-        match self.inspect_service(id).await {
-            Err(EngineError::Api { status: 404, .. }) => Ok(None),
-            found => found.map(Some),
-        }
+        EngineError::optional(self.inspect_service(id).await)
     }
 }
 

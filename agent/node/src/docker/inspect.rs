@@ -10,10 +10,8 @@ impl LocalEngine {
     /// Returns null if the container does not exist.
     pub async fn inspect_container(&self, id: &str) -> Result<Value, EngineError> {
         let path = format!("/containers/{}/json", escape_path(id));
-        match self.get("container inspect", &path).await {
-            Err(EngineError::Api { status: 404, .. }) => Ok(Value::Null),
-            other => other,
-        }
+        let found = EngineError::optional(self.get("container inspect", &path).await)?;
+        Ok(found.unwrap_or_default())
     }
 
     pub(crate) async fn ping(&self) -> Result<(), EngineError> {

@@ -113,12 +113,9 @@ impl LocalEngine {
     /// The containers' addresses on [`GATEWAY_BRIDGE`], by container ID.
     pub async fn on_bridge(&self) -> Result<BTreeMap<String, IpAddr>, EngineError> {
         let path = format!("/networks/{GATEWAY_BRIDGE}");
-        match self.get("network inspect", &path).await {
-            Ok(found) => Ok(containers(&found)),
-            // Docker creates the bridge when the engine joins a Swarm.
-            Err(EngineError::Api { status: 404, .. }) => Ok(BTreeMap::new()),
-            Err(error) => Err(error),
-        }
+        // Docker creates the bridge when the engine joins a Swarm.
+        let found = EngineError::optional(self.get("network inspect", &path).await)?;
+        Ok(found.as_ref().map(containers).unwrap_or_default())
     }
 }
 

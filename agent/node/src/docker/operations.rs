@@ -25,10 +25,7 @@ impl LocalEngine {
     pub(super) async fn remove_runs(&self, stack: &str) -> Result<(), EngineError> {
         for run in self.runs().await? {
             if ServiceView(&run).label(RUN_STACK_LABEL) == stack {
-                match self.remove_service(ServiceView(&run).id()).await {
-                    Ok(()) | Err(EngineError::Api { status: 404, .. }) => {}
-                    Err(error) => return Err(error),
-                }
+                EngineError::optional(self.remove_service(ServiceView(&run).id()).await)?;
             }
         }
         Ok(())

@@ -48,29 +48,24 @@ impl LocalEngine {
         let specs = self.with_network_names(&networks, services).await;
         let networks = networks.iter().map(NetworkView).map(|network| Object {
             resource: Resource::new(Kind::Network, network.name()),
-            stack: stack_of(network.0),
+            stack: network.find_label(STACK_LABEL).map(str::to_owned),
             reaches_host: network.driver() != "overlay" || network.is_ingress(),
         });
         let mut objects: Vec<Object> = networks.collect();
         let mut first_names = BTreeMap::new();
         for (kind, files) in [(Kind::Config, &configs), (Kind::Secret, &secrets)] {
-            for spec in files.iter().map(spec_of) {
-                if let Some(first) = SpecView(spec).find_label(VERSION_OF) {
-                    first_names
-                        .insert(Resource::new(kind, SpecView(spec).name()), first.to_owned());
+            for spec in files.iter().map(spec_of).map(SpecView) {
+                let first = spec.find_label(VERSION_OF);
+                if let Some(first) = first {
+                    first_names.insert(Resource::new(kind, spec.name()), first.to_owned());
                 }
                 // A later version also holds the name of the first one, which may have been removed.
-                let names = [&spec["Name"], &SpecView(spec).labels()[VERSION_OF]];
-                objects.extend(
-                    names
-                        .into_iter()
-                        .filter_map(Value::as_str)
-                        .map(|name| Object {
-                            resource: Resource::new(kind, name),
-                            stack: stack_of(spec),
-                            reaches_host: false,
-                        }),
-                );
+                let names = spec.0["Name"].as_str().into_iter().chain(first);
+                objects.extend(names.map(|name| Object {
+                    resource: Resource::new(kind, name),
+                    stack: spec.stack().map(str::to_owned),
+                    reaches_host: false,
+                }));
             }
         }
         Ok((specs, objects, first_names))
@@ -105,7 +100,7 @@ impl LocalEngine {
         let volumes = items(&listed["Volumes"]).map(VolumeView);
         let volumes = volumes.map(|volume| NodeVolume {
             name: volume.name().to_owned(),
-            stack: stack_of(volume.0),
+            stack: volume.find_label(STACK_LABEL).map(str::to_owned),
             settings: volume_settings(volume.driver(), volume.options()),
             has_driver_options: !volume.is_plain(),
         });
@@ -130,8 +125,4 @@ impl LocalEngine {
         }
         specs
     }
-}
-
-fn stack_of(object: &Value) -> Option<String> {
-    object["Labels"][STACK_LABEL].as_str().map(str::to_owned)
 }

@@ -48,10 +48,7 @@ impl LocalEngine {
 
     pub async fn inspect_volume(&self, name: &str) -> Result<Option<Value>, EngineError> {
         let path = format!("/volumes/{}", escape_path(name));
-        match self.get("volume inspect", &path).await {
-            Err(EngineError::Api { status: 404, .. }) => Ok(None),
-            found => found.map(Some),
-        }
+        EngineError::optional(self.get("volume inspect", &path).await)
     }
 
     /// Creates a local volume with these labels, and returns it. An existing volume is returned unchanged.
@@ -68,10 +65,7 @@ impl LocalEngine {
         for container in self.get_all("container ls", &path).await? {
             let id = escape_path(ListedContainerView(&container).id());
             let path = format!("/containers/{id}/json");
-            match self.get("container inspect", &path).await {
-                Ok(_) | Err(EngineError::Api { status: 404, .. }) => {}
-                Err(error) => return Err(error),
-            }
+            EngineError::optional(self.get("container inspect", &path).await)?;
         }
         Ok(())
     }

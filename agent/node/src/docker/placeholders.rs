@@ -47,10 +47,7 @@ impl LocalEngine {
             format!("/containers/{NAME}-{volume}"),
             format!("/volumes/{volume}"),
         ] {
-            match self.ask("volume rm", Request::delete(&path)).await {
-                Ok(_) | Err(EngineError::Api { status: 404, .. }) => {}
-                Err(error) => return Err(error),
-            }
+            EngineError::optional(self.ask("volume rm", Request::delete(&path)).await)?;
         }
         Ok(())
     }

@@ -10,7 +10,7 @@ mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use files::{FileKind, PlacedFile, text};
+use files::{FileKind, PlacedFile};
 use futures_util::future::try_join_all;
 pub use options::{DeployContext, MayContinue, RollbackOptions, StackOptions};
 use problems::{ports, problems};
@@ -20,7 +20,7 @@ use swarmer_plan::access::visibility::mask_spec;
 use swarmer_plan::deploys::project::Command;
 use swarmer_plan::spec::image_copy::name_original;
 use swarmer_plan::spec::job_labels::is_template;
-use swarmer_plan::spec::json::container_spec;
+use swarmer_plan::spec::json::{container_spec, string};
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::replicas::is_half_way;
 use swarmer_plan::spec::slow_stop;
@@ -424,7 +424,7 @@ pub(super) fn refer(spec: &mut Value, files: &[BTreeMap<String, PlacedFile>; 2])
         let (list, name, id) = kind.keys();
         let references = spec["TaskTemplate"]["ContainerSpec"][list].as_array_mut();
         for reference in references.into_iter().flatten() {
-            if let Some(place) = placed.get(&text(&reference[name])) {
+            if let Some(place) = placed.get(string(&reference[name])) {
                 reference[name] = json!(place.name);
                 reference[id] = json!(place.id);
             }

@@ -130,11 +130,8 @@ impl LocalEngine {
         let by_id = image.references.is_empty().then_some(&image.id);
         for name in image.references.iter().chain(by_id) {
             let path = format!("/images/{}?noprune=true", escape_path(name));
-            match self.slowly("image rm", "DELETE", &path).await {
-                // Docker removes a repository's digests with its last tag.
-                Ok(_) | Err(EngineError::Api { status: 404, .. }) => {}
-                Err(error) => return Err(error),
-            }
+            // Docker removes a repository's digests with its last tag.
+            EngineError::optional(self.slowly("image rm", "DELETE", &path).await)?;
         }
         Ok(())
     }

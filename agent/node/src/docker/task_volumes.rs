@@ -1,24 +1,17 @@
 //! The volumes that this node's tasks really mount, and the container events that concern them.
 
 use std::collections::HashMap;
-use std::time::{Duration, UNIX_EPOCH};
 
 use bollard::models::EventMessage;
-use bollard::query_parameters::EventsOptionsBuilder;
-use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use swarmer_plan::spec::pins::is_name;
 use swarmer_plan::spec::views::{ContainerView, MountPointView, VolumeView};
 use swarmer_runtime::http_client::{Request, escape_path};
-use swarmer_runtime::task::clock;
 
 use super::error::EngineError;
 use super::local::LocalEngine;
 use super::placeholders::LABEL;
 use super::volumes::{SERVICE, is_anonymous};
-
-/// Events are requested from a little earlier, so that none is missed before the stream is first polled.
-const OVERLAP: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum VolumeEvent {
@@ -40,18 +33,11 @@ fn volume_event(event: EventMessage) -> Option<VolumeEvent> {
 impl LocalEngine {
     /// The stream ends when the connection to the engine fails.
     pub async fn volume_events(&self) -> Result<BoxStream<'static, VolumeEvent>, EngineError> {
-        let now = clock::wall().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let since = now.saturating_sub(OVERLAP).as_secs().to_string();
         let filters = HashMap::from([
             ("type", vec!["container"]),
             ("event", vec!["start", "destroy"]),
         ]);
-        let options = EventsOptionsBuilder::new().since(&since).filters(&filters);
-        let events = self.client().await?.events(Some(options.build()));
-        let events = events.take_while(|event| std::future::ready(event.is_ok()));
-        let events =
-            events.filter_map(|event| std::future::ready(event.ok().and_then(volume_event)));
-        Ok(events.boxed())
+        self.events_of(&filters, volume_event).await
     }
 
     /// Kills the container. Returns false if it was not running.
@@ -82,11 +68,7 @@ impl LocalEngine {
 
     /// Whether the volume has a driver or options.
     pub async fn has_options(&self, volume: &str) -> Result<bool, EngineError> {
-        let path = format!("/volumes/{}", escape_path(volume));
-        let found = match self.get("volume inspect", &path).await {
-            Err(EngineError::Api { status: 404, .. }) => return Ok(false),
-            other => other?,
-        };
-        Ok(!VolumeView(&found).is_plain())
+        let found = self.inspect_volume(volume).await?;
+        Ok(found.is_some_and(|found| !VolumeView(&found).is_plain()))
     }
 }

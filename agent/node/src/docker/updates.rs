@@ -59,7 +59,7 @@ impl LocalEngine {
             .await
     }
 
-    async fn events_of<T: Send + 'static>(
+    pub(super) async fn events_of<T: Send + 'static>(
         &self,
         filters: &HashMap<&str, Vec<&str>>,
         read: fn(EventMessage) -> Option<T>,

@@ -91,12 +91,9 @@ impl Finisher {
             tokio::time::sleep(AFTER_AN_UPDATE).await;
         }
         if is_mine {
-            let event = NewEvent {
-                subject: Subject::Service(name.to_owned()),
-                what: format!("{name} has finished, and is not restarted"),
-                seen: "its container exited with code 0 by itself. If it must keep running, give it `restart: always`".to_owned(),
-                cause: None,
-            };
+            let seen = "its container exited with code 0 by itself. If it must keep running, give it `restart: always`";
+            let what = format!("{name} has finished, and is not restarted");
+            let event = NewEvent::new(Subject::Service(name.to_owned()), what, seen);
             self.store.add_event(Requester::Agent, event).await;
         }
         Ok(())

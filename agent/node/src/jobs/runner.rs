@@ -170,10 +170,7 @@ impl Runner {
             let name = jobs::job_of(spec_of(service)).unwrap_or_default();
             let (job, _) = JOBS.named(name).read(&state)?;
             if jobs::is_obsolete(service, job.as_ref()) {
-                match self.engine.remove_service(ServiceView(service).id()).await {
-                    Ok(()) | Err(EngineError::Api { status: 404, .. }) => {}
-                    Err(error) => return Err(error.into()),
-                }
+                EngineError::optional(self.engine.remove_service(ServiceView(service).id()).await)?;
             }
         }
         let runs = jobs::all(&state).flat_map(|(_, job)| job.runs);

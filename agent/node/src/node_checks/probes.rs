@@ -1,13 +1,14 @@
 //! The observations of the node checks. A probe that cannot be carried out finds no problem.
 
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 use std::process::Stdio;
 use std::time::Duration;
 
 use hickory_proto::op::{Message, Query};
 use hickory_proto::rr::{Name, RecordType};
 use socket2::SockRef;
+use swarmer_core::model::any_address_for;
 use swarmer_plan::node_checks::Rules;
 use tokio::net::{TcpSocket, UdpSocket};
 use tokio::process::Command;
@@ -46,11 +47,7 @@ async fn ask(server: SocketAddr, name: &str, kind: RecordType) -> io::Result<Mes
     let mut query = Message::query();
     query.metadata.recursion_desired = true;
     query.add_query(Query::query(name, kind));
-    let any: IpAddr = match server {
-        SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-    };
-    let socket = UdpSocket::bind((any, 0)).await?;
+    let socket = UdpSocket::bind(any_address_for(server)).await?;
     socket.connect(server).await?;
     socket
         .send(&query.to_vec().map_err(io::Error::other)?)

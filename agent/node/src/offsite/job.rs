@@ -71,12 +71,7 @@ impl Context {
     }
 
     pub(super) async fn add_event(&self, what: &str, seen: String) {
-        let event = NewEvent {
-            subject: Subject::Cluster,
-            what: what.to_owned(),
-            seen,
-            cause: None,
-        };
+        let event = NewEvent::new(Subject::Cluster, what, seen);
         self.store.add_event(Requester::Agent, event).await;
     }
 }

@@ -243,14 +243,11 @@ impl ExpiryLoop {
                 .len();
             if left < before.deploys.len() {
                 let server = store.state().name_of(self.images.peers.me());
-                let event = NewEvent {
-                    subject: Subject::Cluster,
-                    what: format!("the history of stack {stack} was shortened to {left} deploys"),
-                    seen: format!(
-                        "the disk of {server} is nearly full, and the images of older deploys take space"
-                    ),
-                    cause: None,
-                };
+                let seen = format!(
+                    "the disk of {server} is nearly full, and the images of older deploys take space"
+                );
+                let what = format!("the history of stack {stack} was shortened to {left} deploys");
+                let event = NewEvent::new(Subject::Cluster, what, seen);
                 store.add_event(Requester::Agent, event).await;
             }
         }

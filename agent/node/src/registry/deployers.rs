@@ -78,10 +78,7 @@ impl Deployer {
         let all = all.map_err(|error| unknown(error.to_string()))?;
         let mut found = Vec::new();
         let state = store.state();
-        let ports = state
-            .members()
-            .map(|member| member.ports.registry)
-            .collect();
+        let ports = state.registry_ports();
         let mut add = |name: &str, image: &str, has_host_access| {
             if is_in_another_registry(image, &ports) {
                 return;

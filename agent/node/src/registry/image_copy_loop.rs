@@ -156,12 +156,7 @@ fn repaired(spec: &Value) -> NewEvent {
             "a node could not pull the cluster's copy of the image",
         )
     };
-    NewEvent {
-        subject: Subject::Service(name.to_owned()),
-        what,
-        seen: seen.to_owned(),
-        cause: None,
-    }
+    NewEvent::new(Subject::Service(name.to_owned()), what, seen)
 }
 
 impl Round for ImageCopyLoop {

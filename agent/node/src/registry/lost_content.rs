@@ -5,7 +5,6 @@ use std::io;
 
 use futures_util::StreamExt as _;
 use swarmer_cluster::store::StoreError;
-use swarmer_core::model::Role;
 use swarmer_plan::losses::lost_images;
 use swarmer_plan::registry::Digest;
 
@@ -33,10 +32,8 @@ impl Images {
             .filter(|digest| !is_here(digest))
             .collect();
         let state = self.peers.store().state();
-        let servers = state.members().filter(|member| member.role == Role::Server);
-        let others = servers
-            .filter(|server| server.id != self.peers.me())
-            .count();
+        let me = self.peers.me();
+        let others = state.servers().filter(|server| server.id != me).count();
         let mut lost = BTreeSet::new();
         for part in missing.chunks(DIGESTS_PER_REQUEST) {
             let answers: Vec<_> = self.peers.have(self.peers.others(), part).collect().await;

@@ -190,12 +190,8 @@ pub fn removal(gone: &[ImageSummary], seen: &str) -> NewEvent {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
-    NewEvent {
-        subject: Subject::Service(REGISTRY_SERVICE.to_owned()),
-        what: format!("removed from the registry: {}{more}", names.join(", ")),
-        seen: seen.to_owned(),
-        cause: None,
-    }
+    let what = format!("removed from the registry: {}{more}", names.join(", "));
+    NewEvent::new(Subject::Service(REGISTRY_SERVICE.to_owned()), what, seen)
 }
 
 /// The cluster's rules, the first that is about a repository counts. None, if one has a field of a later

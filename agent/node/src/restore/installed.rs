@@ -116,11 +116,8 @@ impl Installed {
     pub async fn activate(&self, config: &Config) -> Result {
         if let Some(node) = &self.swarm_node {
             let engine = LocalEngine::new(&config.docker.socket);
-            match engine.set_availability(node, Availability::Active).await {
-                // A server at a new address gets a new, active node once other servers have joined.
-                Ok(()) | Err(EngineError::Api { status: 404, .. }) => {}
-                Err(error) => return Err(error.into()),
-            }
+            // A server at a new address gets a new, active node once other servers have joined.
+            EngineError::optional(engine.set_availability(node, Availability::Active).await)?;
         }
         Ok(())
     }

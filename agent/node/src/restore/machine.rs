@@ -1,14 +1,14 @@
 //! Checks that this machine is fresh, and gives the restore a place to work in.
 
 use std::fs::{self, File};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, flock};
 use swarmer_api::credentials::{CREDENTIALS, RESTORING};
 use swarmer_core::config::{AdminNetwork, Config};
-use swarmer_core::model::{Role, size};
+use swarmer_core::model::{Role, any_address_for, size};
 use swarmer_core::state::ClusterInfo;
 use swarmer_plan::swarm::EngineState;
 use swarmer_runtime::disk;
@@ -166,11 +166,7 @@ async fn check_engine(config: &Config) -> Result {
 /// The address of this machine from which its routes lead to `other`. No packet is sent.
 #[must_use]
 pub fn local_address_towards(other: SocketAddr) -> Option<IpAddr> {
-    let any: IpAddr = match other {
-        SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-    };
-    let socket = UdpSocket::bind((any, 0)).ok()?;
+    let socket = UdpSocket::bind(any_address_for(other)).ok()?;
     socket.connect(other).ok()?;
     Some(socket.local_addr().ok()?.ip())
 }

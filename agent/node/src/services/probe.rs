@@ -1,7 +1,7 @@
 //! One run of a check: a connection, a request, a command, or a look at other checks.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
 use swarmer_cluster::store::Store;
-use swarmer_core::model::{CheckStatus, Ports};
+use swarmer_core::model::{CheckStatus, Ports, any_address_for};
 use swarmer_plan::services::checks::{CheckSpec, HttpProbe, Probe, cut_output};
 use swarmer_plan::spec::mask::{MARGIN, Secrets};
 use swarmer_runtime::http_client::{self, AddressFilter, Cause, HttpClient, without_password};
@@ -179,11 +179,7 @@ async fn udp(address: &str, allowed: &AddressFilter, patience: Duration) -> Find
             let why = format!("connecting to {to} is not allowed");
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
         }
-        let any: IpAddr = match to {
-            SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-            SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-        };
-        let socket = UdpSocket::bind((any, 0)).await?;
+        let socket = UdpSocket::bind(any_address_for(to)).await?;
         socket.connect(to).await?;
         socket.send(&[]).await?;
         let mut answer = [0];

@@ -1,13 +1,14 @@
 //! One file for each [`Range`], with a slot of a fixed size for each frame. A frame's time decides its slot, so the
 //! files have no index, and never grow beyond 62 MiB together. Nothing is synced, and a damaged slot counts as empty.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
-use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::PathBuf;
 
 use parking_lot::Mutex;
 use swarmer_plan::stats::{Frame, Range};
+use swarmer_runtime::disk;
 
 /// A slot has a checksum, the length of the frame, and the frame. About 400 services with a route each fit.
 const SLOT: usize = 64 << 10;
@@ -69,10 +70,7 @@ impl Rings {
 
     /// The files are opened for each sample, so an operator can delete them.
     fn open(&self, range: Range) -> io::Result<File> {
-        fs::DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&self.directory)?;
+        disk::create_private_directory(&self.directory)?;
         let mut options = File::options();
         options.read(true).write(true).create(true).mode(0o600);
         options.open(self.directory.join(range.name()))

@@ -26,14 +26,7 @@ pub(super) fn event(
             subject: Subject::Node(name.clone()),
         })
     };
-    let swarm = |what: String, seen: String| {
-        Some(NewEvent {
-            subject: Subject::Cluster,
-            what,
-            seen,
-            cause: None,
-        })
-    };
+    let swarm = |what: String, seen: String| Some(NewEvent::new(Subject::Cluster, what, seen));
     match step {
         SwarmStep::Init(_) => swarm(format!("the Swarm was set up on {me}"), String::new()),
         SwarmStep::Recover(source, _) => {

@@ -136,12 +136,8 @@ pub async fn adopt(store: &Store, by: Operator, node: NodeId) -> Result<(), Adop
     let op = RECOVERY.put(Some(&next.value), Some(next.index))?;
     if store.compare_and_set(op).await? {
         tracing::warn!(node = %name, "at an operator's request, the separate Swarm that the named node manages becomes the cluster's Swarm");
-        let event = NewEvent {
-            subject: Subject::Cluster,
-            what: format!("the Swarm on {name} replaces the cluster's Swarm"),
-            seen: String::new(),
-            cause: None,
-        };
+        let what = format!("the Swarm on {name} replaces the cluster's Swarm");
+        let event = NewEvent::new(Subject::Cluster, what, "");
         store.add_event(Requester::Operator(by), event).await;
         return Ok(());
     }

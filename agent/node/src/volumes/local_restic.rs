@@ -9,7 +9,7 @@ use swarmer_cluster::store::Store;
 use swarmer_core::model::{NewEvent, NodeId, Requester, Subject};
 use swarmer_plan::losses::can_be_opened;
 use swarmer_plan::volumes::{
-    BACKUP_STATES, Backup, Failure, PINS, Repository, Volume, adopt, adoption_refusal,
+    BACKUP_STATES, Backup, Failure, PINS, Repository, Volume, Volumes, adopt, adoption_refusal,
 };
 use swarmer_runtime::pki::{DataKey, random};
 use swarmer_runtime::task::clock;
@@ -132,12 +132,7 @@ impl LocalRestic {
 
     async fn add_event(&self, what: String, seen: String) {
         tracing::warn!("{what}: {seen}");
-        let event = NewEvent {
-            subject: Subject::Cluster,
-            what,
-            seen,
-            cause: None,
-        };
+        let event = NewEvent::new(Subject::Cluster, what, seen);
         self.store.add_event(Requester::Agent, event).await;
     }
 
@@ -151,15 +146,13 @@ impl LocalRestic {
     ) -> Result {
         let mut all = record::read(&self.store).await?;
         let pins = || PINS.read_or_default(&self.store.state());
-        if let Some(why) = adoption_refusal(
-            name,
-            repository,
-            &all,
-            &pins()?.0,
-            &backup_state::read(&self.store)?,
-        ) {
-            return Err(refused(why));
-        }
+        let check = |all: &Volumes| -> Result {
+            let pins = pins()?.0;
+            let backups = backup_state::read(&self.store)?;
+            let refusal = adoption_refusal(name, repository, all, &pins, &backups);
+            refusal.map_or(Ok(()), |why| Err(refused(why)))
+        };
+        check(&all)?;
         let volume = record::find(&mut all, name)?;
         let key = record::password(&self.key, volume)?;
         let own = record::environment(&self.key, volume, repository)?;
@@ -179,15 +172,7 @@ impl LocalRestic {
             listing => listing?,
         };
         record::change(&self.store, |all| {
-            if let Some(why) = adoption_refusal(
-                name,
-                repository,
-                all,
-                &pins()?.0,
-                &backup_state::read(&self.store)?,
-            ) {
-                return Err(refused(why));
-            }
+            check(all)?;
             adopt(all, name, repository, (&listing.backups, listing.bytes));
             Ok(())
         })

@@ -229,12 +229,8 @@ async fn set_pins(
     } else {
         ("removed", "an operator has unpinned the volume")
     };
-    let event = NewEvent {
-        subject: Subject::Service(service.name.clone()),
-        what: format!("the constraint of volume {names} was {action}"),
-        seen: reason.to_owned(),
-        cause: None,
-    };
+    let what = format!("the constraint of volume {names} was {action}");
+    let event = NewEvent::new(Subject::Service(service.name.clone()), what, reason);
     context.store.add_event(Requester::Agent, event).await;
 }
 

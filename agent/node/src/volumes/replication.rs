@@ -73,12 +73,7 @@ pub(crate) async fn answer(store: &Store, node: NodeId, request: &str) -> Result
         tracing::info!("{what}");
         let service = volume.services.first().cloned();
         let subject = service.map_or(Subject::Cluster, Subject::Service);
-        let event = NewEvent {
-            subject,
-            what,
-            seen,
-            cause: None,
-        };
+        let event = NewEvent::new(subject, what, seen);
         store.add_event(Requester::Agent, event).await;
     }
     Ok(serde_json::to_string(&reply)?)

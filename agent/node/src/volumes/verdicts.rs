@@ -3,7 +3,7 @@
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use swarmer_cluster::store::{Answer, Question, Store};
-use swarmer_core::model::{NewEvent, NodeId, Requester, Role, Subject};
+use swarmer_core::model::{NewEvent, NodeId, Requester, Subject};
 use swarmer_plan::swarm::NODES;
 use swarmer_plan::volumes::start_guard::StartRequest;
 use swarmer_plan::volumes::{
@@ -19,8 +19,7 @@ use crate::docker::LocalEngine;
 pub(super) fn are_available(store: &Store) -> bool {
     let is_old = |version: &str| ["0.1.", "0.2."].iter().any(|old| version.starts_with(old));
     let state = store.state();
-    let mut servers = state.members().filter(|member| member.role == Role::Server);
-    store.is_replica() || servers.any(|server| !is_old(&server.version))
+    store.is_replica() || state.servers().any(|server| !is_old(&server.version))
 }
 
 /// The verdicts reflect every change that the cluster had recorded before this call.
@@ -127,10 +126,6 @@ fn stop_event(task: &StoppedTask, node: &str) -> NewEvent {
     if let Some(path) = &task.set_aside {
         seen = format!("{seen}, and was set aside as {path}");
     }
-    NewEvent {
-        subject: Subject::Service(task.service.clone()),
-        what: format!("a task on {node} was stopped because it ran on the wrong data"),
-        seen,
-        cause: None,
-    }
+    let what = format!("a task on {node} was stopped because it ran on the wrong data");
+    NewEvent::new(Subject::Service(task.service.clone()), what, seen)
 }

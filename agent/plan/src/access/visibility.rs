@@ -7,7 +7,7 @@ use swarmer_core::model::ClusterStatus;
 
 use crate::facts;
 use crate::spec::credentials::is_credential;
-use crate::spec::json::{container_spec, items, string};
+use crate::spec::json::{container_spec, items, items_mut, string};
 use crate::spec::mask::{HIDDEN, PUBLIC_LABELS, Secrets, mask_urls, variables};
 use crate::spec::one_off::RUN_STACK_LABEL;
 use crate::spec::views::{SpecView, both_specs, spec_of};
@@ -168,7 +168,7 @@ pub fn mask_spec(spec: &mut Value) {
         });
     }
     let mounts = task.pointer_mut("/ContainerSpec/Mounts");
-    for mount in mounts.and_then(Value::as_array_mut).into_iter().flatten() {
+    for mount in items_mut(mounts) {
         for path in [
             "/VolumeOptions/DriverConfig/Options",
             "/VolumeOptions/Labels",

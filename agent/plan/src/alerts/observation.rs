@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use semver::Version;
-use swarmer_core::model::{ClusterStatus, Finding, Member, MemberStatus, NodeId, Role, is_alive};
+use swarmer_core::model::{ClusterStatus, Finding, Member, MemberStatus, NodeId, is_alive};
 use swarmer_core::state::State;
 
 use super::maintenance::Maintenance;
@@ -36,9 +36,9 @@ pub(super) fn first_server_since(
     if state.member(leader).is_some_and(|member| is_recent(member)) {
         return Some(leader);
     }
-    let servers = state.members().filter(|member| {
-        member.role == Role::Server && member.status == MemberStatus::Alive && is_recent(member)
-    });
+    let servers = state
+        .members()
+        .filter(|member| member.is_live_server() && is_recent(member));
     servers.map(|server| server.id).min()
 }
 

@@ -91,10 +91,7 @@ impl Timeline {
             finding.cause = None;
             finding.cost.clear();
             // Everybody may read events, and other evidence can quote a container long after its secrets are gone.
-            let is_node = status
-                .members
-                .iter()
-                .any(|member| member.name == finding.subject);
+            let is_node = status.member_named(&finding.subject).is_some();
             if !is_node && finding.code != codes::OVERLAY_BLOCKED {
                 finding.evidence.clear();
             }
@@ -137,14 +134,11 @@ impl Timeline {
             utc(ended),
             repeats.unwrap_or_default()
         );
-        self.due.extend(
-            [(BEGAN, began), (ENDED, ended)].map(|(phase, seen)| NewEvent {
-                subject: Subject::Cluster,
-                what: format!("{phase}the cluster has no leader"),
-                seen,
-                cause: None,
-            }),
-        );
+        self.due
+            .extend([(BEGAN, began), (ENDED, ended)].map(|(phase, seen)| {
+                let what = format!("{phase}the cluster has no leader");
+                NewEvent::new(Subject::Cluster, what, seen)
+            }));
     }
 }
 
@@ -196,15 +190,9 @@ fn event(message: &Message, seen: &Observation, utc: Utc) -> NewEvent {
         .map(String::as_str)
         .into_iter()
         .filter(|part| !part.is_empty());
-    NewEvent {
-        subject,
-        what: format!("{phase}{finding}"),
-        seen: Vec::from_iter(parts)
-            .join(" ")
-            .trim_end_matches('.')
-            .to_owned(),
-        cause: None,
-    }
+    let parts = Vec::from_iter(parts).join(" ");
+    let seen = parts.trim_end_matches('.');
+    NewEvent::new(subject, format!("{phase}{finding}"), seen)
 }
 
 /// Whether an event is the beginning or the end of a failure. Its evidence has times, and never a service's output.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use semver::Version;
-use swarmer_core::model::{Member, MemberStatus, NodeId, Role, duration, version_of};
+use swarmer_core::model::{Member, NodeId, Role, duration, version_of};
 
 use super::verdict::{DEFAULT_TIMEOUT, Verdict};
 use super::{Deploy, History, Progress};
@@ -50,9 +50,7 @@ pub enum Action {
 impl Executors {
     pub fn of<'m>(members: impl Iterator<Item = &'m Arc<Member>>) -> Self {
         let mut executors = Self::default();
-        let is_up = |member: &&Arc<Member>| {
-            member.role == Role::Server && member.status == MemberStatus::Alive
-        };
+        let is_up = |member: &&Arc<Member>| member.is_live_server();
         for server in members.filter(is_up) {
             let version = version_of(server);
             if version >= EXECUTES {

@@ -93,12 +93,8 @@ pub fn change_event(stack: &str, before: &Variables, after: &Variables) -> NewEv
             (_, None) => Some(format!("removed {name}")),
             (old, new) => (old != new).then(|| format!("changed {name}")),
         });
-    NewEvent {
-        subject: Subject::Cluster,
-        what: EVENT.join(stack),
-        seen: Vec::from_iter(changes).join(", "),
-        cause: None,
-    }
+    let seen = Vec::from_iter(changes).join(", ");
+    NewEvent::new(Subject::Cluster, EVENT.join(stack), seen)
 }
 
 /// The stack or pattern whose variables an event is about.

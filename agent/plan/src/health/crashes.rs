@@ -144,15 +144,12 @@ impl Crash {
     /// Everybody may read events, so the event has neither the log nor Docker's message.
     #[must_use]
     pub fn event(&self, service: &str) -> NewEvent {
-        NewEvent {
-            subject: Subject::Service(service.to_owned()),
-            what: format!("{service} crashed on {}", self.node),
-            seen: format!(
-                "exit code {}; further crashes of this series add no events",
-                self.exit_code
-            ),
-            cause: None,
-        }
+        let seen = format!(
+            "exit code {}; further crashes of this series add no events",
+            self.exit_code
+        );
+        let what = format!("{service} crashed on {}", self.node);
+        NewEvent::new(Subject::Service(service.to_owned()), what, seen)
     }
 }
 
@@ -248,12 +245,9 @@ impl MemoryKill {
 
     #[must_use]
     pub fn event(&self) -> NewEvent {
-        NewEvent {
-            subject: Subject::Service(self.service.clone()),
-            what: format!("{} {}", self.service, self.problem()),
-            seen: self.circumstances(),
-            cause: None,
-        }
+        let what = format!("{} {}", self.service, self.problem());
+        let subject = Subject::Service(self.service.clone());
+        NewEvent::new(subject, what, self.circumstances())
     }
 }
 

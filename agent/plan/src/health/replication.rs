@@ -41,7 +41,7 @@ fn hazards(
     subject: &str,
 ) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let member = status.members.iter().find(|member| member.name == owner);
+    let member = status.member_named(owner);
     let old = member
         .and_then(|member| Version::parse(&member.version).ok())
         .filter(|version| replication.mounted && (version.major, version.minor) < WITHOUT_BARRIERS)

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use semver::Version;
 use serde_json::{Value, json};
-use swarmer_core::model::{REGISTRY_SERVICE, Role, version_of};
+use swarmer_core::model::{REGISTRY_SERVICE, version_of};
 use swarmer_core::state::State;
 
 pub use self::expiry::expired;
@@ -274,7 +274,7 @@ impl Copies {
 }
 
 fn registry_host(state: &State) -> Option<String> {
-    let mut servers = state.members().filter(|member| member.role == Role::Server);
+    let mut servers = state.servers();
     if servers.any(|server| version_of(server) < FIRST_VERSION) {
         return None;
     }
@@ -333,13 +333,9 @@ fn stored_digest(state: &State, image: &str) -> Option<Digest> {
 
 /// Whether nodes pull the image from the cluster's registry, which can also be reached under a server's address.
 fn is_own(state: &State, image: &str) -> bool {
-    let ports = state
-        .members()
-        .map(|member| member.ports.registry)
-        .collect();
     is_in_cluster_registry(image)
         || ImageRef(image).host().is_some()
-            && !is_in_another_registry(image, &ports)
+            && !is_in_another_registry(image, &state.registry_ports())
             && stored_digest(state, image).is_some()
 }
 

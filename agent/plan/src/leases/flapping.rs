@@ -2,9 +2,7 @@
 //! address. The mark is a check, because workers have only the catalog, and because older versions store a check
 //! without interpreting it.
 
-use swarmer_core::model::{
-    CheckDefinition, CheckRow, CheckStatus, Member, Op, Registration, SERF_HEALTH,
-};
+use swarmer_core::model::{CheckRow, CheckStatus, Member, Op, Registration, SERF_HEALTH};
 use swarmer_core::state::{Catalog, Instance};
 
 /// The prefix reserves this ID, so clients cannot register it, and agents do not remove it.
@@ -44,22 +42,8 @@ pub fn plan(catalog: &Catalog, member: &Member, is_flapping: bool) -> Option<Op>
     if !is_flapping {
         return None;
     }
-    let check = CheckRow {
-        node: node.to_owned(),
-        check_id: CHECK.to_owned(),
-        name: "Flapping node".to_owned(),
-        status: CheckStatus::Passing,
-        notes: String::new(),
-        output: "The node is reachable again. DNS uses it for names without another address."
-            .to_owned(),
-        service_id: String::new(),
-        service_name: String::new(),
-        service_tags: Vec::new(),
-        kind: String::new(),
-        definition: CheckDefinition::default(),
-        create_index: 0,
-        modify_index: 0,
-    };
+    let output = "The node is reachable again. DNS uses it for names without another address.";
+    let check = CheckRow::of_node(node, CHECK, "Flapping node", CheckStatus::Passing, output);
     Some(Op::Register(Box::new(Registration {
         node: catalog.node(node)?.as_ref().clone(),
         skip_node_update: true,

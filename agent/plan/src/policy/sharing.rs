@@ -6,7 +6,7 @@ use super::cluster::Owner;
 use super::resources::{FILE_REFERENCES, Kind, ON_NETWORK, Resource, files, uses};
 use super::specs::host_access;
 use super::{ONLY_OPERATORS, Policy};
-use crate::spec::json::{container_spec, items, string};
+use crate::spec::json::{container_spec, items, items_mut, string};
 use crate::spec::stack::Stack;
 use crate::spec::views::SpecView;
 use crate::stacks::stack_changes::StackPlan;
@@ -68,11 +68,7 @@ impl Policy<'_> {
         let mut spec = present.clone();
         for (kind, list, name, id) in FILE_REFERENCES {
             let references = spec.pointer_mut(&format!("/TaskTemplate/ContainerSpec/{list}"));
-            for reference in references
-                .and_then(Value::as_array_mut)
-                .into_iter()
-                .flatten()
-            {
+            for reference in items_mut(references) {
                 let version = Resource::new(kind, string(&reference[name]));
                 let Resource(_, first) = self.cluster.first_version(&version);
                 let is_declared = items(&container_spec(wanted)[list]).any(|declared| {

@@ -10,6 +10,7 @@ use crate::spec::needs::Needs;
 use crate::spec::one_off::{is_one_shot, is_run};
 use crate::spec::replicas::is_half_way;
 use crate::spec::slow_stop;
+use crate::spec::stack::Stack;
 use crate::spec::task::{TaskState, TaskView};
 use crate::spec::views::{MountView, ServiceView, SpecView};
 
@@ -177,6 +178,11 @@ pub struct ServiceVolumes {
 }
 
 impl ServiceVolumes {
+    pub fn of_stack(stack: &Stack) -> impl Iterator<Item = Self> {
+        let services = stack.services.iter();
+        services.map(|(name, spec)| Self::of(name, spec))
+    }
+
     #[must_use]
     pub fn of(name: &str, spec: &Value) -> Self {
         let view = SpecView(spec);

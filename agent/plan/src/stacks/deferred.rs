@@ -5,7 +5,7 @@ use semver::Version;
 use serde_json::Value;
 
 use super::stack_changes::{ServiceChanges, StackProblem};
-use crate::spec::json::{container_spec, items, string};
+use crate::spec::json::{container_spec, items, items_mut, string};
 use crate::spec::labels::SHARED_LABEL;
 use crate::spec::stack::PORT_CHECK;
 use crate::spec::views::{ContainerSpecView, MountView, SpecView};
@@ -79,11 +79,7 @@ fn keep_file_modes(old: &Value, new: &mut Value, is_meant: impl Fn(&Value) -> bo
     };
     let mut kept = Vec::new();
     for (list, name) in [("Configs", "ConfigName"), ("Secrets", "SecretName")] {
-        let references = new
-            .get_mut(list)
-            .and_then(Value::as_array_mut)
-            .into_iter()
-            .flatten();
+        let references = items_mut(new.get_mut(list));
         for reference in references.filter(|reference| is_shipped(string(&reference[name]))) {
             let wanted = &reference["File"];
             let mut had = items(&old[list]).map(|reference| &reference["File"]);

@@ -70,6 +70,13 @@ pub struct StackPlan {
 }
 
 impl StackPlan {
+    /// The names of the services that the plan removes.
+    #[must_use]
+    pub fn removed(&self) -> Vec<&str> {
+        let removed = self.services.iter().filter(|one| one.act == Act::Remove);
+        removed.map(|service| service.name.as_str()).collect()
+    }
+
     /// Lets a rollback proceed although services that it does not change have no node. Returns those services.
     pub fn excuse_unplaced(&mut self) -> Vec<String> {
         let is_kept = |name: &String| {

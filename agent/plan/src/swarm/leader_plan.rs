@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use swarmer_core::model::{Member, MemberStatus, NodeId, Role};
+use swarmer_core::model::{Member, MemberStatus, NodeId};
 
 use super::types::{
     Availability, Managers, NodeEntry, Nodes, SwarmNode, SwarmServices, SwarmView, Tokens,
@@ -274,10 +274,7 @@ impl<'a> SwarmLeaderPlan<'a> {
     /// Whether a live server's engine must join again, as a worker, to be listed where it is now.
     fn has_moved(&self, id: &NodeId, entry: &NodeEntry) -> bool {
         let member = self.view.members.get(id);
-        member.is_some_and(|member| {
-            let lives = member.role == Role::Server && member.status == MemberStatus::Alive;
-            lives && entry.has_moved(member)
-        })
+        member.is_some_and(|member| member.is_live_server() && entry.has_moved(member))
     }
 
     /// Whether a node will never come back as it is: its member was removed, has left, has lost its
@@ -328,9 +325,8 @@ impl<'a> SwarmLeaderPlan<'a> {
     /// Whether a server's engine can be promoted: it is alive and votes in our raft, it is not
     /// being stopped, it joined at its present address, and the Swarm has no older node of a server with the same name.
     fn is_due(&self, nodes: &Nodes, id: &NodeId, entry: &NodeEntry) -> bool {
-        let fit = self.view.members.get(id).is_some_and(|member| {
-            member.role == Role::Server && member.status == MemberStatus::Alive && self.votes(id)
-        });
+        let member = self.view.members.get(id);
+        let fit = member.is_some_and(|member| member.is_live_server() && self.votes(id));
         let works = self
             .node(&entry.swarm)
             .is_some_and(|node| node.ready && !node.manager);

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use swarmer_core::model::{ClusterTime, MemberStatus, NodeId, Role};
+use swarmer_core::model::{ClusterTime, NodeId, Role};
 
 use super::leader_plan::quorum;
 use super::recovery_record::Source;
@@ -220,11 +220,8 @@ fn adoptable(view: &SwarmInput<'_>, swarm: &SwarmView) -> Result<(), Refusal> {
 fn copied_from(view: &SwarmInput<'_>) -> Option<NodeId> {
     let manager = host(&view.copy?.manager);
     let mut members = view.members.values();
-    let origin = members.find(|member| {
-        member.role == Role::Server
-            && member.status == MemberStatus::Alive
-            && member.address.to_string() == manager
-    });
+    let origin =
+        members.find(|member| member.is_live_server() && member.address.to_string() == manager);
     origin.map(|member| member.id).filter(|id| *id != view.me)
 }
 

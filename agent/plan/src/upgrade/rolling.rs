@@ -355,7 +355,7 @@ impl RollingUpgrade {
         status: &'s ClusterStatus,
     ) -> Option<&'s MemberSummary> {
         if self.package.is_some() || self.in_place {
-            return status.members.iter().find(|member| member.id == machine.id);
+            return status.member(machine.id);
         }
         let taken = |member: &MemberSummary| {
             let mut all = self.machines.iter();

@@ -202,12 +202,7 @@ impl GuardAction {
                 "Swarm has replaced the task without stopping its container, and a new task needs its data",
             ),
         };
-        NewEvent {
-            subject: Subject::Service(service.to_owned()),
-            what,
-            seen: seen.to_owned(),
-            cause: None,
-        }
+        NewEvent::new(Subject::Service(service.to_owned()), what, seen)
     }
 }
 

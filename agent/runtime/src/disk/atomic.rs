@@ -89,15 +89,17 @@ pub fn read(path: &Path) -> Result<Option<Vec<u8>>, DiskError> {
     }
 }
 
+/// Creates a directory (0700) and its parents, without syncing them.
+pub fn create_private_directory(path: &Path) -> io::Result<()> {
+    let mut builder = fs::DirBuilder::new();
+    builder.recursive(true).mode(0o700).create(path)
+}
+
 /// Creates a directory (0700) and its parents, durably. The parent of an existing directory is synced too, because a
 /// process may have crashed between creating the directory and syncing its parent.
 pub fn make_directory(path: &Path) -> Result<(), DiskError> {
     let new: Vec<&Path> = path.ancestors().take_while(|p| !p.exists()).collect();
-    fs::DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(path)
-        .map_err(DiskError::io("create the directory", path))?;
+    create_private_directory(path).map_err(DiskError::io("create the directory", path))?;
     if new.is_empty() {
         return match sync_parent(path) {
             // Another user created the directory, in a parent that this process cannot open.

@@ -13,7 +13,10 @@ mod secret;
 pub mod space;
 mod versioned;
 
-pub use atomic::{edit, link_target, make_directory, read, remove, replace, replace_user_file};
+pub use atomic::{
+    create_private_directory, edit, link_target, make_directory, read, remove, replace,
+    replace_user_file,
+};
 pub use directory::DataDir;
 pub use error::DiskError;
 pub use secret::read_secret;

@@ -2,11 +2,12 @@
 
 use std::fs;
 use std::io;
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use super::error::DemoError;
 use swarmer_runtime::disk;
+
+use super::error::DemoError;
 
 /// Longest path of a unix socket, in bytes, without the zero behind it.
 const SOCKET_PATH: usize = 107;
@@ -39,10 +40,7 @@ pub(super) fn open(directory: &Path) -> Result<PathBuf, DemoError> {
 }
 
 pub(super) fn make(path: &Path) -> Result<(), DemoError> {
-    let made = fs::DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(path);
+    let made = disk::create_private_directory(path);
     made.map_err(|error| DemoError::io("create", path.display(), error))
 }
 

@@ -8,6 +8,7 @@ use swarmer_cli::hosts::changes::needs_start;
 use swarmer_cli::hosts::facts::{Container, Docker, Engine, Swarm};
 use swarmer_core::config::encode_like;
 use swarmer_plan::daemon_json::{self, Additions, DaemonJson};
+use swarmer_plan::spec::json::{items, string};
 use swarmer_plan::spec::views::{ContainerView, InfoView, ListedContainerView};
 use swarmer_runtime::disk;
 use swarmer_runtime::http_client::{AgentClient, Answer, Request, Target};
@@ -85,17 +86,17 @@ fn engine(runtime: &Runtime, record: &Record) -> Result<Engine, Failure> {
 fn swarm(info: &Value) -> Option<Swarm> {
     let state = info["LocalNodeState"].as_str()?;
     let cluster = &info["Cluster"];
-    let managers = info["RemoteManagers"].as_array().into_iter().flatten();
+    let managers = items(&info["RemoteManagers"]).map(|manager| string(&manager["Addr"]));
     (state != "inactive").then(|| Swarm {
         state: state.to_owned(),
-        node_id: text(&info["NodeID"]),
-        address: text(&info["NodeAddr"]),
+        node_id: string(&info["NodeID"]).to_owned(),
+        address: string(&info["NodeAddr"]).to_owned(),
         is_manager: info["ControlAvailable"] == true,
         is_autolocked: cluster["Spec"]["EncryptionConfig"]["AutoLockManagers"] == true,
-        cluster_id: Some(text(&cluster["ID"])).filter(|id| !id.is_empty()),
+        cluster_id: Some(string(&cluster["ID"]).to_owned()).filter(|id| !id.is_empty()),
         nodes: number(&info["Nodes"]),
         data_port: number(&cluster["DataPathPort"]),
-        managers: managers.map(|manager| text(&manager["Addr"])).collect(),
+        managers: managers.map(str::to_owned).collect(),
     })
 }
 
@@ -120,10 +121,6 @@ pub(super) fn containers(runtime: &Runtime) -> Result<Vec<Container>, Failure> {
         });
     }
     Ok(containers)
-}
-
-fn text(value: &Value) -> String {
-    value.as_str().unwrap_or_default().to_owned()
 }
 
 /// Docker reports unknown numbers as 0.
@@ -342,7 +339,7 @@ pub(super) fn start_containers(runtime: &Runtime, record: &mut Record) -> Result
             let body: Value = answer.json().unwrap_or_default();
             report::warning(format!(
                 "The container {name} did not start again: {}. Start it with `docker start {name}`.",
-                text(&body["message"])
+                string(&body["message"])
             ));
         }
     }

@@ -2,7 +2,7 @@
 //! each probe with the source address that it saw, which shows address translation.
 
 use std::io::{self, ErrorKind, Read as _, Write as _};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use std::time::Duration;
 use swarmer_cli::failure::Failure;
 use swarmer_cli::hosts::facts::Port;
 use swarmer_cli::hosts::protocol::{Listen, Listening, Probe, Reach};
+use swarmer_core::model::any_address_for;
 
 use super::report;
 
@@ -116,11 +117,7 @@ fn over_tcp(target: SocketAddr) -> io::Result<Vec<u8>> {
 }
 
 fn over_udp(target: SocketAddr) -> io::Result<Vec<u8>> {
-    let any = match target {
-        SocketAddr::V4(_) => IpAddr::from(Ipv4Addr::UNSPECIFIED),
-        SocketAddr::V6(_) => IpAddr::from(Ipv6Addr::UNSPECIFIED),
-    };
-    let socket = UdpSocket::bind((any, 0))?;
+    let socket = UdpSocket::bind(any_address_for(target))?;
     socket.connect(target)?;
     socket.set_read_timeout(Some(ANSWER_TIMEOUT))?;
     let mut answer = vec![0; DATAGRAM.len()];
@@ -140,6 +137,8 @@ fn over_udp(target: SocketAddr) -> io::Result<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
+    use std::net::Ipv4Addr;
+
     use super::*;
 
     #[test]

@@ -6,7 +6,6 @@ use swarmer_cli::client::connect::{Common, Connect, NODE_CONFIG};
 use swarmer_cli::failure::Failure;
 use swarmer_cli::hosts::changes;
 use swarmer_cli::hosts::protocol::{Backup, BackupSource, Progress, Restore};
-use swarmer_core::model::Role;
 use swarmer_node::docker::LocalEngine;
 use swarmer_node::restore::{Installed, Machine, OnStep, WorkDirectory};
 use swarmer_plan::daemon_json;
@@ -41,7 +40,7 @@ pub(super) async fn describe(source: BackupSource) -> Result<(), Failure> {
     }
     let state = download.state();
     let cluster = &download.cluster;
-    let server = state.members().find(|member| member.role == Role::Server);
+    let server = state.servers().next();
     report::line(&Backup {
         id: download.backup.snapshot.clone(),
         stack: cluster.stack.to_string(),

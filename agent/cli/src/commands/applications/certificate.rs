@@ -77,11 +77,8 @@ pub(crate) async fn run(
                 }
                 _ => Vec::new(),
             };
-            if connect.json() {
-                output::json(&names)
-            } else {
-                output::line(&format!("Stored the certificate for {}", names.join(", ")))
-            }
+            let text = format!("Stored the certificate for {}", names.join(", "));
+            output::json_or_line(connect.json(), &names, &text)
         }
         CertificateCommand::Renew(arguments) => {
             certificate_renew::run(arguments, &operator, connect.json()).await

@@ -11,7 +11,6 @@ use serde_json::{Value, json};
 use swarmer_compose::{ComposeFile, name_in_compose_file};
 use swarmer_plan::deploys::project::Command;
 use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::stacks::stack_changes::Act;
 
 use super::volume::pins;
 use super::{deploy_pins, up};
@@ -108,11 +107,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     }
     stack.confirm_conversion(&plan, Command::Deploy, arguments.yes)?;
     let query = stack.confirm_starts(&plan, &query, arguments.yes)?;
-    let removed = plan
-        .services
-        .iter()
-        .filter(|service| service.act == Act::Remove);
-    let removed: Vec<String> = removed.map(|service| service.name.clone()).collect();
+    let removed = plan.removed();
     if !removed.is_empty() {
         let act = format!("Remove {}", removed.join(", "));
         consent::confirm(&act, &[], arguments.yes, connect.json())?;

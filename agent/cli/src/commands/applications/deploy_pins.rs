@@ -58,11 +58,7 @@ pub(crate) fn offer(
 
 /// The volumes that the stack's services mount and are pinned to.
 pub(crate) fn pinned_volumes(stack: &Stack) -> Vec<String> {
-    let services = stack
-        .services
-        .iter()
-        .map(|(name, spec)| ServiceVolumes::of(name, spec));
-    services
+    ServiceVolumes::of_stack(stack)
         .flat_map(|service| &service.pins & &service.mounts)
         .collect()
 }

@@ -231,7 +231,7 @@ async fn engines(
 }
 
 fn named(status: &ClusterStatus, name: &str, cluster: &str) -> Result<Engine, Failure> {
-    let member = status.members.iter().find(|member| member.name == name);
+    let member = status.member_named(name);
     let Some(member) = member else {
         let names: Vec<&str> = status.members.iter().map(|m| m.name.as_str()).collect();
         return Err(Failure::new(

@@ -115,15 +115,10 @@ pub(crate) async fn run(command: &JobCommand, connect: &Connect<'_>) -> Result<(
 }
 
 async fn read_all(client: &AgentClient) -> Result<Vec<JobOverview>, Failure> {
-    match connect::ask_anyway(client, JOBS).await {
-        Err(Failure::Refused {
-            status: 404, from, ..
-        }) => Err(Failure::new(
-            format!("{from} runs a version of Swarmer that has no scheduled jobs"),
-            "Upgrade the cluster with `swarmer upgrade`.",
-        )),
-        answer => connect::parse(&answer?),
-    }
+    let found = |from: &str| format!("{from} runs a version of Swarmer that has no scheduled jobs");
+    let next = "Upgrade the cluster with `swarmer upgrade`.";
+    let answer = connect::ask_anyway(client, JOBS).await;
+    connect::parse(&answer.map_err(|failure| failure.explain_404(found, next))?)
 }
 
 async fn list(client: &AgentClient, stack: Option<&str>, as_json: bool) -> Result<(), Failure> {

@@ -338,9 +338,6 @@ async fn remove(name: &str, yes: bool, connect: &Connect<'_>) -> Result<(), Fail
     let path = format!("/v1/swarmer/stacks/{}", escape_path(name));
     let answer = connect::ask(&connect.operator()?, Request::delete(&path)).await?;
     let removed: Vec<String> = connect::parse(&answer)?;
-    if connect.json() {
-        output::json(&removed)
-    } else {
-        output::line(&format!("Removed the stack {name}: {}", removed.join(", ")))
-    }
+    let text = format!("Removed the stack {name}: {}", removed.join(", "));
+    output::json_or_line(connect.json(), &removed, &text)
 }

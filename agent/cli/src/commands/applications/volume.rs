@@ -206,11 +206,7 @@ async fn carry_out(
         VolumeCommand::Key { volume } => {
             let found: Value =
                 connect::parse(&connect::ask_anyway(&client, &path("-key", volume)).await?)?;
-            return if json {
-                output::json(&found)
-            } else {
-                output::line(found["key"].as_str().unwrap_or_default())
-            };
+            return output::json_or_line(json, &found, found["key"].as_str().unwrap_or_default());
         }
         VolumeCommand::Accept { node, yes } => return accept::run(&client, node, *yes, json).await,
         VolumeCommand::Release { volume, yes } => {
@@ -381,11 +377,8 @@ async fn forget(client: &AgentClient, volume: &str, yes: bool, json: bool) -> Re
     }
     consent::confirm(&format!("Forget {volume}"), &costs, yes, json)?;
     connect::ask(client, Request::delete(&path("", volume))).await?;
-    if json {
-        output::json(&json!({ "forgotten": volume }))
-    } else {
-        output::line(&format!("The cluster no longer manages {volume}."))
-    }
+    let text = format!("The cluster no longer manages {volume}.");
+    output::json_or_line(json, &json!({ "forgotten": volume }), &text)
 }
 
 fn ago(time: u64) -> String {

@@ -127,7 +127,7 @@ pub(crate) async fn run(command: &AlertCommand, connect: &Connect<'_>) -> Result
             let path = format!("{ALERTS}/mute?seconds={}", duration.as_secs());
             let settings = change(&client, Request::put(&path, "")).await?;
             let until = settings.muted_until.unwrap_or_else(clock::unix_millis);
-            return report(&settings, &mute_notice(until), json);
+            return output::json_or_line(json, &settings, &mute_notice(until));
         }
         AlertCommand::Mute { duration: None, .. } => {
             let settings = change(&client, Request::delete(&format!("{ALERTS}/mute"))).await?;
@@ -147,7 +147,7 @@ pub(crate) async fn run(command: &AlertCommand, connect: &Connect<'_>) -> Result
             )
         }
     };
-    report(&settings, &result, json)?;
+    output::json_or_line(json, &settings, &result)?;
     note_mute(&settings);
     Ok(())
 }
@@ -190,14 +190,6 @@ async fn read(client: &AgentClient) -> Result<AlertSettings, Failure> {
 
 async fn change(client: &AgentClient, request: Request<'_>) -> Result<AlertSettings, Failure> {
     connect::parse(&connect::ask(client, request).await.map_err(explain)?)
-}
-
-fn report(settings: &AlertSettings, result: &str, json: bool) -> Result<(), Failure> {
-    if json {
-        output::json(settings)
-    } else {
-        output::line(result)
-    }
 }
 
 fn mute_notice(until: u64) -> String {

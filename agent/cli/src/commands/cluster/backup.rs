@@ -106,15 +106,10 @@ pub(crate) async fn run(command: &BackupCommand, connect: &Connect<'_>) -> Resul
 
 /// Servers before 0.3.0 do not have these endpoints.
 fn explain(failure: Failure) -> Failure {
-    match failure {
-        Failure::Refused {
-            from, status: 404, ..
-        } => Failure::new(
-            format!("{from} runs a version of Swarmer that has no off-site backup"),
-            "Upgrade the servers with `swarmer upgrade`.",
-        ),
-        other => other,
-    }
+    failure.explain_404(
+        |from| format!("{from} runs a version of Swarmer that has no off-site backup"),
+        "Upgrade the servers with `swarmer upgrade`.",
+    )
 }
 
 async fn details(client: &AgentClient) -> Result<Details, Failure> {
@@ -193,11 +188,9 @@ async fn configure(client: &AgentClient, body: &Value, json: bool) -> Result<(),
 }
 
 fn report(details: &Details, lines: &[String], json: bool) -> Result<(), Failure> {
-    if json {
-        output::json(&json!({ "backup": details.backups.last(), "report": lines }))
-    } else {
-        output::line(&lines.join("\n"))
-    }
+    let text = lines.join("\n");
+    let result = json!({ "backup": details.backups.last(), "report": lines });
+    output::json_or_line(json, &result, &text)
 }
 
 /// A backup that may not restore completely is no success.
@@ -271,9 +264,5 @@ async fn turn_off(client: &AgentClient, yes: bool, json: bool) -> Result<(), Fai
         consent::confirm("Turn off the off-site backup", &effects, yes, json)?;
     }
     connect::ask(client, Request::delete(BACKUP)).await?;
-    if json {
-        output::json(&json!({ "to": "" }))
-    } else {
-        output::line("The off-site backup is off.")
-    }
+    output::json_or_line(json, &json!({ "to": "" }), "The off-site backup is off.")
 }

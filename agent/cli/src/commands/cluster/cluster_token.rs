@@ -3,13 +3,14 @@
 
 use std::fs;
 use std::io::{ErrorKind, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use crate::client::operator_files::OperatorFiles;
 use crate::failure::Failure;
 use crate::text_file;
 use swarmer_core::model::{Name, Role};
+use swarmer_runtime::disk;
 use swarmer_runtime::pki::Token;
 
 const FILE: &str = "token";
@@ -79,10 +80,7 @@ fn default_token(stack: &Name, dc: &Name) -> Result<(PathBuf, String), Failure> 
 
 /// Atomically: of two commands that do this at the same time, one makes the token and both use it.
 fn make(directory: &Path, path: &Path) -> Result<(), Failure> {
-    fs::DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(directory)
+    disk::create_private_directory(directory)
         .map_err(|error| Failure::file("create", directory.display(), error))?;
     let beside = directory.join(format!("{FILE}.{}", std::process::id()));
     let text = format!("{}\n", Token::generate_server().expose());

@@ -94,11 +94,8 @@ async fn remove(name: &str, consent: &Consent, connect: &Connect<'_>) -> Result<
     let act = format!("Remove {name} from the cluster");
     let accepted = consent.to(&act, &impact, connect.json())?;
     connect::ask(&client, Request::put(&format!("{path}{accepted}"), "")).await?;
-    if connect.json() {
-        output::json(&json!({"removed": name}))
-    } else {
-        output::line(&format!("{name} is no longer a member"))
-    }
+    let text = format!("{name} is no longer a member");
+    output::json_or_line(connect.json(), &json!({"removed": name}), &text)
 }
 
 async fn expect(voters: u32, yes: bool, connect: &Connect<'_>) -> Result<(), Failure> {

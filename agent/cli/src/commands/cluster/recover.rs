@@ -47,11 +47,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         },
     };
     if arguments.dry_run {
-        return if json {
-            output::json(&plan)
-        } else {
-            output::line(&describe(&plan).join("\n"))
-        };
+        return output::json_or_line(json, &plan, &describe(&plan).join("\n"));
     }
     let names: Vec<&str> = plan
         .lost

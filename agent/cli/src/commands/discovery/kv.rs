@@ -302,11 +302,7 @@ async fn confirm_all(client: &AgentClient, yes: bool, json: bool) -> Result<(), 
 }
 
 fn done(what: &str, key: &str, json: bool) -> Result<(), Failure> {
-    if json {
-        output::json(&json!({what: key}))
-    } else {
-        output::line(&format!("{what} {key}"))
-    }
+    output::json_or_line(json, &json!({what: key}), &format!("{what} {key}"))
 }
 
 fn input(value: &str) -> Result<Vec<u8>, Failure> {

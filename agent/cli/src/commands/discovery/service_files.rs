@@ -56,11 +56,8 @@ pub(crate) async fn run(command: &ServicesCommand, connect: &Connect<'_>) -> Res
             "deregistered"
         }
     };
-    if connect.json() {
-        output::json(&json!({act: done}))
-    } else {
-        output::line(&format!("{act} {}", done.join(", ")))
-    }
+    let text = format!("{act} {}", done.join(", "));
+    output::json_or_line(connect.json(), &json!({act: done}), &text)
 }
 
 async fn deregister(client: &AgentClient, ids: &[String]) -> Result<(), Failure> {

@@ -8,9 +8,8 @@ use futures_util::future::join_all;
 use swarmer_core::model::{Role, list};
 
 use crate::failure::Failure;
-use crate::hosts::candidate::warning;
 use crate::hosts::facts::Port;
-use crate::hosts::host_problems::Problem;
+use crate::hosts::host_problems::{Problem, warning};
 use crate::hosts::protocol::{Listen, Listening};
 use crate::setup::plan::{Part, Plan};
 use crate::setup::{network, report};

@@ -25,7 +25,7 @@ impl Orchestrator<'_> {
         status: &ClusterStatus,
         took: Duration,
     ) -> Result<Option<StepOutcome>, Failure> {
-        let Some(member) = status.members.iter().find(|member| member.id == machine.id) else {
+        let Some(member) = status.member(machine.id) else {
             let why =
                 "the node is no longer a member of the cluster; resuming the upgrade skips it";
             return Ok(Some(StepOutcome::Stops(why.to_owned())));
@@ -68,7 +68,7 @@ impl Orchestrator<'_> {
             .in_hand()
             .filter(|machine| machine.step == UpgradeStep::Updates);
         for machine in updating.cloned().collect::<Vec<_>>() {
-            if let Some(member) = status.members.iter().find(|member| member.id == machine.id) {
+            if let Some(member) = status.member(machine.id) {
                 let obstacle = Some("waiting for the cluster");
                 let outcome = self.update(&machine, member, status, obstacle).await?;
                 self.follow(&machine, outcome, status).await?;

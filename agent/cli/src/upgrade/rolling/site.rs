@@ -68,7 +68,7 @@ impl Orchestrator<'_> {
         };
         let machines = self.roll.machines.iter_mut();
         for machine in machines.filter(|machine| machine.step == UpgradeStep::Done) {
-            let member = status.members.iter().find(|member| member.id == machine.id);
+            let member = status.member(machine.id);
             let Some(Ok(node)) = member.map(|member| client_of(self.connect, member)) else {
                 continue;
             };

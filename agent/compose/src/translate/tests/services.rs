@@ -232,7 +232,8 @@ fn a_port_is_published_only_with_consent_and_never_from_one_address() {
         );
         case.choices.ports.insert(format!("web {key}"), true);
         let ports = case.done().at("web", "/EndpointSpec/Ports");
-        let ports = context::items(&ports).map(|port| port["PublishedPort"].as_u64().unwrap());
+        let ports = swarmer_plan::spec::json::items(&ports)
+            .map(|port| port["PublishedPort"].as_u64().unwrap());
         assert_eq!(Vec::from_iter(ports), published, "{entry}");
     }
 }

@@ -165,7 +165,7 @@ fn a_directory_is_shipped_file_by_file_over_a_tmpfs() {
         json!([{ "Type": "tmpfs", "Target": "/c", "ReadOnly": true }])
     );
     let configs = done.at("web", "/C/Configs");
-    let files = context::items(&configs).map(|reference| {
+    let files = swarmer_plan::spec::json::items(&configs).map(|reference| {
         let config = &done.stack.configs[reference["ConfigName"].as_str().unwrap()];
         json!([
             reference["File"]["Name"],

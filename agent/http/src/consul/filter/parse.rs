@@ -90,10 +90,15 @@ impl<'a> Parser<'a> {
 
     /// Consumes the keyword `word` if it comes next and white space or a parenthesis follows.
     fn keyword(&mut self, word: &str) -> bool {
+        self.keyword_before(word, '(')
+    }
+
+    /// Consumes the keyword `word` if it comes next and white space or `mark` follows.
+    fn keyword_before(&mut self, word: &str, mark: char) -> bool {
         self.space();
         let after = self.rest().strip_prefix(word);
         let whole = after.is_some_and(|after| {
-            after.is_empty() || after.starts_with([' ', '\t', '\r', '\n', '('])
+            after.is_empty() || after.starts_with([' ', '\t', '\r', '\n', mark])
         });
         whole && self.takes(word)
     }
@@ -146,7 +151,7 @@ impl<'a> Parser<'a> {
         }
         if self.keyword("is") {
             let negated = self.keyword("not");
-            if !self.keyword_or_mark("empty") {
+            if !self.keyword_before("empty", ')') {
                 return Err(self.wrong("\"empty\""));
             }
             return self.matching(left, Test::Empty, negated);
@@ -164,16 +169,6 @@ impl<'a> Parser<'a> {
         } else {
             Err(self.wrong("an operator (==, !=, in, contains, matches, is empty)"))
         }
-    }
-
-    /// As [`Self::keyword`], but a closing parenthesis may follow.
-    fn keyword_or_mark(&mut self, word: &str) -> bool {
-        self.space();
-        let after = self.rest().strip_prefix(word);
-        let whole = after.is_some_and(|after| {
-            after.is_empty() || after.starts_with([' ', '\t', '\r', '\n', ')'])
-        });
-        whole && self.takes(word)
     }
 
     fn matching(&self, selector: Operand, test: Test, negated: bool) -> Parsed<Expression> {

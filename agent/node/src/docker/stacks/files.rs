@@ -127,7 +127,7 @@ impl LocalEngine {
             }
             let path = format!("{}/create", kind.path());
             let made = self.post("config create", &path, &spec).await?;
-            place.id = Some(text(&made["ID"]));
+            place.id = Some(FileView(&made).id().to_owned());
             tracing::info!(name = place.name, "created a config or secret");
         }
         Ok(())
@@ -178,10 +178,6 @@ fn versions<'v>(all: &[&'v Value], name: &str) -> Vec<(u64, &'v Value)> {
     let mut versions: Vec<_> = numbered.collect();
     versions.sort_by_key(|(number, _)| *number);
     versions
-}
-
-pub(in crate::docker) fn text(value: &Value) -> String {
-    value.as_str().unwrap_or_default().to_owned()
 }
 
 fn base64(content: &[u8]) -> String {

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use swarmer_plan::policy::side_effects::side_effects;
-use swarmer_plan::spec::json::{container_spec, items};
+use swarmer_plan::spec::json::{container_spec, items, string};
 use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::pins::ServiceVolumes;
 use swarmer_plan::spec::placement::unmet;
@@ -13,7 +13,6 @@ use swarmer_plan::stacks::objects::other_writers;
 use swarmer_plan::stacks::stack_changes::StackProblem;
 use swarmer_plan::volumes;
 
-use super::files::text;
 use super::validation::{PublishedPort, published};
 use super::{FILES, Found, StackOptions};
 
@@ -36,8 +35,9 @@ pub(in crate::docker) fn problems(
     for (name, spec) in &stack.services {
         for (kind, placed) in FILES.into_iter().zip(&found.files) {
             let (list, key, _) = kind.keys();
-            let wanted = items(&container_spec(spec)[list]).map(|reference| text(&reference[key]));
-            for file in wanted.filter(|file| !placed.contains_key(file)) {
+            let wanted =
+                items(&container_spec(spec)[list]).map(|reference| string(&reference[key]));
+            for file in wanted.filter(|file| !placed.contains_key(*file)) {
                 let kind = list.trim_end_matches('s').to_lowercase();
                 fails.push(format!(
                     "service {name} needs the {kind} {file}, which does not exist in the Swarm"

@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 
 use swarmer_api::responses::Identity;
-use swarmer_core::model::Role;
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
 use swarmer_plan::access::{TokenRefusal, restricted_token};
 
@@ -28,7 +27,7 @@ pub(crate) async fn whoami(api: Api, request: Request) -> Outcome {
         (None, Some(role)) => role.as_str(),
         (None, None) => "client",
     };
-    let servers = state.members().filter(|member| member.role == Role::Server);
+    let servers = state.servers();
     let servers = servers.map(|member| SocketAddr::new(member.address, member.ports.https));
     let row = caller.token.and_then(|id| restricted_token(&state, id));
     let stack = &node.stack;

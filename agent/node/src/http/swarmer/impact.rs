@@ -45,10 +45,7 @@ async fn of_removal_now(api: &Api, node: &str, how: Removal) -> Impact {
     let asked = clock::now();
     let mut waited = Duration::ZERO;
     // A server that died a moment ago still has its lease, and a blank one may answer at its address (L6).
-    let is_server = status
-        .members
-        .iter()
-        .any(|member| member.name == node && member.is_server());
+    let is_server = status.servers().any(|server| server.name == node);
     let unconfirmed = |status: &ClusterStatus, waited| -> Vec<NodeId> {
         let names = health::unconfirmed(status, waited);
         let servers = status.servers().filter(|member| member.name != node);
@@ -74,7 +71,7 @@ async fn of_removal_now(api: &Api, node: &str, how: Removal) -> Impact {
     }
     let state = api.store().state();
     let mut impact = removal::impact(&status, node, &only_on(&state, node), how);
-    let member = status.members.iter().find(|member| member.name == node);
+    let member = status.member_named(node);
     impact.costs.extend(
         member.and_then(|member| health::zone::ZoneHealth::of(&status).removal_cost(member)),
     );

@@ -55,9 +55,7 @@ pub(crate) async fn key(api: Api, request: Request) -> Outcome {
 
 pub(crate) async fn configure(api: Api, request: Request) -> Outcome {
     let current = read(&api, &request).await?.setting;
-    let new: NewSetting = serde_json::from_slice(&request.body).map_err(|error| {
-        Problem::Bad(format!("invalid setting of the off-site backup: {error}"))
-    })?;
+    let new: NewSetting = request.json("invalid setting of the off-site backup")?;
     let every = new.every.or(current.as_ref().map(|setting| setting.every));
     let every = every.unwrap_or(Setting::DEFAULT_INTERVAL);
     if every < SHORTEST_INTERVAL {
@@ -148,8 +146,7 @@ pub(crate) async fn retention(api: Api, request: Request) -> Outcome {
 
 pub(crate) async fn set_retention(api: Api, request: Request) -> Outcome {
     api.parts().authority()?;
-    let new: RetentionSettings = serde_json::from_slice(&request.body)
-        .map_err(|error| Problem::Bad(format!("invalid retention: {error}")))?;
+    let new: RetentionSettings = request.json("invalid retention")?;
     if new == RetentionSettings::default() {
         return Err(Problem::bad(
             "the retention names neither volumes nor offsite",

@@ -190,8 +190,7 @@ pub(crate) async fn deploy(api: Api, request: Request) -> Outcome {
 }
 
 fn parsed<T: DeserializeOwned>(request: &Request) -> Result<T, Problem> {
-    serde_json::from_slice(&request.body)
-        .map_err(|error| Problem::Bad(format!("invalid request body: {error}")))
+    request.json("invalid request body")
 }
 
 /// Plans the deploy, and starts it unless the request is a dry run.

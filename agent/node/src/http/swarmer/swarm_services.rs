@@ -55,12 +55,7 @@ pub(super) async fn record_event(
     what: String,
     seen: String,
 ) {
-    let event = NewEvent {
-        subject,
-        what,
-        seen,
-        cause: None,
-    };
+    let event = NewEvent::new(subject, what, seen);
     let by = Requester::Operator(request.caller.operator());
     api.store().add_event(by, event).await;
 }
@@ -147,8 +142,7 @@ pub(crate) async fn create_run(api: Api, request: Request) -> Outcome {
         stack,
         login,
         is_from_project,
-    } = serde_json::from_slice(&request.body)
-        .map_err(|error| Problem::Bad(format!("invalid request body: {error}")))?;
+    } = request.json("invalid request body")?;
     validate(&stack, name).map_err(Problem::Bad)?;
     api.parts().manager()?;
     if is_from_project {

@@ -43,8 +43,7 @@ pub(crate) async fn boot(_: Api, request: Request) -> Outcome {
 }
 
 pub(crate) async fn save_rolling_upgrade(api: Api, request: Request) -> Outcome {
-    let kept: StoredUpgrade<RollingUpgrade> = serde_json::from_slice(&request.body)
-        .map_err(|error| Problem::Bad(format!("invalid rolling upgrade state: {error}")))?;
+    let kept: StoredUpgrade<RollingUpgrade> = request.json("invalid rolling upgrade state")?;
     let by = Requester::Operator(request.caller.operator());
     let index = match upgrade::save_rolling_upgrade(api.store(), by, kept.index, &kept.roll).await {
         // After status 400, `swarmer upgrade pause` and `abort` of version 0.2.0 would retry forever.
@@ -115,8 +114,7 @@ pub(crate) async fn settings(api: Api, request: Request) -> Outcome {
 }
 
 pub(crate) async fn keep_settings(api: Api, request: Request) -> Outcome {
-    let settings: Settings = serde_json::from_slice(&request.body)
-        .map_err(|error| Problem::Bad(format!("invalid snapshot of service settings: {error}")))?;
+    let settings: Settings = request.json("invalid snapshot of service settings")?;
     let by = Requester::Operator(request.caller.operator());
     upgrade::keep_settings(api.store(), by, settings).await?;
     Ok(Reply::empty())

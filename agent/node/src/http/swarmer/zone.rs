@@ -1,7 +1,7 @@
 //! `/v1/swarmer/entry-zone`, for `swarmer proxy zone`.
 
 use serde::Deserialize;
-use swarmer_core::model::{Role, Subject, version_of};
+use swarmer_core::model::{Subject, version_of};
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
 use swarmer_plan::proxy::zone::{INTRODUCED, PublicZone, ZONE, ZoneChange};
 
@@ -27,7 +27,7 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
 fn check_cluster(api: &Api, zone: &str) -> Result<(), Problem> {
     let state = api.store().state();
     let node = api.node();
-    let mut servers = state.members().filter(|member| member.role == Role::Server);
+    let mut servers = state.servers();
     let own = format!(".{}.{}", node.dc, node.stack);
     let why = if let Some(unfit) =
         servers.find(|server| version_of(server) < INTRODUCED || server.ports.dns != 53)
@@ -36,12 +36,7 @@ fn check_cluster(api: &Api, zone: &str) -> Result<(), Problem> {
             "a public zone needs version {INTRODUCED} and DNS port 53 on all servers, but {} has {} and {}",
             unfit.name, unfit.version, unfit.ports.dns
         )
-    } else if state
-        .members()
-        .filter(|member| member.role == Role::Server)
-        .count()
-        < 2
-    {
+    } else if state.servers().count() < 2 {
         "a public zone needs at least two servers: for one server, use an A record".to_owned()
     } else if proxy::setting(&state)?.is_none_or(|setting| setting.certificates_only) {
         "a public zone needs the proxy's health path: first run `swarmer proxy on`, without --certificates-only".to_owned()
@@ -58,8 +53,7 @@ fn check_cluster(api: &Api, zone: &str) -> Result<(), Problem> {
 
 pub(crate) async fn set(api: Api, request: Request) -> Outcome {
     api.parts().authority()?;
-    let new: NewZone = serde_json::from_slice(&request.body)
-        .map_err(|error| Problem::Bad(format!("invalid zone: {error}")))?;
+    let new: NewZone = request.json("invalid zone")?;
     api.store().linearize().await?;
     let dns = api.parts().public_dns.get().ok_or(Problem::Starting)?;
     let (earlier, _) = ZONE.read(&api.store().state())?;

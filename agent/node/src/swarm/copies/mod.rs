@@ -21,7 +21,7 @@ pub(crate) use stored::{DEPLOY_FILES, SWARM_FILES};
 
 use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::store::{Store, StoreError, Watch};
-use swarmer_core::model::{NodeId, Role, Topic};
+use swarmer_core::model::{NodeId, Topic};
 use swarmer_core::state::RecordError;
 use swarmer_plan::facts;
 use swarmer_plan::swarm::{COPY, EngineState, SwarmCopy};
@@ -184,8 +184,7 @@ impl CopyLoop {
         if !self.stored.has(&recorded.digest) {
             let state = self.store.state();
             let mut failures = Vec::new();
-            let servers = state.members().filter(|member| member.role == Role::Server);
-            let servers = servers.map(|server| server.id);
+            let servers = state.servers().map(|server| server.id);
             let mut servers: Vec<NodeId> = servers.filter(|id| *id != self.node).collect();
             servers.sort_by_key(|id| *id != recorded.node);
             for server in servers {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use swarmer_plan::operations::change_check::ServiceChange;
-use swarmer_plan::spec::node::NodeView;
+use swarmer_plan::spec::node::{NodeView, find_node};
 use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::volumes::Node;
 use swarmer_runtime::task::clock;
@@ -31,15 +31,10 @@ pub(super) enum OwnerLabel {
 
 impl Work {
     async fn node_now(&self, link: &Link) -> Result<Node> {
-        let mut listed = self
-            .context
-            .engine
-            .list_nodes(Filter::ALL)
-            .await?
-            .into_iter();
+        let listed = self.context.engine.list_nodes(Filter::ALL).await?;
         let node = self.nodes.iter().find(|node| node.id == link.node);
         let now = node.and_then(|node| {
-            let swarm = listed.find(|other| NodeView(other).id() == node.swarm_id())?;
+            let swarm = find_node(&listed, node.swarm_id())?.clone();
             Some(Node {
                 swarm,
                 ..node.clone()

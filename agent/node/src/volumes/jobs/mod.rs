@@ -188,12 +188,8 @@ impl Work {
     async fn record_event(&self, what: String, seen: String) {
         tracing::info!("{what}");
         let service = self.event_service().await;
-        let event = NewEvent {
-            subject: service.map_or(Subject::Cluster, Subject::Service),
-            what,
-            seen,
-            cause: None,
-        };
+        let subject = service.map_or(Subject::Cluster, Subject::Service);
+        let event = NewEvent::new(subject, what, seen);
         self.context.store.add_event(Requester::Agent, event).await;
     }
 

@@ -126,11 +126,10 @@ impl Work {
                 .engine
                 .tasks_of_listed(&[&service.name])
                 .await?;
-            let mut wanted = tasks
-                .iter()
-                .filter(|task| TaskView::of(task).desired_state() == TaskState::Running);
-            if wanted.any(|task| TaskView::of(task).state() == TaskState::Running) {
-                let ids = tasks.iter().map(|task| TaskView::of(task).id().to_owned());
+            let all = || tasks.iter().map(TaskView::of);
+            let mut wanted = all().filter(|task| task.desired_state() == TaskState::Running);
+            if wanted.any(|task| task.state() == TaskState::Running) {
+                let ids = all().map(|task| task.id().to_owned());
                 running.insert(service.name.clone(), ids.collect());
             }
         }

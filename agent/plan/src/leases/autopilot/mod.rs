@@ -72,9 +72,8 @@ pub enum Step {
 pub fn plan(view: &AutopilotInput<'_>) -> Option<Step> {
     let status = |node: &NodeId| view.members.get(node).map(|member| member.status);
     let known = |node: &NodeId| view.voters.contains(node) || view.learners.contains(node);
-    let new = view.members.values().find(|member| {
-        member.role == Role::Server && member.status == MemberStatus::Alive && !known(&member.id)
-    });
+    let mut members = view.members.values();
+    let new = members.find(|member| member.is_live_server() && !known(&member.id));
     if let Some(member) = new {
         return Some(Step::AddLearner(member.id));
     }

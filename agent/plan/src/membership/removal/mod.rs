@@ -32,7 +32,7 @@ struct Cost {
 #[must_use]
 pub fn impact(status: &ClusterStatus, node: &str, only_there: &[&str], how: Removal) -> Impact {
     let mut costs = Vec::new();
-    if let Some(member) = status.members.iter().find(|member| member.name == node) {
+    if let Some(member) = status.member_named(node) {
         costs.extend(without_server(status, member, how));
         costs.extend(without_manager(status, member));
         costs.extend(without_images(status, member));

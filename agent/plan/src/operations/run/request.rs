@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::spec::json::{container_spec, items, string};
+use crate::spec::json::{container_spec, items, items_mut, string};
 use crate::spec::labels::IMAGE_LABEL;
 use crate::spec::one_off::{RUN_LABEL, is_run, run_name_with};
 use crate::spec::stack::{Stack, StackFile};
@@ -98,11 +98,7 @@ pub fn run_stack(mut spec: Value, project: &Stack) -> Stack {
         |((list, key, id, _), defined)| {
             let mut copies = BTreeMap::new();
             let references = spec.pointer_mut(&format!("/TaskTemplate/ContainerSpec/{list}"));
-            for reference in references
-                .and_then(Value::as_array_mut)
-                .into_iter()
-                .flatten()
-            {
+            for reference in items_mut(references) {
                 let Some(file) = defined.get(string(&reference[key])) else {
                     continue;
                 };

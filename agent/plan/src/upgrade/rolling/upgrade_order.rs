@@ -101,7 +101,7 @@ impl RollingUpgrade {
         id: NodeId,
         others: &[NodeId],
     ) -> Option<String> {
-        let member = status.members.iter().find(|member| member.id == id)?;
+        let member = status.member(id)?;
         let mut rest = status.clone();
         rest.members.retain(|member| !others.contains(&member.id));
         self.reason_to_skip(&rest, member)

@@ -60,11 +60,7 @@ pub fn plan_notes(
     present: &[ServiceVolumes],
     all: &Volumes,
 ) -> (Vec<String>, Vec<StackProblem>) {
-    let wanted = stack
-        .services
-        .iter()
-        .map(|(name, spec)| ServiceVolumes::of(name, spec));
-    let wanted: Vec<ServiceVolumes> = wanted.collect();
+    let wanted: Vec<ServiceVolumes> = ServiceVolumes::of_stack(stack).collect();
     let has_label = |services: &[ServiceVolumes], name: &str| {
         services
             .iter()

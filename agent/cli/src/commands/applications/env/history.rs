@@ -18,17 +18,12 @@ pub(super) async fn read(
     connect: &Connect<'_>,
     stack: &str,
 ) -> Result<Vec<RevisionSummary>, Failure> {
-    match connect::read(&connect.operator()?, &projects::history_path(stack)).await {
-        Err(Failure::Refused {
-            status: 404, from, ..
-        }) => Err(Failure::new(
-            format!(
-                "the history of variables needs Swarmer 0.6.0, but {from} runs an older version"
-            ),
-            "Upgrade the cluster first.",
-        )),
-        answer => answer,
-    }
+    let found = |from: &str| {
+        format!("the history of variables needs Swarmer 0.6.0, but {from} runs an older version")
+    };
+    let next = "Upgrade the cluster first.";
+    let answer = connect::read(&connect.operator()?, &projects::history_path(stack)).await;
+    answer.map_err(|failure| failure.explain_404(found, next))
 }
 
 fn describe(revision: &RevisionSummary) -> String {

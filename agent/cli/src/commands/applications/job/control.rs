@@ -13,15 +13,10 @@ use crate::terminal::output;
 
 /// The job is known to exist, so only the route can be missing.
 fn explain_old_server(failure: Failure) -> Failure {
-    match failure {
-        Failure::Refused {
-            status: 404, from, ..
-        } => Failure::new(
-            format!("this command needs Swarmer 0.4.0, but {from} runs an older version"),
-            "Upgrade the cluster with `swarmer upgrade`.",
-        ),
-        other => other,
-    }
+    failure.explain_404(
+        |from| format!("this command needs Swarmer 0.4.0, but {from} runs an older version"),
+        "Upgrade the cluster with `swarmer upgrade`.",
+    )
 }
 
 /// Stops the job's run, if it has one, and waits until the run's service is removed.

@@ -22,7 +22,7 @@ use swarmer_plan::spec::replicas::is_half_way;
 use swarmer_plan::spec::slow_stop::stop_time;
 use swarmer_plan::spec::stopped::is_stopped;
 use swarmer_plan::spec::task::TaskState;
-use swarmer_plan::spec::views::{ServiceView, SpecView, spec_of};
+use swarmer_plan::spec::views::{ServiceView, SpecView, find_service, spec_of};
 use swarmer_runtime::http_client::{Request, escape_path};
 use swarmer_runtime::task::clock;
 
@@ -117,7 +117,8 @@ pub(crate) async fn restart(
     arguments: &RestartArguments,
     connect: &Connect<'_>,
 ) -> Result<(), Failure> {
-    let services = Services::load(&arguments.options.project, connect).await?;
+    let options = &arguments.options;
+    let services = Services::load(&options.project, connect).await?;
     let mut changes = Vec::new();
     let mut risks = Vec::new();
     if arguments.grace.is_some() {
@@ -126,10 +127,7 @@ pub(crate) async fn restart(
     for service in services.several(&arguments.services)? {
         let name = name(service);
         let short = display_name(service, services.project());
-        let is_named = arguments
-            .services
-            .iter()
-            .any(|candidate| candidate == name || candidate == short);
+        let is_named = services.is_named(service, &arguments.services);
         let summary = ServiceVolumes::of(name, spec_of(service));
         let previous = services.tasks(&[name]).await?;
         let has_finished = previous
@@ -154,13 +152,8 @@ pub(crate) async fn restart(
         let query = "restart".to_owned();
         let check = Box::pin(check(&services, service, &ServiceChange::Restart, &query)).await?;
         risks.extend(check.risks);
-        if let Some(project) = services.project()
-            && !is_named
-            && name == short
-        {
-            risks.push(format!(
-                "{name} is not a service of this project, {project}."
-            ));
+        if !is_named {
+            risks.extend(services.outside_project(service));
         }
         changes.push(Change {
             name,
@@ -172,14 +165,8 @@ pub(crate) async fn restart(
             until: Until::Settled,
         });
     }
-    confirm("Restart anyway", &risks, &arguments.options, connect)?;
-    Box::pin(carry_out(
-        &services,
-        &changes,
-        &arguments.options,
-        connect.json(),
-    ))
-    .await?;
+    confirm("Restart anyway", &risks, options, connect)?;
+    Box::pin(carry_out(&services, &changes, options, connect.json())).await?;
     report(changes.iter(), connect.json())
 }
 
@@ -187,7 +174,8 @@ pub(crate) async fn scale(
     arguments: &ScaleArguments,
     connect: &Connect<'_>,
 ) -> Result<(), Failure> {
-    let services = Services::load(&arguments.options.project, connect).await?;
+    let options = &arguments.options;
+    let services = Services::load(&options.project, connect).await?;
     let mut changes = Vec::<Change<'_>>::new();
     let mut risks = Vec::new();
     for (wanted, count) in &arguments.counts {
@@ -198,11 +186,8 @@ pub(crate) async fn scale(
         }
         let change = ServiceChange::Replicas(u64::from(*count));
         let query = format!("replicas={count}");
-        risks.extend(
-            Box::pin(check(&services, service, &change, &query))
-                .await?
-                .risks,
-        );
+        let check = Box::pin(check(&services, service, &change, &query)).await?;
+        risks.extend(check.risks);
         let unit = if *count == 1 { "replica" } else { "replicas" };
         changes.push(Change {
             name,
@@ -217,14 +202,8 @@ pub(crate) async fn scale(
             },
         });
     }
-    confirm("Scale anyway", &risks, &arguments.options, connect)?;
-    Box::pin(carry_out(
-        &services,
-        &changes,
-        &arguments.options,
-        connect.json(),
-    ))
-    .await?;
+    confirm("Scale anyway", &risks, options, connect)?;
+    Box::pin(carry_out(&services, &changes, options, connect.json())).await?;
     report(changes.iter(), connect.json())
 }
 
@@ -309,10 +288,7 @@ pub(super) async fn carry_out(
         }
         for change in changes {
             if !options.detach || change.changes_order {
-                let service = services
-                    .all
-                    .iter()
-                    .find(|service| name(service) == change.name);
+                let service = find_service(&services.all, change.name);
                 let stop_time =
                     service.and_then(|service| stop_time(container_spec(spec_of(service))));
                 let extra = stop_time

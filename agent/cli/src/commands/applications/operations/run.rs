@@ -158,11 +158,7 @@ impl Command<'_> {
             return Err(failure);
         }
         let name = runner.created().unwrap_or_default();
-        if as_json {
-            output::json(&json!({ "service": name }))
-        } else {
-            output::line(&name)
-        }
+        output::json_or_line(as_json, &json!({ "service": name }), &name)
     }
 
     /// Runs the command, and passes a signal on to it.

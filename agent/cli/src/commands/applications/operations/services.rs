@@ -61,6 +61,23 @@ impl Services {
         Ok(selection::one(&self.all, self.project(), name)?)
     }
 
+    /// Whether the command line names the service itself, and not only its stack or its project.
+    pub(super) fn is_named(&self, service: &Value, wanted: &[String]) -> bool {
+        let names = [
+            selection::name(service),
+            selection::display_name(service, self.project()),
+        ];
+        wanted.iter().any(|one| names.contains(&one.as_str()))
+    }
+
+    /// The risk of changing a service that does not belong to the project.
+    pub(super) fn outside_project(&self, service: &Value) -> Option<String> {
+        let project = self.project()?;
+        let name = selection::name(service);
+        let is_outside = name == selection::display_name(service, Some(project));
+        is_outside.then(|| format!("{name} is not a service of this project, {project}."))
+    }
+
     pub(super) fn several(&self, names: &[String]) -> Result<Vec<&Value>, Failure> {
         Ok(selection::several(&self.all, self.project(), names)?)
     }

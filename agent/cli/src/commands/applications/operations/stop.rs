@@ -10,6 +10,7 @@ use swarmer_plan::operations::selection::{display_name, name};
 use swarmer_plan::operations::stop::{Dependencies, start_rank, with_dependencies};
 use swarmer_plan::operations::task::Task;
 use swarmer_plan::spec::job_labels::is_template;
+use swarmer_plan::spec::json::entries;
 use swarmer_plan::spec::stopped::is_stopped;
 use swarmer_plan::spec::task::TaskState;
 use swarmer_plan::spec::views::{SpecView, spec_of};
@@ -58,11 +59,7 @@ pub(crate) async fn stop(arguments: &StopArguments, connect: &Connect<'_>) -> Re
     }
     for service in services.several(&arguments.services)? {
         let name = name(service);
-        let short = display_name(service, services.project());
-        let is_named = arguments
-            .services
-            .iter()
-            .any(|candidate| candidate == name || candidate == short);
+        let is_named = services.is_named(service, &arguments.services);
         let spec = spec_of(service);
         let previous = services.tasks(&[name]).await?;
         if !is_active(spec, &previous) {
@@ -75,18 +72,10 @@ pub(crate) async fn stop(arguments: &StopArguments, connect: &Connect<'_>) -> Re
             output::note(&format!("{}. {}", obstacle.problem, obstacle.next));
             continue;
         }
-        risks.extend(
-            Box::pin(check(&services, service, &ServiceChange::Stop, "stop"))
-                .await?
-                .risks,
-        );
-        if let Some(project) = services.project()
-            && !is_named
-            && name == short
-        {
-            risks.push(format!(
-                "{name} is not a service of this project, {project}."
-            ));
+        let check = Box::pin(check(&services, service, &ServiceChange::Stop, "stop")).await?;
+        risks.extend(check.risks);
+        if !is_named {
+            risks.extend(services.outside_project(service));
         }
         let rank = if is_template(spec) {
             usize::MAX
@@ -189,11 +178,8 @@ pub(crate) async fn start(
             }
             continue;
         }
-        risks.extend(
-            Box::pin(check(&services, service, &ServiceChange::Start, "start"))
-                .await?
-                .risks,
-        );
+        let check = Box::pin(check(&services, service, &ServiceChange::Start, "start")).await?;
+        risks.extend(check.risks);
         steps
             .entry(start_rank(name, &dependencies))
             .or_default()
@@ -255,10 +241,9 @@ async fn dependencies(options: &ProjectOptions, connect: &Connect<'_>) -> Depend
         return Dependencies::new();
     };
     let tree = project.to_json();
-    let full = |name: &String| format!("{}_{name}", project.name);
-    let services = tree["services"].as_object().into_iter().flatten();
-    let services = services.map(|(name, service)| {
-        let needed = service["depends_on"].as_object().into_iter().flatten();
+    let full = |name: &str| format!("{}_{name}", project.name);
+    let services = entries(&tree["services"]).map(|(name, service)| {
+        let needed = entries(&service["depends_on"]);
         (full(name), needed.map(|(name, _)| full(name)).collect())
     });
     services.collect()

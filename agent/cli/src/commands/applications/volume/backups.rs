@@ -116,11 +116,9 @@ pub(super) async fn release(
         )
         .await?;
     }
-    if json {
-        output::json(&json!({ "released": held, "deleted": health.incomplete }))
-    } else {
-        output::line(&format!("{volume} has no held or incomplete backups."))
-    }
+    let text = format!("{volume} has no held or incomplete backups.");
+    let result = json!({ "released": held, "deleted": health.incomplete });
+    output::json_or_line(json, &result, &text)
 }
 
 fn state(details: &VolumeDetails, backup: &Backup) -> &'static str {

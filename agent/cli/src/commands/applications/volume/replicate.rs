@@ -292,9 +292,5 @@ pub(super) async fn promote(
         )
     };
     let done = poll::until(Some(TIMEOUT), poll, late).await?;
-    if json {
-        output::json(&done)
-    } else {
-        output::line(&format!("{volume} is on {}", done.owner))
-    }
+    output::json_or_line(json, &done, &format!("{volume} is on {}", done.owner))
 }

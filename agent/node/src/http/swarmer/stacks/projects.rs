@@ -332,10 +332,7 @@ pub(crate) async fn import(api: Api, request: Request) -> Outcome {
             .deploys()?
             .remember(&stack.name, &stack.services)
             .await?;
-        let services = stack
-            .services
-            .iter()
-            .map(|(name, spec)| ServiceVolumes::of(name, spec));
+        let services = ServiceVolumes::of_stack(&stack);
         let position = Box::pin(import.begin(&services.collect::<Vec<_>>())).await?;
         return Ok(Reply::json(request.pretty(), &position));
     };

@@ -31,8 +31,7 @@ impl ScheduleChange {
         let change = if request.body.is_empty() {
             Self::default()
         } else {
-            serde_json::from_slice(&request.body)
-                .map_err(|error| Problem::Bad(format!("invalid backup schedule: {error}")))?
+            request.json("invalid backup schedule")?
         };
         match change.every {
             Some(1..SHORTEST_INTERVAL) => Err(Problem::bad("the minimum interval is 10 s")),
@@ -164,8 +163,7 @@ struct Adoption {
 /// Answers with the volume and its adopted backups.
 pub(crate) async fn adopt(api: Api, request: Request) -> Outcome {
     let (name, _) = named(&api, &request).await?;
-    let adoption: Adoption = serde_json::from_slice(&request.body)
-        .map_err(|error| Problem::Bad(format!("invalid request to adopt a repository: {error}")))?;
+    let adoption: Adoption = request.json("invalid request to adopt a repository")?;
     let restic = LocalRestic {
         node: api.node().id,
         store: api.shared_store(),

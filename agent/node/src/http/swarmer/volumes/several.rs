@@ -162,11 +162,7 @@ fn confirmed(
     request: &Request,
     request_for: impl Fn(&String, u64) -> Option<VolumeRequest>,
 ) -> Result<BTreeMap<String, VolumeRequest>, Problem> {
-    let times: BTreeMap<String, u64> = serde_json::from_slice(&request.body).map_err(|error| {
-        Problem::Bad(format!(
-            "the body must give a time for each volume: {error}"
-        ))
-    })?;
+    let times: BTreeMap<String, u64> = request.json("the body must give a time for each volume")?;
     if times.is_empty() {
         return Err(Problem::bad("the body names no volume"));
     }
