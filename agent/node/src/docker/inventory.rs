@@ -67,7 +67,9 @@ impl Inventory {
 
     /// The named volumes on this machine's disk, and the mounts of tasks that are in no such volume.
     pub fn into_volumes(self) -> Result<(Vec<LocalVolume>, RealMounts), EngineError> {
-        let listed = &self.volumes?["Volumes"];
+        let act = "volume ls";
+        let answer = serde_json::from_value(self.volumes?).map(Value::Object);
+        let listed = &answer.map_err(|cause| EngineError::Unparsable { act, cause })?["Volumes"];
         let running = &self.containers;
         Ok((local(listed, running), classify(listed, running)))
     }

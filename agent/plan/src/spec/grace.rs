@@ -111,6 +111,7 @@ mod tests {
             ("complete", "running", Some(1), true, false),
             ("shutdown", "running", Some(1), true, true),
         ] {
+            let job = job.map(|index| json!({ "Index": index }));
             let task = json!({ "DesiredState": desired, "Status": { "State": state }, "JobIteration": job });
             assert_eq!(is_stopped_by_swarm(&task, is_drained), expected, "{task}");
         }
