@@ -284,6 +284,10 @@ def proxmox(_tree, images, folder):
             guest.run("echo 'exspect: 3' >>/etc/swarmer/swarmer.yaml; /usr/lib/swarmer/saved-configuration")
             guest.run("swarmer config check")
             expect("exspect" in (screen := guest.run("swarmer console --once")), screen)
+        with step("a token that has lost a character does not either"):
+            guest.run("sed -i 's/swarmer-server-./swarmer-server-/' /etc/swarmer/swarmer.yaml")
+            guest.run("/usr/lib/swarmer/saved-configuration; swarmer agent --check")
+            expect("39 characters" in " ".join((screen := guest.run("swarmer console --once")).split()), screen)
 
 
 def check_load(guest):

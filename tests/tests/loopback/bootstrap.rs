@@ -7,6 +7,7 @@ use anyhow::{Result, ensure};
 use harness::cluster::SERVES_WITHIN;
 use harness::faults::Faults;
 use harness::phases::Phases;
+use harness::process::{output, printed};
 use harness::wait;
 use harness::{Cluster, Node};
 
@@ -219,6 +220,37 @@ fn r10_a_cluster_killed_at_once_comes_back_with_all_acknowledged_writes() -> Res
         ensure!(
             found.as_deref() == Some(number.to_string().as_bytes()),
             "{number} is {found:?}"
+        );
+    }
+    Ok(())
+}
+
+/// The machine image keeps its last valid configuration if this check fails.
+#[test]
+fn the_check_before_a_start_finds_a_damaged_token_and_another_cluster() -> Result<()> {
+    let cluster = Cluster::of(1).start()?;
+    let node = cluster.node("s1");
+    node.kv_put("formed", "yes")?;
+    node.terminate()?;
+    let valid = std::fs::read_to_string(node.config_path())?;
+    let stack = valid.lines().find(|line| line.starts_with("stack:"));
+    for (from, to, expected) in [
+        ("", "", ""),
+        ("swarmer-server-", "swarmer-server-a", "41 characters"),
+        (
+            stack.unwrap_or_default(),
+            "stack: other",
+            "belongs to a node of cluster",
+        ),
+    ] {
+        let file = node.folder().join("edited.yaml");
+        std::fs::write(&file, valid.replacen(from, to, 1))?;
+        let ended = output(node.swarmer(&["agent", "--check", "--config"])?.arg(&file))?;
+        let code = if expected.is_empty() { 0 } else { 78 };
+        let text = printed(&ended);
+        ensure!(
+            ended.status.code() == Some(code) && text.contains(expected),
+            "{to}: {text}"
         );
     }
     Ok(())

@@ -15,6 +15,7 @@ use swarmer_runtime::pki::{Validity, tls};
 use swarmer_runtime::task::clock;
 
 use super::agent::Agent;
+use super::check::check_cluster;
 use super::error::AgentError;
 use super::first_server;
 
@@ -82,13 +83,7 @@ async fn rejoin(
     let disk = &agent.disk;
     let shutdown = agent.tasks.shutdown();
     let directory = || disk.root().display().to_string();
-    if credentials.place != (node.stack.clone(), node.dc.clone()) {
-        return Err(AgentError::OtherCluster {
-            directory: directory(),
-            found: format!("{}.{}", credentials.place.1, credentials.place.0),
-            wanted: format!("{}.{}", node.dc, node.stack),
-        });
-    }
+    check_cluster(&agent.config, &credentials)?;
     if credentials.server.is_some() && credentials::has_lost_raft(disk)? {
         credentials::forget(disk)?;
         return Err(AgentError::LostRaft {

@@ -27,17 +27,14 @@ pub(crate) fn load(
             key
         }
     };
-    let name = match &config.name {
-        Some(name) => name.clone(),
-        None => host_name()?,
-    };
+
     let listen = &config.listen;
     let timing = config.timing;
     Ok(LocalNode {
         id: disk.node_id(),
         boot: BootId(random::u64()),
         key,
-        name,
+        name: name(config)?,
         role: config.role,
         stack: config.stack.clone(),
         dc: config.dc.clone(),
@@ -66,8 +63,11 @@ pub(crate) fn load(
     })
 }
 
-/// The host's name up to its first dot.
-fn host_name() -> Result<Name, AgentError> {
+/// The configured name, or else the host's name up to its first dot.
+pub(super) fn name(config: &Config) -> Result<Name, AgentError> {
+    if let Some(name) = &config.name {
+        return Ok(name.clone());
+    }
     let uname = rustix::system::uname();
     let whole = uname.nodename().to_string_lossy().into_owned();
     let label = whole.split('.').next().unwrap_or_default();

@@ -8,6 +8,7 @@ mod address;
 mod agent;
 mod alert_setup;
 mod bridges;
+mod check;
 mod disk_setup;
 mod dns_config;
 mod docker_setup;
@@ -32,6 +33,7 @@ mod volume_setup;
 
 pub(crate) use address::host_addresses;
 pub(crate) use agent::SOCKET;
+pub use check::check;
 pub use error::AgentError;
 pub(crate) use local_node::load as load_node;
 pub use run::{End, run};

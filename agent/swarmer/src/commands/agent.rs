@@ -6,7 +6,7 @@ use std::process::{Command, ExitCode};
 
 use swarmer_cli::text_file;
 use swarmer_core::config::{Config, EX_CONFIG};
-use swarmer_node::boot::{End, run};
+use swarmer_node::boot::{End, check, run};
 use swarmer_node::machine::log;
 use swarmer_runtime::task::{self, Chain};
 
@@ -34,7 +34,7 @@ fn start_again() -> ExitCode {
     ExitCode::FAILURE
 }
 
-pub(crate) fn main(path: &Path) -> ExitCode {
+pub(crate) fn main(path: &Path, only_checks: bool) -> ExitCode {
     let text = match text_file::load(path) {
         Ok(text) => text,
         Err(error) => {
@@ -49,6 +49,13 @@ pub(crate) fn main(path: &Path) -> ExitCode {
             return ExitCode::from(EX_CONFIG);
         }
     };
+    if only_checks {
+        let Err(error) = check(&config) else {
+            return ExitCode::SUCCESS;
+        };
+        eprintln!("swarmer: {}: {}", path.display(), Chain(&error));
+        return ExitCode::from(EX_CONFIG);
+    }
     log::set_up(&config.log);
     crate::memory::release_regularly();
     // Also on one core: then a request that takes long does not keep raft waiting.

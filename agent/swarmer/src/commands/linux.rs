@@ -20,6 +20,9 @@ pub(super) enum LinuxCommand {
         /// The node's configuration file.
         #[arg(long, value_name = "FILE", default_value = NODE_CONFIG)]
         config: PathBuf,
+        /// Only check that the agent would accept this configuration on this node.
+        #[arg(long, hide = true)]
+        check: bool,
     },
     /// Run a demo cluster on this machine, with or without Docker
     Demo(demo::Arguments),
@@ -55,7 +58,7 @@ pub(super) enum LinuxCommand {
 
 pub(super) fn run(command: LinuxCommand, effect: Effect, common: &Common) -> ExitCode {
     exit(match command {
-        LinuxCommand::Agent { config } => return agent::main(&config),
+        LinuxCommand::Agent { config, check } => return agent::main(&config, check),
         LinuxCommand::Demo(arguments) => return demo::main(&arguments, common.json),
         LinuxCommand::Restore(arguments) => complete(effect, common, |connect| {
             Box::pin(async move { restore::run(&arguments, connect).await })
