@@ -13,7 +13,9 @@ use swarmer_cluster::store::report::Report;
 use swarmer_core::config::{FLOATING_LABEL, Site};
 use swarmer_core::model::NodeId;
 use swarmer_plan::facts;
-use swarmer_plan::floating_ip::{FloatingReport, RELEASE_FILE, RUN_DIRECTORY, in_use, refusal};
+use swarmer_plan::floating_ip::{
+    FLOATING_IP, FloatingReport, RELEASE_FILE, RUN_DIRECTORY, in_use, refusal,
+};
 use swarmer_plan::proxy::SETTING;
 use swarmer_plan::spec::node::{Availability, NodeView};
 use swarmer_runtime::disk::{self, DataDir, DiskError};
@@ -153,7 +155,7 @@ impl Round for FloatingIp {
             answers: self.last_answer.elapsed() < MOVES_WITHIN,
             is_proxy_on,
         };
-        self.report.set(facts::FLOATING_IP, fact);
+        self.report.set(FLOATING_IP, fact);
         let requested = self.disk.path(RELEASE_FILE).metadata();
         let requested = requested.and_then(|file| file.modified()).ok();
         let is_old = |time| {

@@ -16,9 +16,10 @@ use swarmer_core::config::FLOATING_LABEL;
 use swarmer_core::config::Firewall;
 use swarmer_core::proxy::protocol::HEALTH_PATH;
 use swarmer_dns::PublicDns;
-use swarmer_plan::facts;
 use swarmer_plan::network::firewall::{ZONE_TABLE, zone_table};
-use swarmer_plan::proxy::zone::{AddressHealth, Probe, PublicZone, ZONE, ZoneReport, insiders};
+use swarmer_plan::proxy::zone::{
+    AddressHealth, PUBLIC_ZONE, Probe, PublicZone, ZONE, ZoneReport, insiders,
+};
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::http_client::{AgentClient, Request, Target};
 use swarmer_runtime::task::{Chain, Looper, Next, RepeatedLog, Round, Shutdown, clock, spawn};
@@ -218,7 +219,7 @@ impl Round for Prober<'_> {
             without_proxy: self.health.failing(),
             without_dns: self.without_dns.lock().clone(),
         });
-        report.set(facts::PUBLIC_ZONE, fact);
+        report.set(PUBLIC_ZONE, fact);
         Ok(Next::After(
             PROBE_EVERY.saturating_sub(clock::now() - begun),
         ))

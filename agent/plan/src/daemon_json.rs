@@ -7,7 +7,9 @@ mod runtime;
 use std::net::IpAddr;
 use std::ops::Range;
 
-pub use runtime::{MissingGuard, Obstacle, RUNTIME, RUNTIME_WRAPPER, supports_guard};
+pub use runtime::{
+    MissingGuard, Obstacle, RUNTIME, RUNTIME_WRAPPER, START_GUARD_MISSING, supports_guard,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 

@@ -1,4 +1,6 @@
 //! The keys of the facts that a node reports about itself when it renews its lease.
+//!
+//! A fact whose type belongs to one feature is declared beside that type.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,12 +8,7 @@ use swarmer_core::model::{Fact, Finding, SlowServers};
 use swarmer_core::proxy::protocol::Trouble;
 use swarmer_core::proxy::traffic::TrafficBySite;
 
-use crate::daemon_json::MissingGuard;
-use crate::deploys::exit_causes::ExitCause;
-use crate::node_checks::Problem;
-use crate::services::failures::Begun;
-use crate::volumes::{self, BackupHealth, ImmovableMount};
-use crate::{disks, floating_ip, health, network, offsite, proxy, site, spec};
+use crate::spec::swarm::EngineRole;
 
 type ByName<T> = BTreeMap<String, T>;
 
@@ -29,37 +26,24 @@ pub const CLOCK_OFFSET: Fact<i64> = Fact::text("clock_offset");
 /// Free bytes where the agent keeps its data.
 pub const DISK_FREE: Fact<u64> = Fact::text("disk_free");
 pub const DISK_SIZE: Fact<u64> = Fact::text("disk_size");
-/// The node's disks that are nearly full.
-pub const LOW_DISKS: Fact<Vec<disks::LowDisk>> = Fact::json("low_disks");
 /// `true` if the node's Docker Engine lets the logs of containers grow without a limit.
 pub const UNLIMITED_LOGS: Fact<bool> = Fact::text("unlimited_logs");
 /// The engine's host name, by which Docker knows the node. It may differ from the member's name.
 pub const ENGINE_NAME: Fact<String> = Fact::text("engine_name");
 /// The role of the node's engine in the Swarm.
-pub const ENGINE_ROLE: Fact<spec::swarm::EngineRole> = Fact::text("engine_role");
+pub const ENGINE_ROLE: Fact<EngineRole> = Fact::text("engine_role");
 /// Why the node cannot apply its members-only firewall. Empty if it can, and absent if the firewall is off.
 pub const FIREWALL_ERROR: Fact<String> = Fact::text("firewall_error");
-/// Reported by servers that have the setting: their state for the floating IP.
-pub const FLOATING_IP: Fact<floating_ip::FloatingReport> = Fact::sorted_json("floating_ip");
 /// A public address of a node whose `swarmer.yaml` neither enables nor declines the members-only firewall.
 pub const UNPROTECTED_ADDRESS: Fact<String> = Fact::text("unprotected_address");
 /// Whether the node's kernel has IPVS, which Swarm's virtual IPs and routing mesh need.
 pub const IPVS: Fact<bool> = Fact::text("ipvs");
-/// The problems that the node has found on its host.
-pub const HOST_PROBLEMS: Fact<Vec<Problem>> = Fact {
-    decode: |text| Some(Problem::parse_all(text)),
-    ..Fact::json("host_problems")
-};
-/// The node's MTU and the results of its overlay probes.
-pub const OVERLAY_PROBES: Fact<network::probes::ProbeReport> = Fact::json("overlay_probes");
 /// Reported by the leader of a recovered cluster: the removed servers that still run their old state.
 pub const FORMER_SERVERS: Fact<Vec<String>> = Fact::list("former_servers");
 /// The server on which the cluster was recovered without this server, which still has a quorum.
 pub const RECOVERED_ELSEWHERE: Fact<String> = Fact::text("recovered_elsewhere");
 /// The problems of this node's proxy.
 pub const PROXY_TROUBLES: Fact<Vec<Trouble>> = Fact::json("entry_troubles");
-/// The services whose tasks on this node the proxy cannot reach.
-pub const PROXY_UNREACHABLE: Fact<Vec<proxy::Unreachable>> = Fact::json("proxy_unreachable");
 /// The recent requests of this node's proxy.
 pub const PROXY_TRAFFIC: Fact<TrafficBySite> = Fact::json("proxy_traffic");
 /// Reported by the cluster's leader: the problems of host names and certificates, each with its subject.
@@ -68,8 +52,6 @@ pub const PROXY_NAME_PROBLEMS: Fact<Vec<(String, String)>> = Fact::json("entry_w
 pub const UPLOADS_EXPIRING: Fact<ByName<u64>> = Fact::json("uploads_expiring");
 /// `true` if all of this node's containers may write through the HTTP API.
 pub const CONTAINERS_WRITE: Fact<bool> = Fact::text("containers_write");
-/// Reported by servers: the public DNS zone and the health of its addresses.
-pub const PUBLIC_ZONE: Fact<proxy::zone::ZoneReport> = Fact::json("public_zone");
 /// How many layers and manifests of the registry's images a server still has to replicate. `?` if the server has not
 /// compared them yet.
 pub const IMAGES_MISSING: Fact<u64> = Fact {
@@ -88,29 +70,21 @@ pub const SINGLE_REPLICA: Fact<bool> = Fact::text("single_replica");
 pub const IMAGES_NOT_HANDED_OVER: Fact<String> = Fact::text("images_not_handed_over");
 /// Reported by the cluster's leader: why some images cannot be uploaded to the S3 bucket. Empty if the bucket has all.
 pub const IMAGES_BUCKET: Fact<String> = Fact::text("images_bucket");
-/// Reported by the cluster's leader: since when each service has been failing, and after the loss of which node.
-pub const SERVICES_FAIL: Fact<ByName<Begun>> = Fact::json("services_fail");
 /// When the cluster's CA begins to be valid (Unix seconds), if that is in the future by the node's clock.
 pub const CA_BEGINS: Fact<u64> = Fact::text("ca_begins");
 /// When the node's machine image was built (Unix seconds). Other hosts, and images before 0.7.0, do not report it.
 pub const MACHINE_IMAGE_BUILT: Fact<u64> = Fact::text("machine_image_built");
 /// Why the machine image has rejected the user data of this boot.
 pub const USER_DATA_ERROR: Fact<String> = Fact::text("user_data_error");
-/// The node's site settings.
-pub const SITE: Fact<site::SiteReport> = Fact::sorted_json("site");
 /// Reported by servers: the slow servers. Empty if no server is slow.
 pub const SLOW_SERVERS: Fact<SlowServers> = Fact::json("slow_servers");
 /// Whether the node's engine leads the Swarm. Versions before 0.4.0 do not report it.
 pub const SWARM_LEADS: Fact<bool> = Fact::text("swarm_leads");
 /// Reported by the Swarm's leader: services with fewer running tasks than wanted, as `web=2/3,api=0/1`.
 pub const SWARM_LACKS: Fact<Vec<String>> = Fact::list("swarm_lacks");
-/// Reported by the Swarm's leader: services whose containers have failed.
-pub const SWARM_EXITS: Fact<Vec<health::FailedService>> = Fact::json("swarm_exits");
 /// Reported by the Swarm's leader: services whose replicas needlessly share one node, with that node's Swarm ID, as
 /// `web=ID`.
 pub const SWARM_CROWDED: Fact<Vec<String>> = Fact::list("swarm_crowded");
-/// The node's tasks that were recently killed for lack of memory.
-pub const MEMORY_KILLS: Fact<Vec<health::crashes::MemoryKill>> = Fact::json("memory_kills");
 /// Reported by Swarm managers: the Swarm networks that overlap a real network, which their containers therefore cannot
 /// reach, as `shop_default=10.0.22.0/24`.
 pub const SWARM_HIDES: Fact<Vec<String>> = Fact::list("swarm_hides");
@@ -123,8 +97,6 @@ pub const SWARM_SINGLE: Fact<Vec<String>> = Fact::list("swarm_single");
 pub const SWARM_TASKS: Fact<Vec<String>> = Fact::list("swarm_tasks");
 /// The containers that a leaving node waits for, as a phrase for people. Empty if it waits for none.
 pub const STOPPING_CONTAINERS: Fact<String> = Fact::text("stopping_containers");
-/// Why the node's Docker Engine has no start guard. Empty if it has one.
-pub const START_GUARD_MISSING: Fact<MissingGuard> = Fact::sorted_json("start_guard_missing");
 /// The digest of the server's newest backup of the Swarm's state.
 pub const SWARM_COPY: Fact<String> = Fact::text("swarm_copy");
 /// Since when (Unix milliseconds) the server has failed to back up the Swarm's state. Empty if backups succeed.
@@ -139,25 +111,11 @@ pub const SWARM: Fact<String> = Fact::text("swarm");
 pub const SWARM_GENERATION: Fact<u64> = Fact::text("swarm_generation");
 /// The engine's node id in the Swarm; empty if it is in none.
 pub const SWARM_NODE: Fact<String> = Fact::text("swarm_node");
-/// The local volumes that have data or are in use.
-pub const VOLUMES: Fact<Vec<volumes::local::Volume>> = Fact::list("volumes");
-/// The anonymous volumes in which this node's tasks have data.
-pub const VOLUMES_ANONYMOUS: Fact<Vec<ImmovableMount>> = Fact::sorted_json("volumes_anonymous");
-/// Reported by servers: the pinned volumes.
-pub const VOLUMES_PINNED: Fact<Vec<volumes::Summary>> = Fact::sorted_json("volumes_pinned");
-/// Reported by servers: the problems of backups, by volume.
-pub const BACKUP_HEALTH: Fact<ByName<BackupHealth>> = Fact::sorted_json("backup_health");
-/// Reported by servers: the off-site backup.
-pub const OFFSITE_BACKUP: Fact<offsite::Summary> = Fact::sorted_json("offsite_backup");
 /// Reported by servers: the findings about scheduled jobs.
 pub const JOB_FINDINGS: Fact<Vec<(Finding, Option<u64>)>> = Fact::json("job_findings");
 /// Reported by the cluster's leader: the names of the stored variables that each running stack lacks.
 pub const VARIABLES_UNDEPLOYED: Fact<ByName<BTreeSet<String>>> =
     Fact::sorted_json("variables_undeployed");
-/// Why the node's most recent containers have exited, by short ID. Nodes before 0.4.0 do not report it.
-pub const EXIT_CAUSES: Fact<Vec<(String, ExitCause)>> = Fact::json("exit_causes");
-/// The node's copied directories, by volume.
-pub const COPIED_VOLUMES: Fact<ByName<volumes::CopiedDirectory>> = Fact::json("copied_volumes");
 /// Whether the node's Swarm containers have a volume, by service ID and image.
 pub const TASK_VOLUMES: Fact<ByName<bool>> = Fact::json("task_volumes");
 /// Reported by servers: the findings of the last review of the pins.
@@ -166,6 +124,8 @@ pub const PIN_FINDINGS: Fact<Vec<Finding>> = Fact::sorted_json("volume_pin_findi
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::floating_ip::FLOATING_IP;
+    use crate::volumes::local::LOCAL_VOLUMES;
 
     fn keeps_its_bytes<T>(fact: Fact<T>, text: &str) {
         let value = (fact.decode)(text).unwrap();
@@ -178,7 +138,7 @@ mod tests {
         keeps_its_bytes(ENGINE_ROLE, "silent");
         keeps_its_bytes(ENGINE_ROLE, "no-quorum");
         keeps_its_bytes(SWARM_TASKS, "");
-        keeps_its_bytes(VOLUMES, "data=7/db,logs=8");
+        keeps_its_bytes(LOCAL_VOLUMES, "data=7/db,logs=8");
         keeps_its_bytes(
             SLOW_SERVERS,
             r#"{"measured_by":"s1","round_trips":{},"fsyncs":{},"has_quorum":true}"#,
@@ -191,10 +151,16 @@ mod tests {
 
     #[test]
     fn an_unknown_value_is_skipped() {
-        let report = [(ENGINE_ROLE.key, "witness"), (VOLUMES.key, "new:form,db=7")];
+        let report = [
+            (ENGINE_ROLE.key, "witness"),
+            (LOCAL_VOLUMES.key, "new:form,db=7"),
+        ];
         let report = report.map(|(key, text)| (key.into(), text.into())).into();
         assert_eq!(ENGINE_ROLE.get(&report), None);
-        assert_eq!(VOLUMES.get(&report).unwrap(), ["db=7".parse().unwrap()]);
+        assert_eq!(
+            LOCAL_VOLUMES.get(&report).unwrap(),
+            ["db=7".parse().unwrap()]
+        );
         assert_eq!(IPVS.get(&report), None);
     }
 }

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use swarmer_core::config::FLOATING_LABEL;
-use swarmer_core::model::MemberSummary;
+use swarmer_core::model::{Fact, MemberSummary};
 
 /// The file in the agent's data directory that asks this server to give the address to another one. Each new content
 /// is a new request.
@@ -14,6 +14,9 @@ pub const RELEASE_FILE: &str = "floating-ip-release";
 pub const RUN_DIRECTORY: &str = "/run/swarmer-floating-ip";
 /// The nftables table that delays new connections while the address moves.
 pub const HANDOVER_TABLE: &str = "swarmer-handover";
+
+/// Reported by servers that have the setting: their state for the floating IP.
+pub const FLOATING_IP: Fact<FloatingReport> = Fact::sorted_json("floating_ip");
 
 /// What a server reports about the address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,7 +7,7 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use swarmer_core::config::{AdminNetwork, Config, HttpProxy, Site};
-use swarmer_core::model::PRIVATE_NETWORKS;
+use swarmer_core::model::{Fact, PRIVATE_NETWORKS};
 
 use crate::spec::views::InfoView;
 
@@ -222,6 +222,9 @@ pub fn engine_proxy(info: &Value) -> &str {
     let url = InfoView(info).https_proxy().trim_end_matches('/');
     url.rsplit(['@', '/']).next().unwrap_or_default()
 }
+
+/// The node's site settings.
+pub const SITE_REPORT: Fact<SiteReport> = Fact::sorted_json("site");
 
 /// What a node reports about its settings, including a proxy and certificates that an administrator has set up by hand.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

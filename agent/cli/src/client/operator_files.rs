@@ -11,7 +11,7 @@ use rustls::pki_types::pem::PemObject as _;
 use serde::{Deserialize, Serialize};
 use swarmer_api::join_messages::Login;
 use swarmer_core::config::DEFAULT_RPC_PORT;
-use swarmer_core::model::Name;
+use swarmer_core::model::{DNS_PORT, Name};
 use swarmer_runtime::disk;
 use swarmer_runtime::http_client::Target;
 use swarmer_runtime::pki::{CertStore, NodeKey, RestrictedToken, Token, tls};
@@ -31,7 +31,6 @@ const CLUSTER: &str = "cluster.json";
 /// The outside addresses of nodes behind NAT. It is a file of its own, so that a new login keeps it.
 const NAT: &str = "nat.json";
 const VERSION: u32 = 1;
-const DNS_PORT: u16 = 53;
 const DOCKER_PORT: u16 = 2376;
 
 /// `cluster.json` has the addresses of the cluster's nodes. Commands keep it up to date.

@@ -4,12 +4,10 @@
 use std::net::IpAddr;
 
 use swarmer_core::config::Config;
+use swarmer_core::model::DNS_PORT;
 use swarmer_plan::daemon_json::{Additions, DaemonJson};
 
 use super::changes::bridge;
-
-/// The only port that the resolver of a container can use.
-const DNS_PORT: u16 = 53;
 
 /// `earlier` is the DNS server that Swarmer has added before. `has_flag` tests the command line of dockerd, which does
 /// not start if a setting is both a flag and in the file.

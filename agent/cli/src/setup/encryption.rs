@@ -5,9 +5,9 @@ use std::net::IpAddr;
 
 use futures_util::future::join_all;
 use swarmer_core::model::{MemberSummary, is_public};
-use swarmer_plan::facts;
 use swarmer_plan::network::encryption::{MATCH_ENGINES, incompatible_engines};
 use swarmer_plan::network::esp::{self, EspReport, EspRequest};
+use swarmer_plan::network::probes::OVERLAY_PROBES;
 use swarmer_runtime::pki::random;
 
 use super::plan::Plan;
@@ -85,7 +85,7 @@ impl Encryption {
         let mut all: BTreeMap<&str, String> = new.collect();
         for member in members {
             let engine = member
-                .fact(facts::OVERLAY_PROBES)
+                .fact(OVERLAY_PROBES)
                 .unwrap_or_default()
                 .encrypting_engine;
             all.entry(&member.name).or_insert(engine);

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarmer_api::swarm::{SwarmNode, SwarmServiceStatus};
 use swarmer_core::model::{ClusterStatus, Impact, MemberSummary, NodeId, Ports};
 use swarmer_plan::facts;
+use swarmer_plan::floating_ip::FLOATING_IP;
 use swarmer_plan::spec::node::Availability;
 use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::spec::swarm::EngineRole;
@@ -12,6 +13,7 @@ use swarmer_plan::spec::task::TaskState;
 use swarmer_plan::swarm::EngineVersion;
 use swarmer_plan::upgrade::drain::{self, Moving, Next};
 use swarmer_plan::upgrade::rolling::{Machine, RollingUpgrade, UpgradeStep};
+use swarmer_plan::volumes::local::LOCAL_VOLUMES;
 use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
 
 use super::state_store::keeps_rolls;
@@ -246,8 +248,8 @@ impl<'a> NodeActions<'a> {
     /// Moves the floating IP address away from a server. If that fails, the address moves when the server stops.
     pub(super) async fn release_floating_ip(&self, id: NodeId) {
         let mut servers = super::servers(self.status);
-        let server = servers
-            .find(|server| server.id == id && server.report.contains_key(facts::FLOATING_IP.key));
+        let server =
+            servers.find(|server| server.id == id && server.report.contains_key(FLOATING_IP.key));
         if let Some(Ok(node)) = server.map(|server| self.client(server)) {
             let _ = node.send(Request::put(RELEASE, "")).await;
         }
@@ -316,7 +318,7 @@ fn moving(
     here: &BTreeMap<String, u64>,
     services: Vec<SwarmServiceStatus>,
 ) -> Vec<Moving> {
-    let volumes = member.reported(facts::VOLUMES).into_iter();
+    let volumes = member.reported(LOCAL_VOLUMES).into_iter();
     let with_data: BTreeSet<String> = volumes.filter_map(|volume| volume.used_by).collect();
     let moving = services.into_iter().filter_map(|service| {
         Some(Moving {

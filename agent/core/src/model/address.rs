@@ -2,6 +2,9 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+/// The only port that the resolvers of hosts and containers can use.
+pub const DNS_PORT: u16 = 53;
+
 /// The private, shared and link-local networks.
 pub const PRIVATE_NETWORKS: [&str; 7] = [
     "10.0.0.0/8",

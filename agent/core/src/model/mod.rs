@@ -29,7 +29,7 @@ mod topic;
 mod txn;
 mod user_event;
 
-pub use address::{PRIVATE_NETWORKS, any_address_for, is_public};
+pub use address::{DNS_PORT, PRIVATE_NETWORKS, any_address_for, is_public};
 pub use amounts::{Amount, Amounts, Resource, size};
 pub use catalog::{
     AGENT_SERVICE, CheckDefinition, CheckRow, CheckStatus, META_PAIRS, NODE_MAINTENANCE, NodeRow,

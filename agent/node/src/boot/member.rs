@@ -15,6 +15,7 @@ use swarmer_cluster::peers::leader_client::LeaderClient;
 use swarmer_cluster::store::report::Report;
 use swarmer_http::server::listeners::{self, Holder, Tls};
 use swarmer_plan::facts;
+use swarmer_plan::site::SITE_REPORT;
 use swarmer_runtime::pki::{FrontCertificate, tls};
 use swarmer_runtime::site::of_this_host;
 use swarmer_runtime::task::clock;
@@ -156,7 +157,7 @@ fn start_parts(
         shutdown.clone(),
     );
     tasks.spawn("machine facts", facts);
-    joined.report.set(facts::SITE, crate::site::report(None));
+    joined.report.set(SITE_REPORT, crate::site::report(None));
     report_machine_image(&joined.report);
     let store = &agent.store;
     let engine = &agent.engine;

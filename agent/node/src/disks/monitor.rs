@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use swarmer_cluster::store::report::Report;
-use swarmer_plan::disks::LowDisk;
-use swarmer_plan::{disk_limits, facts};
+use swarmer_plan::disk_limits;
+use swarmer_plan::disks::{LOW_DISKS, LowDisk};
 use swarmer_runtime::disk::{reserve, space};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
@@ -151,7 +151,7 @@ impl Round for Monitor {
     async fn round(&mut self) -> Result<Next, Infallible> {
         self.refill_reserve();
         let disks = self.low_disks();
-        self.report.set(facts::LOW_DISKS, disks.clone());
+        self.report.set(LOW_DISKS, disks.clone());
         if disks.is_empty() {
             self.last = None;
             self.measuring = None;

@@ -14,9 +14,9 @@ use serde_json::Value;
 use swarmer_cluster::store::report::Report;
 use swarmer_core::config::{decode, encode_like};
 use swarmer_plan::daemon_json::{
-    self, DaemonJson, MissingGuard, Obstacle, RUNTIME, RUNTIME_WRAPPER, supports_guard,
+    self, DaemonJson, MissingGuard, Obstacle, RUNTIME, RUNTIME_WRAPPER, START_GUARD_MISSING,
+    supports_guard,
 };
-use swarmer_plan::facts;
 use swarmer_plan::spec::task::START_CANCELLED;
 use swarmer_plan::spec::views::InfoView;
 use swarmer_plan::volumes::start_guard::DEADLINE;
@@ -215,7 +215,7 @@ impl RuntimeLoop {
             obstacle,
             has_task_with_data: containers.has_task_with_data(),
         });
-        self.report.set(facts::START_GUARD_MISSING, missing);
+        self.report.set(START_GUARD_MISSING, missing);
         if let Some(Problem { obstacle, cause }) = problem
             && self.logged != Some(obstacle)
         {

@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use serde_json::Value;
 use swarmer_cluster::store::report::Report;
 use swarmer_cluster::store::{Answer, Question, Store};
-use swarmer_plan::deploys::exit_causes::{ExitCause, ExitCauses};
+use swarmer_plan::deploys::exit_causes::{EXIT_CAUSES, ExitCause, ExitCauses};
 use swarmer_plan::deploys::finished::{Exit, last_exit};
 use swarmer_plan::facts;
 use swarmer_plan::stacks::observation::Observation;
@@ -30,7 +30,7 @@ const QUICK_EXIT: u64 = 5000;
 /// Returns whether the machine is shutting down.
 type IsStopping = fn() -> BoxFuture<'static, bool>;
 
-/// Keeps this node's fact [`facts::EXIT_CAUSES`] up to date.
+/// Keeps this node's fact [`EXIT_CAUSES`] up to date.
 pub(crate) async fn report_causes(
     engine: Arc<LocalEngine>,
     report: Arc<Report>,
@@ -40,7 +40,7 @@ pub(crate) async fn report_causes(
     let reporting = async {
         let mut causes = ExitCauses::default();
         let mut kills = MemoryKills::default();
-        report.set(facts::EXIT_CAUSES, causes.to_fact());
+        report.set(EXIT_CAUSES, causes.to_fact());
         loop {
             // An engine that does not answer is reported elsewhere.
             if let Err(error) = follow(
@@ -87,7 +87,7 @@ async fn follow(
                     || !causes.is_signalled(&container) && machine_is_stopping().await;
                 let was_signalled = causes.is_signalled(&container);
                 causes.exited(&container, is_doubtful);
-                report.set(facts::EXIT_CAUSES, causes.to_fact());
+                report.set(EXIT_CAUSES, causes.to_fact());
                 if !was_signalled {
                     Box::pin(kills.check(engine, &container, report)).await;
                 }
@@ -109,7 +109,7 @@ pub(super) async fn cause_of(store: &Store, exit: &Exit) -> Option<ExitCause> {
                 && let Some(report) =
                     reports.find(|report| report.get(facts::SWARM_NODE.key) == Some(&exit.node))
             {
-                let cause = ExitCauses::find(report.get(facts::EXIT_CAUSES.key)?, &exit.container);
+                let cause = ExitCauses::find(report.get(EXIT_CAUSES.key)?, &exit.container);
                 if cause.is_some() {
                     return cause;
                 }

@@ -5,8 +5,7 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream};
 use serde_json::Value;
 use swarmer_cluster::store::report::Report;
-use swarmer_plan::facts;
-use swarmer_plan::health::crashes::{KILLED, MemoryKill};
+use swarmer_plan::health::crashes::{KILLED, MEMORY_KILLS, MemoryKill};
 use swarmer_plan::spec::views::{ContainerView, ListedContainerView};
 use swarmer_runtime::http_client::escape_path;
 use swarmer_runtime::task::clock;
@@ -41,7 +40,7 @@ impl MemoryKills {
         self.0.retain(|earlier| earlier.service != kill.service);
         self.0.drain(..self.0.len().saturating_sub(REMEMBERED - 1));
         self.0.push(kill);
-        report.set(facts::MEMORY_KILLS, self.0.clone());
+        report.set(MEMORY_KILLS, self.0.clone());
     }
 }
 

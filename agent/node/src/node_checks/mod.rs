@@ -23,13 +23,13 @@ use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::store::Store;
 use swarmer_cluster::store::report::Report;
 use swarmer_core::config::{Config, ContainerAccess, SwarmMode};
-use swarmer_core::model::Member;
+use swarmer_core::model::{DNS_PORT, Member};
 use swarmer_dns::bridges::{self, BridgeInterface};
-use swarmer_plan::facts;
 use swarmer_plan::node_checks::{
-    self, Bridge, Confirmations, Packet, Port, Problem, Rules, swarm_tcp_ports,
+    self, Bridge, Confirmations, HOST_PROBLEMS, Packet, Port, Problem, Rules, swarm_tcp_ports,
 };
 use swarmer_plan::outbound::engine_proxies;
+use swarmer_plan::site::SITE_REPORT;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 
 use crate::docker::LocalEngine;
@@ -38,8 +38,6 @@ use crate::docker::LocalEngine;
 const INTERVAL: Duration = Duration::from_secs(120);
 /// The time before the first round, and between rounds while something is wrong.
 const RECHECK: Duration = Duration::from_secs(20);
-/// The only port that the resolver of a container can use.
-const DNS_PORT: u16 = 53;
 
 pub(crate) struct NodeChecks {
     node: Arc<LocalNode>,
@@ -269,9 +267,9 @@ impl Round for NodeChecks {
             found.extend(probed.into_iter().flatten());
         }
         let confirmed = self.confirmations.confirm(&found);
-        self.report.set(facts::HOST_PROBLEMS, confirmed);
+        self.report.set(HOST_PROBLEMS, confirmed);
         let site = crate::site::report(info.as_ref());
-        self.report.set(facts::SITE, site);
+        self.report.set(SITE_REPORT, site);
         Ok(if found.is_empty() {
             Next::OnTick
         } else {

@@ -14,10 +14,11 @@ use swarmer_cluster::store::Store;
 use swarmer_cluster::store::report::Report;
 use swarmer_core::config::{Config, SwarmMode};
 use swarmer_core::model::NodeId;
-use swarmer_plan::facts;
 use swarmer_plan::network::encryption::{ENCRYPTION, is_encrypted};
 use swarmer_plan::network::packet_loss::{self, Arrivals, IN_TRANSIT};
-use swarmer_plan::network::probes::{self, INTERVAL, Probe, ProbeReport, TABLE, WINDOW};
+use swarmer_plan::network::probes::{
+    self, INTERVAL, OVERLAY_PROBES, Probe, ProbeReport, TABLE, WINDOW,
+};
 use swarmer_plan::spec::json::{items, string};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
@@ -161,7 +162,7 @@ impl OverlayProbes {
     }
 
     fn publish(&self) {
-        self.report.set(facts::OVERLAY_PROBES, self.found.clone());
+        self.report.set(OVERLAY_PROBES, self.found.clone());
     }
 }
 

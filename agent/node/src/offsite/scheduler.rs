@@ -8,8 +8,7 @@ use swarmer_cluster::store::report::Report;
 use swarmer_core::model::Topic;
 use swarmer_core::state::State;
 use swarmer_core::state::epoch::epoch_of;
-use swarmer_plan::facts;
-use swarmer_plan::offsite::{OFFSITE, Offsite};
+use swarmer_plan::offsite::{OFFSITE, OFFSITE_BACKUP, Offsite};
 use swarmer_runtime::task::{self, AbortOnDrop, Looper, Next, Round, Shutdown, clock};
 
 use super::job::{self, Context};
@@ -83,7 +82,7 @@ impl Round for Scheduler {
         let state = store.state();
         self.seen = index(&state);
         let offsite = OFFSITE.read_or_default(&state)?.0;
-        self.report.set(facts::OFFSITE_BACKUP, offsite.summary());
+        self.report.set(OFFSITE_BACKUP, offsite.summary());
 
         let leads = store.contact().leader == Some(self.context.node.id);
         let is_wanted = |running: &Running| match running.request {

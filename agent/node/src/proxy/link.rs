@@ -13,7 +13,9 @@ use swarmer_core::proxy::site::Site;
 use swarmer_core::proxy::traffic::TrafficBySite;
 use swarmer_plan::facts;
 use swarmer_plan::proxy::zone::{NOTICE, ZONE};
-use swarmer_plan::proxy::{Ask, Inspections, Instances, News, Task, Unreachable, diagnose};
+use swarmer_plan::proxy::{
+    Ask, Inspections, Instances, News, PROXY_UNREACHABLE, Task, Unreachable, diagnose,
+};
 use swarmer_runtime::pki::{Csr, NodeKey, Validity};
 use swarmer_runtime::task::{Chain, RepeatedLog, Shutdown, clock, spawn};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
@@ -254,7 +256,7 @@ impl Link {
         let problems = (!problems.is_empty()).then_some(problems);
         let unreachable = (!unreachable.is_empty()).then(|| unreachable.to_vec());
         self.report.set(facts::PROXY_TROUBLES, problems);
-        self.report.set(facts::PROXY_UNREACHABLE, unreachable);
+        self.report.set(PROXY_UNREACHABLE, unreachable);
     }
 }
 

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use swarmer_cluster::store::{Answer, Question, Store};
 use swarmer_core::model::MemberStatus;
-use swarmer_plan::facts;
-use swarmer_plan::proxy::Unreachable;
+use swarmer_plan::proxy::{PROXY_UNREACHABLE, Unreachable};
 
 use super::records;
 
@@ -26,7 +25,7 @@ pub async fn unreachable(store: &Store) -> Vec<(String, Unreachable)> {
     for lease in &status.leases {
         if let Some(member) = state.member(lease.node)
             && member.status == MemberStatus::Alive
-            && let Some(reported) = facts::PROXY_UNREACHABLE.get(&lease.report)
+            && let Some(reported) = PROXY_UNREACHABLE.get(&lease.report)
         {
             let reported = reported.into_iter();
             found.extend(reported.map(|unreachable| (member.name.to_string(), unreachable)));

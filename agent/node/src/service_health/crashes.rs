@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarmer_cluster::store::{Answer, Question, Store};
 use swarmer_core::model::{NewEvent, Requester};
+use swarmer_plan::deploys::exit_causes::EXIT_CAUSES;
 use swarmer_plan::facts;
-use swarmer_plan::health::crashes::{CRASHES, Crash, Crashes, KILLED, MemoryKill};
+use swarmer_plan::health::crashes::{CRASHES, Crash, Crashes, KILLED, MEMORY_KILLS, MemoryKill};
 use swarmer_plan::spec::health_output::is_unhealthy;
 
 use crate::deploys::{DeployError, Deploys};
@@ -46,9 +47,7 @@ pub(super) async fn record(
     {
         let reports = status.leases.iter().map(|lease| &lease.report);
         let engines = reports.filter(|report| report.contains_key(facts::SWARM_NODE.key));
-        let causes: Vec<_> = engines
-            .map(|report| report.get(facts::EXIT_CAUSES.key))
-            .collect();
+        let causes: Vec<_> = engines.map(|report| report.get(EXIT_CAUSES.key)).collect();
         let kills = reported_kills(store).await;
         for (name, (_, found)) in &mut services {
             found.retain(|crash| {
@@ -138,6 +137,6 @@ async fn reported_kills(store: &Store) -> Vec<MemoryKill> {
         return Vec::new();
     };
     let reports = status.leases.iter().map(|lease| &lease.report);
-    let kills = reports.filter_map(|report| facts::MEMORY_KILLS.get(report));
+    let kills = reports.filter_map(|report| MEMORY_KILLS.get(report));
     kills.flatten().collect()
 }

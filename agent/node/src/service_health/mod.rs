@@ -11,6 +11,7 @@ use swarmer_cluster::store::Store;
 use swarmer_cluster::store::report::Report;
 use swarmer_core::model::NodeId;
 use swarmer_plan::facts;
+use swarmer_plan::health::SWARM_EXITS;
 use swarmer_plan::swarm::NODES;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 
@@ -72,7 +73,7 @@ impl FailureReporter {
     fn publish(&self, problems: &ServiceProblems) {
         let failed = (!problems.failed.is_empty()).then(|| problems.failed.clone());
         let crowded = problems.crowded.clone();
-        self.report.set(facts::SWARM_EXITS, failed);
+        self.report.set(SWARM_EXITS, failed);
         self.report.set(facts::SWARM_CROWDED, crowded);
     }
 }

@@ -8,8 +8,7 @@ use std::time::{Duration, Instant};
 use swarmer_cluster::store::report::Report;
 use swarmer_cluster::store::{Store, Watch};
 use swarmer_core::model::{FailingService, NodeId, Requester, Topic};
-use swarmer_plan::facts;
-use swarmer_plan::services::failures::{failing, news, ongoing, settling_time};
+use swarmer_plan::services::failures::{SERVICES_FAIL, failing, news, ongoing, settling_time};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
 const TICK: Duration = Duration::from_secs(5);
@@ -51,12 +50,11 @@ impl Round for Failures {
     async fn round(&mut self) -> Result<Next, Infallible> {
         let state = self.store.state();
         if self.store.contact().leader != Some(self.node) {
-            self.report.set(facts::SERVICES_FAIL, None);
+            self.report.set(SERVICES_FAIL, None);
             self.pending.clear();
             return Ok(Next::OnTick);
         }
-        self.report
-            .set(facts::SERVICES_FAIL, ongoing(state.events()));
+        self.report.set(SERVICES_FAIL, ongoing(state.events()));
         let failing: Vec<FailingService> = failing(state.catalog());
         let names = state.catalog().service_names().map(|(name, _)| name);
         let known: BTreeSet<&str> = names.collect();

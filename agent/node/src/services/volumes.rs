@@ -8,7 +8,8 @@ use std::time::{Duration, SystemTime};
 
 use swarmer_cluster::store::report::Report;
 use swarmer_plan::facts;
-use swarmer_plan::volumes::local::Volume;
+use swarmer_plan::volumes::VOLUMES_ANONYMOUS;
+use swarmer_plan::volumes::local::{LOCAL_VOLUMES, Volume};
 use swarmer_runtime::task::Shutdown;
 
 use crate::docker::{Inventory, LocalEngine, LocalVolume};
@@ -39,10 +40,10 @@ async fn set_facts(inventory: Inventory, report: &Report) {
     let searched = tokio::task::spawn_blocking(move || (with_data(found), mounts.with_data()));
     // The task is never aborted, and a panic ends the process.
     let (found, mounts) = searched.await.unwrap_or_default();
-    report.set(facts::VOLUMES, found);
+    report.set(LOCAL_VOLUMES, found);
     let anonymous = mounts.into_iter().filter(|mount| mount.device.is_none());
     let anonymous: Vec<_> = anonymous.take(MOST).collect();
-    report.set(facts::VOLUMES_ANONYMOUS, anonymous);
+    report.set(VOLUMES_ANONYMOUS, anonymous);
 }
 
 /// Returns the volumes that are in use or have data, in a fixed order. Nobody misses a cache, so it is left out.

@@ -8,8 +8,9 @@ use swarmer_cluster::store::report::Report;
 use swarmer_cluster::store::{Store, Watch};
 use swarmer_core::model::Topic;
 use swarmer_core::state::State;
-use swarmer_plan::facts;
-use swarmer_plan::volumes::{BACKUP_STATES, BackupState, BackupStates, VOLUMES, Volume};
+use swarmer_plan::volumes::{
+    BACKUP_HEALTH, BACKUP_STATES, BackupState, BackupStates, VOLUMES, Volume,
+};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 
 use super::error::{Result, VolumeError};
@@ -87,7 +88,7 @@ impl Round for BackupReporter {
         self.seen = indexes(&state);
         if let (Some(states), _) = BACKUP_STATES.read(&state)? {
             let health = states.report(&VOLUMES.read_or_default(&state)?.0);
-            self.report.set(facts::BACKUP_HEALTH, health);
+            self.report.set(BACKUP_HEALTH, health);
         }
         Ok(Next::OnTick)
     }

@@ -22,8 +22,8 @@ use swarmer_plan::swarm::{NODES, Nodes};
 use swarmer_plan::volumes as plan;
 use swarmer_plan::volumes::replication::{is_failing_over, review_pairs};
 use swarmer_plan::volumes::{
-    Holdings, IdleRound, Node, PINS, Pins, RecordIndexes, StrayTask, Volume, VolumeJobKind,
-    Volumes, VolumesInput,
+    Holdings, IdleRound, Node, PINS, Pins, RecordIndexes, StrayTask, VOLUMES_PINNED, Volume,
+    VolumeJobKind, Volumes, VolumesInput,
 };
 use swarmer_runtime::task::{AbortOnDrop, Looper, Next, Round, Shutdown, clock};
 
@@ -104,7 +104,7 @@ impl Coordinator {
         if indexes != self.records.indexes {
             let (volumes, index) = plan::VOLUMES.read_or_default(state)?;
             if index > 0 {
-                self.report.set(facts::VOLUMES_PINNED, volumes.summaries());
+                self.report.set(VOLUMES_PINNED, volumes.summaries());
             }
             let (pins, index) = PINS.read_or_default(state)?;
             if index > 0 {

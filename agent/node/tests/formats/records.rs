@@ -4,9 +4,12 @@
 use swarmer_core::proxy::names::DOMAIN;
 use swarmer_core::proxy::protocol::{AgentMessage, PORT, ProxyMessage};
 use swarmer_plan::services::failures;
+use swarmer_plan::services::failures::SERVICES_FAIL;
 use swarmer_plan::spec::replicas::{Replicas, TEMPORARY_REPLICAS};
 use swarmer_plan::stacks::stack_changes::StackPlan;
 use swarmer_plan::upgrade::{self, rolling, settings};
+use swarmer_plan::volumes::VOLUMES_PINNED;
+use swarmer_plan::volumes::local::LOCAL_VOLUMES;
 use swarmer_plan::{deploys, facts, proxy, swarm, volumes};
 
 use super::samples::{is_unchanged, round_trips, samples};
@@ -62,7 +65,7 @@ fn released_node_report_keys_are_unchanged() {
         facts::IMAGES_MISSING_SINCE.key,
         facts::SWARM_NOT_RECOVERED.key,
         facts::SECOND_ADDRESS.key,
-        facts::SERVICES_FAIL.key,
+        SERVICES_FAIL.key,
         facts::SWARM.key,
         facts::SWARM_COPY.key,
         facts::SWARM_GENERATION.key,
@@ -72,8 +75,8 @@ fn released_node_report_keys_are_unchanged() {
         facts::SWARM_NOT_COPIED.key,
         facts::SWARM_PAUSED.key,
         facts::SWARM_SINGLE.key,
-        facts::VOLUMES.key,
-        facts::VOLUMES_PINNED.key,
+        LOCAL_VOLUMES.key,
+        VOLUMES_PINNED.key,
     ];
     is_unchanged("node report keys", keys);
 }

@@ -5,8 +5,12 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use swarmer_core::state::{Record, epoch};
 use swarmer_plan::deploys::{project, verdict};
+use swarmer_plan::node_checks::HOST_PROBLEMS;
+use swarmer_plan::offsite::OFFSITE_BACKUP;
+use swarmer_plan::proxy::PROXY_UNREACHABLE;
 use swarmer_plan::spec::{labels, one_off};
 use swarmer_plan::upgrade::rolling::in_place;
+use swarmer_plan::volumes::{BACKUP_HEALTH, VOLUMES_ANONYMOUS};
 use swarmer_plan::{
     access, alerts, audit, facts, jobs, losses, network, node_checks, offsite, policy, proxy,
     recovery, registry, swarm, volumes,
@@ -34,19 +38,19 @@ fn released_internal_labels_are_unchanged() {
 fn released_node_reports_are_unchanged() {
     let keys = [
         facts::ALERT_FINDINGS.key,
-        facts::BACKUP_HEALTH.key,
+        BACKUP_HEALTH.key,
         facts::FIREWALL_ERROR.key,
         facts::FORMER_SERVERS.key,
-        facts::HOST_PROBLEMS.key,
+        HOST_PROBLEMS.key,
         facts::IMAGES_LOST.key,
         facts::IPVS.key,
         facts::JOB_FINDINGS.key,
-        facts::OFFSITE_BACKUP.key,
-        facts::PROXY_UNREACHABLE.key,
+        OFFSITE_BACKUP.key,
+        PROXY_UNREACHABLE.key,
         facts::RECOVERED_ELSEWHERE.key,
         facts::SINGLE_REPLICA.key,
         facts::SWARM_TASKS.key,
-        facts::VOLUMES_ANONYMOUS.key,
+        VOLUMES_ANONYMOUS.key,
         facts::TASK_VOLUMES.key,
         facts::PIN_FINDINGS.key,
     ];

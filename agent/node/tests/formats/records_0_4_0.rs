@@ -2,8 +2,12 @@
 //! older formats are further samples for the tests of the earlier releases.
 
 use swarmer_core::proxy::protocol::CHECK_HEADER;
+use swarmer_plan::deploys::exit_causes::EXIT_CAUSES;
 use swarmer_plan::deploys::{exit_causes, finished, logins, verdict};
-use swarmer_plan::health::{self, crashes};
+use swarmer_plan::disks::LOW_DISKS;
+use swarmer_plan::health::crashes::MEMORY_KILLS;
+use swarmer_plan::health::{self, SWARM_EXITS, crashes};
+use swarmer_plan::network::probes::OVERLAY_PROBES;
 use swarmer_plan::spec::{image_copy, labels, stopped};
 use swarmer_plan::volumes::{self, replication};
 use swarmer_plan::{disks, facts, membership, network, operations, registry, stats, swarm};
@@ -41,15 +45,15 @@ fn released_finding_codes_still_exist() {
 fn released_node_reports_are_unchanged() {
     let keys = [
         facts::ARCHITECTURE.key,
-        facts::LOW_DISKS.key,
-        facts::MEMORY_KILLS.key,
-        facts::OVERLAY_PROBES.key,
+        LOW_DISKS.key,
+        MEMORY_KILLS.key,
+        OVERLAY_PROBES.key,
         facts::PROXY_TRAFFIC.key,
         facts::SWARM_CROWDED.key,
-        facts::SWARM_EXITS.key,
+        SWARM_EXITS.key,
         facts::SWARM_LEADS.key,
         facts::UNLIMITED_LOGS.key,
-        facts::EXIT_CAUSES.key,
+        EXIT_CAUSES.key,
     ];
     is_unchanged("node report keys of 0.4.0", keys);
     round_trips::<exit_causes::ExitCause>("exit cause");

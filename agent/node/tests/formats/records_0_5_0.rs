@@ -4,7 +4,8 @@
 use swarmer_plan::access::{join_tokens, previews};
 use swarmer_plan::deploys::{project, variables};
 use swarmer_plan::proxy::zone;
-use swarmer_plan::{facts, membership, upgrade, volumes};
+use swarmer_plan::proxy::zone::PUBLIC_ZONE;
+use swarmer_plan::{membership, upgrade, volumes};
 
 use super::records_0_3_0::record_is_unchanged;
 use super::records_0_4_0::finding_codes_exist;
@@ -27,7 +28,7 @@ fn released_variable_and_preview_formats_are_unchanged() {
 #[test]
 fn released_public_zone_formats_are_unchanged() {
     record_is_unchanged("public zone", &zone::ZONE);
-    is_unchanged("node report keys of 0.5.0", [facts::PUBLIC_ZONE.key]);
+    is_unchanged("node report keys of 0.5.0", [PUBLIC_ZONE.key]);
     round_trips::<zone::ZoneReport>("zone report");
     is_unchanged("key of DNS challenge", zone::DNS_CHALLENGES);
     is_unchanged("file of the public zone", swarmer_node::public_zone::SAVED);

@@ -7,6 +7,7 @@ use swarmer_plan::deploys::{variable_history, variables};
 use swarmer_plan::proxy::zone;
 use swarmer_plan::spec::{labels, stopped};
 use swarmer_plan::stacks::stack_changes::StackProblem;
+use swarmer_plan::volumes::COPIED_VOLUMES;
 use swarmer_plan::{daemon_json, facts, volumes};
 use swarmer_runtime::http_client::NO_DOCKER_CODE;
 
@@ -41,7 +42,7 @@ fn released_labels_are_unchanged() {
 fn released_node_reports_are_unchanged() {
     let keys = [
         facts::CONTAINERS_WRITE.key,
-        facts::COPIED_VOLUMES.key,
+        COPIED_VOLUMES.key,
         facts::IMAGES_NOT_HANDED_OVER.key,
         facts::SLOW_SERVERS.key,
         facts::UPLOADS_EXPIRING.key,

@@ -1,6 +1,7 @@
 //! Alerts about services whose containers run or have exited, but which do not work.
 
 use crate::facts;
+use crate::health::SWARM_EXITS;
 use serde_json::json;
 
 use super::test_cluster::TestCluster;
@@ -14,7 +15,7 @@ fn fail_requests(cluster: &mut TestCluster) {
 
 fn exit(cluster: &mut TestCluster, kind: &str) {
     let failed = json!([{ "service": "web", "kind": kind, "reason": "exit (1)", "running": 0 }]);
-    cluster.report("s1", facts::SWARM_EXITS, &failed.to_string());
+    cluster.report("s1", SWARM_EXITS, &failed.to_string());
 }
 
 fn assert_one(messages: &[String], expected: &str) {

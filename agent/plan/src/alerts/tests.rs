@@ -16,7 +16,7 @@ use crate::deploys::{DEPLOYS, Deploy, History};
 use crate::facts;
 use crate::stacks::stack_changes::Act;
 use crate::upgrade::rolling::{RollingUpgrade, UpgradeState};
-use crate::volumes::{Failure, Summary, VolumeJobKind as Job};
+use crate::volumes::{Failure, Summary, VOLUMES_PINNED, VolumeJobKind as Job};
 
 const NOTHING: [&str; 0] = [];
 const WEB_DOWN: &str = "web has 0 of 2 tasks running";
@@ -212,7 +212,7 @@ fn warnings_are_optional_but_failed_backups_and_renewals_are_not() {
         failures: [(Job::Backup, failure)].into(),
         ..Summary::default()
     };
-    cluster.report("s1", facts::VOLUMES_PINNED, &json!([volume]).to_string());
+    cluster.report("s1", VOLUMES_PINNED, &json!([volume]).to_string());
     cluster.report(
         "w1",
         facts::CERTIFICATE_EXPIRES,

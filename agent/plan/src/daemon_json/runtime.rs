@@ -1,6 +1,7 @@
 //! The settings that make Docker start containers through the start guard's script.
 
 use std::ops::Range;
+use swarmer_core::model::Fact;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -54,6 +55,9 @@ impl Obstacle {
         matches!(self, Self::NotRemoved | Self::ScriptBroken)
     }
 }
+
+/// Why the node's Docker Engine has no start guard. Empty if it has one.
+pub const START_GUARD_MISSING: Fact<MissingGuard> = Fact::sorted_json("start_guard_missing");
 
 /// What a node without a start guard reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,16 +1,18 @@
 //! Tells a container that has ended by itself from one that was stopped.
 //!
 //! Swarm marks both tasks as complete if the exit code is 0, and servers exit with 0 at `docker stop` or at a reboot.
-//! Only the container's own node sees the difference, and reports it in the fact [`facts::EXIT_CAUSES`].
+//! Only the container's own node sees the difference, and reports it in the fact [`EXIT_CAUSES`].
 
 use std::collections::{BTreeSet, VecDeque};
+use swarmer_core::model::Fact;
 
 use serde::{Deserialize, Serialize};
 
-use crate::facts;
-
 const REMEMBERED: usize = 20;
 const SHORT_ID: usize = 12;
+
+/// Why the node's most recent containers have exited, by short ID. Nodes before 0.4.0 do not report it.
+pub const EXIT_CAUSES: Fact<Vec<(String, ExitCause)>> = Fact::json("exit_causes");
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -71,7 +73,7 @@ impl ExitCauses {
     /// `None` if the fact does not mention the container.
     #[must_use]
     pub fn find(fact: &str, container: &str) -> Option<ExitCause> {
-        let exits = (facts::EXIT_CAUSES.decode)(fact)?;
+        let exits = (EXIT_CAUSES.decode)(fact)?;
         let found = exits.into_iter().find(|(id, _)| id == short(container));
         found.map(|(_, cause)| cause)
     }
@@ -95,15 +97,14 @@ mod tests {
             causes.exited(container, is_doubtful);
         }
         let all = ["stopped", "rebooted", "0123456789abcdef", "running"];
-        let found = all.map(|container| {
-            ExitCauses::find(&(facts::EXIT_CAUSES.encode)(&causes.to_fact()), container)
-        });
+        let found = all
+            .map(|container| ExitCauses::find(&(EXIT_CAUSES.encode)(&causes.to_fact()), container));
         assert_eq!(found, [Some(Stopped), Some(Stopped), Some(ByItself), None]);
         for number in 0..REMEMBERED {
             causes.exited(&number.to_string(), false);
         }
         assert_eq!(
-            ExitCauses::find(&(facts::EXIT_CAUSES.encode)(&causes.to_fact()), "rebooted"),
+            ExitCauses::find(&(EXIT_CAUSES.encode)(&causes.to_fact()), "rebooted"),
             None
         );
     }

@@ -7,6 +7,7 @@ mod image_uses;
 mod task_containers;
 
 use std::collections::BTreeMap;
+use swarmer_core::model::Fact;
 
 use semver::Version;
 use serde::{Deserialize, Serialize};
@@ -49,6 +50,9 @@ pub enum Usage {
     #[serde(other)]
     Other,
 }
+
+/// The node's disks that are nearly full.
+pub const LOW_DISKS: Fact<Vec<LowDisk>> = Fact::json("low_disks");
 
 /// A disk that is nearly full. Sizes are in bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -63,7 +63,7 @@ mod tests {
     use super::super::tests::{fails, report, whole};
     use super::super::{findings, summary, upgrade_blockers};
     use super::*;
-    use crate::volumes::Summary;
+    use crate::volumes::{Summary, VOLUMES_PINNED};
 
     /// `CAUSE > CONSEQUENCE > CONSEQUENCE` for each cause.
     fn grouped(status: &ClusterStatus) -> Vec<String> {
@@ -141,7 +141,7 @@ mod tests {
         };
         let server = &mut status.members[0];
         let volumes = serde_json::to_string(&[volume]).unwrap();
-        report(server, facts::VOLUMES_PINNED, &volumes);
+        report(server, VOLUMES_PINNED, &volumes);
         report(server, facts::SWARM_LACKS, "db=0/1,other=0/1");
         troubles(server, &[no_answer("web")]);
         let expected = [

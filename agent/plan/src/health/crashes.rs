@@ -4,14 +4,14 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use swarmer_core::model::duration::ago;
-use swarmer_core::model::{ClusterStatus, Finding, NewEvent, Subject};
+use swarmer_core::model::{ClusterStatus, Fact, Finding, NewEvent, Subject};
 use swarmer_core::state::Record;
 
+use crate::codes;
 use crate::deploys::exit_causes::{ExitCause, ExitCauses};
 use crate::spec::checksum::checksum;
 use crate::spec::health_output::is_unhealthy;
 use crate::spec::task::{TaskState, TaskView, masked_error};
-use crate::{codes, facts};
 
 /// By the name of the service.
 pub const CRASHES: Record<Crashes> = Record::new("crashes/");
@@ -78,7 +78,10 @@ pub struct Crashes {
     pub series: Vec<Series>,
 }
 
-/// An entry of the fact [`facts::MEMORY_KILLS`].
+/// The node's tasks that were recently killed for lack of memory.
+pub const MEMORY_KILLS: Fact<Vec<MemoryKill>> = Fact::json("memory_kills");
+
+/// An entry of the fact [`MEMORY_KILLS`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MemoryKill {
@@ -131,7 +134,7 @@ impl Crash {
     }
 
     /// Whether a node has seen the container exit without a signal from Docker. `causes` has each node's fact
-    /// [`facts::EXIT_CAUSES`], which a node before 0.4.0 lacks.
+    /// [`EXIT_CAUSES`], which a node before 0.4.0 lacks.
     #[must_use]
     pub fn is_confirmed(&self, causes: &[Option<&String>]) -> bool {
         causes.iter().any(|fact| {
@@ -255,7 +258,7 @@ impl MemoryKill {
 pub(super) fn add_memory_kills(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     let mut kills = Vec::new();
     for member in &status.members {
-        let reported = member.reported(facts::MEMORY_KILLS).into_iter();
+        let reported = member.reported(MEMORY_KILLS).into_iter();
         kills.extend(
             reported.map(|kill| (status.time.saturating_sub(kill.time), &member.name, kill)),
         );
@@ -380,7 +383,7 @@ mod tests {
             .unwrap();
         let node = MemberSummary {
             name: "s1".into(),
-            report: [(facts::MEMORY_KILLS.key.into(), fact)].into(),
+            report: [(MEMORY_KILLS.key.into(), fact)].into(),
             ..MemberSummary::default()
         };
         let status = ClusterStatus {

@@ -2,7 +2,7 @@
 
 use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, is_alive, list, size};
 
-use crate::disks::{LOG_OPTIONS, LowDisk, Usage};
+use crate::disks::{LOG_OPTIONS, LOW_DISKS, LowDisk, Usage};
 use crate::{codes, disk_limits, facts};
 
 /// The finding lists at most this many uses of the disk.
@@ -21,7 +21,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
 
 /// Nodes before 0.4.0 report only the size and the free space of one disk.
 fn low_disks(member: &MemberSummary) -> Vec<LowDisk> {
-    if let Some(disks) = member.fact(facts::LOW_DISKS) {
+    if let Some(disks) = member.fact(LOW_DISKS) {
         return disks;
     }
     let free = member.fact(facts::DISK_FREE);
@@ -192,7 +192,7 @@ mod tests {
         let mut status = whole();
         let usage = json!({ "volumes": 2 * GB, "container_logs": 15 * GB, "build_cache": 10 });
         let disk = json!([{ "path": "/srv", "free": free, "total": 20 * GB, "usage": usage }]);
-        report(&mut status.members[3], facts::LOW_DISKS, &disk.to_string());
+        report(&mut status.members[3], LOW_DISKS, &disk.to_string());
         status
     }
 

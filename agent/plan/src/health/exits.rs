@@ -2,10 +2,10 @@
 //! and those in a crash loop, which run for most of the time.
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{ClusterStatus, Finding};
+use swarmer_core::model::{ClusterStatus, Fact, Finding};
 
 use super::is_heard;
-use crate::{codes, facts};
+use crate::codes;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -15,7 +15,10 @@ pub enum ExitKind {
     JobFailed,
 }
 
-/// An entry of the fact [`facts::SWARM_EXITS`].
+/// Reported by the Swarm's leader: services whose containers have failed.
+pub const SWARM_EXITS: Fact<Vec<FailedService>> = Fact::json("swarm_exits");
+
+/// An entry of the fact [`SWARM_EXITS`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailedService {
     pub service: String,
@@ -28,7 +31,7 @@ pub struct FailedService {
 /// `missing` has the findings from Swarm's task counts, which are not repeated.
 pub(super) fn findings(status: &ClusterStatus, missing: &[Finding]) -> Vec<Finding> {
     let reports = status.members.iter().filter(|member| is_heard(member));
-    let failed = reports.flat_map(|member| member.reported(facts::SWARM_EXITS));
+    let failed = reports.flat_map(|member| member.reported(SWARM_EXITS));
     let mut failed: Vec<FailedService> = failed.collect();
     failed.retain(|service| {
         service.kind != ExitKind::NotRestarted

@@ -5,8 +5,8 @@ use std::net::Ipv4Addr;
 
 use swarmer_core::model::{ClusterStatus, Finding, is_alive, list};
 
-use crate::floating_ip::channel;
-use crate::{codes, facts};
+use crate::codes;
+use crate::floating_ip::{FLOATING_IP, channel};
 
 const SEE_LOG: &str =
     "On a server, `journalctl -u swarmer-floating-ip` shows why it does not take the address.";
@@ -27,7 +27,7 @@ pub struct Holders<'s> {
 pub fn holders(status: &ClusterStatus) -> BTreeMap<Ipv4Addr, Holders<'_>> {
     let mut all: BTreeMap<Ipv4Addr, Holders<'_>> = BTreeMap::new();
     for server in status.members.iter().filter(|member| is_alive(member)) {
-        if let Some(report) = server.fact(facts::FLOATING_IP) {
+        if let Some(report) = server.fact(FLOATING_IP) {
             let holders = all.entry(report.address).or_default();
             holders
                 .names
@@ -104,7 +104,7 @@ mod tests {
                 answers: true,
                 is_proxy_on: true,
             });
-            report(member, facts::FLOATING_IP, &fact.to_string());
+            report(member, FLOATING_IP, &fact.to_string());
         }
         let found: Vec<String> = findings(&status).iter().map(Finding::to_string).collect();
         assert_eq!(
@@ -132,7 +132,7 @@ mod tests {
                     answers,
                     is_proxy_on,
                 });
-                report(member, facts::FLOATING_IP, &fact.to_string());
+                report(member, FLOATING_IP, &fact.to_string());
             }
             let found = findings(&status).pop().map(|finding| finding.code);
             assert_eq!(found.as_deref(), expected, "{held} {answers}");

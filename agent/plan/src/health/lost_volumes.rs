@@ -143,7 +143,7 @@ fn describe_backups(volumes: &[&Summary], now: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use crate::facts;
+    use crate::volumes::VOLUMES_PINNED;
     use serde_json::json;
     use swarmer_core::model::NodeId;
 
@@ -165,11 +165,7 @@ mod tests {
             volume("shop_files", Some(40_000)),
             volume("shop_new", None),
         ]);
-        report(
-            &mut status.members[0],
-            facts::VOLUMES_PINNED,
-            &volumes.to_string(),
-        );
+        report(&mut status.members[0], VOLUMES_PINNED, &volumes.to_string());
         change(&mut status);
         status.findings = findings(&status);
         explain_lost_volumes(&mut status, || Applications {

@@ -43,7 +43,7 @@ use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, Severity, is_al
 use crate::codes;
 
 pub use causes::by_cause;
-pub use exits::{ExitKind, FailedService};
+pub use exits::{ExitKind, FailedService, SWARM_EXITS};
 pub use keys::deployer_can_write;
 pub use lost_volumes::{Applications, explain_lost_volumes};
 pub use offsite::backups_line;

@@ -5,7 +5,9 @@ use std::net::IpAddr;
 
 use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, NodeId, is_alive, list};
 
-use crate::node_checks::{Bridge, DnsSource, EngineDns, Firewall, Port, Problem, registry_names};
+use crate::node_checks::{
+    Bridge, DnsSource, EngineDns, Firewall, HOST_PROBLEMS, Port, Problem, registry_names,
+};
 use crate::spec::swarm::EngineRole;
 use crate::{codes, facts};
 
@@ -17,7 +19,7 @@ const NO_NAMES: &str = "Containers on this node cannot resolve cluster names or 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let alive = status.members.iter().filter(|member| is_alive(member));
     let reports: Vec<(&MemberSummary, Vec<Problem>)> = alive
-        .map(|node| (node, node.reported(facts::HOST_PROBLEMS)))
+        .map(|node| (node, node.reported(HOST_PROBLEMS)))
         .collect();
     // The nodes that cannot connect to each peer and port.
     let mut failed: BTreeMap<NodeId, BTreeMap<u16, Vec<&str>>> = BTreeMap::new();
@@ -312,7 +314,7 @@ mod tests {
         }
         for (at, problems) in reports {
             let text = serde_json::to_string(problems).unwrap();
-            report(&mut status.members[*at], facts::HOST_PROBLEMS, &text);
+            report(&mut status.members[*at], HOST_PROBLEMS, &text);
         }
         status
     }

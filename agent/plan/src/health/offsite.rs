@@ -140,7 +140,7 @@ fn findings_of(offsite: &Summary, is_locked: bool, now: u64) -> Vec<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use crate::facts;
+    use crate::offsite::OFFSITE_BACKUP;
     use swarmer_core::model::{MemberSummary, Severity};
 
     use super::*;
@@ -160,7 +160,7 @@ mod tests {
             time: 100 * MINUTE,
             members: vec![MemberSummary {
                 role: "server".into(),
-                report: [(facts::OFFSITE_BACKUP.key.to_owned(), fact)].into(),
+                report: [(OFFSITE_BACKUP.key.to_owned(), fact)].into(),
                 ..MemberSummary::default()
             }],
             ..ClusterStatus::default()

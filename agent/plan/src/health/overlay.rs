@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, is_alive, list};
 
 use super::node_checks::is_in_swarm;
+use crate::codes;
 use crate::network::encryption::{MATCH_ENGINES, MTU, incompatible_engines};
-use crate::network::probes::{Probe, ProbeReport, SMALL};
-use crate::node_checks::{Port, Problem};
-use crate::{codes, facts};
+use crate::network::probes::{OVERLAY_PROBES, Probe, ProbeReport, SMALL};
+use crate::node_checks::{HOST_PROBLEMS, Port, Problem};
 
 const SUBJECT: &str = "the overlay network";
 const CUT_OFF: &str =
@@ -31,7 +31,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let members = status.members.iter();
     let members = members.filter(|member| is_alive(member) && is_in_swarm(member));
     let nodes: Vec<Node<'_>> = members
-        .filter_map(|member| Some((member, member.fact(facts::OVERLAY_PROBES)?)))
+        .filter_map(|member| Some((member, member.fact(OVERLAY_PROBES)?)))
         .collect();
     let [(_, first), _, ..] = &nodes[..] else {
         return Vec::new();
@@ -90,7 +90,7 @@ fn name<'s>(paths: impl Iterator<Item = &'s Path<'s>>) -> Option<String> {
 fn blocked(paths: &[Path<'_>], port: u16) -> Option<Finding> {
     // That node has its own finding, with the commands for its firewall.
     let is_explained = |node: &MemberSummary| {
-        let problems = node.reported(facts::HOST_PROBLEMS);
+        let problems = node.reported(HOST_PROBLEMS);
         let mut problems = problems.iter();
         problems.any(
             |problem| matches!(problem, Problem::PortBlocked { port: own, .. } if *own == Port::Udp(port)),
@@ -230,7 +230,7 @@ mod tests {
             member.id = NodeId::from_u128(id);
             report(
                 member,
-                facts::OVERLAY_PROBES,
+                OVERLAY_PROBES,
                 &serde_json::to_string(&probes).unwrap(),
             );
         }

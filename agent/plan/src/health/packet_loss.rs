@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use swarmer_core::model::{ClusterStatus, Finding, is_alive, list};
 
-use crate::{codes, facts};
+use crate::codes;
+use crate::network::probes::OVERLAY_PROBES;
 
 /// A node gets a warning if its paths lose this percentage on average.
 const MANY: usize = 4;
@@ -19,7 +20,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let members = || status.members.iter().filter(|member| is_alive(member));
     let mut paths = Vec::new();
     for to in members() {
-        for (id, percent) in to.fact(facts::OVERLAY_PROBES).unwrap_or_default().loss {
+        for (id, percent) in to.fact(OVERLAY_PROBES).unwrap_or_default().loss {
             let from = members().find(|member| member.id == id);
             paths.extend(from.map(|from| Path {
                 ends: [&from.name, &to.name],

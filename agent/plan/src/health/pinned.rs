@@ -185,6 +185,7 @@ mod tests {
     use swarmer_core::model::MemberSummary;
 
     use super::*;
+    use crate::volumes::COPIED_VOLUMES;
 
     #[test]
     fn a_restore_is_advised_only_if_the_copy_of_a_directory_is_older_than_the_backup() {
@@ -202,7 +203,7 @@ mod tests {
             let copies = json!({ "db": { "mark": mark, "backup_counter": counter, "bytes": 9, "newest_write": newest_write } });
             owner
                 .report
-                .insert(facts::COPIED_VOLUMES.key.into(), copies.to_string());
+                .insert(COPIED_VOLUMES.key.into(), copies.to_string());
             let volume = json!({
                 "name": "db", "home": "s1", "node": owner.id, "blocked": "replaced", "backup_counter": { "mark": 7, "number": 5 }, "bytes": 9,
                 "newest": { "time": 500, "snapshot": "a", "paused": 0, "asked": false },

@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use swarmer_core::model::{ClusterStatus, Finding, is_alive, list};
 use swarmer_core::proxy::protocol::{PORT, Trouble};
 
+use crate::proxy::PROXY_UNREACHABLE;
 use crate::{codes, facts};
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
@@ -51,7 +52,7 @@ pub(super) fn failing_services(status: &ClusterStatus) -> Vec<Finding> {
     };
     let alive = status.members.iter().filter(|member| is_alive(member));
     let diagnosed = alive.flat_map(|member| {
-        let reported = member.reported(facts::PROXY_UNREACHABLE);
+        let reported = member.reported(PROXY_UNREACHABLE);
         let lasting = reported.into_iter().filter(|diagnosis| !diagnosis.starting);
         lasting.map(move |diagnosis| {
             finding(diagnosis.service, member.name.as_str(), &diagnosis.error).next(diagnosis.fix)

@@ -163,9 +163,8 @@ mod tests {
 
     use super::super::tests::{report, whole};
     use super::*;
-    use crate::facts;
     use crate::volumes::replication::{Pair, PairState, Replica};
-    use crate::volumes::{Owner, Volume, Volumes};
+    use crate::volumes::{Owner, VOLUMES_PINNED, Volume, Volumes};
 
     /// The findings about a volume that is on w1 and in sync on w2, after `change`.
     fn found(change: impl FnOnce(&mut Pair, &mut ClusterStatus)) -> Vec<Finding> {
@@ -196,8 +195,8 @@ mod tests {
         };
         report(
             &mut status.members[0],
-            facts::VOLUMES_PINNED,
-            &(facts::VOLUMES_PINNED.encode)(&all.summaries()),
+            VOLUMES_PINNED,
+            &(VOLUMES_PINNED.encode)(&all.summaries()),
         );
         super::super::findings(&status)
     }

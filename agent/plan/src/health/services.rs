@@ -2,13 +2,13 @@
 
 use swarmer_core::model::{ClusterStatus, FailingInstance, FailingService, Finding, list};
 
-use crate::services::failures::Begun;
-use crate::{codes, facts};
+use crate::codes;
+use crate::services::failures::{Begun, SERVICES_FAIL};
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let leader = status.members.iter().find(|member| member.leader);
     // A leader of version 0.1.0 does not report this fact.
-    let begun = leader.and_then(|leader| leader.fact(facts::SERVICES_FAIL));
+    let begun = leader.and_then(|leader| leader.fact(SERVICES_FAIL));
     let failing = status.failing.iter();
     failing
         .map(|service| {

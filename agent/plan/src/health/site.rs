@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarmer_core::config::Site;
 use swarmer_core::model::{ClusterStatus, Finding, is_alive, list};
 
-use crate::{codes, facts};
+use crate::codes;
+use crate::site::SITE_REPORT;
 
 const CHANGE: &str = "Give all nodes the same settings with `swarmer upgrade --site FILE`, or give image nodes the same user data. Remove what was set up by hand on single hosts.";
 
@@ -14,7 +15,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let mut reports = Vec::new();
     // Nodes before version 0.7.0 report nothing.
     for node in status.members.iter().filter(|member| is_alive(member)) {
-        match node.fact(facts::SITE) {
+        match node.fact(SITE_REPORT) {
             Some(report) if report.error.is_empty() => reports.push((node.name.as_str(), report)),
             Some(report) => findings.push(invalid(&node.name, report.error)),
             None => {}
@@ -99,7 +100,7 @@ mod tests {
         let mut status = whole();
         for (index, text) in reports.into_iter().enumerate() {
             status.members[index].name = format!("n{index}");
-            report(&mut status.members[index], facts::SITE, text);
+            report(&mut status.members[index], SITE_REPORT, text);
         }
         let found = findings(&status).into_iter();
         found.map(|finding| finding.evidence).collect()

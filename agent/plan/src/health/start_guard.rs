@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use swarmer_core::model::{ClusterStatus, Finding, is_alive, list};
 
-use crate::daemon_json::{Obstacle, PATH, RUNTIME, RUNTIME_WRAPPER};
+use crate::codes;
+use crate::daemon_json::{Obstacle, PATH, RUNTIME, RUNTIME_WRAPPER, START_GUARD_MISSING};
 use crate::volumes::pinned;
-use crate::{codes, facts};
 
 /// Nodes with the same cause share a finding.
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
@@ -17,7 +17,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
                 .iter()
                 .any(|volume| volume.node == Some(node.id))
         };
-        if let Some(missing) = node.fact(facts::START_GUARD_MISSING)
+        if let Some(missing) = node.fact(START_GUARD_MISSING)
             && (missing.has_task_with_data || missing.obstacle.is_harmful() || owns_volume())
         {
             by_obstacle
@@ -99,6 +99,7 @@ mod tests {
 
     use super::super::tests::{report, whole};
     use super::*;
+    use crate::volumes::VOLUMES_PINNED;
 
     #[test]
     fn v8_a_missing_guard_is_a_warning_on_each_node_with_data() {
@@ -106,11 +107,7 @@ mod tests {
         let owner = NodeId::from_u128(77);
         status.members[1].id = owner;
         let volumes = json!([{ "name": "db", "home": "s2", "node": owner }]);
-        report(
-            &mut status.members[0],
-            facts::VOLUMES_PINNED,
-            &volumes.to_string(),
-        );
+        report(&mut status.members[0], VOLUMES_PINNED, &volumes.to_string());
         let reports = [
             ("old_engine", true),
             ("old_engine", false),
@@ -119,7 +116,7 @@ mod tests {
         ];
         for (member, (obstacle, has_data)) in status.members.iter_mut().zip(reports) {
             let missing = json!({ "obstacle": obstacle, "has_task_with_data": has_data });
-            report(member, facts::START_GUARD_MISSING, &missing.to_string());
+            report(member, START_GUARD_MISSING, &missing.to_string());
         }
         let [old, unknown] = &findings(&status)[..] else {
             panic!("{:?}", findings(&status));

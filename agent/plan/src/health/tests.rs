@@ -1,4 +1,6 @@
 use crate::facts;
+use crate::services::failures::SERVICES_FAIL;
+use crate::volumes::local::LOCAL_VOLUMES;
 use swarmer_core::model::{Amount, Amounts, Fact, FailingInstance, FailingService, SwarmSummary};
 
 use super::*;
@@ -330,7 +332,7 @@ fn a_service_that_moved_away_from_its_data_fails() {
         let found = found(|status| {
             report(&mut status.members[0], facts::SWARM_SINGLE, services);
             for (member, volumes) in [(0, s1), (3, w1), (4, w2)] {
-                report(&mut status.members[member], facts::VOLUMES, volumes);
+                report(&mut status.members[member], LOCAL_VOLUMES, volumes);
             }
         });
         assert_eq!(found, *expected, "{services}; {s1}; {w1}; {w2}");
@@ -341,8 +343,8 @@ fn a_service_that_moved_away_from_its_data_fails() {
 fn the_data_on_a_silent_machine_is_remembered() {
     let mut status = whole();
     report(&mut status.members[0], facts::SWARM_SINGLE, "db=3");
-    report(&mut status.members[3], facts::VOLUMES, "data=999999000/db");
-    report(&mut status.members[4], facts::VOLUMES, "data=999999990/db");
+    report(&mut status.members[3], LOCAL_VOLUMES, "data=999999000/db");
+    report(&mut status.members[4], LOCAL_VOLUMES, "data=999999990/db");
     status.members[3].status = "lapsed".into();
     let findings = findings(&status);
     let problems: Vec<String> = findings.iter().map(ToString::to_string).collect();
@@ -429,7 +431,7 @@ fn a_roll_waits_for_services_that_failed_after_a_node_was_lost() {
     let down = |status: &mut ClusterStatus, since: Option<&str>| {
         status.failing = vec![fails("web", 0, &["w1"])];
         if let Some(since) = since {
-            report(&mut status.members[0], facts::SERVICES_FAIL, since);
+            report(&mut status.members[0], SERVICES_FAIL, since);
         }
     };
     let waits = ["web is down: it fails on w1"];

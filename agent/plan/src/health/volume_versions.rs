@@ -53,7 +53,7 @@ mod tests {
     use super::super::tests::{report, whole};
     use super::super::{findings, upgrade_blockers};
     use super::*;
-    use crate::facts;
+    use crate::volumes::VOLUMES_PINNED;
 
     #[test]
     fn older_members_are_named_with_the_missing_guarantees_and_block_no_upgrade() {
@@ -67,7 +67,7 @@ mod tests {
         ] {
             let mut status = whole();
             status.members[member].version = version.into();
-            report(&mut status.members[0], facts::VOLUMES_PINNED, volumes);
+            report(&mut status.members[0], VOLUMES_PINNED, volumes);
             status.findings = findings(&status);
             assert_eq!(status.findings.len(), usize::from(expected.is_some()));
             assert_eq!(upgrade_blockers(&status), []);

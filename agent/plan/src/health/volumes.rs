@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, is_alive, list};
 
 use crate::volumes::local::{InUse, in_use, places};
-use crate::volumes::{ImmovableMount, Summary, pinned};
+use crate::volumes::{ImmovableMount, Summary, VOLUMES_ANONYMOUS, pinned};
 use crate::{codes, facts};
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
@@ -97,7 +97,7 @@ fn on_one_machine(in_use: &[InUse<'_>], pinned: &[Summary]) -> Option<Finding> {
 /// One warning names all anonymous volumes, because many images declare a `VOLUME` that only holds a cache.
 fn in_anonymous_volumes(status: &ClusterStatus) -> Option<Finding> {
     let members = status.members.iter().filter(|member| is_alive(member));
-    let reports = members.flat_map(|member| member.reported(facts::VOLUMES_ANONYMOUS));
+    let reports = members.flat_map(|member| member.reported(VOLUMES_ANONYMOUS));
     let mounts: BTreeSet<ImmovableMount> = reports.collect();
     let first = mounts.first()?;
     let mut services: Vec<&str> = mounts.iter().map(|mount| mount.service.as_str()).collect();
@@ -133,6 +133,8 @@ mod tests {
 
     use super::super::tests::{report, whole};
     use super::*;
+    use crate::volumes::VOLUMES_PINNED;
+    use crate::volumes::local::LOCAL_VOLUMES;
 
     #[test]
     fn one_warning_names_the_anonymous_volumes_of_all_reachable_nodes() {
@@ -140,7 +142,7 @@ mod tests {
         let db = r#"[{"service":"db","target":"/srv/data"}]"#;
         let cache = r#"[{"service":"cache","target":"/data"}]"#;
         for (member, fact) in [(0, db), (1, db), (2, ""), (3, cache)] {
-            report(&mut status.members[member], facts::VOLUMES_ANONYMOUS, fact);
+            report(&mut status.members[member], VOLUMES_ANONYMOUS, fact);
         }
         let found = findings(&status);
         assert_eq!((found.len(), found[0].severity), (1, Severity::Warns));
@@ -157,11 +159,11 @@ mod tests {
             (0, facts::SWARM_SINGLE.key, "db=1"),
             (
                 0,
-                facts::VOLUMES_PINNED.key,
+                VOLUMES_PINNED.key,
                 r#"[{"name":"rows","services":["db"]}]"#,
             ),
-            (3, facts::VOLUMES.key, "logs=1"),
-            (4, facts::VOLUMES.key, "logs=2/db"),
+            (3, LOCAL_VOLUMES.key, "logs=1"),
+            (4, LOCAL_VOLUMES.key, "logs=2/db"),
         ] {
             let report = &mut status.members[member].report;
             report.insert(key.into(), fact.into());
@@ -171,7 +173,7 @@ mod tests {
             next.contains("swarmer volume move rows w1 --force"),
             "{next}"
         );
-        report(&mut status.members[3], facts::VOLUMES, "");
+        report(&mut status.members[3], LOCAL_VOLUMES, "");
         let next = &findings(&status)[0].next;
         assert!(next.contains("swarmer volume pin logs"), "{next}");
     }

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 
 use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, is_alive};
 
-use crate::proxy::zone::{PublicZone, ZoneReport};
-use crate::{codes, facts};
+use crate::codes;
+use crate::proxy::zone::{PUBLIC_ZONE, PublicZone, ZoneReport};
 
 /// The problems of the name servers' own records, which need no probe.
 #[must_use]
@@ -43,7 +43,7 @@ impl<'s> ZoneHealth<'s> {
         let alive = status.members.iter().filter(|member| is_alive(member));
         Self(
             alive
-                .filter_map(|member| Some((member.name.as_str(), member.fact(facts::PUBLIC_ZONE)?)))
+                .filter_map(|member| Some((member.name.as_str(), member.fact(PUBLIC_ZONE)?)))
                 .collect(),
         )
     }
@@ -144,7 +144,7 @@ impl<'s> ZoneHealth<'s> {
             return None;
         }
         let zone = &self.0.first()?.1.zone;
-        let mut own = server.fact(facts::PUBLIC_ZONE).unwrap_or_default().local;
+        let mut own = server.fact(PUBLIC_ZONE).unwrap_or_default().local;
         own.extend(server.address.parse::<IpAddr>());
         let record = zone
             .name_servers

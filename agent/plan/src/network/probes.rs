@@ -10,10 +10,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use swarmer_core::model::{Member, MemberStatus, NodeId};
+use swarmer_core::model::{Fact, Member, MemberStatus, NodeId};
 
 use super::encryption::{DEFAULT_MTU, mtu_of};
-use crate::facts;
 use crate::spec::json::items;
 use crate::spec::views::NetworkView;
 
@@ -66,7 +65,10 @@ impl Probe {
     }
 }
 
-/// The value of [`facts::OVERLAY_PROBES`].
+/// The node's MTU and the results of its overlay probes.
+pub const OVERLAY_PROBES: Fact<ProbeReport> = Fact::json("overlay_probes");
+
+/// The value of [`OVERLAY_PROBES`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ProbeReport {
@@ -91,7 +93,7 @@ pub fn smallest_mtu<'r>(
     reports: impl Iterator<Item = &'r BTreeMap<String, String>>,
 ) -> Option<u32> {
     reports
-        .filter_map(|report| facts::OVERLAY_PROBES.get(report)?.mtu)
+        .filter_map(|report| OVERLAY_PROBES.get(report)?.mtu)
         .min()
 }
 

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use swarmer_core::model::{Member, MemberStatus, NodeId, Role, is_public};
+use swarmer_core::model::{Fact, Member, MemberStatus, NodeId, Role, is_public};
 
 pub(crate) use dns::options;
 pub use dns::{DnsSource, EngineDns, config_file, registry_names};
@@ -19,6 +19,12 @@ pub use iptables::{Packet, Rules};
 const CONFIRMATIONS: u8 = 3;
 /// How many members a node probes besides the servers.
 const NEIGHBOURS: usize = 2;
+
+/// The problems that the node has found on its host.
+pub const HOST_PROBLEMS: Fact<Vec<Problem>> = Fact {
+    decode: |text| Some(Problem::parse_all(text)),
+    ..Fact::json("host_problems")
+};
 
 /// A problem that a node has found. It has no free text, because the fixes that are made from it are commands that
 /// an operator runs as root.

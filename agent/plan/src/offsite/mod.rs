@@ -16,7 +16,8 @@ pub use access::{Purpose, advice, connection_advice, is_same_server, normal_addr
 pub use manifest::{FORMAT, FileSum, ImagesPart, Manifest, VolumePart, can_run_job};
 pub use ownership::{Claim, OWNER_HOST, Owner, Ownership, ownership};
 pub use records::{
-    Answer, Details, Health, OFFSITE, Offsite, Progress, Request, Setting, Summary, Task, summary,
+    Answer, Details, Health, OFFSITE, OFFSITE_BACKUP, Offsite, Progress, Request, Setting, Summary,
+    Task, summary,
 };
 pub use retention::expired;
 pub use snapshots::{

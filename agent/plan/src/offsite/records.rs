@@ -3,12 +3,11 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::ClusterStatus;
+use swarmer_core::model::{ClusterStatus, Fact};
 use swarmer_core::state::Record;
 use swarmer_core::state::epoch::Epoch;
 
 use super::snapshots::OffsiteBackup;
-use crate::facts;
 use crate::volumes::{Failure, Repository, Verification};
 
 pub const OFFSITE: Record<Offsite> = Record::new("offsite-backup");
@@ -105,6 +104,9 @@ pub struct Health {
     pub maintenance_failure: Option<Failure>,
 }
 
+/// Reported by servers: the off-site backup.
+pub const OFFSITE_BACKUP: Fact<Summary> = Fact::sorted_json("offsite_backup");
+
 /// The off-site backup in the API and in status reports. It contains no secrets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -136,7 +138,7 @@ pub struct Details {
 /// Returns `None` if no server reports on the off-site backup.
 #[must_use]
 pub fn summary(status: &ClusterStatus) -> Option<Summary> {
-    status.fact(facts::OFFSITE_BACKUP)
+    status.fact(OFFSITE_BACKUP)
 }
 
 impl Offsite {

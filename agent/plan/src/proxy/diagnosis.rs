@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use swarmer_core::model::Fact;
 use swarmer_core::proxy::site::{BackendProtocol, Site};
 
 use super::tasks::{Inspection, Inspections, Probe, Task, site_tasks};
@@ -12,6 +13,9 @@ use super::tasks::{Inspection, Inspections, Probe, Task, site_tasks};
 pub const STARTUP: Duration = Duration::from_secs(30);
 /// A report names at most so many of a task's ports.
 const MAX_PORTS: usize = 5;
+
+/// The services whose tasks on this node the proxy cannot reach.
+pub const PROXY_UNREACHABLE: Fact<Vec<Unreachable>> = Fact::json("proxy_unreachable");
 
 /// A service with a task on the reporting node that the proxy cannot reach.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

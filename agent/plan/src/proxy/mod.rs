@@ -26,7 +26,7 @@ pub use certificates::{
     ACCOUNTS, BY_HAND, CERTIFICATES, CHALLENGES, Certificate, Due, Inventory, covers, key_context,
     prefers_wildcard, renewal, wildcard_of,
 };
-pub use diagnosis::{STARTUP, Unreachable, diagnose};
+pub use diagnosis::{PROXY_UNREACHABLE, STARTUP, Unreachable, diagnose};
 pub use draining::{DRAINING, Draining, drain_poll_interval, stopping_containers};
 pub(crate) use labels::misspelled;
 pub use labels::{CREATED, REPLICAS, is_ours};

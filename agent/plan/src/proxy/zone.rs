@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::PRIVATE_NETWORKS;
+use swarmer_core::model::{Fact, PRIVATE_NETWORKS};
 use swarmer_core::state::Record;
 
 use super::certificates::{DAY, Inventory, covers};
@@ -63,6 +63,9 @@ pub struct ZoneLookups {
     pub delegation: Option<BTreeSet<String>>,
     pub resolves: bool,
 }
+
+/// Reported by servers: the public DNS zone and the health of its addresses.
+pub const PUBLIC_ZONE: Fact<ZoneReport> = Fact::json("public_zone");
 
 /// A server's fact about the zone.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

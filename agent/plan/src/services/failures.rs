@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::{
-    Change, CheckRow, CheckStatus, Event, FailingInstance, FailingService, NewEvent, SERF_HEALTH,
-    Subject, is_maintenance, is_reserved,
+    Change, CheckRow, CheckStatus, Event, Fact, FailingInstance, FailingService, NewEvent,
+    SERF_HEALTH, Subject, is_maintenance, is_reserved,
 };
 use swarmer_core::state::{Catalog, Events, Instance};
 
@@ -25,6 +25,9 @@ const ALL_FAIL: &str = " fails on all its nodes";
 const SOME_FAIL: &str = " fails on some of its nodes";
 const PASSES: &str = " passes again";
 const GONE: &str = " is not registered any more";
+
+/// Reported by the cluster's leader: since when each service has been failing, and after the loss of which node.
+pub const SERVICES_FAIL: Fact<BTreeMap<String, Begun>> = Fact::json("services_fail");
 
 /// Since when a service fails.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

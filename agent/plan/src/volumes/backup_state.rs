@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use swarmer_core::model::Fact;
 use swarmer_core::state::Record;
 
 use super::backup_retention::{
@@ -41,6 +42,9 @@ pub struct BackupState {
     pub interrupted: BTreeSet<String>,
     previous_settings: Option<PreviousSettings>,
 }
+
+/// Reported by servers: the problems of backups, by volume.
+pub const BACKUP_HEALTH: Fact<BTreeMap<String, BackupHealth>> = Fact::sorted_json("backup_health");
 
 /// The problems of a volume's backups. It contains no secrets, and is part of the API and of status reports.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

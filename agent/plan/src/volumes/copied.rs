@@ -2,11 +2,14 @@
 //!
 //! Such a copy may be stale or torn, so only an operator can accept it (safety.md, V1).
 
-use crate::facts;
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{ClusterStatus, duration, size};
+use std::collections::BTreeMap;
+use swarmer_core::model::{ClusterStatus, Fact, duration, size};
 
 use super::Summary;
+
+/// The node's copied directories, by volume.
+pub const COPIED_VOLUMES: Fact<BTreeMap<String, CopiedDirectory>> = Fact::json("copied_volumes");
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -33,7 +36,7 @@ impl CopiedDirectory {
             .members
             .iter()
             .find(|member| Some(member.id) == volume.node)?;
-        owner.fact(facts::COPIED_VOLUMES)?.remove(&volume.name)
+        owner.fact(COPIED_VOLUMES)?.remove(&volume.name)
     }
 
     /// Whether the volume's newest backup has data that the copy lacks.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use swarmer_core::model::Fact;
 
 use serde::{Deserialize, Serialize};
 
@@ -22,6 +23,9 @@ pub struct Holdings {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub immovable: Vec<ImmovableMount>,
 }
+
+/// The anonymous volumes in which this node's tasks have data.
+pub const VOLUMES_ANONYMOUS: Fact<Vec<ImmovableMount>> = Fact::sorted_json("volumes_anonymous");
 
 /// A volume with data that a task mounts, and that cannot move to another node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

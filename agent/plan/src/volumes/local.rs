@@ -4,11 +4,14 @@
 use std::fmt;
 use std::str::FromStr;
 
-use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, is_alive};
+use swarmer_core::model::{ClusterStatus, Fact, MemberSummary, NodeId, is_alive};
 
 use crate::facts;
 use crate::spec::swarm::EngineRole;
 use crate::volumes::pinned;
+
+/// The local volumes that have data or are in use.
+pub const LOCAL_VOLUMES: Fact<Vec<Volume>> = Fact::list("volumes");
 
 /// A local volume with a name. Nodes report theirs as `db-data=1700000000/db`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,7 +73,7 @@ pub(crate) struct InUse<'a> {
 pub(crate) fn places(status: &ClusterStatus) -> Vec<Place<'_>> {
     let members = status.members.iter();
     let reported = members.flat_map(|node| {
-        let volumes = node.reported(facts::VOLUMES);
+        let volumes = node.reported(LOCAL_VOLUMES);
         volumes.into_iter().map(move |volume| (node, volume))
     });
     let places = reported.map(|(node, volume)| Place {
@@ -182,7 +185,7 @@ mod tests {
             (volume(Some("")), "db-data=7/"),
         ] {
             assert_eq!(
-                (facts::VOLUMES.encode)(&vec![volume.clone(), volume.clone()]),
+                (LOCAL_VOLUMES.encode)(&vec![volume.clone(), volume.clone()]),
                 format!("{text},{text}")
             );
             assert_eq!(text.parse(), Ok(volume));

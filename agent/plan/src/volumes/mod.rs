@@ -59,13 +59,15 @@ pub use backup_retention::{
     Shrinkage, kept, kept_or_held,
 };
 pub use backup_schedule::Schedule;
-pub use backup_state::{BACKUP_STATES, BackupHealth, BackupState, BackupStates, Thinning};
+pub use backup_state::{
+    BACKUP_HEALTH, BACKUP_STATES, BackupHealth, BackupState, BackupStates, Thinning,
+};
 pub use backup_verification::{REPAIR_EVERY, Slice, Verification};
 pub use compose::{missing_pins, warnings, with_pins};
-pub use copied::CopiedDirectory;
+pub use copied::{COPIED_VOLUMES, CopiedDirectory};
 pub use directory_check::{Directory, DirectoryCheck, DirectoryRequest, StoppedTask, Verdict};
 pub use enforcement::{Review, review};
-pub use holdings::{Holding, Holdings, ImmovableMount};
+pub use holdings::{Holding, Holdings, ImmovableMount, VOLUMES_ANONYMOUS};
 pub use idle::{IdleRound, RecordIndexes};
 pub use import::{ImportPosition, check_unused, import_target};
 pub use left_behind::{LeftBehind, left_behind};
@@ -85,6 +87,6 @@ pub use scheduler::{Job, Next, backup_that_delays_start, next};
 pub use separate_restore::{RestorePlan, RestoreProgress, SeparateRestore, check_separate_name};
 pub use stack_pins::StackPins;
 pub use stacks::joins_backup;
-pub use summary::{Summary, backup_group, backup_health, pinned, refresh_pinned};
+pub use summary::{Summary, VOLUMES_PINNED, backup_group, backup_health, pinned, refresh_pinned};
 pub use undone_jobs::undone_jobs;
 pub use view::{Node, VolumesInput, unresolved_images};

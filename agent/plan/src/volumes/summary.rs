@@ -2,13 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::facts;
+use crate::volumes::BACKUP_HEALTH;
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{ClusterStatus, NodeId, duration};
+use swarmer_core::model::{ClusterStatus, Fact, NodeId, duration};
 
 use super::backup_state::BackupHealth;
 use super::records::{Backup, Failure, Volume, VolumeJobKind, VolumeRequest, Volumes};
 use super::replication::Replication;
+/// Reported by servers: the pinned volumes.
+pub const VOLUMES_PINNED: Fact<Vec<Summary>> = Fact::sorted_json("volumes_pinned");
+
 /// The fields mean the same as in [`Volume`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -145,14 +148,14 @@ pub(super) fn linked(name: &str, all: &[(&String, &BTreeSet<String>)]) -> BTreeS
 /// The pinned volumes.
 #[must_use]
 pub fn pinned(status: &ClusterStatus) -> Vec<Summary> {
-    status.fact(facts::VOLUMES_PINNED).unwrap_or_default()
+    status.fact(VOLUMES_PINNED).unwrap_or_default()
 }
 
 /// Replaces the pinned volumes in the servers' reports, which are seconds old, with the recorded ones.
 pub fn refresh_pinned(status: &mut ClusterStatus, recorded: &Volumes) {
-    let fact = (facts::VOLUMES_PINNED.encode)(&recorded.summaries());
+    let fact = (VOLUMES_PINNED.encode)(&recorded.summaries());
     let members = status.members.iter_mut();
-    for reported in members.filter_map(|member| member.report.get_mut(facts::VOLUMES_PINNED.key)) {
+    for reported in members.filter_map(|member| member.report.get_mut(VOLUMES_PINNED.key)) {
         reported.clone_from(&fact);
     }
 }
@@ -160,7 +163,7 @@ pub fn refresh_pinned(status: &mut ClusterStatus, recorded: &Volumes) {
 /// The problems of backups, by volume.
 #[must_use]
 pub fn backup_health(status: &ClusterStatus) -> BTreeMap<String, BackupHealth> {
-    status.fact(facts::BACKUP_HEALTH).unwrap_or_default()
+    status.fact(BACKUP_HEALTH).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -187,12 +190,12 @@ mod tests {
             all.volumes.insert("db".to_owned(), volume);
             all
         };
-        let reported = (facts::VOLUMES_PINNED.encode)(&on(2).summaries());
+        let reported = (VOLUMES_PINNED.encode)(&on(2).summaries());
         let server = |number: u128| MemberSummary {
             id: NodeId::from_u128(number),
             name: format!("s{number}"),
             role: "server".into(),
-            report: [(facts::VOLUMES_PINNED.key.to_owned(), reported.clone())].into(),
+            report: [(VOLUMES_PINNED.key.to_owned(), reported.clone())].into(),
             ..MemberSummary::default()
         };
         let mut status = ClusterStatus {

@@ -7,15 +7,13 @@ use swarmer_cli::failure::Failure;
 use swarmer_cli::hosts::changes;
 use swarmer_cli::hosts::protocol::{Apply, Setup};
 use swarmer_core::config::Site;
+use swarmer_core::model::DNS_PORT;
 use swarmer_node::machine::package::is_machine_image;
 use swarmer_node::restore::{Machine, OnStep};
 use tokio::runtime::Runtime;
 
 use super::record::{self, Record};
 use super::{apply, files, inspect, site};
-
-/// The only port that the resolvers of hosts and containers can use.
-const DNS_PORT: u16 = 53;
 
 pub(crate) struct Preparation(Apply);
 

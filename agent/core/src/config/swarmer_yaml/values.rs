@@ -15,6 +15,7 @@ use crate::config::key::{Key, number, secret, text};
 use crate::config::network::AdminNetwork;
 use crate::config::secret::SecretSource;
 use crate::config::template::Template;
+use crate::model::DNS_PORT;
 
 /// Raft with more voters is slower and no safer.
 pub const MAX_EXPECT: u32 = 9;
@@ -137,7 +138,6 @@ pub(super) fn token() -> Key<SecretSource> {
 }
 
 pub(super) fn recursors() -> Key<Recursors> {
-    const DNS_PORT: u16 = 53;
     let placeholder = SocketAddr::from(([0, 0, 0, 0], 0));
     let expected = "an address with or without a port";
     let address = Key::new(expected, text().schema, placeholder, |field| {

@@ -18,6 +18,7 @@ use swarmer_plan::access::{has_deployer_token, join_tokens};
 use swarmer_plan::deploys::DEPLOYS;
 use swarmer_plan::deploys::variable_history::stack_of_change;
 use swarmer_plan::services::failures;
+use swarmer_plan::services::failures::SERVICES_FAIL;
 use swarmer_plan::stacks::stack_changes::name_in_file;
 use swarmer_plan::swarm::node_settings::cancelled_leaves;
 use swarmer_plan::upgrade::rolling::in_place::IN_PLACE;
@@ -234,11 +235,11 @@ fn view(api: &Api, state: &State, report: &StatusReport, problem: Option<String>
     members.sort_by(|a, b| a.name.cmp(&b.name));
     // A server's own events are as new as its catalog; what the leader reports is a moment older.
     let leaders = members.iter_mut().find(|member| member.leader);
-    let told = leaders.and_then(|leader| leader.report.get_mut(facts::SERVICES_FAIL.key));
+    let told = leaders.and_then(|leader| leader.report.get_mut(SERVICES_FAIL.key));
     if let Some(told) = told
         && api.store().is_replica()
     {
-        *told = (facts::SERVICES_FAIL.encode)(&failures::ongoing(state.events()));
+        *told = (SERVICES_FAIL.encode)(&failures::ongoing(state.events()));
     }
     let applied = if api.store().is_replica() {
         state.index()

@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use swarmer_cluster::store::report::Report;
 use swarmer_copier::size_and_newest_write;
-use swarmer_plan::facts;
-use swarmer_plan::volumes::CopiedDirectory;
+use swarmer_plan::volumes::{COPIED_VOLUMES, CopiedDirectory};
 use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
 
 use super::volume_dir::VolumeDir;
@@ -69,7 +68,7 @@ impl CopyReporter {
     async fn update(&mut self, reads_files: bool) -> Result {
         let root = self.host.root().await?;
         self.copies = blocking(move || Ok(find(&root, reads_files))).await?;
-        self.report.set(facts::COPIED_VOLUMES, self.copies.clone());
+        self.report.set(COPIED_VOLUMES, self.copies.clone());
         Ok(())
     }
 }

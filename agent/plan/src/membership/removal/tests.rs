@@ -1,5 +1,6 @@
 use super::*;
 use crate::facts;
+use crate::volumes::local::LOCAL_VOLUMES;
 
 /// Members as words such as `s1+`: a server that votes. `-`: a silent one that votes, `~`: one that
 /// has no vote yet; `w1` is a worker. Each server's engine manages the Swarm.
@@ -175,12 +176,12 @@ fn volumes_whose_data_is_only_there_are_named() {
     // that is gone.
     report(
         3,
-        facts::VOLUMES.key,
+        LOCAL_VOLUMES.key,
         "agent=5/agent,db=5/db,moved=5,back=6,gone=5",
     );
     report(
         4,
-        facts::VOLUMES.key,
+        LOCAL_VOLUMES.key,
         "agent=6/agent,moved=6/moved,back=5/back",
     );
     let found = impact(&status, "w1", &[], Removal::Leaves);
@@ -196,7 +197,7 @@ fn volumes_whose_data_is_only_there_are_named() {
 #[test]
 fn a_replicated_volume_is_lost_only_if_its_standby_is_incomplete() {
     use crate::volumes::replication::{Pair, PairState, Replica};
-    use crate::volumes::{Owner, Volume, Volumes};
+    use crate::volumes::{Owner, VOLUMES_PINNED, Volume, Volumes};
     let mut status = cluster("s1+ s2+ s3+ w1 w2");
     let [owner, standby] = [3, 4].map(|at| {
         let member = &mut status.members[at];
@@ -212,7 +213,7 @@ fn a_replicated_volume_is_lost_only_if_its_standby_is_incomplete() {
     };
     status.members[2]
         .report
-        .insert(facts::VOLUMES.key.into(), "db=5".into());
+        .insert(LOCAL_VOLUMES.key.into(), "db=5".into());
     let mut cost = |pair: &Pair, node: &str| {
         let volume = Volume {
             owner: Some(Owner {
@@ -228,8 +229,8 @@ fn a_replicated_volume_is_lost_only_if_its_standby_is_incomplete() {
             volumes: [("db".to_owned(), volume)].into(),
         };
         status.members[0].report.insert(
-            facts::VOLUMES_PINNED.key.to_owned(),
-            (facts::VOLUMES_PINNED.encode)(&volumes.summaries()),
+            VOLUMES_PINNED.key.to_owned(),
+            (VOLUMES_PINNED.encode)(&volumes.summaries()),
         );
         impact(&status, node, &[], Removal::IsRemoved)
             .costs

@@ -61,7 +61,7 @@ mod tests {
     use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId};
 
     use super::*;
-    use crate::volumes::Summary;
+    use crate::volumes::{Summary, VOLUMES_PINNED};
     use crate::{facts, health};
 
     /// What this version finds in a cluster with one server, volume `db` on `w1`, and these workers.
@@ -84,9 +84,7 @@ mod tests {
         let mut members: Vec<_> = (0..=workers).map(member).collect();
         members[0].role = "server".into();
         let volumes = serde_json::to_string(&[volume]).unwrap();
-        members[0]
-            .report
-            .insert(facts::VOLUMES_PINNED.key.into(), volumes);
+        members[0].report.insert(VOLUMES_PINNED.key.into(), volumes);
         members[1..].iter_mut().for_each(change);
         let status = ClusterStatus {
             cluster: Some("c".into()),

@@ -1,6 +1,7 @@
 use std::time::Duration;
 
 use crate::facts;
+use crate::volumes::local::LOCAL_VOLUMES;
 use swarmer_core::model::Finding;
 
 use super::*;
@@ -142,7 +143,7 @@ fn a_service_stops_only_if_its_data_is_on_a_machine_that_is_replaced() {
     let volumes = "db-data=1700000000/db".to_owned();
     status.members[4]
         .report
-        .insert(facts::VOLUMES.key.to_owned(), volumes);
+        .insert(LOCAL_VOLUMES.key.to_owned(), volumes);
     let single = ["db".to_owned(), "web".to_owned()];
     let stops = |accepted: &[&str]| {
         let accepted = accepted.iter().map(|name| (*name).to_owned()).collect();
@@ -270,7 +271,7 @@ fn data_that_only_one_node_has_is_left_alone_until_somebody_accepts_it() {
     let volumes = "db-data=1700000000/db".to_owned();
     status.members[4]
         .report
-        .insert(facts::VOLUMES.key.to_owned(), volumes);
+        .insert(LOCAL_VOLUMES.key.to_owned(), volumes);
     let step = |roll: &RollingUpgrade| {
         let machine = roll
             .machines
@@ -317,7 +318,7 @@ fn a_package_is_installed_on_all_machines_and_they_stay() {
     let volumes = "db-data=1700000000/db".to_owned();
     status.members[4]
         .report
-        .insert(facts::VOLUMES.key.to_owned(), volumes);
+        .insert(LOCAL_VOLUMES.key.to_owned(), volumes);
     let request = UpgradeRequest {
         package: Digest::parse(&format!("sha256:{}", "0f".repeat(32))),
         ..UpgradeRequest::default()
@@ -372,7 +373,7 @@ fn data_that_has_moved_keeps_its_machine_when_its_turn_comes() {
     for machine in [3, 4] {
         let volumes = "db-data=1700000000/db".to_owned();
         let report = &mut status.members[machine].report;
-        report.insert(facts::VOLUMES.key.to_owned(), volumes);
+        report.insert(LOCAL_VOLUMES.key.to_owned(), volumes);
     }
     let w1 = status.members[3].id;
     let w2 = status.members[4].id;

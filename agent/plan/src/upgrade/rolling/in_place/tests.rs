@@ -2,6 +2,7 @@ use super::CommandState::{Disconnected, Due, Failed, Interrupted, Running, Succe
 use super::HostState::{Rebooted, SameBoot, ShutdownPending, Unreachable};
 use super::*;
 use crate::upgrade::rolling::{Driver, UpgradeRequest};
+use crate::volumes::local::LOCAL_VOLUMES;
 
 fn id(number: u128) -> NodeId {
     NodeId::from_u128(number)
@@ -190,11 +191,11 @@ fn old_agents_and_unpinned_data_that_would_be_left_behind_are_skipped() {
         facts::SWARM_SINGLE.key,
         "db=4,constrained=1",
     );
-    report(&mut status, 1, facts::VOLUMES.key, "db_data=1/db");
+    report(&mut status, 1, LOCAL_VOLUMES.key, "db_data=1/db");
     report(
         &mut status,
         2,
-        facts::VOLUMES.key,
+        LOCAL_VOLUMES.key,
         "files=1/constrained,unused=1",
     );
     assert_eq!(
