@@ -81,13 +81,14 @@ help:
 	@echo 'make iso             Build the bootable ISO'
 
 # Root in an unprivileged container cannot create namespaces, and gets the demo without Docker like any other user.
+# Selecting a test gives the dependencies the features that they have in `make test`, which then reuses this build.
 demo: HAS_ROOT = $(shell [ "$$(id -u)" = 0 ] && unshare --net --mount --pid --fork true 2>/dev/null && echo yes)
 demo:
 	@tests/setup.sh $(if $(HAS_ROOT),demo-docker,demo)
-	cargo build --profile demo --locked -p swarmer
+	$(TEST_BUILD) cargo build $(WORKSPACE) --bin swarmer --test program
 	@$(if $(HAS_ROOT),:,printf '%s\n' '' 'This demo runs without Docker. With full root privileges, each node gets a Docker Engine, and the' \
-		'demo deploys a shop with HTTPS and a volume. To try that, run:' '  sudo $(abspath $(TARGET))/demo/swarmer demo --docker' '')
-	$(TARGET)/demo/swarmer demo $(if $(HAS_ROOT),--docker)
+		'demo deploys a shop with HTTPS and a volume. To try that, run:' '  sudo $(abspath $(DEBUG)) demo --docker' '')
+	$(DEBUG) demo $(if $(HAS_ROOT),--docker)
 
 # The output, agent/ui/dist, is committed, so that building the agent does not need Node.
 ui: setup-lint
