@@ -17,11 +17,15 @@ RESULTS := $(TARGET)/results/integration
 # This directory caches the Terraform providers, the simulators and the policy linter.
 export SWARMER_TERRAFORM ?= $(abspath $(TARGET))/terraform
 
+# With less than 4 GiB of memory, one crate is compiled at a time, in small parts, and the compiler frees memory at once.
+LOW_MEMORY ?= $(shell awk '/^MemTotal/ && $$2 < 4 * 1024 * 1024 { print 1 }' /proc/meminfo 2>/dev/null)
+SMALL_BUILD := CARGO_BUILD_JOBS=1 CARGO_PROFILE_DEV_CODEGEN_UNITS=256 MALLOC_CONF=dirty_decay_ms:0,muzzy_decay_ms:0,narenas:1
+
 # All test targets share one build. They select the whole workspace, because for a single crate the dependencies would
 # have other features and be compiled again. Debug information and incremental compilation would slow that build down.
 # With CLIPPY=1, Clippy replaces the compiler, so that its lints need no second pass over all crates.
 TEST_BUILD = CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=$(or $(CARGO_INCREMENTAL),0) \
-	$(if $(CLIPPY),CLIPPY_ARGS=-Dwarnings RUSTC_WORKSPACE_WRAPPER=clippy-driver)
+	$(if $(LOW_MEMORY),$(SMALL_BUILD)) $(if $(CLIPPY),CLIPPY_ARGS=-Dwarnings RUSTC_WORKSPACE_WRAPPER=clippy-driver)
 WORKSPACE := --locked --workspace
 NEXTEST := target/nextest/bin/cargo-nextest nextest run $(WORKSPACE) --test integration
 # .config/nextest.toml explains the number of threads.
