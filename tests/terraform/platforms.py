@@ -232,14 +232,14 @@ def virtualbox(_tree, images, folder):
         expect(guest.wait(lambda: guest.accepts_vagrants_key("vagrant")), "the key is refused")
 
 
-def ask_guest_agent(folder, command):
+def ask_guest_agent(folder, command, expected="return"):
     with socket.socket(socket.AF_UNIX) as connection:
         connection.settimeout(300)
         connection.connect(str(folder / "agent"))
         connection.sendall(json.dumps({"execute": command}).encode())
         answer = json.loads(connection.makefile().readline())
-    expect("return" in answer, f"the guest agent answers {command} with {answer}")
-    return answer["return"]
+    expect(expected in answer, f"the guest agent answers {command} with {answer}")
+    return answer[expected]
 
 
 def proxmox(_tree, images, folder):
@@ -280,6 +280,11 @@ def proxmox(_tree, images, folder):
             expect(ask_guest_agent(folder, "guest-fsfreeze-freeze") > 0, "no filesystem is frozen")
             ask_guest_agent(folder, "guest-fsfreeze-thaw")
             guest.wait(lambda: guest.run("touch /data/thawed; swarmer status --wait-healthy --nodes 3 --timeout 1m"))
+        with step("a node with a replicated volume refuses the freeze"):
+            guest.run("modprobe drbd && drbdsetup new-resource test && drbdsetup new-minor test 999 0")
+            expect("hook" in (error := ask_guest_agent(folder, "guest-fsfreeze-freeze", "error"))["desc"], error)
+            equal(ask_guest_agent(folder, "guest-fsfreeze-status"), "thawed", "the filesystems")
+            guest.run("drbdsetup down test")
         with step("invalid user data does not replace the saved configuration"):
             guest.run("echo 'exspect: 3' >>/etc/swarmer/swarmer.yaml; /usr/lib/swarmer/saved-configuration")
             guest.run("swarmer config check")
