@@ -18,7 +18,6 @@ pub const HANDOVER_TABLE: &str = "swarmer-handover";
 /// Reported by servers that have the setting: their state for the floating IP.
 pub const FLOATING_IP: Fact<FloatingReport> = Fact::sorted_json("floating_ip");
 
-/// What a server reports about the address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FloatingReport {
     pub address: Ipv4Addr,

@@ -112,7 +112,6 @@ impl Recoveries {
 
     fn knowledge(&self) -> Knowledge {
         let state = self.parts.store.state();
-        let servers = state.servers();
         // Without a quorum, this server could not write a new address into its row.
         let current = |server: &Member| {
             if server.id == self.parts.node.id {
@@ -123,7 +122,7 @@ impl Recoveries {
         };
         Knowledge {
             newest: self.known.lock().clone(),
-            servers: servers.map(|server| current(server)).collect(),
+            servers: state.servers().map(|server| current(server)).collect(),
             logs: self.log_evidence(),
         }
     }

@@ -27,7 +27,6 @@ pub(crate) fn load(
             key
         }
     };
-
     let listen = &config.listen;
     let timing = config.timing;
     Ok(LocalNode {

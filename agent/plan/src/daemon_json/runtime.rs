@@ -59,7 +59,6 @@ impl Obstacle {
 /// Why the node's Docker Engine has no start guard. Empty if it has one.
 pub const START_GUARD_MISSING: Fact<MissingGuard> = Fact::sorted_json("start_guard_missing");
 
-/// What a node without a start guard reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MissingGuard {
     pub obstacle: Obstacle,

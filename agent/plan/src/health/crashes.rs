@@ -81,7 +81,6 @@ pub struct Crashes {
 /// The node's tasks that were recently killed for lack of memory.
 pub const MEMORY_KILLS: Fact<Vec<MemoryKill>> = Fact::json("memory_kills");
 
-/// An entry of the fact [`MEMORY_KILLS`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MemoryKill {

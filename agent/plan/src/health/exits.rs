@@ -18,7 +18,6 @@ pub enum ExitKind {
 /// Reported by the Swarm's leader: services whose containers have failed.
 pub const SWARM_EXITS: Fact<Vec<FailedService>> = Fact::json("swarm_exits");
 
-/// An entry of the fact [`SWARM_EXITS`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailedService {
     pub service: String,

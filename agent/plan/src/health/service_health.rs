@@ -60,6 +60,7 @@ impl Mode {
 pub enum NodeState {
     #[default]
     Ready,
+    /// The node is drained, or does not meet the constraints of a global service.
     Drained,
     Unreachable,
 }

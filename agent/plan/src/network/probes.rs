@@ -68,7 +68,6 @@ impl Probe {
 /// The node's MTU and the results of its overlay probes.
 pub const OVERLAY_PROBES: Fact<ProbeReport> = Fact::json("overlay_probes");
 
-/// The value of [`OVERLAY_PROBES`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ProbeReport {

@@ -67,7 +67,6 @@ pub struct ZoneLookups {
 /// Reported by servers: the public DNS zone and the health of its addresses.
 pub const PUBLIC_ZONE: Fact<ZoneReport> = Fact::json("public_zone");
 
-/// A server's fact about the zone.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ZoneReport {

@@ -29,7 +29,6 @@ const GONE: &str = " is not registered any more";
 /// Reported by the cluster's leader: since when each service has been failing, and after the loss of which node.
 pub const SERVICES_FAIL: Fact<BTreeMap<String, Begun>> = Fact::json("services_fail");
 
-/// Since when a service fails.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Begun {
     /// In Unix milliseconds.

@@ -237,7 +237,9 @@ pub fn is_current(task: &Value, node: &Value, service: &Value) -> bool {
         && run_of(task) == run_of(ServiceView(service).job_status())
 }
 
-fn qualifies(node: &Value, service: &Value) -> bool {
+/// Whether the node meets the service's constraints.
+#[must_use]
+pub fn qualifies(node: &Value, service: &Value) -> bool {
     let mut constraints = ServiceView(service).spec().constraints();
     !node.is_null() && constraints.all(|constraint| meets(node, constraint))
 }

@@ -25,7 +25,7 @@ use swarmer_plan::spec::pins::pinned_by;
 use swarmer_plan::spec::replicas::Replicas;
 use swarmer_plan::spec::slow_stop;
 use swarmer_plan::spec::stopped::is_stopped;
-use swarmer_plan::spec::task::{TaskState, TaskView, is_current, masked_error};
+use swarmer_plan::spec::task::{TaskState, TaskView, is_current, masked_error, qualifies};
 use swarmer_plan::spec::views::{ServiceView, SpecView, spec_of};
 use swarmer_plan::stacks::retired_jobs::retired_at;
 use swarmer_plan::swarm::{Records, crowded};
@@ -299,12 +299,18 @@ fn service(found: &Value, tasks: &TasksByService<'_>, nodes: &NodeStates<'_>) ->
 fn task(found: &Value, service: &Value, nodes: &NodeStates<'_>) -> Task {
     let task = TaskView::of(found);
     let id = task.node_id();
-    let (node, node_state, description) = match nodes.get(id) {
+    let (node, mut node_state, description) = match nodes.get(id) {
         Some(known) => *known,
         None if id.is_empty() => ("", NodeState::Ready, &Value::Null),
         // A node that is not listed was removed from the Swarm.
         None => (id, NodeState::Unreachable, &Value::Null),
     };
+    let is_pinned = (task.template().constraints()).any(|text| pinned_by(text).is_some());
+    // A global service needs no task on a node that no longer meets its constraints, such as a promoted worker.
+    let is_excluded = !is_pinned && !description.is_null() && !qualifies(description, service);
+    if is_excluded && node_state == NodeState::Ready && ServiceView(service).spec().is_global() {
+        node_state = NodeState::Drained;
+    }
     let state = task.state_name();
     let is_complete = task.state() == TaskState::Complete;
     let error = Some(masked_error(found)).filter(|error| !error.is_empty() && !is_complete);
@@ -319,7 +325,7 @@ fn task(found: &Value, service: &Value, nodes: &NodeStates<'_>) -> Task {
         created: task.created(),
         since: task.since(),
         image: original(task.container().image()),
-        is_pinned: (task.template().constraints()).any(|text| pinned_by(text).is_some()),
+        is_pinned,
         error,
     }
 }
@@ -416,6 +422,24 @@ mod tests {
         };
         assert_eq!(restarts("node.hostname == ip-10-0-0-4"), Some(1));
         assert_eq!(restarts("node.hostname == another"), Some(0));
+    }
+
+    #[test]
+    fn a_global_service_needs_no_task_on_a_node_that_has_left_its_constraints() {
+        let template = json!({ "Placement": { "Constraints": ["node.role == worker"] } });
+        let services = json!([{ "ID": "s", "Spec": {
+            "Name": "logs", "Mode": { "Global": {} }, "TaskTemplate": template,
+        }}]);
+        let mut ended = docker_task(10, "shutdown", "rejected", &template);
+        ended["NodeID"] = json!("new");
+        let tasks = [ended, docker_task(20, "running", "running", &template)];
+        for (role, expected) in [("manager", Health::Healthy), ("worker", Health::Failing)] {
+            let nodes = [("n", "worker"), ("new", role)];
+            let nodes = nodes.map(|(id, role)| json!({ "ID": id, "Spec": { "Role": role } }));
+            let now = unix_millis(&json!(NOW));
+            let all = overviews(&services, &tasks, &nodes, &ClusterNodes::new(), &[], now);
+            assert_eq!(all.unwrap()[0].health, Some(expected), "{role}");
+        }
     }
 
     #[test]
