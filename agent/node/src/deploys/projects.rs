@@ -95,12 +95,8 @@ impl Deploys {
                 return Err(DeployError::Overtaken);
             }
             // While a server is old, `swarmer up` leaves the new settings out, so they must still be deferred later.
-            if self
-                .store
-                .state()
-                .servers()
-                .any(|member| is_too_old(&member.version))
-            {
+            let state = self.store.state();
+            if state.servers().any(|member| is_too_old(&member.version)) {
                 record.edited.clear();
             }
             add_volumes(record, &stack.name, &stack.services);

@@ -50,8 +50,7 @@ pub enum Action {
 impl Executors {
     pub fn of<'m>(members: impl Iterator<Item = &'m Arc<Member>>) -> Self {
         let mut executors = Self::default();
-        let is_up = |member: &&Arc<Member>| member.is_live_server();
-        for server in members.filter(is_up) {
+        for server in members.filter(|member| member.is_live_server()) {
             let version = version_of(server);
             if version >= EXECUTES {
                 executors.all.insert(server.id);

@@ -96,7 +96,26 @@ fn the_service_has_the_stored_values_whatever_two_operators_do() -> Result<()> {
         })?;
     }
 
-    // The login names s1 first.
+    // The login names s1 first. Its last task keeps the state `running` after its engine has stopped.
+    for availability in ["drain", "active"] {
+        for node in ["s2", "s3"] {
+            cluster.engine("s1").docker(&[
+                "node",
+                "update",
+                "--availability",
+                availability,
+                node,
+            ])?;
+        }
+        until(cluster, "the task runs on s1", || {
+            let listed = first.run("ps shop")?;
+            ensure!(
+                listed.contains(" healthy ") && listed.contains(" s1 "),
+                "{listed}"
+            );
+            Ok(())
+        })?;
+    }
     cluster.engine("s1").stop()?;
     until(cluster, "another server leads the Swarm", || {
         first.run("ps shop")

@@ -16,6 +16,7 @@ use swarmer_plan::operations::stop::StopProgress;
 use swarmer_plan::operations::task::Task;
 use swarmer_plan::spec::job_labels::is_template;
 use swarmer_plan::spec::json::container_spec;
+use swarmer_plan::spec::node::{NodeView, find_node};
 use swarmer_plan::spec::one_off::is_run_of;
 use swarmer_plan::spec::pins::ServiceVolumes;
 use swarmer_plan::spec::replicas::is_half_way;
@@ -373,12 +374,13 @@ async fn wait(services: &Services, change: &Change<'_>, timeout: Duration) -> Re
     let mut failing_since = None;
     let poll = async || {
         let tasks = services.tasks(&[name]).await?;
+        let nodes = services.list("/nodes").await?;
+        // The tasks of a node whose engine is down keep their last state, even if its agent still runs.
+        let is_down = |id: &str| find_node(&nodes, id).is_some_and(|node| NodeView(node).is_down());
+        let is_reachable = |id: &str| services.is_reachable(id) && !is_down(id);
         let remaining = tasks.iter().filter(|task| {
-            let ran_before = change
-                .previous
-                .iter()
-                .any(|previous| previous.id == task.id);
-            ran_before && task.is_running() && services.is_reachable(&task.node)
+            let ran_before = change.previous.iter().any(|old| old.id == task.id);
+            ran_before && task.is_running() && is_reachable(&task.node)
         });
         let outdated = remaining.count().saturating_sub(change.kept);
         let all: Vec<ServiceOverview> = connect::read(&services.engines.agent, SERVICES).await?;
@@ -394,7 +396,7 @@ async fn wait(services: &Services, change: &Change<'_>, timeout: Duration) -> Re
                 format!("Run `swarmer ps {name}` to see its replicas."),
             )
         })?;
-        let stop = StopProgress::of(&tasks, |node| services.is_reachable(node));
+        let stop = StopProgress::of(&tasks, is_reachable);
         if change.until == Until::Stopped && stop != StopProgress::Stopped {
             if stop == StopProgress::ReplicaWanted && clock::now() - sent > SCALES_DOWN_WITHIN {
                 if overview.status.replicas > Some(0) {
