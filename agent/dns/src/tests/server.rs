@@ -2,6 +2,7 @@ use parking_lot::Mutex;
 use std::net::{IpAddr, SocketAddr};
 use std::process::Command;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 use swarmer_core::state::State;
 
@@ -43,10 +44,39 @@ pub(super) fn config(address: &str, recursors: Vec<SocketAddr>) -> DnsConfig {
     }
 }
 
+/// Ports to try for a server that needs the same port for TCP and UDP. Port 0 cannot be used for that, because the
+/// port that the kernel chooses for TCP may be the source port of another test's UDP query. These ports are below the
+/// ephemeral range, and each is offered once.
+pub(super) fn unused_ports() -> impl Iterator<Item = u16> {
+    static OFFERED: AtomicU32 = AtomicU32::new(0);
+    let first = std::process::id() % 100 * 100;
+    (0..100).map(move |_| {
+        let offset = (first + OFFERED.fetch_add(1, Ordering::Relaxed)) % 10_000;
+        10_000 + u16::try_from(offset).unwrap()
+    })
+}
+
+/// Binds to the port of `config`, or to an unused port if that is 0.
+fn bound(config: DnsConfig, bind: impl Fn(DnsConfig) -> Result<Dns, DnsError>) -> Dns {
+    if config.port != 0 {
+        return bind(config).unwrap();
+    }
+    unused_ports()
+        .map(|port| {
+            bind(DnsConfig {
+                port,
+                ..config.clone()
+            })
+        })
+        .find(|result| !matches!(result, Err(DnsError::InUse { .. })))
+        .expect("an unused port")
+        .unwrap()
+}
+
 impl Server {
     /// An operator's forwarder to these nodes.
     pub(super) fn forwarder(config: DnsConfig, nodes: &Arc<Nodes>) -> Self {
-        let dns = Dns::forwarder(config, Arc::clone(nodes)).unwrap();
+        let dns = bound(config, |config| Dns::forwarder(config, Arc::clone(nodes)));
         let shutdown = Shutdown::new();
         Self {
             address: dns.addresses()[0],
@@ -62,7 +92,9 @@ impl Server {
         let state = Arc::new(Mutex::new(Arc::new(world.state.clone())));
         let published = Arc::clone(&state);
         let source = Arc::new(move || Arc::clone(&published.lock()));
-        let dns = Dns::bind(config, source, Arc::clone(&stats)).unwrap();
+        let dns = bound(config, |config| {
+            Dns::bind(config, source.clone(), Arc::clone(&stats))
+        });
         let shutdown = Shutdown::new();
         Self {
             address: dns.addresses()[0],
@@ -276,6 +308,7 @@ async fn an_address_of_another_host_is_refused_unless_it_may_come_later() {
     assert!(matches!(error, DnsError::NoSuchAddress { .. }), "{error}");
     let mut later = config("127.0.0.1", Vec::new());
     later.listen_later = vec![absent];
+    later.port = unused_ports().next().unwrap();
     assert!(Dns::bind(later, source, Arc::default()).is_ok());
 }
 

@@ -8,7 +8,7 @@ use hickory_proto::rr::{RData, Record, RecordType};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, UdpSocket};
 
-use super::server::{Server, config};
+use super::server::{Server, config, unused_ports};
 use super::world::{World, query, shown};
 use swarmer_runtime::task::spawn;
 
@@ -30,9 +30,8 @@ pub(super) struct Upstream {
 
 impl Upstream {
     pub(super) async fn start(manner: Manner) -> Self {
-        let tcp = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (tcp, udp) = listen().await;
         let address = tcp.local_addr().unwrap();
-        let udp = UdpSocket::bind(address).await.unwrap();
         let asked = Arc::new(AtomicUsize::new(0));
         let counter = Arc::clone(&asked);
         spawn("upstream-udp", async move {
@@ -65,6 +64,18 @@ impl Upstream {
     pub(super) fn times(&self) -> usize {
         self.asked.load(Ordering::Relaxed)
     }
+}
+
+async fn listen() -> (TcpListener, UdpSocket) {
+    for port in unused_ports() {
+        let address = ("127.0.0.1", port);
+        if let Ok(tcp) = TcpListener::bind(address).await
+            && let Ok(udp) = UdpSocket::bind(address).await
+        {
+            return (tcp, udp);
+        }
+    }
+    panic!("no port is unused for both TCP and UDP");
 }
 
 fn answer(manner: Manner, packet: &[u8]) -> Message {
@@ -276,14 +287,10 @@ async fn an_alias_to_a_foreign_name_is_followed_through_the_upstream() {
 
 #[tokio::test]
 async fn our_own_address_is_not_used_as_an_upstream() {
-    // The test has its own loopback address, so that no other test takes the port in the meantime.
-    let probe = UdpSocket::bind("127.0.0.7:0")
-        .await
-        .unwrap()
-        .local_addr()
-        .unwrap();
-    let mut config = config("127.0.0.7", vec![probe]);
-    config.port = probe.port();
+    // The test has its own loopback address, so that no other server has the port.
+    let own = SocketAddr::from(([127, 0, 0, 7], unused_ports().next().unwrap()));
+    let mut config = config("127.0.0.7", vec![own]);
+    config.port = own.port();
     let server = Server::start(&World::new(), config);
     let answer = server.udp(&query("go.dev.", RecordType::A, None)).await;
     assert_eq!(answer.metadata.response_code, ResponseCode::Refused);
