@@ -96,7 +96,8 @@ fn the_service_has_the_stored_values_whatever_two_operators_do() -> Result<()> {
         })?;
     }
 
-    // The login names s1 first. Its last task keeps the state `running` after its engine has stopped.
+    // The CLI connects to s1 first. Draining the other nodes moves the task there, where it keeps the state `running`
+    // after the engine has stopped.
     for availability in ["drain", "active"] {
         for node in ["s2", "s3"] {
             cluster.engine("s1").docker(&[
