@@ -162,48 +162,20 @@ pub fn set_up(log: &Log) {
     }
 }
 
-/// The crates that have kept modules of `swarmer_node` under their names.
-const AGENT_CRATES: [&str; 3] = ["_node", "_cluster", "_api"];
-/// The other crates in which `swarmer::MODULE` selects a module.
-const OTHER_CRATES: [&str; 4] = ["", "_core", "_runtime", "_clouds"];
-
-/// Modules of 0.3.0 and before, and where their code is now. Filters can name both.
-const MOVED: [(&str, &str); 14] = [
-    ("commands::node::agent", "swarmer::commands::agent"),
-    (
-        "commands::applications::proxy",
-        "swarmer::commands::proxy_process",
-    ),
-    ("http", "swarmer_http"),
-    ("services::local", "swarmer_cluster::local_services"),
-    (
-        "rpc_server::raft_calls",
-        "swarmer_cluster::peers::raft_calls",
-    ),
-    ("dns", "swarmer_dns"),
-    ("entry", "swarmer_node::proxy"),
-    (
-        "leases::cloud_machine",
-        "swarmer_node::services::cloud_machine",
-    ),
-    ("membership::join_client", "swarmer_api::join_client"),
-    ("volumes::copier", "swarmer_copier"),
-    ("docker::stack_files", "swarmer_node::docker::stacks::files"),
-    (
-        "docker::stack_images",
-        "swarmer_node::docker::stacks::images",
-    ),
-    (
-        "docker::stack_removal",
-        "swarmer_node::docker::stacks::removal",
-    ),
-    (
-        "docker::stack_writes",
-        "swarmer_node::docker::stacks::writes",
-    ),
+/// The crates in which `swarmer::MODULE` selects a module.
+const CRATES: [&str; 7] = [
+    "", "_node", "_cluster", "_api", "_core", "_runtime", "_clouds",
 ];
 
-/// Users write `swarmer::dns=debug` or `swarmer_node::raft=debug`, but the module may be in another crate.
+/// The modules whose code has another path, such as a crate of its own.
+const ELSEWHERE: [(&str, &str); 4] = [
+    ("dns", "swarmer_dns"),
+    ("http", "swarmer_http"),
+    ("services::local", "swarmer_cluster::local_services"),
+    ("volumes::copier", "swarmer_copier"),
+];
+
+/// Users write `swarmer::dns=debug`, but the module may be in another crate.
 /// `swarmer=debug` needs no change: a directive applies to every target that starts with it.
 fn for_all_crates(filter: &str) -> String {
     let mut directives: Vec<(&str, &str)> = filter
@@ -221,24 +193,17 @@ fn for_all_crates(filter: &str) -> String {
 
 /// The targets that a directive selects, with its own.
 fn targets(target: &str) -> Vec<String> {
-    let (module, others) = match target.split_once("::") {
-        Some(("swarmer", module)) => (module, &OTHER_CRATES[..]),
-        Some(("swarmer_node", module)) => (module, &[][..]),
-        None if target == "swarmer_node" => {
-            let crates = ["node", "cluster", "api", "dns", "copier", "http"];
-            return crates.map(|name| format!("swarmer_{name}")).to_vec();
-        }
-        _ => return vec![target.to_owned()],
+    let Some(module) = target.strip_prefix("swarmer::") else {
+        return vec![target.to_owned()];
     };
-    let moved = MOVED
+    let elsewhere = ELSEWHERE
         .iter()
-        .filter_map(|(old, new)| match module.strip_prefix(old) {
-            Some(below) => Some(format!("{new}{below}")),
-            None => old.starts_with(module).then(|| (*new).to_owned()),
+        .filter_map(|(name, path)| match module.strip_prefix(name) {
+            Some(below) => Some(format!("{path}{below}")),
+            None => name.starts_with(module).then(|| (*path).to_owned()),
         });
-    let crates = AGENT_CRATES.iter().chain(others);
-    let in_crates = crates.map(|name| format!("swarmer{name}::{module}"));
-    in_crates.chain(moved).collect()
+    let in_crates = CRATES.iter().map(|name| format!("swarmer{name}::{module}"));
+    in_crates.chain(elsewhere).collect()
 }
 
 /// What a person or a script asked for. For `EnvFilter` a bare word is a module, and what names only
@@ -372,36 +337,29 @@ mod tests {
     }
 
     #[test]
-    fn released_filters_select_their_modules_in_every_crate() {
+    fn a_filter_selects_its_module_in_every_crate() {
         let dns = module_of::<swarmer_dns::Dns>();
         let raft = module_of::<swarmer_cluster::raft::handle::Raft>();
         let copier = module_of::<swarmer_copier::Sender>();
         for (filter, module) in [
             ("swarmer::dns=debug", dns),
-            ("swarmer_node::dns=debug", dns),
-            ("swarmer_node=debug", dns),
             ("swarmer=debug", dns),
-            ("swarmer::dns=debug,swarmer_node=warn", dns),
+            ("swarmer::dns=debug,swarmer=warn", dns),
             ("swarmer::rpc=debug", "swarmer_runtime::rpc"),
             ("swarmer::dns::udp=debug,info", "swarmer_dns::udp"),
             ("swarmer::raft=debug", raft),
-            ("warn, swarmer_node::raft", raft),
-            ("swarmer_node=debug", raft),
+            ("warn, swarmer::raft", raft),
             ("swarmer::volumes=debug", copier),
-            ("swarmer_node::volumes::copier=debug", copier),
             (
                 "swarmer::http=debug",
                 module_of::<swarmer_http::server::Server>(),
             ),
             ("swarmer::machine=debug", module_path!()),
-            ("swarmer::entry=debug", "swarmer_node::proxy"),
-            ("swarmer_node::entry=debug", "swarmer_node::proxy"),
         ] {
             assert!(selects(filter, module), "{filter}: {module}");
             assert!(!selects(filter, "openraft"), "{filter}");
         }
         assert!(!selects("swarmer::dns=debug", raft));
         assert!(!selects("swarmer_node::rpc=debug", "swarmer_runtime::rpc"));
-        assert!(!selects("swarmer_node::raft=debug", dns));
     }
 }
