@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::{JsonVersion, NodeId};
-use swarmer_core::state::{RecordError, State};
+use swarmer_core::state::RecordError;
 use swarmer_plan::audit::{Backlog, Class, Entry, storage};
 use swarmer_runtime::disk::{DataDir, DiskError};
 use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
@@ -108,7 +108,7 @@ impl Delivery {
         for _ in 0..1 + usize::from(next_batch().is_some()) {
             close();
             while let Some((class, entries)) = next_batch() {
-                if !is_possible(store) {
+                if store.contact().leader.is_none() {
                     return false;
                 }
                 match timeout(WRITE_TIMEOUT, Box::pin(send(store, class, &entries))).await {
@@ -173,17 +173,6 @@ impl Round for Delivery {
         }
         Ok(Next::After(pause))
     }
-}
-
-/// Whether entries can be stored now: there is a leader and, on a worker, every server accepts audit entries.
-fn is_possible(store: &Store) -> bool {
-    store.contact().leader.is_some()
-        && (store.is_replica() || servers_accept_entries(&store.state()))
-}
-
-fn servers_accept_entries(state: &State) -> bool {
-    let is_old = |version: &str| ["0.1.", "0.2."].iter().any(|old| version.starts_with(old));
-    state.servers().all(|server| !is_old(&server.version))
 }
 
 async fn send(store: &Store, class: Class, entries: &[Entry]) -> Result<(), DeliveryError> {

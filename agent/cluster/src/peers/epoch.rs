@@ -1,5 +1,5 @@
 //! How an RPC client states its epoch (safety.md, E2): as a further ALPN name in the TLS handshake. No server
-//! selects that name, so versions 0.1.0 and 0.2.0 ignore it.
+//! selects that name.
 
 use std::sync::Arc;
 

@@ -40,7 +40,7 @@ pub struct Inventory {
     pub unpullable: BTreeMap<String, String>,
 }
 
-/// Asks all members that have an engine. Unreachable members and those of version 0.2.0 do not answer.
+/// Asks all members that have an engine. Unreachable members do not answer.
 pub async fn collect(store: &Store, images: &[String]) -> BTreeMap<NodeId, Inventory> {
     collect_within(store, images, TIMEOUT).await
 }
@@ -55,7 +55,7 @@ pub async fn collect_within(
 }
 
 /// Asks the chosen members whether they can pull these replicas of external images, and returns the answers of the
-/// members that cannot. Members before version 0.4.0 never report a failure.
+/// members that cannot.
 pub async fn probe(
     store: &Store,
     replicas: &[String],
@@ -103,7 +103,7 @@ async fn ask(
 }
 
 /// Returns those of the containers that the member's engine does not report as running. The result is empty if the
-/// member does not answer, or is older than version 0.4.0.
+/// member does not answer.
 pub async fn unconfirmed(store: &Store, member: &Member, containers: Vec<String>) -> Vec<String> {
     let Some(tls) = store.member_tls() else {
         return Vec::new();
@@ -117,8 +117,7 @@ pub async fn unconfirmed(store: &Store, member: &Member, containers: Vec<String>
     })
 }
 
-/// Returns what the container's last failed health check has printed. `None` if the member does not answer, or is
-/// older than version 0.7.0.
+/// Returns what the container's last failed health check has printed. `None` if the member does not answer.
 pub async fn health_output(store: &Store, member: &Member, container: String) -> Option<String> {
     let tls = super::epoch::stating(store.member_tls()?, store);
     let answer = request_within(member, tls, Open::HealthOutput(container), TIMEOUT).await;
@@ -167,9 +166,7 @@ async fn transfer(
     match tokio::time::timeout(timeout, request).await {
         Ok(Ok(None)) => Ok(()),
         Ok(Ok(Some(why))) => Err(why),
-        Ok(Err(error)) => Err(format!(
-            "its agent is unreachable or older than version 0.4.0 ({error})"
-        )),
+        Ok(Err(error)) => Err(format!("its agent is unreachable ({error})")),
         Err(_) => Err("it is still transferring the image".to_owned()),
     }
 }

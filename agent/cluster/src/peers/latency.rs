@@ -13,7 +13,7 @@ use swarmer_plan::facts;
 use swarmer_plan::health::slow_servers::{Latency, Measurement, Samples, ServerLatency};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
-use super::connections::{Peers, PeersError};
+use super::connections::Peers;
 use super::messages::{Call, CallReply};
 use crate::raft::handle::Raft;
 use crate::store::report::Report;
@@ -53,8 +53,7 @@ impl LatencyProbe {
             .call_at(server.id, server.rpc(), &Call::Fsync, timeout);
         match call.await {
             Ok(CallReply::Fsync(fsync)) => Some((begun.elapsed(), fsync)),
-            Ok(_) | Err(PeersError::Refused(_)) => Some((begun.elapsed(), Latency::default())),
-            Err(_) => None,
+            _ => None,
         }
     }
 

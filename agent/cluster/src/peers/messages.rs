@@ -62,7 +62,7 @@ pub enum Call {
     UnreachableNodes(u64),
     /// Reports that the caller's address, ports or version differ from its member row.
     Moved(Box<Member>),
-    /// How long the fsyncs of a server's Raft log take. Versions before 0.6.0 answer with an error.
+    /// How long the fsyncs of a server's Raft log take.
     Fsync,
 }
 
@@ -174,8 +174,7 @@ pub enum LeaseReply {
 #[derive(Clone, Serialize, Deserialize)]
 pub enum Open {
     /// AppendEntries, pipelined. The caller sends [`Append`](crate::raft::format::Append) and receives
-    /// [`AppendAnswer`]. Since 0.6.0, a `u64` follows each `Append`: a committed index that the leader has synced.
-    /// Older versions ignore those bytes.
+    /// [`AppendAnswer`]. A `u64` follows each `Append`: a committed index that the leader has synced.
     Append(Envelope),
     /// A snapshot with this length in bytes. The caller sends the bytes, then receives a [`SnapshotAnswer`].
     Snapshot(Envelope, Vote, Box<SnapshotHeader>, u64),
@@ -188,12 +187,11 @@ pub enum Open {
     /// Commands about a volume, from a server to any member. Items: see `volumes/commands.rs`.
     Volume,
     /// Asks any member which of these images its engine has. Servers only. One item back: an
-    /// [`Inventory`](super::inventory::Inventory). Version 0.2.0 closes the stream instead.
+    /// [`Inventory`](super::inventory::Inventory).
     Inventory(Vec<String>),
-    /// Compares epochs, between any two nodes. Items: see `recovery/exchange.rs`. Version 0.2.0 closes the stream.
+    /// Compares epochs, between any two nodes. Items: see `recovery/exchange.rs`.
     Recovery,
     /// Asks any member to pull an image. Servers only. One item back, in JSON: `null`, or why the pull has failed.
-    /// Versions before 0.4.0 close the stream.
     Pull { image: String, login: String },
     /// Asks a server to push its engine's image under the name `target`. The answer is as for [`Open::Pull`].
     Push {
@@ -202,14 +200,13 @@ pub enum Open {
         target: String,
     },
     /// Asks any member whether these containers run. Servers only. One item back, in JSON: the IDs of those that its
-    /// engine does not report as running. Versions before 0.4.0 close the stream.
+    /// engine does not report as running.
     Confirm(Vec<String>),
     /// Asks any member what a container's failed health check has printed. Servers only. One item back, in JSON: the
-    /// masked text. Versions before 0.7.0 close the stream.
+    /// masked text.
     HealthOutput(String),
     /// Asks a server to send a test message. Servers only. The alert target is included, in JSON, because the server
-    /// may not have applied its creation yet. One item back, in JSON: the result of the test. Versions
-    /// before 0.7.0 close the stream.
+    /// may not have applied its creation yet. One item back, in JSON: the result of the test.
     AlertTest { name: String, target: String },
 }
 

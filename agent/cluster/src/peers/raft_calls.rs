@@ -171,7 +171,8 @@ impl RaftCalls {
     }
 }
 
-/// Returns the next request, and the index that the leader has synced, if its version reports that.
+/// Returns the next request, and the index that the leader has synced. A request without that index is served too,
+/// because the cluster must have a quorum to notice an outdated member.
 async fn receive(
     source: &mut swarmer_runtime::rpc::FrameSource,
 ) -> Option<(AppendEntriesRequest<TypeConfig>, Option<u64>)> {

@@ -217,7 +217,7 @@ impl Recoveries {
             if (identity.cluster, identity.node) != (self.parts.cluster, target.node) {
                 return None;
             }
-            failure = Contact::OldVersion;
+            failure = Contact::Unanswered;
             let open = postcard::to_stdvec(&Open::Recovery).ok()?;
             let mut stream = FrameStream::open(dialed, open).await.ok()?;
             stream

@@ -22,7 +22,7 @@ const TICK: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_millis(1500);
 /// A starting server asks all servers, and this many workers.
 const WORKERS: usize = 16;
-/// Servers are asked less often if one has an old version, which logs every question, or if they are slow. Each
+/// Servers are asked less often if one accepts a connection without answering, or if they are slow. Each
 /// question costs a TLS handshake, which would keep overloaded servers overloaded.
 const LONG_PAUSE: Duration = Duration::from_secs(30);
 /// How often the leader looks for nodes that have not followed the recovery.
@@ -166,7 +166,7 @@ impl Round for Watcher {
             let slow = store.latencies.lock().slow_servers.clone();
             let is_slow = slow.is_some_and(|servers| servers.has_quorum);
             self.paused_since =
-                (is_slow || contacts.contains(&Contact::OldVersion)).then(clock::now);
+                (is_slow || contacts.contains(&Contact::Unanswered)).then(clock::now);
         }
         match recovery.filter(|_| leader == Some(this.parts.node.id)) {
             Some(recovery)

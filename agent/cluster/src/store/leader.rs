@@ -50,17 +50,16 @@ pub enum Question {
     /// Which volumes prevent the calling node from leaving. `true` also requests their move. Any server answers.
     Leaving(bool),
     /// Whether tasks may use volume directories on the calling node: a
-    /// [`DirectoryRequest`](swarmer_plan::volumes::DirectoryRequest) in JSON. Any server newer than 0.2.0
-    /// answers.
+    /// [`DirectoryRequest`](swarmer_plan::volumes::DirectoryRequest) in JSON. Any server answers.
     Directories(String),
-    /// Stores the calling worker's audit log entries, which are in JSON. Any server newer than 0.2.0 answers.
+    /// Stores the calling worker's audit log entries, which are in JSON. Any server answers.
     Audit(String),
-    /// Which of these image references a service or a deploy history uses. Any server newer than 0.3.0 answers.
+    /// Which of these image references a service or a deploy history uses. Any server answers.
     ImageUses(Vec<String>),
     /// A [`ReplicaRequest`](swarmer_plan::volumes::replication::ReplicaRequest) of the calling node, in JSON. Any
-    /// server newer than 0.3.0 answers.
+    /// server answers.
     Replicas(String),
-    /// The labels `swarmer.api` as the Swarm has them now. Any server newer than 0.6.0 answers.
+    /// The labels `swarmer.api` as the Swarm has them now. Any server answers.
     ApiLabels,
 }
 

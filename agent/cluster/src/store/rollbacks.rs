@@ -11,16 +11,11 @@ use swarmer_runtime::task::clock;
 
 /// A rolled-back server is seen again every few seconds. It is forgotten after this long without being seen.
 const REMEMBERED: Duration = Duration::from_secs(10);
-/// The time within which a leader syncs a committed entry, unless its disk stalls. Followers can commit an entry before
-/// the leader has synced it.
-const LEADER_SYNCS_WITHIN: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub struct Rollbacks {
     /// A committed Raft index that each server has had on its disk.
     acknowledged: Mutex<BTreeMap<NodeId, u64>>,
-    /// A leader's commit index that is too recent to count as synced by that leader, and when the index arrived.
-    recent_commit: Mutex<Option<(NodeId, u64, Instant)>>,
     own: Mutex<Option<ServerRollback>>,
     others: Mutex<BTreeMap<NodeId, (ServerRollback, Instant)>>,
 }
@@ -34,20 +29,6 @@ impl Rollbacks {
 
     pub(crate) fn acknowledged(&self, node: NodeId) -> u64 {
         self.acknowledged.lock().get(&node).copied().unwrap_or(0)
-    }
-
-    /// Notes the commit index of a leader before 0.6.0. Such a leader does not report what it has synced, so this index
-    /// is the only evidence about its log.
-    pub(crate) fn note_commit(&self, leader: NodeId, index: u64) {
-        let mut recent = self.recent_commit.lock();
-        recent.take_if(|(node, ..)| *node != leader);
-        if let Some((_, synced, _)) = recent.take_if(|(.., at)| at.elapsed() >= LEADER_SYNCS_WITHIN)
-        {
-            self.acknowledge(leader, synced);
-        }
-        if recent.is_none() && index > self.acknowledged(leader) {
-            *recent = Some((leader, index, clock::now()));
-        }
     }
 
     /// This server's own rollback. While there is one, the server neither votes nor stores entries, and holds no lease.

@@ -8,7 +8,7 @@ use swarmer_core::state::epoch::{Epoch, Recovery};
 pub struct Caller {
     pub node: NodeId,
     pub role: Role,
-    /// Versions 0.1.0 and 0.2.0 state none.
+    /// `None` if the caller has stated none.
     pub epoch: Option<Epoch>,
     /// Whether the called node's state lists the caller.
     pub is_member: bool,
@@ -33,7 +33,8 @@ pub fn admit(known: Option<&Recovery>, caller: Caller) -> Result<(), WrongEpoch>
     };
     let is_current = match (caller.role, caller.epoch) {
         (Role::Server, Some(epoch)) => epoch == own,
-        // No recovery keeps a server of an old version, so a member has joined since.
+        // No recovery keeps a server that states no epoch, so such a member has joined since. It must be able to report
+        // its version.
         (Role::Server, None) => caller.is_member,
         // A worker has no history of its own, and learns the epoch from the state that it follows.
         _ => true,

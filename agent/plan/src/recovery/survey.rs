@@ -41,8 +41,8 @@ pub struct Log {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Contact {
     Answered(Standing),
-    /// The agent accepted the connection but did not answer, as versions 0.1.0 and 0.2.0 do.
-    OldVersion,
+    /// The agent accepted the connection but did not answer. It may still vote, so it does not count as lost.
+    Unanswered,
     Unreachable,
 }
 
@@ -99,9 +99,9 @@ pub enum Refusal {
     )]
     HasLeader(String),
     #[error(
-        "the server {0} is reachable but cannot take part, because it runs version 0.2.0 or older, or is still starting. Install this version on it, or shut it down to give it up"
+        "the server {0} is reachable but does not take part. If it is still starting, try again. Otherwise install this version on it, or shut it down to give it up"
     )]
-    OldVersion(String),
+    Unanswered(String),
     #[error("the servers {} are reachable, and they are a quorum. Wait for their election, or repair the network between them", .0.join(", "))]
     HasQuorum(Vec<String>),
     #[error(
@@ -136,8 +136,8 @@ pub fn plan_recovery(me: NodeId, members: &[Surveyed]) -> Result<Plan, Refusal> 
         return Err(Refusal::HasLeader(name));
     }
     let servers = || members.iter().filter(is_server);
-    if let Some(old) = servers().find(|server| server.contact == Contact::OldVersion) {
-        return Err(Refusal::OldVersion(old.name.clone()));
+    if let Some(server) = servers().find(|server| server.contact == Contact::Unanswered) {
+        return Err(Refusal::Unanswered(server.name.clone()));
     }
     let mut followers: Vec<Survivor> = servers().filter_map(survivor).collect();
     // Commands that run on several servers at once must all choose the same one.
@@ -190,7 +190,7 @@ pub fn plan_recovery(me: NodeId, members: &[Surveyed]) -> Result<Plan, Refusal> 
 fn standing(member: &Surveyed) -> Option<&Standing> {
     match &member.contact {
         Contact::Answered(standing) => Some(standing),
-        Contact::OldVersion | Contact::Unreachable => None,
+        Contact::Unanswered | Contact::Unreachable => None,
     }
 }
 
@@ -274,9 +274,9 @@ mod tests {
         assert_eq!(has_leader, Err(Refusal::HasLeader("w6".into())));
         let removed = outcome(|all| answer(&mut all[1]).has_removed_caller = true);
         assert_eq!(removed, Err(Refusal::Removed("s2".into())));
-        let old = outcome(|all| all[2].contact = Contact::OldVersion);
-        assert_eq!(old, Err(Refusal::OldVersion("s3".into())));
-        assert!(outcome(|all| all[5].contact = Contact::OldVersion).is_ok());
+        let unanswered = outcome(|all| all[2].contact = Contact::Unanswered);
+        assert_eq!(unanswered, Err(Refusal::Unanswered("s3".into())));
+        assert!(outcome(|all| all[5].contact = Contact::Unanswered).is_ok());
         assert_eq!(
             outcome(|all| all[0].role = Role::Worker),
             Err(Refusal::Worker)

@@ -37,8 +37,6 @@ impl Raft {
         let leader = *request.vote.leader_id().node_id();
         if let Some(synced) = synced {
             self.store.rollbacks.acknowledge(leader, synced);
-        } else if let Some(commit) = &request.leader_commit {
-            self.store.rollbacks.note_commit(leader, commit.index);
         }
         let Some(applied) = self.inner.metrics().borrow_watched().last_applied else {
             return;
