@@ -1,8 +1,6 @@
 //! The stable codes of findings. A finding's wording may change, but its code never does.
 //!
-//! Codes are strings, so that a finding from a newer node can be read. Findings from nodes before 0.4.0 have none.
-
-use swarmer_core::model::Finding;
+//! Codes are strings, so that a finding from a newer node can be read.
 
 pub const ALERT_TARGET_FAILED: &str = "alert_target_failed";
 pub const ALERTS_MISSED: &str = "alerts_missed";
@@ -33,7 +31,7 @@ pub const NODE_CLOCK_WRONG: &str = "node_clock_wrong";
 pub const NODE_CONTAINER_DNS_WRONG: &str = "node_container_dns_wrong";
 pub const NODE_DISK_FILLING: &str = "node_disk_filling";
 pub const NODE_DISK_FULL: &str = "node_disk_full";
-/// The finding of versions before 0.4.0, which the two above have replaced.
+/// No node reports this any more. The two above share its stored incident key.
 pub const NODE_DISK_LOW: &str = "node_disk_low";
 pub const NODE_DNS_NOT_LISTENING: &str = "node_dns_not_listening";
 pub const NODE_FIREWALL_BLOCKS_CONTAINERS: &str = "node_firewall_blocks_containers";
@@ -156,25 +154,3 @@ pub const ZONE_NAME_SERVER_ALIAS: &str = "zone_name_server_alias";
 pub const ZONE_RECORD_MISSING: &str = "zone_record_missing";
 pub const VOTERS_MISSING: &str = "voters_missing";
 pub const WORKERS_UNREACHABLE: &str = "workers_unreachable";
-
-/// The finding's code. For a finding without one, the released wording gives the codes that decisions ask for.
-#[must_use]
-pub fn code_of(finding: &Finding) -> &str {
-    if !finding.code.is_empty() {
-        return &finding.code;
-    }
-    match finding.problem.as_str() {
-        "is unreachable" => NODE_UNREACHABLE,
-        "are unreachable" => WORKERS_UNREACHABLE,
-        "has no leader" if finding.subject == "the Swarm" => SWARM_NO_LEADER,
-        problem if problem.ends_with(" tasks running") => {
-            if problem.starts_with("has 0 ") {
-                SERVICE_NO_TASKS
-            } else {
-                SERVICE_TASKS_MISSING
-            }
-        }
-        problem if problem.ends_with(" voting servers") => VOTERS_MISSING,
-        _ => "",
-    }
-}

@@ -72,7 +72,7 @@ pub struct Deploy {
     /// The services that it ran to their end.
     pub jobs: Vec<String>,
     pub progress: Progress,
-    /// The deploy has succeeded. Version 0.2.0 sets this by weaker rules, so a verdict overrules it.
+    /// The deploy has succeeded. A verdict overrules this field.
     pub ran: bool,
 }
 

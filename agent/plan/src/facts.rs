@@ -78,7 +78,7 @@ pub const MACHINE_IMAGE_BUILT: Fact<u64> = Fact::text("machine_image_built");
 pub const USER_DATA_ERROR: Fact<String> = Fact::text("user_data_error");
 /// Reported by servers: the slow servers. Empty if no server is slow.
 pub const SLOW_SERVERS: Fact<SlowServers> = Fact::json("slow_servers");
-/// Whether the node's engine leads the Swarm. Versions before 0.4.0 do not report it.
+/// Whether the node's engine leads the Swarm.
 pub const SWARM_LEADS: Fact<bool> = Fact::text("swarm_leads");
 /// Reported by the Swarm's leader: services with fewer running tasks than wanted, as `web=2/3,api=0/1`.
 pub const SWARM_LACKS: Fact<Vec<String>> = Fact::list("swarm_lacks");

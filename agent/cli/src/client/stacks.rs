@@ -170,7 +170,7 @@ impl StackClient {
         };
         let mut plan: StackPlan = connect::parse(&answer)?;
         if plan.stop_seconds.is_none() {
-            plan.warn_of_slow_stops(&self.stack, false);
+            plan.warn_of_slow_stops(&self.stack);
         }
         if !plan.verifies {
             plan.problems

@@ -68,7 +68,6 @@ fn private_file(path: &str, content: &str) -> String {
 fn agent_settings(servers: &Servers, multiplier: u32) -> String {
     let mut settings = servers.agent.clone();
     let mut text = String::new();
-    // The default is omitted, because agents before 0.6.0 reject the key `timing.multiplier`.
     if multiplier > 1 {
         if let Some(Value::Object(timing)) = settings.get_mut("timing") {
             timing.entry("multiplier").or_insert(multiplier.into());

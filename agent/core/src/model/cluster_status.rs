@@ -29,7 +29,7 @@ pub struct ClusterStatus {
     /// The time since the node last heard from the leader.
     pub leader_contact: u64,
     pub term: u64,
-    /// The Raft index of the state from which `members` was read. Servers of 0.1.0 report the leader's index.
+    /// The Raft index of the state from which `members` was read.
     pub applied: u64,
     pub voters: Vec<String>,
     pub learners: Vec<String>,
@@ -96,7 +96,7 @@ pub struct SlowServers {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ServerRollback {
-    /// The server has detected the rollback, and takes no part in Raft. Always false for versions before 0.5.0.
+    /// The server has detected the rollback, and takes no part in Raft.
     pub is_suspended: bool,
     /// The other servers were rolled back further, so this one has committed writes that they lack.
     pub has_diverged: bool,

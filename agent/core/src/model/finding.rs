@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// One problem, such as "worker-5 is unreachable", with its evidence, its impact and the next step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
-    /// The kind of problem, which programs compare instead of the wording. Nodes before 0.4.0 send none.
+    /// The kind of problem, which programs compare instead of the wording. Findings stored before 0.4.0 have none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub code: String,
     pub severity: Severity,
@@ -25,7 +25,7 @@ pub struct Finding {
     pub cost: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub next: String,
-    /// The parts of `next` in their order, if it has several. Nodes before 0.7.0 send none.
+    /// The parts of `next` in their order, if it has several.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<String>,
     /// The problem is unrelated to nodes joining or leaving, so `--wait-healthy` prints it but does not wait for it.

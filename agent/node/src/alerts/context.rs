@@ -7,7 +7,7 @@ use swarmer_cluster::store::{Store, StoreError};
 use swarmer_core::model::{ClusterStatus, NodeId};
 use swarmer_core::state::RecordError;
 use swarmer_plan::alerts::targets::{TARGETS, Targets};
-use swarmer_plan::alerts::{ALERTS, Alerts, responsible_server};
+use swarmer_plan::alerts::{ALERTS, Alerts};
 use swarmer_runtime::disk::DiskError;
 use swarmer_runtime::pki::DataKey;
 use swarmer_runtime::task::Shutdown;
@@ -33,11 +33,9 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// Whether the cluster has a leader, and this server decides and sends its alerts.
+    /// Whether this server decides and sends the cluster's alerts, which the leader does.
     pub(super) fn is_responsible(&self) -> bool {
-        let leader = self.store.contact().leader;
-        let server = leader.and_then(|leader| responsible_server(&self.store.state(), leader));
-        server == Some(self.node)
+        self.store.contact().leader == Some(self.node)
     }
 
     pub(super) fn targets(&self) -> Result<Targets, RecordError> {

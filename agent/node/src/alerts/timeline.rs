@@ -6,8 +6,7 @@ use std::time::Duration;
 use swarmer_cluster::store::StoreError;
 use swarmer_core::model::{JsonVersion, Op};
 use swarmer_plan::alerts::timeline::{
-    LEADERLESS_WAIT, Leaderless, TIMELINE, Timeline, deployed_services, recording_server,
-    unrecorded,
+    LEADERLESS_WAIT, Leaderless, TIMELINE, Timeline, deployed_services, unrecorded,
 };
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::task::{Looper, Next, Round, clock};
@@ -141,7 +140,7 @@ impl Recorder {
             return Ok(Next::OnTick);
         };
         self.record_leaderless().await?;
-        if recording_server(&store.state(), leader) == Some(self.context.node) {
+        if leader == self.context.node {
             return self.record_failures().await;
         }
         self.current.clone_from(&self.stored);

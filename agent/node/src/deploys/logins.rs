@@ -115,14 +115,6 @@ impl Deploys {
         logins
             .by_repository
             .retain(|repository, _| used.contains(repository));
-        // Servers of version 0.3.0 read the logins of scheduled jobs from the deploys.
-        for template in stack.services.values().filter(|spec| is_template(spec)) {
-            if let Some(login) = logins.get(template) {
-                options
-                    .job_logins
-                    .insert(repository_of(template), login.to_owned());
-            }
-        }
         options.context.login_plan.refreshed = plan_refreshes(&mut logins, options, present, plan);
         options.context.login_plan.logins = logins;
         options.context.login_plan.after = after;

@@ -102,7 +102,7 @@ pub enum DeployError {
 fn describe_other_variables(stack: &str, has_used_none: bool) -> String {
     if has_used_none {
         format!(
-            "{stack} has stored variables, which this deploy has not used: deploy it with `swarmer up` of version 0.5.0 or later"
+            "{stack} has stored variables, which this deploy has not used: deploy it with `swarmer up`"
         )
     } else {
         format!(
@@ -298,7 +298,7 @@ impl Deploys {
         }
         let mut content = Content::open(&self.stored, &deploy.content).inspect_err(log)?;
         let Content { stack, options } = &mut content;
-        // Version 0.5.0 does not record the author. Its rollbacks and changes of variables repeat earlier templates.
+        // Deploys that 0.5.0 stored have no author. Rollbacks and changes of variables repeat earlier templates.
         let is_original = deploy.back_to.is_none() && !options.changes_only_variables(stack);
         if stack.template_author.is_unknown() && is_original && !options.by_deployer {
             stack.template_author = TemplateAuthor::Operator;

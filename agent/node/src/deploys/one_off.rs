@@ -8,7 +8,6 @@ use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::spec::views::{SpecView, spec_of};
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
-use swarmer_plan::upgrade::can_await_stops;
 
 use super::{DeployError, Deploys};
 use crate::docker::logins::registry_host;
@@ -62,8 +61,7 @@ impl Deploys {
             {
                 "The service was stopped, and starts again.".clone_into(&mut planned.how);
             }
-            let can_wait = can_await_stops(&self.store.state());
-            let mut writers = self.engine.running_writers(spec, can_wait).await?;
+            let mut writers = self.engine.running_writers(spec).await?;
             // Services that share a volume do so because their files say it.
             writers
                 .retain(|other| SpecView(other).name() == *name || is_run(SpecView(other).name()));

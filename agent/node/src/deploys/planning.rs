@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use swarmer_core::model::Member;
-use swarmer_plan::deploys::executors::mixed_versions_warning;
 use swarmer_plan::deploys::project::{Command, PROJECTS};
 use swarmer_plan::deploys::restarts::{Restarts, left_over};
 use swarmer_plan::deploys::rollout::Goal;
 use swarmer_plan::deploys::verdict::verdict_of;
 use swarmer_plan::deploys::{finished, migrations};
 use swarmer_plan::operations::start_check::keep_missing_data_labels;
-use swarmer_plan::policy::{knows_route_tags, limit_route_tags, limit_service_names};
+use swarmer_plan::policy::{limit_route_tags, limit_service_names};
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::spec::views::{ServiceView, spec_of};
 use swarmer_plan::stacks::observation::Observation;
@@ -88,9 +87,6 @@ impl Deploys {
         plan.irreversible = irreversible(stack, &written);
         plan.verifies = true;
         plan.checks_urls = true;
-        let mixed = mixed_versions_warning(self.store.state().members());
-        plan.problems
-            .extend(mixed.map(|what| StackProblem::warning("mixed_versions", what)));
         let is_settled = !plan.changes() && goal.is_met(&observation, now);
         Ok((plan, is_settled))
     }
@@ -103,9 +99,6 @@ impl Deploys {
         is_deployer: bool,
     ) {
         let state = self.store.state();
-        if !state.members().all(|member| knows_route_tags(member)) {
-            return;
-        }
         let catalog = state.catalog();
         let rows = catalog
             .nodes()

@@ -11,7 +11,6 @@ use swarmer_plan::deploys::{Deploy, Progress};
 use swarmer_plan::spec::image_copy::name_original;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::spec::views::{SpecView, into_spec, spec_mut};
-use swarmer_plan::stacks::deferred::is_too_old;
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::rollback::volumes;
 use swarmer_plan::stacks::stack_changes::StackPlan;
@@ -93,11 +92,6 @@ impl Deploys {
         self.update_project(&stack.name, |record| {
             if !record.accept(plan, started.unwrap_or(now), now) {
                 return Err(DeployError::Overtaken);
-            }
-            // While a server is old, `swarmer up` leaves the new settings out, so they must still be deferred later.
-            let state = self.store.state();
-            if state.servers().any(|member| is_too_old(&member.version)) {
-                record.edited.clear();
             }
             add_volumes(record, &stack.name, &stack.services);
             if let Some(settings) = options.settings.as_ref()

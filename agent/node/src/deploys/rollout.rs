@@ -16,7 +16,6 @@ use swarmer_plan::spec::views::ServiceView;
 use swarmer_plan::stacks::masking::mask_texts;
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::stack_changes::Act;
-use swarmer_plan::upgrade::can_await_stops;
 use swarmer_runtime::task::clock;
 
 use super::image_copies::Copying;
@@ -60,7 +59,7 @@ impl Deploys {
         verdict: &Verdict,
         execution: Option<Execution>,
     ) -> Result<Option<Execution>, DeployError> {
-        // A 0.2.0 executor records its errors only in the history.
+        // A deploy that 0.2.0 stored has its error only in the history.
         if let Progress::Failed(why) = &deploy.progress {
             let failure = Failure::new(why.clone());
             return self
@@ -108,7 +107,6 @@ impl Deploys {
         content.options.context.may_continue =
             Some(self.is_still_mine(&content.stack.name, deploy.number));
         content.options.context.overlay = super::overlay::defaults(&self.store, self.node).await?;
-        content.options.context.can_await_stops = can_await_stops(&self.store.state());
         let mut goal = Goal::of(&content.stack, &content.options.skipped);
         goal.updated = deploy
             .changes

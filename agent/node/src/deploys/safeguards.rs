@@ -14,7 +14,6 @@ use swarmer_plan::stacks::agent_ports::UsedPorts;
 use swarmer_plan::stacks::masking;
 use swarmer_plan::stacks::objects::{PresentVolume, declared_mounts, volume_problems};
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
-use swarmer_plan::upgrade::can_await_stops;
 use swarmer_plan::volumes::{
     ImageVolumes, VOLUMES, anonymous_volume_warnings, declared_volumes, images_to_inspect,
     replication,
@@ -49,7 +48,7 @@ pub(super) async fn check(
     plan.addresses = preflight.addresses;
     plan.proxy_settings = preflight.settings;
     plan.problems.extend(preflight.problems);
-    plan.warn_of_slow_stops(stack, can_await_stops(&server.deploys.store.state()));
+    plan.warn_of_slow_stops(stack);
     Box::pin(describe_replication(server, stack, plan)).await?;
     let declared = Box::pin(image_volumes(server, stack)).await;
     plan.problems

@@ -197,7 +197,7 @@ impl Deploys {
             .ran_before(u64::MAX)
             .into_iter()
             .chain(history.deploys.last());
-        // Version 0.3.0 has not recorded its inputs.
+        // A deploy that 0.3.0 stored has no inputs.
         Ok(deploys.find_map(|deploy| {
             verdict_of(&self.store.state(), deploy)?
                 .inputs

@@ -96,7 +96,6 @@ impl LocalEngine {
         name: &str,
         change: &ServiceChange,
         members: &ClusterNodes,
-        can_wait: bool,
     ) -> Result<ChangeCheck, EngineError> {
         let (service, mut runs, nodes) = tokio::try_join!(
             self.inspect_service(name),
@@ -117,7 +116,7 @@ impl LocalEngine {
             find_node(&nodes, id).is_some_and(|node| NodeView(node).is_reachable(is_alive))
         };
         let writers = match change.started_spec(&service) {
-            Some(spec) => self.running_writers(spec, can_wait).await?,
+            Some(spec) => self.running_writers(spec).await?,
             None => Vec::new(),
         };
         let state = ServiceState {
@@ -130,15 +129,10 @@ impl LocalEngine {
         Ok(state.check_beside(change, writers))
     }
 
-    /// The specifications of the running services that write to the data of this stopped one. `can_wait`: all servers
-    /// can make a task wait for its own previous container.
-    pub(crate) async fn running_writers(
-        &self,
-        stopped: &Value,
-        can_wait: bool,
-    ) -> Result<Vec<Value>, EngineError> {
+    /// The specifications of the running services that write to the data of this stopped one.
+    pub(crate) async fn running_writers(&self, stopped: &Value) -> Result<Vec<Value>, EngineError> {
         let is_awaited = |other: &Value| {
-            can_wait && SpecView(other).name() == SpecView(stopped).name() && start_waits(stopped)
+            SpecView(other).name() == SpecView(stopped).name() && start_waits(stopped)
         };
         let mut others = self.list_services(Filter::ALL).await?;
         others.retain(|other| {

@@ -1,5 +1,4 @@
-//! The scheduler of jobs. It runs on every server, and acts on one: the leader, unless the leader's engine is down or its
-//! version is too old.
+//! The scheduler of jobs. It runs on every server, and acts on one: the leader, unless the leader's engine is down.
 //!
 //! Every decision is stored with a compare-and-set before the Swarm is changed, so two servers that both act for a
 //! moment still start each run once (J1).
@@ -65,7 +64,7 @@ fn schedulers(state: &State, leader: NodeId) -> Schedulers {
     let (recorded, written) = EXECUTOR.read(state).unwrap_or_default();
     Schedulers {
         leader,
-        capable: Executors::of(state.members()).verifying,
+        capable: Executors::of(state.members()).all,
         recorded,
         has_jobs: JOBS.entries(state).next().is_some(),
         has_newer_deploy: DEPLOYS.entries(state).any(|(.., index)| index > written),

@@ -30,7 +30,7 @@ pub(crate) enum PackageError {
     )]
     IsImage,
     #[error(
-        "the agent was not installed from a Swarmer package of version 0.2.0 or later ({INSTALLER} is missing): install the new package with apt"
+        "the agent was not installed from a Swarmer package ({INSTALLER} is missing): install the new package with apt"
     )]
     NoInstaller,
     #[error(

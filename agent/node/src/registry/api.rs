@@ -16,7 +16,7 @@ use super::images::Images;
 pub(super) type Query = HashMap<String, String>;
 
 pub(super) fn query(request: &Request<Incoming>) -> Query {
-    // Scripts append `?digest=` to an upload's URL, which had no query before 0.3.0.
+    // Scripts often append `?digest=` to an upload's URL, although it has a query already.
     let pairs = request.uri().query().unwrap_or_default().split(['&', '?']);
     let pairs = pairs.filter_map(|pair| pair.split_once('='));
     pairs

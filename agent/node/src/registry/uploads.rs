@@ -290,7 +290,6 @@ fn survivors(upload: &Upload, received: Vec<io::Result<u64>>) -> Result<(Upload,
 }
 
 /// Returns the offset in the upload's URL, if the request is a PUT with a body that does not state its own range.
-/// Servers before 0.3.0 put no offset into the URL.
 fn put_offset(query: &Query, request: &Request<Incoming>) -> Option<u64> {
     let has_range = request.headers().contains_key(CONTENT_RANGE);
     let applies = request.method() == Method::PUT && !has_range && !request.body().is_end_stream();

@@ -47,7 +47,9 @@ pub(super) async fn record(
     {
         let reports = status.leases.iter().map(|lease| &lease.report);
         let engines = reports.filter(|report| report.contains_key(facts::SWARM_NODE.key));
-        let causes: Vec<_> = engines.map(|report| report.get(EXIT_CAUSES.key)).collect();
+        let causes: Vec<_> = engines
+            .filter_map(|report| report.get(EXIT_CAUSES.key))
+            .collect();
         let kills = reported_kills(store).await;
         for (name, (_, found)) in &mut services {
             found.retain(|crash| {

@@ -8,7 +8,6 @@ use swarmer_http::server::origin::LookUpLabels;
 use swarmer_plan::access::containers::{ApiLabels, LabelLookup, api_labels};
 use swarmer_plan::spec::labels::API_LABEL;
 use swarmer_plan::spec::views::ServiceView;
-use swarmer_plan::upgrade::can_list_api_labels;
 
 use crate::docker::{EngineError, Filter, LocalEngine};
 
@@ -51,9 +50,6 @@ impl LabelSource {
     async fn current(&self) -> Option<ApiLabels> {
         if self.store.is_replica() {
             return list(&self.engine).await.ok();
-        }
-        if !can_list_api_labels(&self.store.state()) {
-            return None;
         }
         match self.ask(Question::ApiLabels).await? {
             Answer::ApiLabels(labels) => Some(labels),

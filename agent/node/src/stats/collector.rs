@@ -76,7 +76,6 @@ impl Collector {
             prefix.unwrap_or_default()
         );
         match tokio::time::timeout(NODE_TIMEOUT, client.send(Request::get(&path))).await {
-            Ok(Ok(answer)) if answer.status == 404 => Err("runs a version older than 0.4.0"),
             Ok(Ok(answer)) if answer.is_success() => {
                 answer.json().map_err(|_| "sent an invalid answer")
             }

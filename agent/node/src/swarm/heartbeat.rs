@@ -1,7 +1,7 @@
 //! Sets the Swarm's heartbeat period, and records an event when Swarm declares a node down.
 //!
-//! Every manager's agent sets the period, because a leader with an older version would leave it long. A node that was
-//! only paused is down for less than a second, so only Docker's events show that.
+//! Every manager's agent sets the period. A node that was only paused is down for less than a second, so only Docker's
+//! events show that.
 
 use std::convert::Infallible;
 use std::sync::Arc;

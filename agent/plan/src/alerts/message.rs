@@ -34,7 +34,7 @@ pub struct Message {
     /// When the message was created, and when the problem began, in Unix milliseconds.
     pub time: u64,
     pub began: u64,
-    /// The code of the finding. It is empty if a node before 0.4.0 reported the problem.
+    /// The code of the finding. It is empty in messages that were stored before 0.4.0.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub code: String,
     pub subject: String,

@@ -32,7 +32,7 @@ mod timeline_tests;
 
 pub use deliveries::{DeliveryStatus, HEARTBEAT_NAME};
 pub use message::{Kind, Message};
-pub use observation::{Observation, responsible_server};
+pub use observation::Observation;
 pub use quorum::{QUORUM_WAIT, QuorumLoss};
 pub use records::{ALERTS, Alerts, delivery_status};
 pub use task_failures::{TaskFailure, add_task_failures, needs_task_failures};

@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use semver::Version;
-use swarmer_core::model::{ClusterStatus, Finding, Member, MemberStatus, NodeId, is_alive};
+use swarmer_core::model::{ClusterStatus, Finding, MemberStatus, is_alive};
 use swarmer_core::state::State;
 
 use super::maintenance::Maintenance;
@@ -15,32 +14,6 @@ use crate::spec::swarm::EngineRole;
 use crate::upgrade::rolling::ROLLING_UPGRADE;
 use crate::upgrade::rolling::in_place::IN_PLACE;
 use crate::{codes, facts};
-
-/// The first version that sends alerts.
-const SINCE: Version = Version::new(0, 3, 0);
-
-/// The server that decides and sends alerts: the leader or, if its version has no alerts, the first server that has.
-#[must_use]
-pub fn responsible_server(state: &State, leader: NodeId) -> Option<NodeId> {
-    first_server_since(&SINCE, state, leader)
-}
-
-/// The leader or, if it is older than this version, the first server that is not.
-pub(super) fn first_server_since(
-    version: &Version,
-    state: &State,
-    leader: NodeId,
-) -> Option<NodeId> {
-    let is_recent =
-        |member: &Member| Version::parse(&member.version).is_ok_and(|is| is >= *version);
-    if state.member(leader).is_some_and(|member| is_recent(member)) {
-        return Some(leader);
-    }
-    let servers = state
-        .members()
-        .filter(|member| member.is_live_server() && is_recent(member));
-    servers.map(|server| server.id).min()
-}
 
 /// The deploys of one stack that have ended since the last observation.
 #[derive(Clone, Debug, Default)]
@@ -140,7 +113,7 @@ impl Observation {
                 .any(|member| member.status == MemberStatus::Alive && member.report.is_empty()),
             lacks_swarm_leader: has_lost_manager
                 || only_followers_report
-                || findings.any(|finding| codes::code_of(finding) == codes::SWARM_NO_LEADER),
+                || findings.any(|finding| finding.code == codes::SWARM_NO_LEADER),
         }
     }
 

@@ -36,7 +36,7 @@ pub(super) struct Key {
 impl Key {
     pub(super) fn of(finding: &Finding) -> Self {
         let (topic, level) = topic_and_level(finding);
-        let subject = match codes::code_of(finding) {
+        let subject = match finding.code.as_str() {
             codes::WORKERS_UNREACHABLE => WORKERS.to_owned(),
             _ => sentence(&finding.subject),
         };

@@ -14,15 +14,14 @@ pub struct TaskFailure {
 
 fn lacks_reason(finding: &Finding) -> bool {
     let lacks_tasks = [codes::SERVICE_NO_TASKS, codes::SERVICE_TASKS_MISSING];
-    finding.evidence.is_empty() && lacks_tasks.contains(&codes::code_of(finding))
+    finding.evidence.is_empty() && lacks_tasks.contains(&finding.code.as_str())
 }
 
 /// Whether [`add_task_failures`] could add something.
 #[must_use]
 pub fn needs_task_failures(findings: &[Finding]) -> bool {
     let mut findings = findings.iter();
-    findings
-        .any(|finding| lacks_reason(finding) || codes::code_of(finding) == codes::NODE_UNREACHABLE)
+    findings.any(|finding| lacks_reason(finding) || finding.code == codes::NODE_UNREACHABLE)
 }
 
 pub fn add_task_failures(findings: &mut Vec<Finding>, failures: &[TaskFailure]) {
@@ -40,7 +39,7 @@ pub fn add_task_failures(findings: &mut Vec<Finding>, failures: &[TaskFailure]) 
         } else if !has_running_task {
             let mut nodes = findings
                 .iter()
-                .filter(|finding| codes::code_of(finding) == codes::NODE_UNREACHABLE);
+                .filter(|finding| finding.code == codes::NODE_UNREACHABLE);
             let node = nodes
                 .find(|node| reason.starts_with(&format!("node {} is unreachable", node.subject)));
             let down = node.map(|node| {

@@ -119,9 +119,9 @@ impl TestCluster {
     }
 }
 
-/// The state of a new cluster of two servers. The first has this version.
-pub(super) fn state(version: &str) -> State {
-    let server = |number: u8, version: &str| Member {
+/// The state of a new cluster of two servers.
+pub(super) fn state() -> State {
+    let server = |number: u8| Member {
         id: NodeId::from_u128(number.into()),
         name: Name::new(&format!("s{number}")).unwrap(),
         role: Role::Server,
@@ -131,14 +131,9 @@ pub(super) fn state(version: &str) -> State {
         boot: None,
         status: MemberStatus::Alive,
         since: ClusterTime(0),
-        version: version.to_owned(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
     };
-    let genesis = test_harness::genesis(
-        "lab",
-        "prod",
-        2,
-        vec![server(1, version), server(2, "0.3.0")],
-    );
+    let genesis = test_harness::genesis("lab", "prod", 2, vec![server(1), server(2)]);
     let mut state = State::default();
     let init = Command::new(state.time(), Op::InitCluster(Box::new(genesis)));
     state.apply(1, &init, &mut Vec::new());

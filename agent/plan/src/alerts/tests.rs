@@ -10,7 +10,7 @@ use swarmer_core::state::State;
 use super::outbox::MOST_MESSAGES;
 use super::targets::{Format, Target, Targets};
 use super::test_cluster::{self, START, TestCluster};
-use super::{Alerts, Kind, Message, Observation, QuorumLoss, responsible_server};
+use super::{Alerts, Kind, Message, Observation, QuorumLoss};
 use crate::deploys::verdict::{Outcome, VERDICTS, Verdict};
 use crate::deploys::{DEPLOYS, Deploy, History};
 use crate::facts;
@@ -354,7 +354,7 @@ fn deploy(number: u64, begun: u64) -> Deploy {
 
 #[test]
 fn a_deploy_is_quiet_while_it_runs_and_is_sent_once_if_it_fails() {
-    let mut state = test_cluster::state("0.3.0");
+    let mut state = test_cluster::state();
     let apply = |state: &mut State, op: Op| {
         let command = Command::new(state.time(), op);
         state.apply(state.index() + 1, &command, &mut Vec::new());
@@ -479,14 +479,4 @@ fn a_message_that_is_always_refused_holds_up_no_other_incident() {
     assert_eq!(untried.headline(), WEB_DOWN);
     refused.insert(untried.id.clone());
     assert_eq!(outbox.untried_for("mail", &refused), None);
-}
-
-#[test]
-fn a_newer_server_sends_the_alerts_of_an_old_leader() {
-    let [first, second] = [1, 2].map(NodeId::from_u128);
-    let new = test_cluster::state("0.3.0");
-    let mixed = test_cluster::state("0.2.0");
-    assert_eq!(responsible_server(&new, first), Some(first));
-    assert_eq!(responsible_server(&new, second), Some(second));
-    assert_eq!(responsible_server(&mixed, first), Some(second));
 }

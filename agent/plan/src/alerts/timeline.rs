@@ -1,21 +1,20 @@
 //! Turns the beginning and the end of each failure into events.
 //!
-//! The incidents are those of alerts, but in a record of their own: they need no target, ignore mutes and
-//! upgrades, and versions before 0.7.0 would delete them.
+//! The incidents are those of alerts, but in a record of their own: they need no target, and ignore mutes and
+//! upgrades.
 
 use std::collections::BTreeSet;
 
-use semver::Version;
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::{
-    Change, ClusterStatus, Event, Finding, NewEvent, NodeId, Severity, Subject, duration,
+    Change, ClusterStatus, Event, Finding, NewEvent, Severity, Subject, duration,
 };
 use swarmer_core::state::{Record, State};
 
 use super::incidents::{self, Incidents};
 use super::maintenance::Maintenance;
 use super::message::{Kind, Message};
-use super::observation::{Observation, first_server_since};
+use super::observation::Observation;
 use super::problems::{self, Key, SERVICE};
 use crate::codes;
 use crate::deploys::histories;
@@ -23,7 +22,6 @@ use crate::deploys::verdict::{DeployResult, Verdicts};
 
 pub const TIMELINE: Record<Timeline> = Record::new("alerts/timeline");
 
-const SINCE: Version = Version::new(0, 7, 0);
 /// The stored texts of the events begin with these.
 const BEGAN: &str = "failure began: ";
 const ENDED: &str = "failure ended: ";
@@ -56,12 +54,6 @@ pub struct Leaderless {
     pub ended: Option<u64>,
     /// How often the leader was lost in this time.
     pub losses: u32,
-}
-
-/// The server that records failures.
-#[must_use]
-pub fn recording_server(state: &State, leader: NodeId) -> Option<NodeId> {
-    first_server_since(&SINCE, state, leader)
 }
 
 /// The services that a running deploy changes.

@@ -1,6 +1,6 @@
 //! The topic and level under which a finding's incident is stored.
 //!
-//! Version 0.3.0 computed both from the wording. Its findings keep those values, so that an incident stays open
+//! The keys that 0.3.0 stored came from the wording. Those findings keep their keys, so that an incident stays open
 //! during an upgrade or a downgrade. A newer finding needs no entry here: its code is its topic.
 
 use swarmer_core::model::{Finding, Severity};
@@ -121,56 +121,16 @@ const TOPICS: &[(&str, &str)] = &[
 /// the wording.
 const BY_WORDING: [&str; 3] = [NODE_RUNS_TWICE, PROXY_SITE_PROBLEM, SERVICE_WITHOUT_DATA];
 
-/// How the problem of a finding without a code begins, and its topic and level. This table is frozen.
-const PHRASES: [(&str, &str, Level); 21] = [
-    ("is down", SERVICE, Level::Outage),
-    ("fails on ", SERVICE, Level::Warning),
-    ("fails to answer requests", SERVICE, Level::Warning),
-    ("is unreachable", AVAILABILITY, Level::Outage),
-    ("are unreachable", AVAILABILITY, Level::Outage),
-    ("has been unreachable", AVAILABILITY, Level::Outage),
-    ("is restarting its agent", AVAILABILITY, Level::Failure),
-    ("is starting", AVAILABILITY, Level::Failure),
-    ("is not a Swarm manager yet", AVAILABILITY, Level::Failure),
-    ("is not in the Swarm yet", AVAILABILITY, Level::Failure),
-    ("does not have all images yet", AVAILABILITY, Level::Failure),
-    ("is paused in the Swarm", AVAILABILITY, Level::Warning),
-    ("was not backed up", "backup", Level::Failure),
-    ("is overdue for a backup", "backup", Level::Outage),
-    ("fails", "backup", Level::Failure),
-    ("is late", "backup", Level::Failure),
-    ("has stopped, because", "backup", Level::Outage),
-    ("is damaged", "damage", Level::Failure),
-    ("has a certificate that expires", "renewal", Level::Failure),
-    ("has an expired certificate", "renewal", Level::Outage),
-    ("has failed", JOB, Level::Failure),
-];
-
 pub(super) fn topic_and_level(finding: &Finding) -> (String, Level) {
-    let code = code_of(finding);
-    let problem = finding.problem.as_str();
-    let by_wording = code.is_empty() || BY_WORDING.contains(&code);
-    let listed = if by_wording {
-        // A single word matches only the whole problem.
-        PHRASES.iter().find(|(start, ..)| {
-            if start.contains(' ') {
-                problem.starts_with(start)
-            } else {
-                problem == *start
-            }
-        })
-    } else {
-        LEVELS
-            .iter()
-            .chain(NEWER_LEVELS)
-            .find(|(listed, ..)| *listed == code)
-    };
+    let code = finding.code.as_str();
+    let mut levels = LEVELS.iter().chain(NEWER_LEVELS);
+    let listed = levels.find(|(listed, ..)| *listed == code);
     if let Some((_, topic, level)) = listed {
         return ((*topic).to_owned(), *level);
     }
     let topic = match TOPICS.iter().find(|(listed, _)| *listed == code) {
         Some((_, topic)) => (*topic).to_owned(),
-        None if by_wording => first_words(problem),
+        None if code.is_empty() || BY_WORDING.contains(&code) => first_words(&finding.problem),
         None => sentence(code),
     };
     match finding.severity {
@@ -201,17 +161,16 @@ mod tests {
     }
 
     #[test]
-    fn released_findings_keep_their_keys_without_a_code_and_in_any_wording() {
+    fn released_findings_keep_their_keys_in_any_wording() {
         let mut seen = Vec::new();
         for line in include_str!("released_keys.txt").lines().skip(1) {
             let [code, severity, problem, expected] = line.split(" | ").collect::<Vec<_>>()[..]
             else {
                 panic!("{line}");
             };
-            let mut finding = json!({ "severity": severity, "subject": "x", "problem": problem });
-            assert_eq!(key(finding.clone()), expected, "without a code: {line}");
-            finding["code"] = code.into();
-            assert_eq!(key(finding.clone()), expected, "with its code: {line}");
+            let mut finding =
+                json!({ "code": code, "severity": severity, "subject": "x", "problem": problem });
+            assert_eq!(key(finding.clone()), expected, "{line}");
             if !BY_WORDING.contains(&code) {
                 finding["problem"] = "is down in other words".into();
                 assert_eq!(key(finding), expected, "reworded: {line}");
@@ -228,6 +187,13 @@ mod tests {
     fn an_unknown_code_is_its_own_topic() {
         let finding = json!({ "code": "node_too_hot", "severity": "warns", "subject": "w1", "problem": "is down" });
         assert_eq!(key(finding), "0/node_too_hot/w1");
+    }
+
+    #[test]
+    fn a_finding_without_a_code_is_read_and_gets_its_topic_from_the_wording() {
+        let finding =
+            json!({ "severity": "fails", "subject": "w1", "problem": "is too hot: 90 C" });
+        assert_eq!(key(finding), "1/is too hot/w1");
     }
 
     #[test]
@@ -259,17 +225,14 @@ mod tests {
     }
 
     #[test]
-    fn an_incident_stays_open_through_a_downgrade_an_upgrade_and_a_rewording() {
+    fn an_incident_stays_open_through_a_rewording() {
         let mut cluster = TestCluster::new();
         cluster.set_status("w1", "failed");
         let firing = webhooks(&mut cluster, |_| {});
-        let changes: [fn(&mut Finding); 2] = [
-            |finding| finding.code.clear(),
-            |finding| finding.problem = "does not respond".to_owned(),
-        ];
-        for change in changes {
-            assert_eq!(webhooks(&mut cluster, change), Vec::<Value>::new());
-        }
+        let reworded = webhooks(&mut cluster, |finding| {
+            finding.problem = "does not respond".to_owned();
+        });
+        assert_eq!(reworded, Vec::<Value>::new());
         cluster.set_status("w1", "alive");
         let resolved = webhooks(&mut cluster, |_| {});
         assert_eq!((firing.len(), resolved.len()), (1, 1));

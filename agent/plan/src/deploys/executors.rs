@@ -3,27 +3,20 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use semver::Version;
-use swarmer_core::model::{Member, NodeId, Role, duration, version_of};
+use swarmer_core::model::{Member, NodeId, duration};
 
 use super::verdict::{DEFAULT_TIMEOUT, Verdict};
 use super::{Deploy, History, Progress};
 
 /// This many servers have a deploy's content before it begins, if there are as many.
 const COPIES: usize = 2;
-/// The first version whose servers execute deploys.
-const EXECUTES: Version = Version::new(0, 2, 0);
-/// The first version whose servers decide a deploy's result.
-const VERIFIES: Version = Version::new(0, 3, 0);
 /// How long a removed stack is remembered, in milliseconds.
 const AFTER_REMOVAL: u64 = 30 * 24 * 3600 * 1000;
 
-/// The servers that hold their lease and execute deploys.
+/// The servers that hold their lease.
 #[derive(Clone, Debug, Default)]
 pub struct Executors {
     pub all: BTreeSet<NodeId>,
-    /// Those of them that also decide results.
-    pub verifying: BTreeSet<NodeId>,
 }
 
 /// What one server does next about the deploys of a stack.
@@ -33,7 +26,7 @@ pub enum Action {
     Replicate(u64),
     /// Become the executor of the newest deploy, because the former one is gone.
     TakeOver,
-    /// Create the verdict of a deploy that a 0.2.0 server has accepted.
+    /// Create the verdict of an unfinished deploy that 0.2.0 stored without one.
     Adopt,
     /// Take the next step of the newest deploy.
     Execute,
@@ -49,24 +42,17 @@ pub enum Action {
 
 impl Executors {
     pub fn of<'m>(members: impl Iterator<Item = &'m Arc<Member>>) -> Self {
-        let mut executors = Self::default();
-        for server in members.filter(|member| member.is_live_server()) {
-            let version = version_of(server);
-            if version >= EXECUTES {
-                executors.all.insert(server.id);
-            }
-            if version >= VERIFIES {
-                executors.verifying.insert(server.id);
-            }
+        let servers = members.filter(|member| member.is_live_server());
+        Self {
+            all: servers.map(|server| server.id).collect(),
         }
-        executors
     }
 
     /// The server that gets a deploy when the engine of `me` cannot execute it.
     #[must_use]
     pub fn after(&self, me: NodeId) -> NodeId {
-        let next = self.verifying.iter().find(|id| **id > me);
-        next.or(self.verifying.first()).copied().unwrap_or(me)
+        let next = self.all.iter().find(|id| **id > me);
+        next.or(self.all.first()).copied().unwrap_or(me)
     }
 
     /// `verdict` is that of the newest deploy. `now` is in Unix milliseconds.
@@ -95,12 +81,12 @@ impl Executors {
         })
     }
 
-    /// The executor is responsible for the result, unless it is gone or too old.
+    /// The executor is responsible for the result, unless it is gone.
     fn is_responsible(&self, me: NodeId, deploy: &Deploy) -> bool {
-        if self.verifying.contains(&deploy.carrier) {
+        if self.all.contains(&deploy.carrier) {
             deploy.carrier == me
         } else {
-            self.verifying.first() == Some(&me)
+            self.all.first() == Some(&me)
         }
     }
 
@@ -120,7 +106,6 @@ impl Executors {
         if verdict.outcome.is_some() {
             let mut recorded = newest.clone();
             verdict.copy_to(&mut recorded);
-            // A 0.2.0 executor may set `ran` again and again, so only a success is worth another write.
             if recorded.progress != newest.progress || recorded.ran && !newest.ran {
                 return Some(Action::Record);
             }
@@ -146,41 +131,15 @@ impl Executors {
     }
 }
 
-/// The names of the servers that do not decide results yet.
-pub fn old_servers<'m>(members: impl Iterator<Item = &'m Arc<Member>>) -> Vec<String> {
-    let old = members.filter(|member| member.role == Role::Server && version_of(member) < VERIFIES);
-    old.map(|server| server.name.to_string()).collect()
-}
-
-/// Names the guarantees that do not hold while a 0.2.0 server can take a deploy over.
-pub fn mixed_versions_warning<'m>(
-    members: impl Iterator<Item = &'m Arc<Member>>,
-) -> Option<String> {
-    let is_old = |member: &&Arc<Member>| (EXECUTES..VERIFIES).contains(&version_of(member));
-    let old = members
-        .filter(|member| member.role == Role::Server)
-        .filter(is_old);
-    let old: Vec<String> = old.map(|server| server.name.to_string()).collect();
-    (!old.is_empty()).then(|| {
-        format!(
-            "these servers still run Swarmer 0.2.0: {}. If one of them takes over this deploy, it ignores \
-             depends_on, removes services for --prune first, and does not run a failed job again. The result, the \
-             timeout and the automatic rollback need a running server with version {VERIFIES} or later",
-            old.join(", ")
-        )
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::tests::{A, B, C, deploy};
     use super::super::verdict::Outcome;
     use super::*;
 
-    fn servers(all: &[NodeId], verifying: &[NodeId]) -> Executors {
+    fn servers(all: &[NodeId]) -> Executors {
         Executors {
             all: all.iter().copied().collect(),
-            verifying: verifying.iter().copied().collect(),
         }
     }
 
@@ -197,16 +156,15 @@ mod tests {
     fn d1_a_deploy_begins_when_two_servers_have_it_and_continues_without_the_first() {
         let mut history = history(Progress::Wanted);
         let verdict = Verdict::new(0, DEFAULT_TIMEOUT);
-        let turn = |history: &History, me, up: &[NodeId]| {
-            servers(up, up).turn(me, history, Some(&verdict), 0)
-        };
+        let turn =
+            |history: &History, me, up: &[NodeId]| servers(up).turn(me, history, Some(&verdict), 0);
         let all = [A, B, C];
         let without = [A, C];
         assert_eq!(turn(&history, B, &all), None, "only it has the content");
         assert_eq!(turn(&history, A, &all), Some(Action::Replicate(1)));
         assert_eq!(turn(&history, C, &all), None, "one more is enough");
         assert_eq!(turn(&history, A, &without), None, "nobody has it");
-        let late = servers(&without, &without).turn(A, &history, Some(&verdict), verdict.deadline);
+        let late = servers(&without).turn(A, &history, Some(&verdict), verdict.deadline);
         assert_eq!(late, Some(Action::Expire));
         history.deploys[0].kept.insert(C);
         assert_eq!(turn(&history, B, &all), Some(Action::Execute));
@@ -222,22 +180,13 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_server_verifies_what_an_older_one_has_written() {
-        let mixed = servers(&[B, C], &[C]);
-        let verdict = Verdict::new(0, DEFAULT_TIMEOUT);
-        let turn = |progress, verdict, now| {
-            let mut history = history(progress);
-            history.deploys[0].kept.insert(C);
-            mixed.turn(C, &history, verdict, now)
-        };
-        assert_eq!(turn(Progress::Wanted, None, 0), Some(Action::Adopt));
-        assert_eq!(turn(Progress::Wanted, Some(&verdict), 0), None);
+    fn a_stored_deploy_without_a_verdict_gets_one_unless_it_has_ended() {
+        let turn = |progress, now| servers(&[B]).turn(B, &history(progress), None, now);
+        assert_eq!(turn(Progress::Wanted, 0), Some(Action::Adopt));
         assert_eq!(
-            turn(Progress::Done, Some(&verdict), 0),
-            Some(Action::Execute)
+            turn(Progress::Done, duration::millis(DEFAULT_TIMEOUT)),
+            None
         );
-        assert_eq!(turn(Progress::Done, None, verdict.deadline), None);
-        assert_eq!(mixed.after(C), C, "a deploy is never handed to B");
     }
 
     #[test]
@@ -253,7 +202,7 @@ mod tests {
             ..Verdict::default()
         };
         let mut history = history(Progress::Wanted);
-        let alone = servers(&[B], &[B]);
+        let alone = servers(&[B]);
         let turn = |history: &History, verdict: &Verdict| alone.turn(B, history, Some(verdict), 0);
         assert_eq!(turn(&history, &verdict), Some(Action::Record));
         verdict.copy_to(&mut history.deploys[0]);

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 const REMEMBERED: usize = 20;
 const SHORT_ID: usize = 12;
 
-/// Why the node's most recent containers have exited, by short ID. Nodes before 0.4.0 do not report it.
+/// Why the node's most recent containers have exited, by short ID.
 pub const EXIT_CAUSES: Fact<Vec<(String, ExitCause)>> = Fact::json("exit_causes");
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -18,7 +18,7 @@ use crate::spec::task::TaskState;
 use crate::spec::views::{ServiceView, SpecView, spec_of};
 use crate::stacks::stack_changes::{Act, StackPlan};
 
-/// Version 0.3.0 does not set this label, so its services are always restarted.
+/// Services that 0.3.0 deployed lack this label, so they are always restarted.
 pub const MAY_FINISH: &str = "swarmer:may-finish";
 /// A service that has not finished this many milliseconds after its last update is a server.
 const FINISHES_WITHIN: u64 = 24 * 3_600_000;

@@ -19,7 +19,7 @@ pub struct ProjectInputs {
     pub variables: BTreeSet<String>,
     /// The services' env files with `required: false` that exist.
     pub optional_files: BTreeSet<String>,
-    /// The variables in `env_files`, or the stored ones. Versions before 0.5.0 do not record this field and the next.
+    /// The variables in `env_files`, or the stored ones. Records from before 0.5.0 lack this field and the next.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub file_variables: BTreeSet<String>,
     /// The variables that the services' env files set, and that are not empty.

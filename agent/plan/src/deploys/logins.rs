@@ -23,7 +23,7 @@ pub const LOGINS: Record<SealedLogins> = Record::new("registry-logins/");
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SealedLogins {
-    /// The digest of the newest deploy that the record includes. Older servers store logins only in their deploys.
+    /// The digest of the newest deploy that the record includes. The logins of later deploys are read from those.
     pub after: String,
     /// The [`Logins`].
     pub encrypted: String,

@@ -134,7 +134,7 @@ pub fn jobs_since<'h>(
     })
 }
 
-/// A 0.2.0 executor does not record which services it has written.
+/// A deploy that 0.2.0 stored has no record of the services that it has written.
 fn may_have_written(verdicts: &Verdicts, deploy: &Deploy, service: &str) -> bool {
     let attempted = verdicts
         .0

@@ -1,8 +1,8 @@
 //! The earlier revisions of a stack's variables, for `swarmer env history` and `swarmer env undo`.
 //!
-//! The history is a record of its own, because it outlives the last variable, and because version 0.5.0 would drop
-//! it. Raft cannot write two records in one step, so the history follows the variables: it has a copy of the values
-//! that it has seen last, and each writer brings it up to date before and after its change.
+//! The history is a record of its own, because it outlives the last variable. Raft cannot write two records in one
+//! step, so the history follows the variables: it has a copy of the values that it has seen last, and each writer
+//! brings it up to date before and after its change.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -31,7 +31,7 @@ const MAX_BYTES: usize = 128_000;
 pub struct SealedVariables {
     /// The names and values, encrypted like a stack's definition, in base64.
     pub sealed: String,
-    /// The change that has written this record. Version 0.5.0 does not record it.
+    /// The change that has written this record. Records that 0.5.0 stored lack it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<ChangeOrigin>,
 }

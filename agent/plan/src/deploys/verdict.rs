@@ -1,8 +1,7 @@
 //! The stored result of each deploy, and how the API presents it.
 //!
-//! Version 0.2.0 rewrites a stack's history without the fields that it does not know, so each verdict is a record
-//! of its own. The record is named after the digest of the deploy's content, and is written before the deploy
-//! enters the history.
+//! Each verdict is a record of its own. The record is named after the digest of the deploy's content, and is written
+//! before the deploy enters the history.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -69,7 +68,7 @@ pub struct Verdict {
     /// If the deploy creates volumes: the services that the choice of their node must consider.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub pinned_services: Vec<PlannedService>,
-    /// Set if the deploy applies a change of variables. Version 0.5.0 drops this field and the next.
+    /// Set if the deploy applies a change of variables.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub variables: Option<VariableDeploy>,
     /// The number of the unfinished deploy that this one completes with other variables.
@@ -179,7 +178,7 @@ impl Verdict {
         has_failed && self.rollback_on_failure && self.declined.is_none()
     }
 
-    /// Updates the fields of a deploy that version 0.2.0 reads.
+    /// Updates the deploy's entry in the history.
     pub fn copy_to(&self, deploy: &mut Deploy) {
         deploy.ran = self.outcome == Some(Outcome::Succeeded);
         if let (Some(Outcome::Failed { reason, .. }), Progress::Wanted) =
@@ -224,7 +223,7 @@ impl Verdicts {
         changes.flat_map(|change| change.names.clone()).collect()
     }
 
-    /// Overrules what a 0.2.0 server has concluded about the same deploys.
+    /// Overrules the results in the history, which may lag behind, or which 0.2.0 stored by weaker rules.
     pub fn copy_to(&self, history: &mut History) {
         for deploy in &mut history.deploys {
             if let Some(verdict) = self.0.get(&deploy.number) {
@@ -359,7 +358,7 @@ mod tests {
     use super::*;
 
     /// One letter per deploy: in progress, succeeded or failed. `F` failed and wants an automatic rollback, and
-    /// after `>` follows that rollback. `o` is a deploy that version 0.2.0 considers running.
+    /// after `>` follows that rollback. `o` is a deploy that 0.2.0 stored as running.
     fn stack(script: &str) -> (History, Verdicts) {
         let mut history = History::default();
         let mut verdicts = Verdicts::default();
@@ -431,7 +430,7 @@ mod tests {
 
     #[test]
     fn a_rollback_chooses_the_last_deploy_that_really_succeeded() {
-        // An older server has marked all of them as running.
+        // The history has all of them as running.
         for (script, target) in [
             ("sfs", Some(1)),
             ("ssff", Some(2)),

@@ -133,14 +133,12 @@ impl Crash {
     }
 
     /// Whether a node has seen the container exit without a signal from Docker. `causes` has each node's fact
-    /// [`EXIT_CAUSES`], which a node before 0.4.0 lacks.
+    /// [`EXIT_CAUSES`].
     #[must_use]
-    pub fn is_confirmed(&self, causes: &[Option<&String>]) -> bool {
-        causes.iter().any(|fact| {
-            fact.is_none_or(|fact| {
-                ExitCauses::find(fact, &self.container) == Some(ExitCause::ByItself)
-            })
-        })
+    pub fn is_confirmed(&self, causes: &[&String]) -> bool {
+        causes
+            .iter()
+            .any(|fact| ExitCauses::find(fact, &self.container) == Some(ExitCause::ByItself))
     }
 
     /// Everybody may read events, so the event has neither the log nor Docker's message.
@@ -309,8 +307,8 @@ mod tests {
             let container = serde_json::json!({ "ContainerID": container, "ExitCode": code });
             let task = serde_json::json!({ "Status": { "State": "failed", "Err": error, "ContainerStatus": container } });
             let crash = Crash::read(&task, "s1", 0);
-            let counts = crash
-                .is_some_and(|crash| !crash.is_doubtful() || crash.is_confirmed(&[Some(&causes)]));
+            let counts =
+                crash.is_some_and(|crash| !crash.is_doubtful() || crash.is_confirmed(&[&causes]));
             assert_eq!(counts, has_crashed, "{task}");
         }
     }

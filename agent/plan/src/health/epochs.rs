@@ -25,7 +25,6 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
                 .cost("If they have a quorum, they accept writes that this cluster never sees, and they may run your services a second time.")
                 .steps([
                     "Save what you need from them.",
-                    "Upgrade a server of version 0.2.0 or older first.",
                     "Reboot them: each sets its old state aside and joins as a new server.",
                     "If `swarmer recover` was run on both sides, replace the machines of the side that you do not keep.",
                 ]),

@@ -44,9 +44,7 @@ pub(super) fn findings(status: &ClusterStatus) -> impl Iterator<Item = Finding> 
             "was revoked, but its operator login is still valid",
         )
         .cost("Anybody who has that server token can log in and become root on every node.")
-        .next(format!(
-            "Run `swarmer token revoke {id}` with version 0.5.0 or later."
-        ))
+        .next(format!("Run `swarmer token revoke {id}`."))
     });
     ca.into_iter()
         .chain(login)

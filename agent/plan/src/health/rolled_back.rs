@@ -13,25 +13,17 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
 }
 
 fn finding(status: &ClusterStatus, name: &str, rollback: &ServerRollback) -> Finding {
-    let by_hand = |first: String, condition: &str| {
-        vec![
-            first,
-            format!("{condition}, stop the agent and Docker on {name}."),
-            "Move `raft` out of the agent's data directory, and `swarm` out of Docker's."
-                .to_owned(),
-            "List the other servers under `join` and set `expect: 3` in its configuration."
-                .to_owned(),
-            "Start the agent and Docker.".to_owned(),
-        ]
-    };
     if rollback.has_diverged {
         return Finding::fails(codes::SERVER_DIVERGED, name, "has writes that the other servers have lost")
             .evidence("The other servers were rolled back to an earlier state, and have continued from there.")
             .cost("The server does not vote. Nothing has been discarded.")
-            .steps(by_hand(
+            .steps([
                 format!("To continue from the state of {name}, shut the other servers down, run `swarmer recover` as root on {name}, and start them again. Skip the other steps."),
-                "To keep their state instead",
-            ));
+                format!("To keep their state instead, stop the agent and Docker on {name}."),
+                "Move `raft` out of the agent's data directory, and `swarm` out of Docker's.".to_owned(),
+                "List the other servers under `join` and set `expect: 3` in its configuration.".to_owned(),
+                "Start the agent and Docker.".to_owned(),
+            ]);
     }
     let mut intact = status
         .servers()
@@ -49,8 +41,7 @@ fn finding(status: &ClusterStatus, name: &str, rollback: &ServerRollback) -> Fin
             format!("The server cannot rejoin: {why}. Put a token from `swarmer token create server` into its configuration."),
             "Restart its agent.".to_owned(),
         ],
-        None if rollback.is_suspended => vec!["The server rejoins by itself as soon as the other Swarm managers have a quorum, and no other server is rejoining.".to_owned()],
-        None => by_hand("A server with Swarmer 0.5.0 or later rejoins by itself.".to_owned(), "Otherwise"),
+        None => vec!["The server rejoins by itself as soon as the other Swarm managers have a quorum, and no other server is rejoining.".to_owned()],
     };
     Finding::fails(
         codes::SERVER_ROLLED_BACK,

@@ -7,7 +7,7 @@ use crate::services::failures::{Begun, SERVICES_FAIL};
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let leader = status.members.iter().find(|member| member.leader);
-    // A leader of version 0.1.0 does not report this fact.
+    // There may be no leader, or one that has not reported this fact yet.
     let begun = leader.and_then(|leader| leader.fact(SERVICES_FAIL));
     let failing = status.failing.iter();
     failing

@@ -13,7 +13,6 @@ const CHANGE: &str = "Give all nodes the same settings with `swarmer upgrade --s
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut reports = Vec::new();
-    // Nodes before version 0.7.0 report nothing.
     for node in status.members.iter().filter(|member| is_alive(member)) {
         match node.fact(SITE_REPORT) {
             Some(report) if report.error.is_empty() => reports.push((node.name.as_str(), report)),

@@ -441,7 +441,7 @@ fn a_roll_waits_for_services_that_failed_after_a_node_was_lost() {
     assert_eq!(waits_for(|status| down(status, Some("{}"))), waits);
     let before = r#"{"web":{"since":999000000000}}"#;
     assert_eq!(waits_for(|status| down(status, Some(before))), [""; 0]);
-    // A leader of version 0.1.0 never does.
+    // The leader has not reported the fact.
     assert_eq!(waits_for(|status| down(status, None)), [""; 0]);
 
     let mut status = whole();

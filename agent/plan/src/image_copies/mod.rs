@@ -10,9 +10,8 @@ mod repair;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use semver::Version;
 use serde_json::{Value, json};
-use swarmer_core::model::{REGISTRY_SERVICE, version_of};
+use swarmer_core::model::REGISTRY_SERVICE;
 use swarmer_core::state::State;
 
 pub use self::expiry::expired;
@@ -37,8 +36,6 @@ use crate::spec::views::SpecView;
 use crate::stacks::stack_changes::StackProblem;
 use crate::swarm::NODES;
 
-/// An older server would see a copy's name as a change, and restart the service.
-const FIRST_VERSION: Version = Version::new(0, 4, 0);
 /// The tag of an index begins with this, and continues with its architectures.
 const INDEX_TAG: &str = "linux-";
 /// Docker's limit for a repository with its host.
@@ -274,10 +271,6 @@ impl Copies {
 }
 
 fn registry_host(state: &State) -> Option<String> {
-    let mut servers = state.servers();
-    if servers.any(|server| version_of(server) < FIRST_VERSION) {
-        return None;
-    }
     let port = state
         .catalog()
         .services_named(REGISTRY_SERVICE)

@@ -1,29 +1,12 @@
 //! Decides which server schedules the jobs.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use semver::Version;
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{Member, NodeId, Role, version_of};
+use swarmer_core::model::NodeId;
 use swarmer_core::state::Record;
 
 pub const EXECUTOR: Record<Executor> = Record::new("job-executor");
-
-/// The first version whose scheduler knows that a schedule can be paused.
-const PAUSES: Version = Version::new(0, 4, 0);
-
-/// Why a schedule cannot be paused. Any server may become the scheduler.
-pub fn pause_obstacle<'m>(members: impl Iterator<Item = &'m Arc<Member>>) -> Option<String> {
-    let old = members.filter(|member| member.role == Role::Server && version_of(member) < PAUSES);
-    let old: Vec<&str> = old.map(|server| server.name.as_str()).collect();
-    (!old.is_empty()).then(|| {
-        format!(
-            "pausing a schedule needs Swarmer {PAUSES} on all servers, so first upgrade {}",
-            old.join(", ")
-        )
-    })
-}
 
 /// The server that schedules the jobs while `leader` leads, because the leader's own engine does not answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,7 +18,7 @@ pub struct Executor {
 #[derive(Clone, Debug)]
 pub struct Schedulers {
     pub leader: NodeId,
-    /// The servers that are alive, and whose version has scheduled jobs.
+    /// The servers that hold their lease.
     pub capable: BTreeSet<NodeId>,
     pub recorded: Option<Executor>,
     pub has_jobs: bool,
@@ -44,7 +27,7 @@ pub struct Schedulers {
 }
 
 impl Schedulers {
-    /// The leader or, if its version has no scheduled jobs, the first server that has.
+    /// The leader or, if it holds no lease, the first server that does.
     fn first(&self) -> NodeId {
         let first = self.capable.get(&self.leader).or(self.capable.first());
         first.copied().unwrap_or(self.leader)

@@ -16,7 +16,7 @@ mod simulation;
 #[cfg(test)]
 mod tests;
 
-pub use executor::{EXECUTOR, Executor, Schedulers, pause_obstacle};
+pub use executor::{EXECUTOR, Executor, Schedulers};
 pub use findings::{finding, report, reported};
 pub use records::{
     EncryptedOutput, JOBS, Job, OUTPUTS, Output, Refusal, Run, RunState, all, output,

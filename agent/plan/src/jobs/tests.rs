@@ -301,16 +301,16 @@ fn schedulers(leader: u128, capable: &[u128]) -> Schedulers {
 }
 
 #[test]
-fn another_server_schedules_while_the_leader_is_too_old() {
+fn another_server_schedules_while_the_leader_holds_no_lease() {
     assert_eq!(schedulers(2, &[1, 2, 3]).current(), NodeId::from_u128(2));
-    let mut mixed = schedulers(2, &[1, 3]);
-    assert_eq!(mixed.current(), NodeId::from_u128(1));
-    mixed.has_jobs = true;
-    mixed.recorded = mixed.hand_over();
-    assert_eq!(mixed.current(), NodeId::from_u128(3));
-    mixed.capable.remove(&NodeId::from_u128(3));
+    let mut servers = schedulers(2, &[1, 3]);
+    assert_eq!(servers.current(), NodeId::from_u128(1));
+    servers.has_jobs = true;
+    servers.recorded = servers.hand_over();
+    assert_eq!(servers.current(), NodeId::from_u128(3));
+    servers.capable.remove(&NodeId::from_u128(3));
     assert_eq!(
-        (mixed.current(), mixed.hand_over()),
+        (servers.current(), servers.hand_over()),
         (NodeId::from_u128(1), None)
     );
 }

@@ -1,6 +1,5 @@
 //! Marks the flapping nodes that renew their leases again (L2), so that DNS can use them for names without another
-//! address. The mark is a check, because workers have only the catalog, and because older versions store a check
-//! without interpreting it.
+//! address. The mark is a check, because workers have only the catalog.
 
 use swarmer_core::model::{CheckRow, CheckStatus, Member, Op, Registration, SERF_HEALTH};
 use swarmer_core::state::{Catalog, Instance};
@@ -11,7 +10,7 @@ const CHECK: &str = "swarmer:flapping";
 /// Whether `node` is reachable, although its check `serfHealth` is still critical.
 #[must_use]
 pub fn is_marked(catalog: &Catalog, node: &str) -> bool {
-    // A leader of an older version does not remove the mark, which then predates the lease's next change.
+    // A mark that predates the lease's last change is outdated.
     let mark = catalog.check(node, CHECK);
     let lease = catalog.check(node, SERF_HEALTH);
     mark.zip(lease)

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use swarmer_core::model::{Member, Role, list};
+use swarmer_core::model::list;
 use swarmer_core::state::Record;
 
 use crate::spec::views::NetworkView;
@@ -107,15 +107,6 @@ pub fn incompatible_engines(engines: &[(&str, &str)]) -> Option<String> {
 
 /// The fix for [`incompatible_engines`].
 pub const MATCH_ENGINES: &str = "Install the same version of Docker on all nodes, or replace 25.0.13, 25.0.14, 28.2.2 and 29.0.0 to 29.2.0 with 29.2.1 or later.";
-
-/// Returns a server that would ignore the setting, and create unencrypted networks when it executes a deploy.
-pub fn outdated_server<'m>(mut members: impl Iterator<Item = &'m Member>) -> Option<&'m Member> {
-    members.find(|member| {
-        let version = semver::Version::parse(&member.version);
-        member.role == Role::Server
-            && version.is_ok_and(|found| (found.major, found.minor) < (0, 3))
-    })
-}
 
 #[cfg(test)]
 mod tests {

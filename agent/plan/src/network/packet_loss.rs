@@ -16,7 +16,7 @@ const BURST: usize = 50;
 const ROUNDS: usize = 4;
 /// The length of the first packet of the first round, with its IP header.
 const SHORTEST: usize = 64;
-/// The header of the other probes with another mark, so that versions before 0.7.0 do not record these.
+/// The header of the other probes with another mark.
 const HEADER: [u8; 12] = *b"\x08\0\0\0\0\0\x0f\0swrl";
 
 /// The UDP payloads of a round.

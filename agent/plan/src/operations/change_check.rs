@@ -1,7 +1,6 @@
 //! Decides whether a service can be scaled, restarted, updated or rolled back without endangering its data.
 //!
-//! A server runs this check, and both the CLI and the web UI show the result before they ask for the change. The CLI
-//! runs the check itself only for a server that is older than version 0.4.0.
+//! A server runs this check, and both the CLI and the web UI show the result before they ask for the change.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -50,9 +49,9 @@ impl ServiceChange {
 
     /// See [`slow_stop::warning`].
     #[must_use]
-    pub fn warnings(&self, spec: &Value, can_wait: bool) -> Vec<String> {
+    pub fn warnings(&self, spec: &Value) -> Vec<String> {
         let replaces_tasks = matches!(self, Self::Image(_) | Self::Restart | Self::RollBack);
-        Vec::from_iter(slow_stop::warning(spec, can_wait).filter(|_| replaces_tasks))
+        Vec::from_iter(slow_stop::warning(spec).filter(|_| replaces_tasks))
     }
 }
 
@@ -66,7 +65,7 @@ pub struct ChangeCheck {
     pub risks: Vec<String>,
     /// One more risk, unless the client sets the update order to `stop-first` while the change lasts.
     pub start_first_risk: Option<String>,
-    /// Risks that need no confirmation. Servers before version 0.5.0 send `None`.
+    /// Risks that need no confirmation. The CLI of 0.7.0 needs the list even if it is empty.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warnings: Option<Vec<String>>,
 }

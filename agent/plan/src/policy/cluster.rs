@@ -19,7 +19,7 @@ pub struct NodeVolume {
     /// The stack whose service has created it.
     pub stack: Option<String>,
     pub has_driver_options: bool,
-    /// Identifies the driver and its options. Version 0.3.0 does not report it.
+    /// Identifies the driver and its options. `None` if a plugin does not report the options.
     #[serde(default)]
     pub settings: Option<u64>,
 }

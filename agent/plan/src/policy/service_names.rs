@@ -2,9 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use semver::Version;
 use serde_json::{Value, json};
-use swarmer_core::model::{Member, Role, version_of};
 
 use super::resources;
 use crate::services::registrator::{given_names, given_routes, is_route_tag};
@@ -42,12 +40,6 @@ pub fn limit_service_names(
         };
         set_label(spec, ALLOWED_NAMES, names);
     }
-}
-
-/// An older server would take the label of [`limit_route_tags`] for a change, and restart the service.
-#[must_use]
-pub fn knows_route_tags(member: &Member) -> bool {
-    member.role != Role::Server || version_of(member) >= Version::new(0, 6, 0)
 }
 
 /// Does for route tags what [`limit_service_names`] does for names. A service keeps the tags that it has in the

@@ -29,7 +29,7 @@ pub struct ManifestRecord {
     /// What it is about, for signatures and the like.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<Digest>,
-    /// The repository has the name under which this was pushed. Version 0.1.0 does not write it
+    /// The repository has the name under which this was pushed. Records of 0.1.0 lack it
     /// ([`super::short_name`]).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub own_name: bool,

@@ -114,9 +114,6 @@ mod tests {
         let again = TagRecord::new(digest(3), 9).after(Some(&after));
         assert_eq!(again.shared(), Some(&digest(2)));
         assert_eq!(new.clone().after(Some(&new)).shared(), None);
-        // A server of version 0.1.0 reads the new record, and drops what it does not know.
-        let text = serde_json::to_string(&after).unwrap();
-        assert!(text.starts_with(&format!(r#"{{"digest":"{}","pushed":9"#, digest(1))));
     }
 
     #[test]

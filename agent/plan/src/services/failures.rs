@@ -119,7 +119,7 @@ pub fn news(
         }
         let cause = match episode {
             Some(episode) => Some(episode.begun.index),
-            // What failed before is only noticed now: the leader before was of version 0.1.0.
+            // A failure from before the loss may only be noticed now.
             None => last_loss(events, now)
                 .filter(|loss| service.failing.iter().any(|at| at.changed > *loss)),
         };

@@ -17,7 +17,7 @@ pub struct ImageFacts {
     /// `None`: the image has no health check, or that is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health_check: Option<HealthTiming>,
-    /// Whether the image shows signs of `/bin/sh`. `None`: its settings were not read, or version 0.3.0 read them.
+    /// Whether the image shows signs of `/bin/sh`. `None`: its settings were not read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub has_shell: Option<bool>,
 }

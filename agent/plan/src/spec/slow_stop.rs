@@ -70,17 +70,14 @@ pub fn stop_time(container: &Value) -> Option<Duration> {
     (grace > SLOW && exclusive_data(container).next().is_some()).then_some(grace)
 }
 
-/// Why replacing this service's tasks could give its data two writers. `can_wait`: all servers know the constraint.
+/// Why replacing this service's tasks could give its data two writers.
 #[must_use]
-pub fn warning(spec: &Value, can_wait: bool) -> Option<String> {
+pub fn warning(spec: &Value) -> Option<String> {
     stop_time(container_spec(spec))?;
     let has_own_data = exclusive_data(container_spec(spec)).any(|source| source.contains("{{"));
     let condition = match SpecView(spec).replicas_or_one() {
-        Some(1) if !can_wait => "while a server is older than version 0.5.0",
         Some(2..) if has_own_data => "because the service has several replicas",
-        None if SpecView(spec).is_global() => {
-            "if it runs on several nodes, or a server is older than version 0.5.0"
-        }
+        None if SpecView(spec).is_global() => "if it runs on several nodes",
         _ => return None,
     };
     Some(format!(

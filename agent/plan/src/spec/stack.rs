@@ -58,14 +58,14 @@ pub struct Stack {
     /// The jobs that are awaited by services which a partial deploy has left out.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub awaited: BTreeSet<String>,
-    /// By service. Versions before 0.5.0 and `swarmer deploy` record none.
+    /// By service. Stacks from `swarmer deploy`, or stored before 0.5.0, have none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub environments: BTreeMap<String, EnvironmentTemplate>,
     /// The project's variables that are used outside the environments, such as in an image's tag, with their values.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub other_variables: BTreeMap<String, Option<String>>,
     /// By service, those of `other_variables` that it uses, with the values from which it was made. `swarmer up
-    /// SERVICE` also lists the services that it leaves out. Versions before 0.7.0 record none.
+    /// SERVICE` also lists the services that it leaves out. Stacks stored before 0.7.0 have none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub variables_by_service: BTreeMap<String, BTreeMap<String, Option<String>>>,
     /// Who has written `environments` and `other_variables`. Only servers set this.
@@ -137,7 +137,7 @@ impl Stack {
         for service in untouched.services.keys() {
             let recorded = untouched.variables_by_service.get(service);
             let values = recorded.cloned().unwrap_or_else(|| {
-                // An older version has deployed the service. If the client is old too, it may use any variable.
+                // The stored stack predates this record. A service whose variables are unknown may use any of them.
                 let used = self.variables_by_service.get(service);
                 let mut values = untouched.other_variables.clone();
                 values.retain(|name, _| used.is_none_or(|used| used.contains_key(name)));

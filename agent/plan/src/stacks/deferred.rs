@@ -1,7 +1,6 @@
 //! The settings that version 0.3.0 ignored. An upgrade must not restart a database, so an existing service with
 //! data gets them only when it is edited.
 
-use semver::Version;
 use serde_json::Value;
 
 use super::stack_changes::{ServiceChanges, StackProblem};
@@ -12,15 +11,6 @@ use crate::spec::views::{ContainerSpecView, MountView, SpecView};
 
 /// The lists of words whose quotes version 0.3.0 did not compare.
 const COMMANDS: [&str; 3] = ["/Command", "/Args", "/Healthcheck/Test"];
-
-/// The first version that defers these settings.
-const FIRST_VERSION: Version = Version::new(0, 4, 0);
-
-/// Whether a server of this version would apply the settings at once.
-#[must_use]
-pub fn is_too_old(version: &str) -> bool {
-    Version::parse(version).is_ok_and(|version| version < FIRST_VERSION)
-}
 
 /// Returns `wanted` with the `present` value of each such setting.
 #[must_use]

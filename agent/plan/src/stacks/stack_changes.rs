@@ -48,7 +48,7 @@ pub struct StackPlan {
     /// Registries that require a login.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub want_login: BTreeSet<String>,
-    /// The server decides the deploy's result, enforces its timeout and rolls it back. Version 0.2.0 does not.
+    /// The server decides the deploy's result, enforces its timeout and rolls it back. The CLI of 0.7.0 reads this.
     #[serde(default)]
     pub verifies: bool,
     /// The stack was made by the other one of `swarmer deploy` and `swarmer up`.
@@ -57,11 +57,11 @@ pub struct StackPlan {
     /// For a stack that needs no deploy: a clause for each URL that does not work, and never has.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failing_urls: Vec<String>,
-    /// The server requests the URLs, and applies `restart` and `required` of `depends_on`. Version 0.3.0 does not.
+    /// The server requests the URLs, and applies `restart` and `required` of `depends_on`. The CLI of 0.7.0 reads this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub checks_urls: bool,
-    /// How long the stack's slow containers may take to stop, which extends the default timeout. Versions before 0.5.0
-    /// send `None`, and do not wait for them.
+    /// How long the stack's slow containers may take to stop, which extends the default timeout. The CLI of 0.7.0
+    /// needs it even if it is 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_seconds: Option<u64>,
     /// For a change of variables: the number of its revision in `swarmer env history`.
@@ -97,13 +97,13 @@ impl StackPlan {
     }
 
     /// See [`slow_stop::warning`].
-    pub fn warn_of_slow_stops(&mut self, stack: &Stack, can_wait: bool) {
+    pub fn warn_of_slow_stops(&mut self, stack: &Stack) {
         let replaced = self
             .services
             .iter()
             .filter(|service| service.act == Act::Update && service.restarts_tasks());
-        let warnings = replaced
-            .filter_map(|service| slow_stop::warning(stack.services.get(&service.name)?, can_wait));
+        let warnings =
+            replaced.filter_map(|service| slow_stop::warning(stack.services.get(&service.name)?));
         self.problems
             .extend(warnings.map(|what| StackProblem::warning("slow_stop", what)));
     }
@@ -117,7 +117,7 @@ impl StackPlan {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StackProblem {
-    /// The kind of problem, which programs compare instead of the wording. Servers before 0.4.0 send none.
+    /// The kind of problem, which programs compare instead of the wording.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub code: String,
     /// The deploy is refused. Otherwise the problem is a warning.

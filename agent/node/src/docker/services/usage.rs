@@ -50,7 +50,7 @@ impl UsageReader {
     }
 
     /// The usage of a service's tasks on the node with this HTTPS address; `None` means this node. The
-    /// result is empty if the node does not answer in time, or runs version 0.2.0 or older.
+    /// result is empty if the node does not answer in time.
     pub async fn on_node(&self, agent: Option<SocketAddr>, service_id: &str) -> UsageByTask {
         let read = async {
             let Some(agent) = agent else {

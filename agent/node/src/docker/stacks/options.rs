@@ -34,7 +34,8 @@ pub struct StackOptions {
     pub prune: bool,
     /// The logins for registries, by host, as Docker's API takes them.
     pub logins: BTreeMap<String, String>,
-    /// The logins of earlier deploys that the runs of scheduled jobs still need, by repository.
+    /// Only in deploys that 0.7.0 or earlier stored: the logins of earlier deploys that the runs of scheduled jobs
+    /// still need, by repository.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub job_logins: BTreeMap<String, String>,
     /// These services get no login from `logins`, and keep the one that the Swarm has.
@@ -93,8 +94,6 @@ pub struct DeployContext {
     pub back: Option<RollbackOptions>,
     /// The executor reads these from the cluster's settings.
     pub overlay: OverlayDefaults,
-    /// All servers know how to wait for a container that stops slowly.
-    pub can_await_stops: bool,
     /// The services that are written even if they are unchanged, which resumes their paused updates.
     pub resumed: BTreeSet<String>,
     pub may_continue: Option<MayContinue>,

@@ -9,6 +9,7 @@ use swarmer_plan::deploys::project::Command;
 use swarmer_plan::policy::repository;
 use swarmer_plan::spec::grace;
 use swarmer_plan::spec::labels::STACK_LABEL;
+use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::spec::task::TaskView;
 use swarmer_plan::spec::views::{NetworkView, ServiceView, SpecView, spec_of};
@@ -243,7 +244,7 @@ impl LocalEngine {
         if let Some(image) = image {
             SpecView::set_image(&mut spec, image);
         }
-        if options.context.can_await_stops {
+        if !is_run(name) {
             self.writers(&spec)
                 .await?
                 .protect(&present, &mut spec, replaces_tasks);

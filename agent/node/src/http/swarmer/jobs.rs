@@ -197,11 +197,7 @@ pub(crate) async fn stop(api: Api, request: Request) -> Outcome {
 }
 
 pub(crate) async fn pause(api: Api, request: Request) -> Outcome {
-    let obstacle = jobs::pause_obstacle(api.store().state().members());
-    match obstacle {
-        Some(why) => Err(Problem::Bad(why)),
-        None => set_paused(&api, &request, true).await,
-    }
+    set_paused(&api, &request, true).await
 }
 
 pub(crate) async fn resume(api: Api, request: Request) -> Outcome {

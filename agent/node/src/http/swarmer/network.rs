@@ -5,7 +5,7 @@ use std::time::Duration;
 use swarmer_core::state::RecordError;
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
 use swarmer_plan::network::NetworkSettings;
-use swarmer_plan::network::encryption::{ENCRYPTION, Encryption, outdated_server};
+use swarmer_plan::network::encryption::{ENCRYPTION, Encryption};
 use swarmer_plan::network::firewall::{Observation, SwarmPeers};
 
 use super::volumes::record_event;
@@ -63,12 +63,6 @@ pub(crate) async fn set_encryption(api: Api, request: Request) -> Outcome {
     };
     api.store().linearize().await?;
     let state = api.store().state();
-    if enabled && let Some(server) = outdated_server(state.members().map(AsRef::as_ref)) {
-        return Err(Problem::Bad(format!(
-            "cannot turn on encryption: server {} runs version {}, which would create unencrypted networks. Upgrade it first",
-            server.name, server.version
-        )));
-    }
     let (before, _) = ENCRYPTION.read_or_default(&state).map_err(unreadable)?;
     if before.enabled != enabled {
         let put = ENCRYPTION.put(Some(&Encryption { enabled }), None);

@@ -7,13 +7,10 @@ use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint, restricte
 use swarmer_plan::access::previews;
 use swarmer_plan::deploys::project::{PROJECTS, ProjectRecord, own_volumes};
 use swarmer_plan::health::crashes::CRASHES;
-use swarmer_plan::jobs::{self, JOBS};
 use swarmer_plan::operations::change_check::ServiceChange;
 use swarmer_plan::operations::run::request::{RunRequest, validate};
-use swarmer_plan::spec::slow_stop::Writers;
 use swarmer_plan::spec::views::spec_of;
 use swarmer_plan::swarm::Availability;
-use swarmer_plan::upgrade::can_await_stops;
 use swarmer_plan::volumes::VOLUMES;
 
 use super::swarm_tasks;
@@ -111,26 +108,15 @@ fn replicas(request: &Request) -> Result<Option<i64>, Problem> {
     replicas.map_err(|_| Problem::bad("the number of replicas is too large"))
 }
 
-/// This is not a parameter of [`update`], because an older server would ignore the parameter and make the change.
+/// Reports the risks of an [`update`], and changes nothing.
 pub(crate) async fn check(api: Api, request: Request) -> Outcome {
     let name = name(&request)?;
     let change = change(&request)?;
     let members = cluster_nodes(&api.store().state());
-    let can_wait = can_await_stops(&api.store().state());
-    let check = api
-        .parts()
-        .manager()?
-        .check_change(name, &change, &members, can_wait);
+    let check = api.parts().manager()?.check_change(name, &change, &members);
     let mut check = Box::pin(check).await?;
-    let state = api.store().state();
     let service = api.parts().manager()?.inspect_service(name).await?;
-    check.warnings = Some(change.warnings(spec_of(&service), can_wait));
-    if change == ServiceChange::Stop && JOBS.named(name).index(&state) != 0 {
-        check.risks.extend(
-            jobs::pause_obstacle(state.members())
-                .map(|why| format!("{name} may still run on its schedule: {why}.")),
-        );
-    }
+    check.warnings = Some(change.warnings(spec_of(&service)));
     Ok(Reply::json(request.pretty(), &check))
 }
 
@@ -170,11 +156,7 @@ pub(crate) async fn update(api: Api, request: Request) -> Outcome {
         ServiceChange::Start => "was started".to_owned(),
     };
     let engine = api.parts().manager()?;
-    let writers = if can_await_stops(&api.store().state()) {
-        Box::pin(engine.writers(spec_of(&engine.inspect_service(name).await?))).await?
-    } else {
-        Writers::default()
-    };
+    let writers = Box::pin(engine.writers(spec_of(&engine.inspect_service(name).await?))).await?;
     Box::pin(engine.change_after(&writers, name, change)).await?;
     let subject = Subject::Service(name.to_owned());
     done(&api, &request, subject, format!("{name} {what}")).await
@@ -301,7 +283,7 @@ pub(crate) async fn set_availability(api: Api, request: Request) -> Outcome {
     let found = known.find(|(name, _)| Some(*name) == wanted);
     let (_, availability) = *found.ok_or_else(|| Problem::Bad(AVAILABILITY.to_owned()))?;
     let engine = api.parts().manager()?;
-    if availability != Availability::Pause && can_await_stops(&api.store().state()) {
+    if availability != Availability::Pause {
         Box::pin(engine.protect_writers_on(&node, availability == Availability::Drain)).await?;
     }
     engine.set_availability(&node, availability).await?;

@@ -49,7 +49,6 @@ pub(crate) async fn list(api: Api, request: Request) -> Outcome {
     api.store().linearize().await?;
     let state = api.store().state();
     let mut views: Vec<TokenSummary> = state.tokens().map(|row| view(row, &state)).collect();
-    // The command of version 0.2.0 cannot read a list that has other roles.
     if request.query.has("all") {
         let restricted = access::restricted_tokens(&state).into_iter();
         views.extend(restricted.map(|(id, row)| restricted_view(id, row)));

@@ -2,12 +2,12 @@
 
 use serde_json::json;
 use swarmer_api::responses::{NOT_RESTARTED, PackageStatus, StoredUpgrade, UpgradeFinished};
-use swarmer_cluster::upgrade::{self, UpgradeError};
+use swarmer_cluster::upgrade;
 use swarmer_core::model::{MemberStatus, Requester};
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::registry::Digest;
 use swarmer_plan::upgrade::rolling::in_place::IN_PLACE;
-use swarmer_plan::upgrade::rolling::{ROLLING_UPGRADE, RollingUpgrade, UpgradeState};
+use swarmer_plan::upgrade::rolling::{ROLLING_UPGRADE, RollingUpgrade};
 use swarmer_plan::upgrade::settings::Settings;
 
 use crate::http::Api;
@@ -45,15 +45,7 @@ pub(crate) async fn boot(_: Api, request: Request) -> Outcome {
 pub(crate) async fn save_rolling_upgrade(api: Api, request: Request) -> Outcome {
     let kept: StoredUpgrade<RollingUpgrade> = request.json("invalid rolling upgrade state")?;
     let by = Requester::Operator(request.caller.operator());
-    let index = match upgrade::save_rolling_upgrade(api.store(), by, kept.index, &kept.roll).await {
-        // After status 400, `swarmer upgrade pause` and `abort` of version 0.2.0 would retry forever.
-        Err(error @ UpgradeError::InPlaceUnfinished)
-            if kept.roll.state != UpgradeState::Running =>
-        {
-            return Err(Problem::Failed(error.to_string()));
-        }
-        result => result?,
-    };
+    let index = upgrade::save_rolling_upgrade(api.store(), by, kept.index, &kept.roll).await?;
     Ok(Reply::json(request.pretty(), &json!({ "Index": index })))
 }
 

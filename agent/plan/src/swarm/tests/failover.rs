@@ -377,7 +377,7 @@ fn s6_the_next_leader_completes_a_change_but_never_undoes_a_rollback() {
         let services = ["api".to_owned()].into();
         let value = Changing { services };
         world.scenario.records.changing = Some(Indexed { value, index: 1 });
-        // Version 0.2.0 writes an empty value.
+        // Services that 0.2.0 stored have an empty value.
         pass(&mut world, "");
         change(&mut world);
         let changes = world.round().0;

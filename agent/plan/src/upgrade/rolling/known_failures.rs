@@ -26,7 +26,7 @@ const REWORDED: [(&str, &str); 6] = [
 /// The code and subject of a finding, if they identify the failure. The nodes that a new leader waits for are not
 /// in the subject, and after another election they are a new failure.
 pub(super) fn identity(finding: &Finding) -> Option<String> {
-    let code = codes::code_of(finding);
+    let code = finding.code.as_str();
     (!code.is_empty() && code != codes::LEADER_AWAITS_REPORTS)
         .then(|| format!("{code} {}", without_numbers(&finding.subject)))
 }

@@ -247,7 +247,7 @@ pub(super) async fn check(
     for warning in check
         .warnings
         .clone()
-        .unwrap_or_else(|| change.warnings(spec_of(service), false))
+        .unwrap_or_else(|| change.warnings(spec_of(service)))
     {
         output::note(&format!("warning: {warning}."));
     }

@@ -9,7 +9,6 @@ use swarmer_plan::deploys::project::{ProjectState, Settings, UpRequest};
 use swarmer_plan::deploys::restarts::front_servers;
 use swarmer_plan::facts;
 use swarmer_plan::spec::choices::ImageFacts;
-use swarmer_plan::stacks::deferred::is_too_old;
 use swarmer_plan::stacks::stack_changes::{StackPlan, name_in_file};
 
 use super::local_files::Disk;
@@ -73,8 +72,7 @@ impl Session {
             state,
             previous,
             reserved_ports,
-            has_old_servers: (status.members.iter())
-                .any(|member| member.is_server() && is_too_old(&member.version)),
+            has_old_servers: false,
             selected: None,
             variables: 0,
         })

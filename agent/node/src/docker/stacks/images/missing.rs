@@ -74,7 +74,7 @@ pub fn refuse_unavailable(
             format!("service {service} uses the local copy on {having}")
         } else if !unknown.is_empty() {
             format!(
-                "service {service} starts only if there is a local copy on {unknown}, where the agent is unreachable or too old to be asked"
+                "service {service} starts only if there is a local copy on {unknown}, where the agent is unreachable"
             )
         } else {
             problem.fails |= starts_tasks;

@@ -10,7 +10,6 @@ use swarmer_cluster::peers::inventory;
 use swarmer_core::model::Subject;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::access::previews::claimed_by;
-use swarmer_plan::deploys::executors::old_servers;
 use swarmer_plan::deploys::project::{
     Command, DiscardedVolume, ImageAnswer, ImageRequest, PROJECTS, ProjectState, UpRequest,
     own_volumes, validate,
@@ -43,23 +42,9 @@ const INVENTORY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The most bytes of settings that a deployer can add to the cluster's state.
 const MAX_DEPLOYER_SETTINGS: usize = 128 * 1024;
 
-/// A server of version 0.2.0 could take the deploy over, and would ignore its order.
-fn require_new_servers(api: &Api) -> Result<(), Problem> {
-    let old = old_servers(api.store().state().members());
-    if old.is_empty() {
-        Ok(())
-    } else {
-        Err(Problem::Bad(format!(
-            "this command needs Swarmer 0.3.0 on all servers: first upgrade {}",
-            old.join(", ")
-        )))
-    }
-}
-
 pub(crate) async fn show(api: Api, request: Request) -> Outcome {
     let name = name(&api, &request).await?;
     let deploys = api.parts().deploys()?;
-    require_new_servers(&api)?;
     let present = deploys.present(name).await?;
     let inputs = Box::pin(deploys.inputs(name)).await?;
     let undone_jobs = Box::pin(deploys.jobs_to_repeat(name)).await?;
@@ -100,7 +85,6 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
 pub(crate) async fn up(api: Api, request: Request) -> Outcome {
     let name = name(&api, &request).await?;
     let mut input: UpRequest = parsed(&request)?;
-    require_new_servers(&api)?;
     validate(&input.stack, name).map_err(|why| Problem::Bad(format!("invalid stack: {why}")))?;
     if !input.unbuilt.is_empty() && !request.query.has("dry_run") {
         return Err(Problem::bad("only a dry run may have unbuilt images"));
