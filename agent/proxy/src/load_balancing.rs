@@ -24,8 +24,8 @@ const SKIP_FAILED: Duration = Duration::from_secs(2);
 pub(crate) enum Target {
     /// A task on this node.
     Here(SocketAddr),
-    /// A task on another node. A proxy of version 0.2.0 does not identify its tasks, and chooses one itself.
-    There(NodeId, Option<TaskId>),
+    /// A task on another node.
+    There(NodeId, TaskId),
 }
 
 /// Identifies a task without revealing its address. The ID is the same on all nodes and after a restart.
@@ -42,11 +42,6 @@ impl TaskId {
         } else {
             Self::hash_of(&format!("{node} {}", address.ip()))
         }
-    }
-
-    /// The ID that all tasks behind a proxy of version 0.2.0 share.
-    pub(crate) fn of_node(node: NodeId) -> Self {
-        Self::hash_of(&node.to_string())
     }
 
     fn hash_of(text: &str) -> Self {
@@ -75,8 +70,6 @@ impl FromStr for TaskId {
 pub(crate) struct Balancer {
     pub(crate) tasks: Vec<(TaskId, Target)>,
     counter: Arc<AtomicUsize>,
-    /// Proxies of version 0.2.0 let this node choose among its own tasks.
-    local_counter: Arc<AtomicUsize>,
     /// The targets that are skipped, and until when. The flag saves requests the lock while there are none.
     failed: Arc<(AtomicBool, Mutex<Skipped>)>,
 }
@@ -126,23 +119,8 @@ impl Balancer {
     /// Returns every target once, in the order in which to try them, starting at `first`.
     pub(crate) fn starting_at(&self, first: Option<Target>) -> Vec<Target> {
         let mut all: Vec<Target> = self.tasks.iter().map(|(_, target)| *target).collect();
-        all.dedup();
         let first = all.iter().position(|target| Some(*target) == first);
         all.rotate_left(first.unwrap_or_default());
-        all
-    }
-
-    /// Returns this node's tasks in the order in which to try them.
-    pub(crate) fn local_tasks(&self) -> Vec<SocketAddr> {
-        let local = self.tasks.iter().filter_map(|(_, target)| match target {
-            Target::Here(address) => Some(*address),
-            Target::There(..) => None,
-        });
-        let mut all: Vec<SocketAddr> = local.collect();
-        let number = self.local_counter.fetch_add(1, Ordering::Relaxed);
-        if let Some(first) = number.checked_rem(all.len()) {
-            all.rotate_left(first);
-        }
         all
     }
 }
@@ -152,13 +130,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_task_gets_its_share_also_behind_an_old_proxy() {
+    fn every_task_gets_its_share_unless_it_is_skipped() {
         let address = "172.18.0.3:80".parse().unwrap();
         let node = NodeId::from_u128(2);
         let here = (TaskId::of(None, address), Target::Here(address));
-        let there = (TaskId::of_node(node), Target::There(node, None));
+        let remote = TaskId::of(Some(node), address);
+        let there = (remote, Target::There(node, remote));
         let balancer = Balancer {
-            tasks: vec![here, there, there],
+            tasks: vec![here, there],
             ..Balancer::default()
         };
         let chosen: Vec<Target> = (0..6).filter_map(|_| balancer.choose(None)).collect();
@@ -168,9 +147,8 @@ mod tests {
                 .filter(|candidate| **candidate == target)
                 .count()
         };
-        assert_eq!((count(here.1), count(there.1)), (2, 4));
+        assert_eq!((count(here.1), count(there.1)), (3, 3));
         assert_eq!(balancer.starting_at(Some(there.1)), [there.1, here.1]);
-        assert_eq!(balancer.local_tasks(), [address]);
         assert!((0..3).all(|_| balancer.choose(Some(here.0)) == Some(here.1)));
         balancer.skip(there.1);
         assert!((0..3).all(|_| balancer.choose(None) == Some(here.1)));

@@ -25,7 +25,7 @@ use tokio_rustls::TlsAcceptor;
 use crate::idle_timeout::DEFAULT_TIMEOUT;
 use crate::peers::{
     CHALLENGES, ERROR_HEADER, MAX_FRAME, PER_THREAD_HEADER, READ_BUFFER, SEND_BUFFER,
-    STREAM_WINDOW, TASK_COUNTS, TASK_HEADER, TASK_IDS, WINDOW,
+    STREAM_WINDOW, TASK_HEADER, TASK_IDS, WINDOW,
 };
 use crate::relay::relay;
 use crate::routing_table::{Own, RoutingTable, Shared, Target, TaskId};
@@ -120,11 +120,10 @@ async fn answer(shared: &Arc<Shared>, caller: NodeId, request: Request<Incoming>
     let path = request.uri().path();
     match (request.method(), path) {
         (&Method::GET, TASK_IDS) => {
-            let mut reply = updates(shared, task_ids);
+            let mut reply = updates(shared);
             (reply.headers_mut()).insert(PER_THREAD_HEADER, HeaderValue::from_static("yes"));
             reply
         }
-        (&Method::GET, TASK_COUNTS) => updates(shared, task_counts),
         (&Method::GET, _) => {
             let token = path.strip_prefix(CHALLENGES);
             match token.and_then(|token| view.challenges.get(token)) {
@@ -137,12 +136,12 @@ async fn answer(shared: &Arc<Shared>, caller: NodeId, request: Request<Incoming>
     }
 }
 
-/// Streams one line of JSON now, and another one whenever the line changes.
-fn updates(shared: &Shared, list: fn(&RoutingTable) -> String) -> Reply {
+/// Streams the task IDs as one line of JSON now, and again whenever they change.
+fn updates(shared: &Shared) -> Reply {
     let start = (shared.view.subscribe(), String::new());
     let lines = stream::unfold(start, move |(mut updates, last)| async move {
         loop {
-            let line = list(&updates.borrow_and_update()) + "\n";
+            let line = task_ids(&updates.borrow_and_update()) + "\n";
             if line != last {
                 let frame = Frame::data(Bytes::from(line.clone()));
                 return Some((Ok(frame), (updates, line)));
@@ -154,25 +153,18 @@ fn updates(shared: &Shared, list: fn(&RoutingTable) -> String) -> Reply {
 }
 
 /// A proxy that is stopping offers no tasks, so that other nodes send it no new requests.
-fn offered(view: &RoutingTable) -> impl Iterator<Item = (&String, Vec<String>)> {
+fn task_ids(view: &RoutingTable) -> String {
     let sites = view.instances.keys().filter(|_| !view.stops);
-    sites.map(|site| {
+    let offered = sites.map(|site| {
         let local = view.tasks(site).iter();
         let local = local.filter(|(_, target)| matches!(target, Target::Here(_)));
         (site, local.map(|(id, _)| id.to_string()).collect())
-    })
+    });
+    let offered: BTreeMap<&String, Vec<String>> = offered.collect();
+    serde_json::to_string(&offered).unwrap_or_default()
 }
 
-fn task_ids(view: &RoutingTable) -> String {
-    serde_json::to_string(&offered(view).collect::<BTreeMap<_, _>>()).unwrap_or_default()
-}
-
-fn task_counts(view: &RoutingTable) -> String {
-    let counts = offered(view).map(|(site, tasks)| (site, tasks.len()));
-    serde_json::to_string(&counts.collect::<BTreeMap<_, _>>()).unwrap_or_default()
-}
-
-/// Connects to the requested task, or to any task for a caller of version 0.2.0, and relays bytes both ways.
+/// Connects to the requested task, and relays bytes both ways.
 async fn tunnel(shared: &Shared, request: Request<Incoming>) -> Reply {
     let view = shared.now();
     let site = request.uri().authority();
@@ -180,44 +172,33 @@ async fn tunnel(shared: &Shared, request: Request<Incoming>) -> Reply {
     let Some(site) = site.filter(|site| !site.closed) else {
         return status(StatusCode::NOT_FOUND);
     };
-    let addresses = match request.headers().get(TASK_HEADER) {
-        Some(id) => {
-            let id = id.to_str().ok().and_then(|id| id.parse::<TaskId>().ok());
-            match id.and_then(|id| view.target(&site.id, id)) {
-                Some(Target::Here(address)) => vec![address],
-                _ => Vec::new(),
-            }
-        }
-        None => {
-            let balancer = view.balancer(&site.id);
-            balancer
-                .map(|balancer| balancer.local_tasks())
-                .unwrap_or_default()
-        }
+    let id = request.headers().get(TASK_HEADER);
+    let Some(id) = id.and_then(|id| id.to_str().ok()?.parse::<TaskId>().ok()) else {
+        return status(StatusCode::BAD_REQUEST);
     };
-    let mut last_error = "the task is being stopped".to_owned();
-    for address in addresses {
-        match connect_to_task(address, view.overlay.get(&address).copied()).await {
-            Ok(mut task) => {
-                if request.headers().contains_key(TASK_HEADER) {
-                    task.resets = Resets::ToMarker;
-                }
-                // The caller cannot cancel a tunnel that is blocked, so it must end soon after the caller's timeout.
-                let timeout = site.timeout.unwrap_or_default().max(DEFAULT_TIMEOUT) + PING_TIMEOUT;
-                let running = Arc::clone(&shared.tunnels);
-                spawn_connection(async move {
-                    if let Ok(stream) = hyper::upgrade::on(request).await {
-                        relay(TokioIo::new(stream), task, timeout).await;
-                    }
-                    drop(running);
-                });
-                return status(StatusCode::OK);
-            }
-            Err(error) => last_error = error,
+    let Some(Target::Here(address)) = view.target(&site.id, id) else {
+        return unavailable("the task is being stopped");
+    };
+    let mut task = match connect_to_task(address, view.overlay.get(&address).copied()).await {
+        Ok(task) => task,
+        Err(error) => return unavailable(&error),
+    };
+    task.resets = Resets::ToMarker;
+    // The caller cannot cancel a tunnel that is blocked, so it must end soon after the caller's timeout.
+    let timeout = site.timeout.unwrap_or_default().max(DEFAULT_TIMEOUT) + PING_TIMEOUT;
+    let running = Arc::clone(&shared.tunnels);
+    spawn_connection(async move {
+        if let Ok(stream) = hyper::upgrade::on(request).await {
+            relay(TokioIo::new(stream), task, timeout).await;
         }
-    }
+        drop(running);
+    });
+    status(StatusCode::OK)
+}
+
+fn unavailable(error: &str) -> Reply {
     let mut reply = status(StatusCode::SERVICE_UNAVAILABLE);
-    if let Ok(error) = last_error.parse() {
+    if let Ok(error) = error.parse() {
         reply.headers_mut().insert(ERROR_HEADER, error);
     }
     reply
@@ -238,9 +219,9 @@ mod tests {
         let shared = Shared::new();
         let tasks = [("web".to_owned(), vec!["172.18.0.3:80".parse().unwrap()])];
         shared.change(|view| view.instances = Arc::new(tasks.into()));
-        assert_eq!(task_counts(&shared.now()), r#"{"web":1}"#);
+        let (id, _) = shared.now().tasks("web")[0];
+        assert_eq!(task_ids(&shared.now()), format!(r#"{{"web":["{id}"]}}"#));
         shared.change(|view| view.stops = true);
-        assert_eq!(task_counts(&shared.now()), "{}");
         assert_eq!(task_ids(&shared.now()), "{}");
     }
 }

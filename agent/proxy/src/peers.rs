@@ -54,20 +54,16 @@ pub(crate) const READ_BUFFER: usize = 64 * 1024;
 pub(crate) const WINDOW: u32 = (1 << 31) - 1;
 /// The longest list of tasks, in bytes.
 const MAX_LIST: usize = 1024 * 1024;
-const MAX_TASKS_PER_SITE: usize = 10_000;
 const MAX_CHALLENGE: usize = 4096;
 /// Lists the task IDs of each site.
 pub(crate) const TASK_IDS: &str = "/task-ids";
-/// Lists the number of tasks of each site. Version 0.2.0 knows only this path.
-pub(crate) const TASK_COUNTS: &str = "/tasks";
 /// The prefix of an ACME challenge token.
 pub(crate) const CHALLENGES: &str = "/challenges/";
 /// The request header with the ID of the task to connect to.
 pub(crate) const TASK_HEADER: HeaderName = HeaderName::from_static("swarmer-task");
 /// The response header with the reason why the remote proxy could not connect.
 pub(crate) const ERROR_HEADER: HeaderName = HeaderName::from_static("swarmer-error");
-/// The list of tasks has this header if the proxy accepts a connection from each thread. Proxies before version
-/// 0.4.0 accept only 20 connections from one address.
+/// Without this header on the list of tasks, a proxy of version 0.7.0 opens only one connection for all its threads.
 pub(crate) const PER_THREAD_HEADER: HeaderName = HeaderName::from_static("swarmer-per-thread");
 
 type Sender = SendRequest<Empty<Bytes>>;
@@ -82,8 +78,7 @@ pub(crate) struct Peers {
 struct Connections {
     address: SocketAddr,
     control: Sender,
-    /// `None`: the tunnels use the control connection.
-    of_threads: Option<HashMap<ThreadId, ThreadConnection>>,
+    of_threads: HashMap<ThreadId, ThreadConnection>,
     handshakes: Arc<Semaphore>,
 }
 
@@ -108,21 +103,18 @@ pub(crate) enum PeerError {
 }
 
 impl Peers {
-    /// Opens a tunnel to a task of the site on that node. `task` is `None` for a proxy of version 0.2.0.
+    /// Opens a tunnel to a task of the site on that node.
     pub(crate) async fn open(
         &self,
         own: Option<&Own>,
         node: NodeId,
         site: &str,
-        task: Option<TaskId>,
+        task: TaskId,
     ) -> Result<Stream, PeerError> {
         let mut sender = self
             .for_tunnels(own.ok_or(PeerError::Closed)?, node)
             .await?;
-        let mut request = Request::connect(site);
-        if let Some(task) = task {
-            request = request.header(TASK_HEADER, task.to_string());
-        }
+        let request = Request::connect(site).header(TASK_HEADER, task.to_string());
         let response = send(&mut sender, request).await?;
         if response.status() != StatusCode::OK {
             let error = response.headers().get(ERROR_HEADER);
@@ -132,8 +124,7 @@ impl Peers {
             });
         }
         let stream = TokioIo::new(hyper::upgrade::on(response).await?);
-        let resets = task.map_or(Resets::FromZeroByte, |_| Resets::FromMarker);
-        Ok(Box::new(TaskStream::new(stream, resets)))
+        Ok(Box::new(TaskStream::new(stream, Resets::FromMarker)))
     }
 
     /// Returns this thread's connection to the node, and opens it if necessary.
@@ -141,10 +132,8 @@ impl Peers {
         let (address, connection, handshakes) = {
             let mut open = self.open.lock();
             let peer = open.get_mut(&node).ok_or(PeerError::Closed)?;
-            let Some(of_threads) = &mut peer.of_threads else {
-                return Ok(peer.control.clone());
-            };
-            let connection = of_threads.entry(std::thread::current().id()).or_default();
+            let thread = std::thread::current().id();
+            let connection = peer.of_threads.entry(thread).or_default();
             (
                 peer.address,
                 Arc::clone(connection),
@@ -318,19 +307,14 @@ async fn receive_tasks(
     own: &Own,
 ) -> Result<std::convert::Infallible, PeerError> {
     let (mut sender, _connection) = connect(id, address, own, true).await?;
-    let mut response = send(&mut sender, Request::get(TASK_IDS)).await?;
-    let is_old = response.status() == StatusCode::NOT_FOUND;
-    if is_old {
-        response = send(&mut sender, Request::get(TASK_COUNTS)).await?;
-    }
+    let response = send(&mut sender, Request::get(TASK_IDS)).await?;
     if response.status() != StatusCode::OK {
         return Err(PeerError::Refused(response.status()));
     }
-    let is_per_thread = response.headers().contains_key(PER_THREAD_HEADER);
     let connections = Connections {
         address,
         control: sender,
-        of_threads: is_per_thread.then(HashMap::new),
+        of_threads: HashMap::new(),
         handshakes: Arc::new(Semaphore::new(HANDSHAKES_AT_ONCE)),
     };
     peers.open.lock().insert(id, connections);
@@ -346,7 +330,7 @@ async fn receive_tasks(
             return Err(PeerError::Invalid);
         }
         while let Some(end) = line.iter().position(|byte| *byte == b'\n') {
-            let tasks = parse(&line[..end], is_old).ok_or(PeerError::Invalid)?;
+            let tasks = parse(&line[..end]).ok_or(PeerError::Invalid)?;
             line.drain(..=end);
             shared.change(|view| {
                 Arc::make_mut(&mut view.elsewhere).insert(id, tasks);
@@ -358,15 +342,10 @@ async fn receive_tasks(
     Err(PeerError::Closed)
 }
 
-fn parse(line: &[u8], is_old: bool) -> Option<RemoteTasks> {
-    if is_old {
-        let counts: BTreeMap<String, usize> = serde_json::from_slice(line).ok()?;
-        let unnamed = |(site, count): (_, usize)| (site, vec![None; count.min(MAX_TASKS_PER_SITE)]);
-        return Some(counts.into_iter().map(unnamed).collect());
-    }
+fn parse(line: &[u8]) -> Option<RemoteTasks> {
     let sites: BTreeMap<String, Vec<String>> = serde_json::from_slice(line).ok()?;
     let sites = sites.into_iter().map(|(site, ids)| {
-        let ids = ids.iter().map(|id| id.parse().ok().map(Some));
+        let ids = ids.iter().map(|id| id.parse().ok());
         Some((site, ids.collect::<Option<_>>()?))
     });
     sites.collect()
@@ -377,11 +356,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn task_lists_of_both_versions_are_read() {
-        let old = parse(br#"{"web":2}"#, true).unwrap();
-        assert_eq!(old["web"], [None, None]);
-        let new = parse(br#"{"web:81":["00000000000000ff"]}"#, false).unwrap();
-        assert_eq!(new["web:81"], ["ff".parse().ok()]);
-        assert!(parse(br#"{"web":["no"]}"#, false).is_none());
+    fn a_task_list_is_read_unless_an_id_is_invalid() {
+        let tasks = parse(br#"{"web:81":["00000000000000ff"]}"#).unwrap();
+        assert_eq!(tasks["web:81"], ["ff".parse().unwrap()]);
+        assert!(parse(br#"{"web":["no"]}"#).is_none());
     }
 }

@@ -25,8 +25,8 @@ use crate::metrics::Counters;
 /// For this long after a site's last task on this node has stopped, a replacement may start here.
 const REPLACEMENT: Duration = Duration::from_secs(30);
 
-/// The tasks of another node, by site ID. A proxy of version 0.2.0 reports no task IDs.
-pub(crate) type RemoteTasks = BTreeMap<String, Vec<Option<TaskId>>>;
+/// The tasks of another node, by site ID.
+pub(crate) type RemoteTasks = BTreeMap<String, Vec<TaskId>>;
 
 #[derive(Clone, Default)]
 pub(crate) struct RoutingTable {
@@ -285,8 +285,7 @@ impl RoutingTable {
         for (node, sites) in self.elsewhere.iter() {
             for (site, tasks) in sites {
                 for task in tasks {
-                    let id = task.unwrap_or_else(|| TaskId::of_node(*node));
-                    add(site, (id, Target::There(*node, *task)));
+                    add(site, (*task, Target::There(*node, *task)));
                 }
             }
         }

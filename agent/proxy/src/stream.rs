@@ -53,8 +53,6 @@ pub(crate) enum Resets {
     ToMarker,
     /// The caller's end of a tunnel.
     FromMarker,
-    /// A proxy of version 0.2.0 sends a single zero byte in place of a response.
-    FromZeroByte,
     /// The marker was read, and the stream has ended.
     Reported,
 }
@@ -112,11 +110,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for TaskStream<S> {
             return Poll::Ready(Ok(()));
         }
         let read = ready!(Pin::new(&mut self.stream).poll_read(context, buffer));
-        if resets == Resets::FromZeroByte {
-            self.resets = Resets::AsErrors;
-        }
         let is_reset = match (&buffer.filled()[before..], resets) {
-            ([0], Resets::FromZeroByte) | (RESET_MARKER, Resets::FromMarker) => true,
+            (RESET_MARKER, Resets::FromMarker) => true,
             ([], _) => {
                 (self.at_end)(&self.stream);
                 // The kernel reports a reset only once, and a write may have received it.
@@ -178,16 +173,11 @@ mod tests {
     use super::*;
 
     /// Uploads to a task that has sent `response` and closed the connection, and then reads.
-    async fn read_after_close(response: &[u8], is_old: bool) -> io::Result<Vec<u8>> {
+    async fn read_after_close(response: &[u8]) -> io::Result<Vec<u8>> {
         let (near, mut far) = tokio::io::duplex(64);
         far.write_all(response).await?;
         drop(far);
-        let resets = if is_old {
-            Resets::FromZeroByte
-        } else {
-            Resets::FromMarker
-        };
-        let mut stream = TaskStream::new(near, resets);
+        let mut stream = TaskStream::new(near, Resets::FromMarker);
         stream.write_all(&[1; 1000]).await?;
         let mut read = Vec::new();
         stream.read_to_end(&mut read).await?;
@@ -196,16 +186,13 @@ mod tests {
 
     #[tokio::test]
     async fn an_early_response_is_read_although_writing_fails() {
-        assert_eq!(read_after_close(b"413", false).await.unwrap(), b"413");
+        assert_eq!(read_after_close(b"413").await.unwrap(), b"413");
     }
 
     #[tokio::test]
-    async fn only_a_single_zero_byte_from_an_old_proxy_is_a_reset() {
-        let reset = read_after_close(&[0], true).await.unwrap_err();
+    async fn only_the_marker_is_a_reset() {
+        let reset = read_after_close(RESET_MARKER).await.unwrap_err();
         assert_eq!(reset.kind(), ErrorKind::ConnectionReset);
-        let settings_frame = [0, 0, 0, 4, 0, 0, 0, 0, 0];
-        let read = read_after_close(&settings_frame, true).await;
-        assert_eq!(read.unwrap(), settings_frame);
-        assert_eq!(read_after_close(&[0], false).await.unwrap(), [0]);
+        assert_eq!(read_after_close(&[0]).await.unwrap(), [0]);
     }
 }
