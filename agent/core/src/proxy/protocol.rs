@@ -48,8 +48,7 @@ pub enum AgentMessage {
     Certificate(String, Option<Keys>),
     /// The responses to ACME challenges, by token.
     Challenges(BTreeMap<String, String>),
-    /// The overlay addresses of the `Instances` that listen only there. They are a message of their own, because a
-    /// proxy of version 0.2.0 would connect to a real host that has the same address.
+    /// The overlay addresses of the `Instances` that listen only there.
     Overlay(BTreeMap<SocketAddr, IpAddr>),
     /// The node is leaving the cluster. A `Serve` that enables the proxy cancels this.
     Leaving,

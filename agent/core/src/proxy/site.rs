@@ -10,8 +10,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::names::Place;
 use crate::model::duration;
 
-/// The newest [`Site::needs`] that this program implements.
-const IMPLEMENTED: Version = Version::new(0, 4, 0);
+/// The version of the format of sites. A proxy or an agent closes every site that needs a later one, so raising it
+/// interrupts all sites during an upgrade.
+pub const FORMAT: Version = Version::new(0, 4, 0);
 
 /// One port of a service. A service whose host names lead to several ports has one site for each port.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,7 +36,7 @@ pub struct Site {
     pub stopped: bool,
     /// A label is invalid. It may be the one that restricts access, so all requests are refused.
     pub closed: bool,
-    /// The oldest version that implements all of the site's labels. Older programs see the site as closed.
+    /// The [`FORMAT`] of the program that has read the site's labels.
     pub needs: Option<Version>,
     /// The label `swarmer.timeout`. `None`: the proxy's default applies.
     pub timeout: Option<Duration>,
@@ -101,8 +102,8 @@ impl Site {
     }
 }
 
-/// Version 0.2.0 ignores the fields that it does not know, and would serve a site without its authentication. A
-/// site with newer labels is therefore sent as closed, and only a reader that implements the labels opens it.
+/// A reader that ignored a field could serve a site without its authentication. A site is therefore sent as closed,
+/// and only a reader that implements its format opens it. Version 0.7.0 sends and reads sites in this way.
 impl Serialize for Site {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let sent = Self {
@@ -118,7 +119,7 @@ impl<'de> Deserialize<'de> for Site {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut site = Self::deserialize(deserializer)?;
         if let Some(needs) = &site.needs {
-            site.closed = *needs > IMPLEMENTED;
+            site.closed = *needs > FORMAT;
         }
         Ok(site)
     }
@@ -203,13 +204,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_reader_that_implements_the_labels_opens_a_site() {
+    fn only_a_reader_that_implements_the_format_opens_a_site() {
         let future = Version::new(99, 0, 0);
-        for (needs, closed, closed_for_old, closed_for_us) in [
+        for (needs, closed, is_sent_closed, closed_for_us) in [
             (None, false, false, false),
             (None, true, true, true),
-            (Some(IMPLEMENTED), false, true, false),
-            (Some(IMPLEMENTED), true, true, true),
+            (Some(FORMAT), false, true, false),
+            (Some(FORMAT), true, true, true),
             (Some(future), false, true, true),
         ] {
             let site = Site {
@@ -219,12 +220,9 @@ mod tests {
             };
             let read = |sent| serde_json::from_value::<Site>(sent).unwrap();
             let sent = json!(site);
-            assert_eq!(sent["closed"], closed_for_old, "{site:?}");
+            assert_eq!(sent["closed"], is_sent_closed, "{site:?}");
             // A server sends the site to an agent, which sends it on to its proxy.
             assert_eq!(read(json!(read(sent.clone()))).closed, closed_for_us);
-            // An agent of version 0.2.0 drops the newer fields on the way.
-            let relayed = read(json!({ "closed": sent["closed"] }));
-            assert_eq!(relayed.closed, closed_for_old, "{site:?}");
         }
     }
 }

@@ -32,13 +32,9 @@ impl ProxyCommands<'_> {
         if let Some(directory) = setting.directory()
             && !options.is_empty()
         {
-            options.check(&members).map_err(ProxyError::Wrong)?;
+            options.check().map_err(ProxyError::Wrong)?;
             has_new_options =
                 change_options(self.store, self.authority, directory, options).await?;
-        }
-        // The leader retains a certificate when it replaces one, but not if it has version 0.2.0.
-        for (name, (current, _)) in records::certificates(&state)? {
-            records::retain(self.store, &name, &current, &setting.ca).await?;
         }
         records::set(self.store, by, Some(&setting)).await?;
         if has_new_options {

@@ -7,7 +7,7 @@ use tokio::time::timeout;
 
 use swarmer_runtime::task::Shutdown;
 
-/// A proxy that has not begun to drain after this long is of version 0.2.0, or has nothing to drain.
+/// A proxy that has not begun to drain after this long has nothing to drain.
 const ACKNOWLEDGEMENT: Duration = Duration::from_secs(1);
 /// The longest wait for the notice period and the running requests.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(45);

@@ -108,7 +108,7 @@ impl Link {
             };
             match serving.await {
                 Ok(()) => {}
-                // The proxy is about to start, or this machine has an older image without it.
+                // The proxy is about to start, or is not installed.
                 Err(ProxyError::Socket(error)) if is_absent(&error) => {}
                 Err(error) if errors.is_due(&error.to_string()) => {
                     tracing::warn!(%error, "cannot send the configuration to this node's proxy");
@@ -239,21 +239,8 @@ impl Link {
         self.report.set(facts::PROXY_TRAFFIC, fact);
     }
 
-    /// Servers of version 0.2.0 read only the first of the two facts, so it repeats the lasting problems.
     fn report_problems(&self, problems: &[Trouble], unreachable: &[Unreachable]) {
-        let lasting = unreachable
-            .iter()
-            .filter(|unreachable| !unreachable.starting);
-        let lasting = lasting.map(|unreachable| {
-            let why = format!(
-                "{}. {}",
-                unreachable.error,
-                unreachable.fix.trim_end_matches('.')
-            );
-            Trouble::Service(unreachable.service.clone(), why)
-        });
-        let problems: Vec<Trouble> = lasting.chain(problems.iter().cloned()).collect();
-        let problems = (!problems.is_empty()).then_some(problems);
+        let problems = (!problems.is_empty()).then(|| problems.to_vec());
         let unreachable = (!unreachable.is_empty()).then(|| unreachable.to_vec());
         self.report.set(facts::PROXY_TROUBLES, problems);
         self.report.set(PROXY_UNREACHABLE, unreachable);
@@ -433,7 +420,6 @@ impl Known {
     /// The message that opens or closes the ports. It follows the host names.
     fn serve_message(&self, is_leaving: bool, is_closed: bool) -> Option<(String, AgentMessage)> {
         let message = match &self.news {
-            // This also closes the ports of a proxy of version 0.2.0, which ignores `Leaving`.
             _ if is_closed => AgentMessage::Serve {
                 web: false,
                 trusted: Vec::new(),

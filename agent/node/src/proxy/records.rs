@@ -1,5 +1,4 @@
-//! The proxy's settings and certificates in the cluster state. Agents of 0.1.0 store these internal
-//! entries without reading them.
+//! The proxy's settings and certificates in the cluster state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
@@ -96,8 +95,6 @@ pub fn preflight(
     let mut preflight = Preflight::of(&present, wanted, setting.as_ref(), zones);
     present.retain(|service| !wanted.contains_key(&service.name));
     preflight.check_removed(removed, &present);
-    let members: Vec<_> = state.members().map(AsRef::as_ref).collect();
-    preflight.check_members(wanted, &members);
     Ok(preflight)
 }
 
@@ -153,7 +150,7 @@ pub(super) async fn replace(
 }
 
 /// Retains `current` if a certificate from the issuer `successor` would otherwise destroy it.
-pub(super) async fn retain(
+async fn retain(
     store: &Store,
     name: &str,
     current: &Certificate,

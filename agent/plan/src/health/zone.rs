@@ -76,7 +76,7 @@ impl<'s> ZoneHealth<'s> {
                         .next("Check the server and its port 80. If the server is gone for good, change the record at once, because the address's next owner could answer for the zone."));
                 } else if self.fails(address, |report| &report.without_dns) == Some(true) {
                     findings.push(Finding::warns(codes::ZONE_DNS_UNREACHABLE, name, format!("does not answer for {} at {address}", zone.name))
-                        .next("Open port 53 for UDP and TCP at your provider, and with `ufw allow 53`. The address must be that of a server with version 0.5.0 or later."));
+                        .next("Open port 53 for UDP and TCP at your provider, and with `ufw allow 53`. The address must be that of a server."));
                 }
             }
         }

@@ -1,19 +1,14 @@
 //! The options for an ACME CA: a contact address, a private root certificate, and external account binding (EAB,
-//! RFC 8555, section 7.3.4). They are stored per CA, apart from the setting, so they survive a change of CA and
-//! servers of version 0.2.0.
+//! RFC 8555, section 7.3.4). They are stored per CA, apart from the setting, so they survive a change of CA.
 
-use semver::Version;
 use serde::{Deserialize, Deserializer, Serialize};
 use swarmer_core::config::Secret;
-use swarmer_core::model::{Member, Role, version_of};
 use swarmer_core::state::Record;
 
 /// One record per URL of an ACME directory.
 pub const CA_OPTIONS: Record<CaOptions> = Record::new("entry/ca-options/");
 /// One record per URL of an ACME directory.
 pub const REGISTRATIONS: Record<Registration> = Record::new("entry/registration/");
-/// An older leader would order without the options.
-const SINCE: Version = Version::new(0, 3, 0);
 
 /// An empty field is not set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,8 +74,8 @@ impl CaOptionsChange {
             && !self.reset_ca_options
     }
 
-    /// Refuses invalid values, and a cluster in which a server would ignore the options.
-    pub fn check(&self, members: &[&Member]) -> Result<(), String> {
+    /// Refuses invalid values.
+    pub fn check(&self) -> Result<(), String> {
         let has_key_id = self.eab_key_id.as_ref().map(|id| !id.trim().is_empty());
         if has_key_id != self.eab_hmac_key.as_ref().map(|_| true) {
             return Err("external account binding needs both a key ID and an HMAC key: copy both from your CA".to_owned());
@@ -90,17 +85,7 @@ impl CaOptionsChange {
                 "the contact {contact:?} is not an email address: give one address, such as ops@example.com"
             ));
         }
-        let servers = members.iter().filter(|member| member.role == Role::Server);
-        let older = servers.filter(|server| version_of(server) < SINCE);
-        let older: Vec<&str> = older.map(|server| server.name.as_str()).collect();
-        if older.is_empty() {
-            Ok(())
-        } else {
-            Err(format!(
-                "a contact, a CA's root and external account binding need swarmer version {SINCE} on all servers: upgrade {} first",
-                older.join(", ")
-            ))
-        }
+        Ok(())
     }
 
     /// The options after this change. `encrypted_hmac_key` is [`Self::eab_hmac_key`] as it is stored.
@@ -133,7 +118,6 @@ fn is_email(text: &str) -> bool {
 mod tests {
     use serde_json::{Value, json};
 
-    use super::super::setting::fixtures::member;
     use super::*;
 
     fn change(json: Value) -> CaOptionsChange {
@@ -141,9 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_options_and_old_servers_are_refused() {
-        let new = member(1, "s1", Role::Server, "0.3.0");
-        let worker = member(2, "w1", Role::Worker, "0.2.0");
+    fn invalid_options_are_refused() {
         for (json, is_valid) in [
             (json!({ "contact": "ops+acme@example.com" }), true),
             (json!({ "contact": "ops" }), false),
@@ -154,12 +136,9 @@ mod tests {
             (json!({ "eab_key_id": "1" }), false),
             (json!({ "eab_hmac_key": "a2V5" }), false),
         ] {
-            let checked = change(json.clone()).check(&[&new, &worker]);
+            let checked = change(json.clone()).check();
             assert_eq!(checked.is_ok(), is_valid, "{json}");
         }
-        let old = member(3, "s2", Role::Server, "0.2.0");
-        let error = change(json!({ "contact": "a@b.c" })).check(&[&new, &old]);
-        assert!(error.unwrap_err().contains("upgrade s2 first"));
     }
 
     #[test]

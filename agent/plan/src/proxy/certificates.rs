@@ -28,7 +28,6 @@ const KEPT: u64 = 30 * DAY;
 
 /// The certificate of one host name, and the state of the order for its successor. Times are in Unix seconds.
 ///
-/// Servers of version 0.2.0 rewrite this record and drop unknown fields, so new data needs another record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Certificate {

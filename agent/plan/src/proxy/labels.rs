@@ -1,11 +1,10 @@
-//! The `swarmer.` labels of a Swarm service: which ones exist, since which version, and what they configure.
+//! The `swarmer.` labels of a Swarm service: which ones exist, and what they configure.
 
 use std::collections::BTreeMap;
 
-use semver::Version;
 use swarmer_core::config::distance;
 use swarmer_core::proxy::names::Place;
-use swarmer_core::proxy::site::{BackendProtocol, Site};
+use swarmer_core::proxy::site::{self, BackendProtocol, Site};
 
 use super::label_values as values;
 use super::label_values::{AuthEndpoint, boolean, list};
@@ -39,35 +38,29 @@ const CHECK: &str = "swarmer.check";
 const HEADERS: &str = "swarmer.headers.NAME";
 const HEADER_PREFIX: &str = "swarmer.headers.";
 
-/// The first version with a proxy. Older nodes ignore all labels.
-pub(super) const FIRST_VERSION: Version = Version::new(0, 2, 0);
-const V0_3: Version = Version::new(0, 3, 0);
-const V0_4: Version = Version::new(0, 4, 0);
-/// Every `swarmer.` label of a service, also those of other features, with the version that introduced it. A node
-/// closes a service over a label that it does not know. The deploy therefore refuses a label that is not listed
-/// here, and one that is newer than any node.
-static LABELS: [(&str, Version); 21] = [
-    (HOST, FIRST_VERSION),
-    (PORT, FIRST_VERSION),
-    (REDIRECT, FIRST_VERSION),
-    (ALLOW, FIRST_VERSION),
-    (LOGIN, FIRST_VERSION),
-    (REMOVE_LOGIN_HEADER, V0_3),
-    (TIMEOUT, V0_3),
-    (PROTOCOL, V0_3),
-    (STICKY, V0_3),
-    (STRIP_PREFIX, V0_3),
-    (FORWARD_AUTH, V0_3),
-    (IDENTITY_HEADERS, V0_3),
-    (COMPRESS, V0_3),
-    (HEADERS, V0_3),
-    (CHECK, V0_4),
-    (FAILOVER_LABEL, V0_3),
-    (COPY_LABEL, V0_4),
-    (CRON_LABEL, V0_3),
-    (TIME_ZONE_LABEL, V0_3),
-    (TIMEOUT_LABEL, V0_3),
-    (API_LABEL, Version::new(0, 6, 0)),
+/// Every `swarmer.` label of a service, also those of other features.
+const LABELS: [&str; 21] = [
+    HOST,
+    PORT,
+    REDIRECT,
+    ALLOW,
+    LOGIN,
+    REMOVE_LOGIN_HEADER,
+    TIMEOUT,
+    PROTOCOL,
+    STICKY,
+    STRIP_PREFIX,
+    FORWARD_AUTH,
+    IDENTITY_HEADERS,
+    COMPRESS,
+    HEADERS,
+    CHECK,
+    FAILOVER_LABEL,
+    COPY_LABEL,
+    CRON_LABEL,
+    TIME_ZONE_LABEL,
+    TIMEOUT_LABEL,
+    API_LABEL,
 ];
 
 /// Words from the configuration of Traefik and nginx, each with the label that does the same.
@@ -101,28 +94,10 @@ pub fn is_ours(key: &str) -> bool {
         && !job_labels::LABELS.contains(&key)
 }
 
-/// The oldest version that understands this label with this value. `None`: the label is unknown.
-pub(super) fn introduced_in(key: &str, value: &str) -> Option<Version> {
-    let is_new_route = |route: &str| {
-        let route = values::route(route);
-        route.is_ok_and(|(place, port)| port.is_some() || place.path.contains("/."))
-    };
-    if key == HOST && values::words(value).any(is_new_route) {
-        return Some(V0_3);
-    }
-    let key = if key.starts_with(HEADER_PREFIX) {
-        HEADERS
-    } else {
-        key
-    };
-    let known = LABELS.iter().find(|(name, _)| *name == key);
-    known.map(|(_, version)| version.clone())
-}
-
 /// The known label that `key` is a misspelling of.
 pub(crate) fn misspelled(key: &str) -> Option<&'static str> {
     let key = key.to_ascii_lowercase();
-    let distances = LABELS.iter().map(|(name, _)| (distance(&key, name), *name));
+    let distances = LABELS.iter().map(|name| (distance(&key, name), *name));
     let (edits, name) = distances.min()?;
     (edits <= 2).then_some(name)
 }
@@ -135,10 +110,7 @@ fn unknown_label(key: &str) -> String {
     let nearest = misspelled(key).filter(|_| !is_exact);
     match nearest.or(synonym.map(|(_, label)| *label)) {
         Some(label) => format!("unknown label; use {label} instead"),
-        None => {
-            let names: Vec<&str> = LABELS.iter().map(|(name, _)| *name).collect();
-            format!("unknown label; use one of {}", names.join(", "))
-        }
+        None => format!("unknown label; use one of {}", LABELS.join(", ")),
     }
 }
 
@@ -161,13 +133,12 @@ pub(super) struct ServiceLabels {
 impl ServiceLabels {
     pub(super) fn read(labels: &BTreeMap<String, String>) -> Self {
         let mut parsed = Self::default();
+        parsed.shared.needs = Some(site::FORMAT);
         // The labels are sorted, so `swarmer.host` is read before `swarmer.strip-prefix`.
         for (key, value) in labels.iter().filter(|(key, _)| is_ours(key)) {
             if let Err(error) = parsed.add(key, value) {
                 parsed.errors.push(format!("{key}: {error}"));
             }
-            let needs = introduced_in(key, value).filter(|version| *version > FIRST_VERSION);
-            parsed.shared.needs = parsed.shared.needs.take().max(needs);
         }
         if parsed.errors.is_empty() {
             parsed.errors.extend(parsed.contradiction());
@@ -367,7 +338,7 @@ mod tests {
 
     #[test]
     fn every_listed_label_is_known_to_the_parser() {
-        for (name, _) in &LABELS {
+        for name in LABELS {
             assert!(!error(name, "1").contains("unknown label"), "{name}");
         }
     }

@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::labels::{
-    ALLOW, CREATED, FIRST_VERSION, FORWARD_AUTH, HOST, LOGIN, introduced_in, is_ours, misspelled,
-};
+use super::labels::{ALLOW, CREATED, FORWARD_AUTH, HOST, LOGIN, is_ours, misspelled};
 use super::setting::Setting;
 use super::sites::{auth_service_names, sites};
 use crate::access::containers::parse_access;
@@ -13,9 +11,7 @@ use crate::spec::labels::API_LABEL;
 use crate::spec::swarm::SwarmService;
 use crate::spec::views::{PortView, SpecView};
 use crate::stacks::stack_changes::StackProblem;
-use semver::Version;
 use serde_json::Value;
-use swarmer_core::model::{Member, version_of};
 use swarmer_core::proxy::names::Zones;
 use swarmer_core::proxy::site::Site;
 
@@ -107,41 +103,6 @@ impl Preflight {
         }
         preflight.sites = own;
         preflight
-    }
-
-    /// Refuses labels and values that some node does not know yet, because that node would close the service.
-    pub fn check_members(&mut self, wanted: &BTreeMap<String, Value>, members: &[&Member]) {
-        let version = |member: &&Member| (member.name.to_string(), version_of(member));
-        self.check_versions(wanted, &members.iter().map(version).collect::<Vec<_>>());
-    }
-
-    fn check_versions(&mut self, wanted: &BTreeMap<String, Value>, nodes: &[(String, Version)]) {
-        for (name, spec) in wanted {
-            for (key, value) in labels(spec) {
-                let needs = introduced_in(key, value);
-                let Some(needs) = needs.filter(|needs| *needs > FIRST_VERSION) else {
-                    continue;
-                };
-                let older = nodes.iter().filter(|(_, version)| *version < needs);
-                let older: Vec<String> = older
-                    .map(|(node, version)| format!("{node} ({version})"))
-                    .collect();
-                if older.is_empty() {
-                    continue;
-                }
-                let feature = if introduced_in(key, "") == Some(FIRST_VERSION) {
-                    format!("the value {value:?} of the label {key}")
-                } else {
-                    format!("the label {key}")
-                };
-                let what = format!(
-                    "{name}: {feature} needs Swarmer {needs} on every node, because older nodes block a service whose labels they do not understand. Upgrade these nodes first, or remove lost ones with `swarmer members remove`: {}",
-                    older.join(", ")
-                );
-                self.problems
-                    .push(stack_problem("needs_upgrade", name, what, true));
-            }
-        }
     }
 
     /// Reports labels that look like the proxy's, but have no effect.
@@ -323,32 +284,6 @@ mod tests {
         let mut stack = wanted("a.example.com", 8080);
         stack.get_mut("shop_web").unwrap()["Labels"][key] = json!(value);
         stack
-    }
-
-    #[test]
-    fn newer_labels_and_values_are_refused_until_all_nodes_are_upgraded() {
-        for (key, value, is_new) in [
-            ("swarmer.allow", "10.0.0.0/8", false),
-            ("swarmer.host", "a.com/x:1", false),
-            ("swarmer.host", "a.com b.com:9000", true),
-            ("swarmer.host", "a.com/.well-known/matrix", true),
-            ("swarmer.sticky", "false", true),
-            ("swarmer.headers.Server", "", true),
-            ("swarmer.failover", "off", true),
-            ("swarmer.cron", "@daily", true),
-        ] {
-            for minor in [1, 2, 3] {
-                let nodes = [("s1", 3), ("w1", minor)];
-                let nodes = nodes.map(|(name, minor)| (name.to_owned(), Version::new(0, minor, 0)));
-                let mut preflight = Preflight::default();
-                preflight.check_versions(&labelled(key, value), &nodes);
-                let ending = format!("remove`: w1 (0.{minor}.0)");
-                let mut problems = preflight.problems.iter();
-                let is_refused =
-                    problems.any(|problem| problem.fails && problem.what.ends_with(&ending));
-                assert_eq!(is_refused, is_new && minor < 3, "{key}: {value}, {minor}");
-            }
-        }
     }
 
     #[test]

@@ -7,7 +7,6 @@ use swarmer_core::state::Record;
 use super::certificates::{Certificate, Inventory};
 use super::setting::{directory_of, is_same_ca};
 
-/// Servers of version 0.2.0 neither read nor change these records.
 pub const RETAINED: Record<Certificate> = Record::new("entry/retained/");
 
 /// The record that retains the certificate of `issuer` for the host `name`.
@@ -143,7 +142,7 @@ mod tests {
             (LE, Some(issued(LE, 0, 900)), 100, false, true),
             (LE, Some(issued("cluster", 0, 900)), 200, false, true),
             (STAGING, Some(issued(STAGING, 0, 900)), 100, false, false),
-            // A leader of version 0.2.0 is about to overwrite the certificate in service.
+            // The leader is about to overwrite the certificate in service.
             (STAGING, Some(issued(LE, 0, 200)), 100, false, false),
         ] {
             let current: Vec<_> = current

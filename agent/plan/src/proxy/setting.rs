@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use ipnet::IpNet;
-use semver::Version;
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{Member, NodeId, Role, version_of};
+use swarmer_core::model::{Member, NodeId, Role};
 use swarmer_core::state::Record;
 
 use super::ca_options::CaOptionsChange;
@@ -14,9 +13,6 @@ use super::ca_options::CaOptionsChange;
 pub const SETTING: Record<Setting> = Record::new("entry/setting");
 /// The cluster's own CA, for laptops, tests and closed networks.
 pub const CLUSTER: &str = "cluster";
-
-/// Older servers do not store the labels of services, so no host name would be routed.
-const LABELS: Version = Version::new(0, 2, 0);
 
 const STAGING: &str = "letsencrypt-staging";
 const LETS_ENCRYPT: [(&str, &str); 2] = [
@@ -101,21 +97,11 @@ impl Setting {
         ))
     }
 
-    /// Resolves the workers' names to IDs. Refuses unknown workers, and servers that are too old.
+    /// Resolves the workers' names to IDs. Refuses unknown workers.
     pub fn admit(mut self, members: &[&Member]) -> Result<Self, String> {
-        let with_role = |role| members.iter().filter(move |member| member.role == role);
-        let older = with_role(Role::Server).filter(|server| version_of(server) < LABELS);
-        let older = older.map(|server| format!("{} ({})", server.name, server.version));
-        let older: Vec<String> = older.collect();
-        if !older.is_empty() {
-            return Err(format!(
-                "the proxy needs swarmer version {LABELS} on all servers: upgrade {} first",
-                older.join(", ")
-            ));
-        }
         self.ids.clear();
         for name in &self.nodes {
-            let mut workers = with_role(Role::Worker);
+            let mut workers = members.iter().filter(|member| member.role == Role::Worker);
             let worker = workers.find(|worker| worker.name.as_str().eq_ignore_ascii_case(name));
             let Some(worker) = worker else {
                 return Err(format!(
@@ -154,12 +140,12 @@ impl Setting {
 }
 
 #[cfg(test)]
-pub(super) mod fixtures {
+mod tests {
     use swarmer_core::model::{ClusterTime, KeyFingerprint, MemberStatus, Name, Ports};
 
     use super::*;
 
-    pub(crate) fn member(id: u128, name: &str, role: Role, version: &str) -> Member {
+    fn member(id: u128, name: &str, role: Role) -> Member {
         Member {
             id: NodeId::from_u128(id),
             name: Name::new(name).unwrap(),
@@ -170,15 +156,9 @@ pub(super) mod fixtures {
             boot: None,
             status: MemberStatus::Alive,
             since: ClusterTime(0),
-            version: version.to_owned(),
+            version: String::new(),
         }
     }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::fixtures::member;
-    use super::*;
 
     #[test]
     fn a_setting_is_stored_and_read_again_and_misspelt_keys_are_refused() {
@@ -191,8 +171,8 @@ mod tests {
 
     #[test]
     fn a_worker_gets_keys_only_if_it_is_the_one_that_was_named() {
-        let server = member(1, "s1", Role::Server, "0.2.0");
-        let worker = member(2, "w1", Role::Worker, "0.2.0");
+        let server = member(1, "s1", Role::Server);
+        let worker = member(2, "w1", Role::Worker);
         let all = [&server, &worker];
         let named = |name: &str| Setting {
             nodes: vec![name.to_owned()],
@@ -201,23 +181,13 @@ mod tests {
         let setting = named("W1").admit(&all).unwrap();
         assert!(setting.serves(&server) && setting.serves(&worker));
         assert!(setting.gone(&all).is_empty());
-        let other = member(3, "w1", Role::Worker, "0.2.0");
+        let other = member(3, "w1", Role::Worker);
         assert!(!setting.serves(&other));
         assert_eq!(setting.gone(&[&server, &other]), ["W1"]);
         for name in ["w2", "s1"] {
             let why = named(name).admit(&all).unwrap_err();
             assert!(why.contains(name), "{why}");
         }
-    }
-
-    #[test]
-    fn servers_that_do_not_store_labels_must_be_upgraded_first() {
-        let new = member(1, "s1", Role::Server, "0.2.0");
-        let old = member(2, "s2", Role::Server, "0.1.0");
-        let worker = member(3, "w1", Role::Worker, "0.1.0");
-        let why = Setting::default().admit(&[&new, &old]).unwrap_err();
-        assert!(why.contains("s2 (0.1.0)") && !why.contains("s1"), "{why}");
-        assert!(Setting::default().admit(&[&new, &worker]).is_ok());
     }
 
     #[test]

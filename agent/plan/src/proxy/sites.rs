@@ -295,8 +295,6 @@ mod tests {
             assert_eq!(auth.map(|auth| auth.name.as_str()), chosen, "{value}");
             assert!(auth.is_none_or(|auth| auth.port == Some(9091) && auth.places.is_empty()));
             assert_eq!(web.closed, chosen.is_none());
-            // Version 0.2.0 would ignore the authentication.
-            assert_eq!(serde_json::json!(web)["closed"], true);
         }
     }
 

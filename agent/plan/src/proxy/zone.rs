@@ -9,10 +9,8 @@ use swarmer_core::model::{Fact, PRIVATE_NETWORKS};
 use swarmer_core::state::Record;
 
 use super::certificates::{DAY, Inventory, covers};
-use semver::Version;
 
 pub const ZONE: Record<PublicZone> = Record::new("entry/zone");
-pub const INTRODUCED: Version = Version::new(0, 5, 0);
 /// The values of the pending DNS-01 challenges. They are deleted with those of HTTP-01.
 pub const DNS_CHALLENGES: &str = "entry/challenge/dns/";
 /// In seconds.

@@ -1,9 +1,9 @@
 //! `/v1/swarmer/entry-zone`, for `swarmer proxy zone`.
 
 use serde::Deserialize;
-use swarmer_core::model::{Subject, version_of};
+use swarmer_core::model::Subject;
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
-use swarmer_plan::proxy::zone::{INTRODUCED, PublicZone, ZONE, ZoneChange};
+use swarmer_plan::proxy::zone::{PublicZone, ZONE, ZoneChange};
 
 use super::swarm_services::record_event;
 use crate::http::Api;
@@ -29,12 +29,10 @@ fn check_cluster(api: &Api, zone: &str) -> Result<(), Problem> {
     let node = api.node();
     let mut servers = state.servers();
     let own = format!(".{}.{}", node.dc, node.stack);
-    let why = if let Some(unfit) =
-        servers.find(|server| version_of(server) < INTRODUCED || server.ports.dns != 53)
-    {
+    let why = if let Some(unfit) = servers.find(|server| server.ports.dns != 53) {
         format!(
-            "a public zone needs version {INTRODUCED} and DNS port 53 on all servers, but {} has {} and {}",
-            unfit.name, unfit.version, unfit.ports.dns
+            "a public zone needs DNS port 53 on all servers, but {} has port {}",
+            unfit.name, unfit.ports.dns
         )
     } else if state.servers().count() < 2 {
         "a public zone needs at least two servers: for one server, use an A record".to_owned()

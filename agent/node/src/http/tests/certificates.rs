@@ -24,8 +24,7 @@ impl Cluster {
     /// A server with one service that has these host names. Its proxy is still disabled.
     async fn new(hosts: &str) -> Self {
         let agent = TestAgent::new();
-        let mut server = member(NODE, "n1", Role::Server);
-        server.version = env!("CARGO_PKG_VERSION").to_owned();
+        let server = member(NODE, "n1", Role::Server);
         agent.leader.apply(Op::MemberJoin(Box::new(server)));
         let service = SwarmService {
             id: "1".to_owned(),
@@ -178,34 +177,6 @@ async fn switching_back_to_a_ca_needs_no_order() {
         .wait(|state| RETAINED.entries(state).next().is_none().then_some(()))
         .await;
     assert_eq!(cluster.orders().len(), 1);
-}
-
-#[tokio::test]
-async fn a_certificate_survives_a_change_of_ca_under_an_old_leader() {
-    let (_, first) = Cluster::with_certificate().await;
-    let cluster = Cluster::new(HOST).await;
-    let write = |by: &str| {
-        let by = by.to_owned();
-        let record = Certificate {
-            by,
-            ..first.clone()
-        };
-        cluster
-            .agent
-            .leader
-            .apply(CERTIFICATES.named(HOST).put(Some(&record), None).unwrap());
-    };
-    write(&cluster.ca.directory);
-    cluster.use_ca("cluster").await;
-    // Version 0.2.0 overwrites the record without retaining it.
-    write("cluster");
-    cluster.use_mock(json!({})).await;
-    cluster.run_renewal();
-    assert_eq!(
-        cluster.record(|record| record.by != "cluster").await.chain,
-        first.chain
-    );
-    assert!(cluster.orders().is_empty());
 }
 
 #[tokio::test]
