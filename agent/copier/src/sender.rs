@@ -48,7 +48,7 @@ pub struct Pass {
     pub sent: u64,
     /// The duration without the sync, which the final pass does not need.
     pub took: Duration,
-    /// The number of regular files. Nodes of version 0.2.0 do not report it.
+    /// The number of regular files.
     #[serde(default)]
     pub files: u64,
     #[serde(default)]

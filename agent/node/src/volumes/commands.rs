@@ -23,16 +23,16 @@ pub(super) enum VolumeCommand {
     Copier(CopierCommand),
     Restic(Environment, ResticCommand),
     /// Like `Lock`, but the job works in a scratch directory that is deleted afterwards, and the volume is not
-    /// locked. Version 0.2.0 does not know this request and the following ones.
+    /// locked.
     Scratch(String, u64),
     /// Fails if the name is taken. Answer: the volume's directory, if this request has already filled it.
     CheckNew(NewVolume),
     /// Creates the volume from the mirror that this stream has filled. Answer: its directory.
     CreateNew(NewVolume),
     /// Starts the replication service, and fails unless the host can store a replica. Answer: the bytes that the
-    /// replica may take. Version 0.3.0 does not know this request.
+    /// replica may take.
     PrepareReplica,
-    /// Deletes the volume with its mirror and all that was set aside. Version 0.4.0 does not know this request.
+    /// Deletes the volume with its mirror and all that was set aside.
     Delete,
 }
 
@@ -65,7 +65,6 @@ pub(super) enum DirectoryCommand {
     },
     DropMirror,
     /// Answer: whether nothing was written since `Install`.
-    /// Version 0.2.0 does not know this request and the following ones.
     IsUnwritten,
     /// Answer: whether the directory with this mark exists, in use or set aside.
     Has(u64),
@@ -74,12 +73,10 @@ pub(super) enum DirectoryCommand {
     /// Like `SetAside`, but the next container gets an empty volume instead of an error.
     Discard,
     /// Makes the mirror that this stream has filled the content of the mounted replica.
-    /// Version 0.3.0 does not know this request and the following one.
     InstallInReplica,
     /// Writes the volume's cached data to its disk.
     Flush,
     /// Answer: the backup counter of the directory with this mark.
-    /// Version 0.4.0 does not know this request and the following one.
     Counter(u64),
     /// Increments and syncs that counter. Answer: its new value.
     CountBackup {
@@ -101,9 +98,9 @@ pub(super) enum ContainerCommand {
     /// Stops the containers, with this grace period in seconds.
     Stop(u64),
     Pull(String),
-    /// Answer: those of these host paths that do not exist. Version 0.2.0 does not know this request.
+    /// Answer: those of these host paths that do not exist.
     MissingPaths(Vec<String>),
-    /// Like `Pull`. Answer: the error, if there was one. Version 0.2.0 does not know this request.
+    /// Like `Pull`. Answer: the error, if there was one.
     TryPull(String),
 }
 
@@ -126,11 +123,10 @@ pub(super) enum CopierCommand {
     /// Marks the mirror as complete. Both sides get it after the last pass.
     Seal(u64),
     /// Answer: the disk space that the data of the sending side takes, in bytes.
-    /// Version 0.2.0 does not know this request and the following one.
     Size,
     /// Answer: the usable bytes on the disk, and the bytes of the existing mirror, which a transfer reuses or deletes.
     Space,
-    /// Like `Receive`, into the mounted replica. Version 0.3.0 does not know this request.
+    /// Like `Receive`, into the mounted replica.
     ReceiveInReplica,
 }
 
@@ -150,7 +146,6 @@ pub(super) enum ResticCommand {
     /// From then on this stream sends the snapshot, not the volume's directory.
     Restore(String),
     /// Removes the locks that interrupted jobs on these hosts have left. Answer: [`Unlocked`].
-    /// Version 0.2.0 does not know this request and the following ones.
     Unlock(BTreeSet<String>),
     /// Like `Backup`. With `full`, all files are read again. Answer: [`Stored`].
     Store { time: u64, full: bool },

@@ -35,12 +35,6 @@ pub enum VolumeError {
     #[error("this operation was cancelled because another one has started on the volume")]
     Replaced,
     #[error(
-        "node {0} runs an older version of Swarmer, which cannot do this: upgrade the node first"
-    )]
-    OldNode(String),
-    #[error("{0}: the backup server runs an older version of Swarmer: finish the upgrade")]
-    OldBackupServer(String),
-    #[error(
         "the repository belongs to {0}, so this cluster does not write to it: choose another address"
     )]
     TakenOver(String),
@@ -49,7 +43,7 @@ pub enum VolumeError {
     Refused(String),
 }
 
-/// restic's errors arrive from other nodes as text, also from older versions, so only its wording identifies them.
+/// restic's errors arrive from other nodes as text, so only its wording identifies them.
 impl VolumeError {
     /// Whether no key of the repository matches the password.
     pub(crate) fn is_wrong_key(&self) -> bool {

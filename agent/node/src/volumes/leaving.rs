@@ -60,7 +60,7 @@ pub(crate) async fn evacuate(
     patience: Option<Duration>,
 ) -> bool {
     host.set_leaving(true, patience.is_none());
-    // Servers of older versions don't know the question, so it is only asked where it may matter.
+    // A node without volumes does not have to wait for a server.
     if !host.may_have_volumes() {
         return true;
     }

@@ -126,14 +126,8 @@ impl Link {
     fn answer<T: DeserializeOwned>(&self, item: &[u8]) -> Result<T> {
         let answer: std::result::Result<T, String> =
             serde_json::from_slice(item.get(1..).unwrap_or_default())?;
-        answer.map_err(|why| {
-            if why.contains("unknown variant") {
-                VolumeError::OldNode(self.name.clone())
-            } else {
-                // The text is shortened, because it is recorded in the cluster's state.
-                on(&self.name, &why[..why.floor_char_boundary(600)])
-            }
-        })
+        // The text is shortened, because it is recorded in the cluster's state.
+        answer.map_err(|why| on(&self.name, &why[..why.floor_char_boundary(600)]))
     }
 
     async fn send(&mut self, item: Bytes) -> Result {

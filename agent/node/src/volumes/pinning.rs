@@ -31,8 +31,8 @@ pub(crate) async fn change(store: &Store, mut edit: impl FnMut(&mut Pins)) -> Re
     store.update(PINS, edit).await
 }
 
-/// Forgets that the moves of these volumes were forced. A server of version 0.2.0 does not do that when it accepts
-/// the next move, which would then count as forced too.
+/// Forgets that the moves of these volumes were forced. Otherwise a move that begins while any later request
+/// is pending would count as forced too.
 pub(crate) async fn end_forced_moves(store: &Store, names: BTreeSet<String>) -> Result {
     let (pins, _) = PINS.read_or_default(&store.state())?;
     if !pins.forced_moves.is_disjoint(&names) {

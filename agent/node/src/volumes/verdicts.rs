@@ -15,13 +15,6 @@ use super::error::{Result, refused};
 use super::{pinning, start_guard};
 use crate::docker::LocalEngine;
 
-/// Whether any server knows the question. A worker would otherwise try one server after another in vain.
-pub(super) fn are_available(store: &Store) -> bool {
-    let is_old = |version: &str| ["0.1.", "0.2."].iter().any(|old| version.starts_with(old));
-    let state = store.state();
-    store.is_replica() || state.servers().any(|server| !is_old(&server.version))
-}
-
 /// The verdicts reflect every change that the cluster had recorded before this call.
 pub(super) async fn ask(
     store: &Store,

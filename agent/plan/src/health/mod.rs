@@ -32,7 +32,6 @@ pub mod slow_servers;
 mod start_guard;
 mod swarm;
 mod variables;
-mod volume_versions;
 mod volumes;
 pub mod zone;
 
@@ -88,7 +87,6 @@ pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
     findings.extend(offsite::findings(status));
     findings.extend(keys::findings(status));
     findings.extend(volumes::findings(status));
-    findings.extend(volume_versions::finding(status));
     findings.extend(proxy::findings(status));
     findings.extend(floating_ip::findings(status));
     findings.extend(zone::ZoneHealth::of(status).findings());

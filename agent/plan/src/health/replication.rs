@@ -1,6 +1,5 @@
 //! Findings about replicated volumes that hang, would not survive their node, or cannot grow.
 
-use semver::Version;
 use swarmer_core::model::{ClusterStatus, Finding, duration, is_alive, list};
 
 use super::servers;
@@ -12,8 +11,6 @@ use crate::volumes::replication::{Replication, promotion_cost};
 const FILLING: u8 = 85;
 /// The failure of an operator's request is reported for this many milliseconds.
 const REPORTED: u64 = 3_600_000;
-/// The first major and minor version that turns barriers off.
-const WITHOUT_BARRIERS: (u64, u64) = (0, 7);
 
 /// A node that is unreachable may be in the middle of its reset.
 pub(super) fn stuck(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<Finding> {
@@ -34,19 +31,9 @@ pub(super) fn stuck(status: &ClusterStatus, volume: &Summary, subject: &str) -> 
 }
 
 /// The warnings about the software on the volume's nodes.
-fn hazards(
-    status: &ClusterStatus,
-    owner: &str,
-    replication: &Replication,
-    subject: &str,
-) -> Vec<Finding> {
+fn hazards(owner: &str, replication: &Replication, subject: &str) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let member = status.member_named(owner);
-    let old = member
-        .and_then(|member| Version::parse(&member.version).ok())
-        .filter(|version| replication.mounted && (version.major, version.minor) < WITHOUT_BARRIERS)
-        .map(|version| format!("it runs version {version}: upgrade it"));
-    if let Some(why) = old.as_ref().or(replication.barriers.as_ref()) {
+    if let Some(why) = &replication.barriers {
         findings.push(
             Finding::warns(
                 codes::VOLUME_MAY_HANG,
@@ -88,7 +75,7 @@ pub(super) fn findings(status: &ClusterStatus, volume: &Summary, subject: &str) 
         .iter()
         .chain(failure.map(|failure| &failure.why));
     let causes: String = causes.map(|cause| format!(" {cause}.")).collect();
-    let mut findings = hazards(status, &volume.owner, replication, subject);
+    let mut findings = hazards(&volume.owner, replication, subject);
     if replication.enabled
         && !replication.stuck.contains(&volume.owner)
         && let Some(risk) = replication.risk.as_ref()
@@ -226,10 +213,7 @@ mod tests {
     #[test]
     fn f9_an_owner_with_barriers_is_a_warning() {
         let evidence = |findings| Some(with_code(findings, codes::VOLUME_MAY_HANG)?.evidence);
-        let of_version =
-            |version: &str| found(|_, status| status.members[3].version = version.into());
-        assert_eq!(evidence(of_version("0.7.0-rc.1")), None);
-        assert!(evidence(of_version("0.6.0")).unwrap().contains("0.6.0"));
+        assert_eq!(evidence(found(|_, _| {})), None);
         let reported = found(|pair, _| pair.owner.report.barriers = Some("it is old".into()));
         assert!(evidence(reported).unwrap().ends_with("because it is old."));
     }

@@ -96,7 +96,7 @@ fn periods(time: u64) -> [u64; 4] {
 pub struct BackupSize {
     pub time: u64,
     pub bytes: u64,
-    /// Unknown if the backup server runs version 0.2.0.
+    /// Unknown for the backups that a server of version 0.2.0 has stored.
     pub files: Option<u64>,
 }
 

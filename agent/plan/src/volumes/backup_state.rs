@@ -1,7 +1,5 @@
 //! What the cluster records about the backups of each volume, in addition to [`Volume`]: their sizes, the
 //! verification of the repository, and the problems that `swarmer status` reports.
-//!
-//! This record has its own key, because servers of version 0.2.0 drop unknown fields from the record of volumes.
 
 use std::collections::{BTreeMap, BTreeSet};
 

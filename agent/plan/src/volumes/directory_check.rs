@@ -49,7 +49,6 @@ pub struct StoppedTask {
 pub enum DirectoryRequest {
     Check(Vec<Directory>),
     Stopped(StoppedTask),
-    /// Any server newer than 0.5.0 answers.
     Start(StartRequest),
 }
 

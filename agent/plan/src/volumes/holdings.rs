@@ -13,7 +13,7 @@ pub struct Holdings {
     pub free: u64,
     /// The node is about to leave the cluster, and accepts no volumes.
     pub leaving: bool,
-    /// A leaving node stays if its volumes cannot be moved. Nodes before version 0.4.0 do not report this.
+    /// A leaving node stays if its volumes cannot be moved.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub can_stay: bool,
     pub volumes: BTreeMap<String, Holding>,
@@ -65,7 +65,7 @@ pub struct Holding {
     /// The node has mounted the volume's replica, but containers cannot use it yet.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_unlinked: bool,
-    /// The directory's [`super::BackupCounter`]. Replicas, and nodes before version 0.5.0, report none.
+    /// The directory's [`super::BackupCounter`]. Replicas have none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup_counter: Option<u64>,
 }

@@ -13,8 +13,7 @@ const MOST: usize = 10;
 /// What a copy pass found out about writes to the volume. The lowest value describes a group of volumes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum WriteActivity {
-    /// A file was changed so recently that it can change again without getting a new timestamp. Nodes of
-    /// version 0.2.0 report no activity, which reads as this value.
+    /// A file was changed so recently that it can change again without getting a new timestamp.
     #[default]
     Recent,
     /// The pass had to look at some files, but any later write will show in their timestamps.
@@ -42,13 +41,8 @@ pub fn final_pass_refusal(took: &[Duration], files: u64, is_in_use: bool) -> Opt
     let last = took
         .last()
         .filter(|last| is_in_use && **last > LONGEST_STOP)?;
-    let files = match files {
-        // Nodes of version 0.2.0 do not count the files.
-        0 => String::new(),
-        count => format!(" (files: {count})"),
-    };
     Some(format!(
-        "the volume changes faster than it can be copied, or has too many files: copy pass {} still took {} s{files}, \
+        "the volume changes faster than it can be copied, or has too many files: copy pass {} still took {} s (files: {files}), \
          and services may be stopped for at most {} s. Scale them to 0 first, or wait for a quieter time",
         took.len(),
         last.as_secs(),

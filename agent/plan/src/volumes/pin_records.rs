@@ -1,5 +1,4 @@
-//! What the cluster records about pins beyond [`super::Volumes`]. It is a separate record, because servers of
-//! version 0.2.0 drop the fields that they do not know.
+//! What the cluster records about pins beyond [`super::Volumes`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,8 +24,8 @@ pub struct Pins {
     pub unpinned: BTreeMap<String, Volume>,
     /// The volumes whose latest move request is refused if it would leave other data behind.
     pub checked_moves: BTreeSet<String>,
-    /// The volumes whose latest move request may even leave a named volume behind. A request of a rolling upgrade,
-    /// or one that a server of version 0.2.0 has accepted, is neither checked nor forced.
+    /// The volumes whose latest move request may even leave a named volume behind. A request of a rolling upgrade
+    /// is neither checked nor forced.
     pub forced_moves: BTreeSet<String>,
     /// By volume: the backups that `swarmer restore` has chosen, until they are restored.
     pub awaited: BTreeMap<String, AwaitedRestore>,
@@ -99,8 +98,8 @@ impl Pins {
         }
     }
 
-    /// Drops the kept records of the volumes that are pinned again with the same key. A 0.2.0 leader pins a volume
-    /// again with a new key, and the old key is then still needed for the old backups.
+    /// Drops the kept records of the volumes that are pinned again with the same key. A volume that 0.2.0 pinned again
+    /// has a new key, and the old key is then still needed for the old backups.
     pub fn drop_reused_keys(&mut self, volumes: &Volumes) {
         self.unpinned.retain(|name, kept| {
             let pinned = volumes.volumes.get(name);

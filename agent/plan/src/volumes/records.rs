@@ -34,7 +34,7 @@ pub struct Volume {
     pub stopped: bool,
     /// The services that are pinned to the volume.
     pub services: BTreeSet<String>,
-    /// The stack that the volume belongs to. Version 0.3.0 drops this field, and a newer leader sets it again.
+    /// The stack that the volume belongs to. The leader adds it to records that have none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stack: Option<String>,
     /// The size at the last backup or move.
@@ -49,7 +49,7 @@ pub struct Volume {
     pub repository: Repository,
     #[serde(rename = "wish")]
     pub request: Option<VolumeRequest>,
-    /// The request is one for the whole stack. Version 0.3.0 carries it out for each group of volumes separately.
+    /// The request is one for the whole stack.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub with_stack: bool,
     /// The kind and the random ID of the only job that may change the volume.
@@ -66,7 +66,7 @@ pub struct Volume {
     /// The nodes that have failed the check before a move since the owner last changed, the latest last.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unfit_nodes: Vec<NodeId>,
-    /// Whether the volume is to be replicated. No node older than 0.4.0 can join once this or a later field is set.
+    /// Whether the volume is to be replicated.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub replicate: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -74,7 +74,7 @@ pub struct Volume {
     /// The IDs of the latest replicas that were dropped without the loss of any data.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub obsolete_replicas: Vec<u64>,
-    /// The size to which the next replication job grows the replicas. Version 0.4.0 drops this field and the next two.
+    /// The size to which the next replication job grows the replicas.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub requested_size: Option<u64>,
     /// What the owner had on its disk when the newest backup was recorded.
@@ -140,10 +140,10 @@ pub struct Backup {
     pub paused: u64,
     /// Whether an operator requested the backup, for example before a migration.
     pub asked: bool,
-    /// Whether a deploy links to the backup. Version 0.3.0 drops this field, and keeps the backup as a requested one.
+    /// Whether a deploy links to the backup.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub before_deploy: bool,
-    /// The volume's pre-backup command was skipped, because no container was running. Version 0.3.0 drops this field.
+    /// The volume's pre-backup command was skipped, because no container was running.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skipped_command: bool,
 }

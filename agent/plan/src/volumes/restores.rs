@@ -1,5 +1,4 @@
 //! What the cluster records about restores: how to undo those in place, and the requests for separate volumes.
-//! It is a record of its own, because servers of version 0.2.0 drop the fields that they do not know.
 
 use std::collections::BTreeMap;
 
@@ -13,8 +12,7 @@ use super::view::VolumesInput;
 pub const RESTORES: Record<Restores> = Record::new("volume-restores");
 /// The number of restores of one volume that can be undone, one after the other.
 const MOST_UNDO_POINTS: usize = 10;
-/// A restore request whose time has this bit set asks to undo the restore of that time. No backup has such a time,
-/// so a leader of version 0.2.0 refuses the request. It could not read a record with a new kind of request at all.
+/// A restore request whose time has this bit set asks to undo the restore of that time. No backup has such a time.
 const UNDO: u64 = 1 << 63;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -69,12 +69,12 @@ pub fn check_separate_name(name: &str, pinned: &Volumes) -> Result<(), String> {
 }
 
 impl SeparateRestore {
-    /// The progress at `now`, in Unix milliseconds. A leader of version 0.2.0 does not see the request.
+    /// The progress at `now`, in Unix milliseconds.
     #[must_use]
     pub fn progress_at(&self, now: u64) -> RestoreProgress {
         match &self.progress {
             RestoreProgress::Requested if now.abs_diff(self.requested) > STARTS_WITHIN => {
-                let reason = "no server has started the restore: the Swarm needs a leader that runs a version later than 0.2.0".to_owned();
+                let reason = "no server has started the restore: check with `swarmer status` that the Swarm has a leader".to_owned();
                 RestoreProgress::Failed { reason }
             }
             other => other.clone(),

@@ -45,7 +45,6 @@ pub enum StartRequest {
 pub enum GuardAction {
     Waiting,
     Killed,
-    /// Servers before 0.7.0 refuse this report.
     Stopped,
 }
 

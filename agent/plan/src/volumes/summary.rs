@@ -41,7 +41,7 @@ pub struct Summary {
     /// Only the API sets this. Status reports have it in a fact of its own: see [`backup_health`].
     #[serde(skip_serializing_if = "is_healthy")]
     pub backup_health: BackupHealth,
-    /// The jobs of replication appear only here, because older programs cannot read their kind.
+    /// The jobs of replication appear only here.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replication: Option<Replication>,
 }

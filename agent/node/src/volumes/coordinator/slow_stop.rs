@@ -5,7 +5,6 @@ use swarmer_plan::spec::pins::ServiceVolumes;
 use swarmer_plan::spec::slow_stop::awaited;
 use swarmer_plan::spec::views::{ServiceView, spec_of};
 use swarmer_plan::swarm::Nodes;
-use swarmer_plan::upgrade::confirms_containers;
 
 use super::Coordinator;
 use crate::volumes::error::Result;
@@ -35,9 +34,7 @@ impl Coordinator {
         };
         // Swarm forgets a stopping task whose service was scaled to 0, so the node's agent is asked too.
         if let Some((id, _)) = members.nodes.iter().find(|(_, entry)| entry.swarm == node)
-            && let Some(member) = state
-                .member(*id)
-                .filter(|member| confirms_containers(member))
+            && let Some(member) = state.member(*id)
             && is_reachable(&state, *id)
             && inventory::unconfirmed(store, member, vec![container.to_owned()])
                 .await

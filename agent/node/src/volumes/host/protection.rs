@@ -39,7 +39,7 @@ impl<'a> Protection<'a> {
         let engine = &self.host.engine;
         let root = self.host.root().await?;
         let all = VolumeDir::all(&root);
-        if all.is_empty() || !verdicts::are_available(self.store) {
+        if all.is_empty() {
             return Ok(false);
         }
         let directories = blocking(move || Ok(marked_or_quarantined(&all))).await?;

@@ -20,7 +20,7 @@ use crate::volumes::error::Result;
 use crate::volumes::verdicts;
 
 const RETRY: Duration = Duration::from_millis(500);
-/// The pause while the engine is unreachable, or while all servers are too old to give verdicts.
+/// The pause while the engine is unreachable.
 const UNAVAILABLE_RETRY: Duration = Duration::from_secs(2);
 const CHECKS_AT_ONCE: usize = 32;
 
@@ -212,7 +212,7 @@ impl Round for TaskGuard<'_> {
 
     async fn round(&mut self) -> std::result::Result<Next, Infallible> {
         // An engine that does not answer is reported elsewhere.
-        if !verdicts::are_available(self.store) || self.observe().await.is_err() {
+        if self.observe().await.is_err() {
             self.events = None;
             return Ok(Next::After(UNAVAILABLE_RETRY));
         }

@@ -19,7 +19,7 @@ use super::Work;
 use super::transfer::{Transfer, check_space};
 use crate::docker::{EngineError, Filter};
 use crate::volumes::commands::{ContainerCommand, DirectoryCommand};
-use crate::volumes::error::{Result, VolumeError, refused};
+use crate::volumes::error::{Result, refused};
 use crate::volumes::link::Link;
 use crate::volumes::survey;
 
@@ -29,13 +29,6 @@ const RUNS_FOR: Duration = Duration::from_secs(2);
 
 /// The services that were running before a move, each with the IDs of the tasks that it had then.
 pub(super) type RunningServices = BTreeMap<String, BTreeSet<String>>;
-
-fn unless_old(checked: Result) -> Result {
-    match checked {
-        Err(VolumeError::OldNode(_)) => Ok(()),
-        other => other,
-    }
-}
 
 impl Work {
     /// Whether a move may be refused. The data of a node that goes in any case must be saved, even on a node where
@@ -54,8 +47,7 @@ impl Work {
         true
     }
 
-    /// Fails if the new node lacks disk space, an image or a host path. Nodes of version 0.2.0 cannot be asked, and
-    /// pass. Each check has its own streams, because a request that a node does not know ends the stream.
+    /// Fails if the new node lacks disk space, an image or a host path.
     pub(super) async fn check_new_node(&self, to: NodeId) -> Result {
         let moving = self.volumes.iter().filter(|(_, volume)| !volume.is_on(to));
         let moving: Vec<&str> = moving.map(|(name, _)| name.as_str()).collect();
@@ -69,7 +61,7 @@ impl Work {
             targets.push(self.link(to, name).await?);
         }
         if !self.can_switch_to(to) {
-            unless_old(check_space(&moving.join(", "), &mut sources, &mut targets).await)?;
+            check_space(&moving.join(", "), &mut sources, &mut targets).await?;
         }
         self.check_services(to, volume).await
     }
@@ -81,10 +73,8 @@ impl Work {
             .iter()
             .filter(|service| service.replicas != Some(0))
         {
-            unless_old(
-                self.check_service(service, self.link(to, volume).await?)
-                    .await,
-            )?;
+            self.check_service(service, self.link(to, volume).await?)
+                .await?;
         }
         Ok(())
     }

@@ -12,7 +12,7 @@ use swarmer_runtime::task::clock;
 use super::Work;
 use super::transfer::Transfer;
 use crate::volumes::commands::{DirectoryCommand, ResticCommand, VolumeCommand};
-use crate::volumes::error::{Result, VolumeError, refused};
+use crate::volumes::error::{Result, refused};
 use crate::volumes::link::Link;
 use crate::volumes::pinning;
 use crate::volumes::record::{self, Environment};
@@ -148,7 +148,7 @@ impl Work {
     }
 
     /// Describes the directories that a restore is about to replace. An unreachable owner sets its directory aside
-    /// when it returns. An owner of version 0.2.0 would not find the directory again.
+    /// when it returns.
     async fn undo_point(&self, backup: u64) -> Result<UndoPoint> {
         let mut point = UndoPoint {
             time: clock::unix_millis(),
@@ -159,7 +159,6 @@ impl Work {
             let Some(owner) = &volume.owner else { continue };
             let is_kept = !self.is_alive(owner.node)
                 || match self.has_directory(name, owner).await {
-                    Err(VolumeError::OldNode(_)) => false,
                     Err(error) => {
                         tracing::debug!(volume = name, %error, "assuming that the owner still has the volume's directory");
                         true
@@ -199,7 +198,7 @@ impl Work {
         for (name, owner) in &owners {
             if !self.has_directory(name, owner).await? {
                 return Err(refused(format!(
-                    "node {} does not find the directory that volume {name} had before the restore. It was deleted, or was set aside by version 0.2.0: look for swarmer-volumes/{name}/aside-* in Docker's data directory, or restore a backup",
+                    "node {} does not find the directory that volume {name} had before the restore. It may have been deleted: look for swarmer-volumes/{name}/aside-* in Docker's data directory, or restore a backup",
                     owner.name
                 )));
             }

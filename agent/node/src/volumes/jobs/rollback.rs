@@ -17,13 +17,11 @@ impl Work {
                 continue;
             };
             let mut owner = self.link_owner(&name).await?;
-            match owner
-                .directory::<u64>(DirectoryCommand::Counter(expected.mark))
-                .await
-            {
-                Ok(found) if found < expected.number && !volume.is_rolled_back => {}
-                Ok(_) | Err(VolumeError::OldNode(_)) => continue,
-                Err(error) => return Err(error),
+            let found: u64 = owner
+                .directory(DirectoryCommand::Counter(expected.mark))
+                .await?;
+            if found >= expected.number || volume.is_rolled_back {
+                continue;
             }
             backup_state::change(&self.context.store, &self.volumes, |_, volume, state| {
                 state.hold_newest(volume, &name)
@@ -49,7 +47,7 @@ impl Work {
         Ok(self.volumes.values().any(|volume| volume.is_rolled_back))
     }
 
-    /// An owner with an older version or a full disk cannot count, and its volume must still be backed up.
+    /// An owner with a full disk cannot count, and its volume must still be backed up.
     pub(super) async fn count_backup(&self, name: &str) -> Option<BackupCounter> {
         let volume = self.volumes.get(name)?;
         let mark = volume.owner.as_ref()?.mark;

@@ -359,7 +359,7 @@ fn a_machine_that_joins_as_a_new_node_keeps_its_replica() {
 }
 
 #[test]
-fn older_programs_see_no_new_kind_of_job() {
+fn a_summary_shows_a_replication_job_only_under_replication() {
     let mut cluster = Cluster::new();
     cluster.volume().job = Some((VolumeJobKind::Replicate, 1));
     cluster.volume().end(

@@ -1,5 +1,4 @@
-//! The routes of `swarmer volume restore`: in place, into a separate volume, and the undo. They are separate
-//! routes, so that a server of version 0.2.0 refuses the newer two instead of restoring in place.
+//! The routes of `swarmer volume restore`: in place, into a separate volume, and the undo.
 
 use swarmer_api::responses::VolumeDetails;
 use swarmer_core::model::MemberStatus;

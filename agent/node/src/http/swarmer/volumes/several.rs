@@ -1,5 +1,4 @@
-//! The routes that move or restore all volumes of a stack, or restore those of a lost node. They are separate routes,
-//! so that an older server refuses them instead of taking the name for that of a volume.
+//! The routes that move or restore all volumes of a stack, or restore those of a lost node.
 //!
 //! A restore has two requests. The first chooses the backups, and the second names those that the operator has
 //! confirmed, so a backup that is made in between changes nothing.
@@ -22,16 +21,7 @@ type Selection = (Volumes, BTreeSet<String>);
 pub(super) async fn stack_volumes(api: &Api, request: &Request) -> Result<Selection, Problem> {
     api.parts().authority()?;
     let stack = request.argument("Missing stack name")?;
-    let mut all = record::read(api.store()).await?;
-    // A Swarm leader of version 0.3.0 records no stacks, and an older server may just have dropped them.
-    if all.volumes.values().all(|volume| volume.stack.is_none()) && !all.volumes.is_empty() {
-        all.assign_stacks(
-            &api.parts()
-                .manager()?
-                .services_with_volumes(|_| false)
-                .await?,
-        );
-    }
+    let all = record::read(api.store()).await?;
     match all.of_stack(stack) {
         names if names.is_empty() => Err(Problem::Missing(format!(
             "there is no stack {stack:?} with pinned volumes: `swarmer stack ls` lists the stacks, and `swarmer volume ls` the volumes"

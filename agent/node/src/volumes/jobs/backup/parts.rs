@@ -51,7 +51,7 @@ struct Part {
     skipped_commands: BTreeSet<String>,
     /// The repository's disk is nearly full.
     short: bool,
-    /// The backup server's host name in restic's locks.
+    /// The backup server's host name in restic's locks, once a repository is open.
     host: Option<String>,
     paused_at: Option<Instant>,
     /// How long the containers were paused, in milliseconds.
@@ -181,7 +181,7 @@ impl Part {
             let mirror = self.work.link(self.server, name).await?;
             let (short, host) = self.work.open_repository(self.attempt(name, 0)).await?;
             self.short = self.short || short;
-            self.host = host;
+            self.host = Some(host);
             if !volume.schedule.before.is_empty() {
                 let services = pre_backup_services(name, volume, &self.work.services);
                 let users: Vec<(String, String)> = owner.containers(ContainerCommand::List).await?;

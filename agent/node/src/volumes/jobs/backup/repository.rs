@@ -48,18 +48,12 @@ impl Work {
         };
         let environment = record::environment(&self.context.key, volume, repository)?;
         let mut link = self.link(attempt.server, attempt.volume).await?;
-        match link.ask(VolumeCommand::Restic(environment, order)).await {
-            Err(VolumeError::OldNode(_)) => Err(VolumeError::OldBackupServer(link.name.clone())),
-            answer => answer,
-        }
+        link.ask(VolumeCommand::Restic(environment, order)).await
     }
 
     /// Creates or opens the repository, and removes the locks of interrupted jobs. Returns whether its disk is
-    /// nearly full, and the host name of the backup server unless that runs version 0.2.0.
-    pub(super) async fn open_repository(
-        &self,
-        attempt: Attempt<'_>,
-    ) -> Result<(bool, Option<String>)> {
+    /// nearly full, and the host name of the backup server.
+    pub(super) async fn open_repository(&self, attempt: Attempt<'_>) -> Result<(bool, String)> {
         let volume = self.volume(attempt.volume)?;
         let first = volume.backups.is_empty() || volume.changes_repository();
         let short = self
@@ -67,37 +61,20 @@ impl Work {
             .await?;
         let interrupted = self.state(attempt.volume)?.interrupted;
         let had_any = !interrupted.is_empty();
-        let answer: Unlocked = match self
+        let answer: Unlocked = self
             .ask_restic(attempt, ResticCommand::Unlock(interrupted))
-            .await
-        {
-            Err(error @ VolumeError::OldBackupServer(_)) => {
-                tracing::debug!(volume = attempt.volume, %error, "cannot remove the locks of interrupted backups");
-                return Ok((short, None));
-            }
-            answer => answer?,
-        };
+            .await?;
         if had_any && answer.unlocked {
             self.change_state(attempt.volume, |state| state.interrupted.clear())
                 .await?;
         }
-        Ok((short, Some(answer.host)))
+        Ok((short, answer.host))
     }
 
     /// Stores the mirror in the repository.
     pub(super) async fn store(&self, attempt: Attempt<'_>) -> Result<Stored> {
         let time = attempt.time;
-        match self
-            .ask_restic(attempt, ResticCommand::Store { time, full: false })
+        self.ask_restic(attempt, ResticCommand::Store { time, full: false })
             .await
-        {
-            Err(VolumeError::OldBackupServer(_)) => Ok(Stored {
-                snapshot: self
-                    .ask_restic(attempt, ResticCommand::Backup(time))
-                    .await?,
-                files: None,
-            }),
-            stored => stored,
-        }
     }
 }
