@@ -29,8 +29,6 @@ const LOG_IN: &str = "Run this command as root on a server, or log in with `swar
 #[derive(Clone)]
 pub(crate) struct Engine {
     pub(crate) name: String,
-    /// The version of the node's agent.
-    pub(crate) version: String,
     pub(crate) client: AgentClient,
 }
 
@@ -156,7 +154,6 @@ impl Engines {
         };
         Some(Engine {
             name: member.name.clone(),
-            version: member.version.clone(),
             client: AgentClient::new(target).with_timeout(TIMEOUT),
         })
     }

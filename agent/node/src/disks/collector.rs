@@ -14,7 +14,7 @@ use swarmer_plan::deploys::DEPLOYS;
 use swarmer_plan::deploys::variables::is_or_was_preview;
 use swarmer_plan::disks::{
     Builds, CacheRecord, EngineImage, ImageUses, Observation, OwnImages, add_previews,
-    collects_images, has_unlimited_logs, image_uses,
+    has_unlimited_logs, image_uses,
 };
 use swarmer_plan::facts;
 use swarmer_plan::spec::views::InfoView;
@@ -45,8 +45,6 @@ pub(crate) enum CollectError {
     Record(#[from] RecordError),
     #[error("cannot read the server's list of the images in use")]
     Malformed(#[from] serde_json::Error),
-    #[error("no server can say which images are in use")]
-    NoServer,
 }
 
 /// What Swarmer has added to the engine. If the file is lost, those images and that cache stay.
@@ -202,11 +200,9 @@ impl Collector {
         if self.store.is_replica() {
             match find_uses(&self.store, &self.engine, &references).await {
                 // This server's engine may not be a Swarm manager.
-                Err(CollectError::Engine(_)) if self.can_ask() => {}
+                Err(CollectError::Engine(_)) if self.has_other_leader() => {}
                 found => return found,
             }
-        } else if !self.can_ask() {
-            return Err(CollectError::NoServer);
         }
         let question = Question::ImageUses(references);
         let text = match self.store.leader()?.ask(question).await? {
@@ -216,15 +212,10 @@ impl Collector {
         Ok(serde_json::from_str(&text)?)
     }
 
-    /// A server can ask only the leader, and a worker any server. A question that none of them knows would be
-    /// repeated in vain.
-    fn can_ask(&self) -> bool {
-        let state = self.store.state();
+    /// A server can ask only the leader.
+    fn has_other_leader(&self) -> bool {
         let leader = self.store.contact().leader;
-        state.servers().any(|server| {
-            let is_asked = !self.store.is_replica() || Some(server.id) == leader;
-            is_asked && server.id != self.node && collects_images(&server.version)
-        })
+        leader.is_some_and(|leader| leader != self.node)
     }
 
     async fn remove_cache(&mut self, is_low: bool, may_forget: bool) -> Result<(), EngineError> {
@@ -268,7 +259,7 @@ impl Round for Collector {
     }
 
     async fn round(&mut self) -> Result<Next, Infallible> {
-        // A stopped engine and a missing leader have findings of their own, and servers before 0.4.0 cannot answer.
+        // A stopped engine and a missing leader have findings of their own.
         if let Err(error) = Box::pin(self.collect()).await {
             tracing::debug!("cannot delete unused images: {}", Chain(&error));
         }

@@ -7,6 +7,7 @@ use swarmer_core::model::{
 use swarmer_core::state::{State, test_harness};
 
 use super::{Alerts, Observation};
+use crate::disks::{LOW_DISKS, LowDisk};
 use crate::upgrade::rolling::RollingUpgrade;
 use crate::{facts, health};
 
@@ -74,6 +75,12 @@ impl TestCluster {
 
     pub(super) fn report<T>(&mut self, node: &str, fact: Fact<T>, value: &str) {
         self.node(node).report.insert(fact.key.into(), value.into());
+    }
+
+    /// Reports a disk of 100 GB with so many free bytes.
+    pub(super) fn report_free_space(&mut self, node: &str, free: u64) {
+        let disks = Vec::from_iter(LowDisk::of(free, 100_000_000_000));
+        self.report(node, LOW_DISKS, &serde_json::json!(disks).to_string());
     }
 
     /// Sets the services with missing tasks, as in `web=0/2`.

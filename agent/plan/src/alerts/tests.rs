@@ -131,10 +131,9 @@ fn an_outage_is_not_hidden_by_an_earlier_incident() {
 #[test]
 fn changing_numbers_and_symptoms_are_the_same_incident() {
     let mut cluster = TestCluster::new();
-    cluster.report("w1", facts::DISK_SIZE, "100000000000");
     let mut received = Vec::new();
     for step in 0..20_u64 {
-        cluster.report("w1", facts::DISK_FREE, &((200 - step) << 20).to_string());
+        cluster.report_free_space("w1", (200 - step) << 20);
         cluster.lacks(["web=0/2", ""][usize::from(step % 2 == 1)]);
         cluster.status.failing = vec![FailingService {
             name: "web".to_owned(),

@@ -188,7 +188,6 @@ fn first_words(problem: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use crate::facts;
     use serde_json::{Value, json};
 
     use super::super::problems::Key;
@@ -233,10 +232,9 @@ mod tests {
     #[test]
     fn a_default_target_hears_of_a_filling_disk_and_again_when_it_is_full() {
         let mut cluster = TestCluster::new();
-        cluster.report("w1", facts::DISK_SIZE, "100000000000");
-        cluster.report("w1", facts::DISK_FREE, "15000000000");
+        cluster.report_free_space("w1", 15_000_000_000);
         assert_eq!(cluster.run(60), ["w1 has 14305 MiB left on its disk"]);
-        cluster.report("w1", facts::DISK_FREE, "0");
+        cluster.report_free_space("w1", 0);
         assert_eq!(cluster.run(60), ["w1 has 0 MiB left on its disk"]);
     }
 

@@ -81,12 +81,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn agents_before_version_0_4_0_collect_no_images() {
-        let found = ["", "0.3.9", "0.4.0", "0.10.0", "1.0.0"].map(super::super::collects_images);
-        assert_eq!(found, [false, false, true, true, true]);
-    }
-
-    #[test]
     fn a_reference_is_used_under_any_of_its_spellings() {
         for (local, service, is_used) in [
             ("nginx@sha256:1", "docker.io/library/nginx:1@sha256:1", true),

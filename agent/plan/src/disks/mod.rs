@@ -9,7 +9,6 @@ mod task_containers;
 use std::collections::BTreeMap;
 use swarmer_core::model::Fact;
 
-use semver::Version;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -25,14 +24,8 @@ use crate::spec::json::{items, string};
 /// The value of `log-opts` in daemon.json that `swarmer init` sets. The machine image has the same.
 pub const LOG_OPTIONS: &str = r#"{"max-size": "16m", "max-file": "3"}"#;
 /// `swarmer up` keeps a connection to a node's engine open while it builds there. The connection begins with this
-/// text and the image's name. Docker ignores the parameter, so older agents pass the request on without harm.
+/// text and the image's name. Docker ignores the parameter.
 pub const BUILD_REQUEST: &str = "GET /_ping?swarmer-build=";
-
-/// Whether an agent of this version deletes old builds, and answers the question which images are in use.
-#[must_use]
-pub fn collects_images(version: &str) -> bool {
-    Version::parse(version).is_ok_and(|version| (version.major, version.minor) >= (0, 4))
-}
 
 /// What takes space on a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -11,22 +11,12 @@ const LISTED: usize = 5;
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let alive = || status.members.iter().filter(|member| is_alive(member));
     let disks = alive().flat_map(|member| {
-        let low = low_disks(member).into_iter();
+        let low = member.reported(LOW_DISKS).into_iter();
         low.map(move |disk| low_disk(member, &disk))
     });
     let unlimited = alive().filter(|member| member.reported(facts::UNLIMITED_LOGS));
     let unlimited: Vec<&str> = unlimited.map(|member| member.name.as_str()).collect();
     disks.chain(unlimited_logs(&unlimited)).collect()
-}
-
-/// Nodes before 0.4.0 report only the size and the free space of one disk.
-fn low_disks(member: &MemberSummary) -> Vec<LowDisk> {
-    if let Some(disks) = member.fact(LOW_DISKS) {
-        return disks;
-    }
-    let free = member.fact(facts::DISK_FREE);
-    let figures = free.zip(member.fact(facts::DISK_SIZE));
-    Vec::from_iter(figures.and_then(|(free, total)| LowDisk::of(free, total)))
 }
 
 fn low_disk(member: &MemberSummary, disk: &LowDisk) -> Finding {
@@ -129,7 +119,11 @@ fn describe(usage: Usage) -> (&'static str, &'static str) {
 
 /// Names the full disk in the finding about an unreachable node, if its last report had one.
 pub(super) fn explain_outage(finding: Finding, member: &MemberSummary) -> Finding {
-    let Some(disk) = low_disks(member).into_iter().find(LowDisk::is_full) else {
+    let Some(disk) = member
+        .reported(LOW_DISKS)
+        .into_iter()
+        .find(LowDisk::is_full)
+    else {
         return finding;
     };
     let evidence = format!(
@@ -178,8 +172,8 @@ mod tests {
             (GB / 10, 100 * GB, Some(Severity::Fails)),
         ] {
             let mut status = whole();
-            report(&mut status.members[0], facts::DISK_FREE, &free.to_string());
-            report(&mut status.members[0], facts::DISK_SIZE, &total.to_string());
+            let disks = json!(Vec::from_iter(LowDisk::of(free, total)));
+            report(&mut status.members[0], LOW_DISKS, &disks.to_string());
             status.findings = findings(&status);
             let severity = status.findings.first().map(|finding| finding.severity);
             assert_eq!(severity, expected, "{free} of {total}");

@@ -251,7 +251,13 @@ const CASES: &[(Change, &[&str])] = &[
         &["warns s1: has a clock that is 9 s ahead"],
     ),
     (
-        |s| report(&mut s.members[3], facts::DISK_FREE, "1073741824"),
+        |s| {
+            report(
+                &mut s.members[3],
+                crate::disks::LOW_DISKS,
+                r#"[{"free":1073741824,"total":100000000000}]"#,
+            )
+        },
         &["warns w1: has 1024 MiB left on its disk"],
     ),
     (

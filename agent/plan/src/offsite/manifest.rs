@@ -60,12 +60,6 @@ fn release(version: &str) -> Option<(u64, u64)> {
     Some((version.major, version.minor))
 }
 
-/// Whether a leader with this version makes off-site backups.
-#[must_use]
-pub fn can_run_job(version: &str) -> bool {
-    release(version).is_none_or(|release| release >= (0, 3))
-}
-
 impl Manifest {
     /// The IDs of the other snapshots in the off-site repository that belong to this backup.
     pub fn uses(&self) -> impl Iterator<Item = &str> {

@@ -13,7 +13,7 @@ mod snapshots;
 mod volume_selection;
 
 pub use access::{Purpose, advice, connection_advice, is_same_server, normal_address, normal_key};
-pub use manifest::{FORMAT, FileSum, ImagesPart, Manifest, VolumePart, can_run_job};
+pub use manifest::{FORMAT, FileSum, ImagesPart, Manifest, VolumePart};
 pub use ownership::{Claim, OWNER_HOST, Owner, Ownership, ownership};
 pub use records::{
     Answer, Details, Health, OFFSITE, OFFSITE_BACKUP, Offsite, Progress, Request, Setting, Summary,

@@ -11,7 +11,7 @@ use swarmer_core::state::epoch::{Epoch, epoch_of};
 
 use super::snapshots::Snapshot;
 
-/// The host name and the first tag of a claim. Version 0.2.0 ignores the snapshots of other hosts.
+/// The host name and the first tag of a claim.
 pub const OWNER_HOST: &str = "swarmer-owner";
 
 /// A recovery or restore keeps the cluster's ID, and begins a new epoch.

@@ -6,7 +6,7 @@ use serde_json::json;
 use swarmer_cluster::upgrade;
 use swarmer_core::model::Requester;
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
-use swarmer_plan::offsite::{self, OFFSITE, Offsite, Setting, Task, can_run_job, normal_address};
+use swarmer_plan::offsite::{self, OFFSITE, Offsite, Setting, Task, normal_address};
 use swarmer_plan::restore::rehearsal;
 use swarmer_plan::volumes::{RETENTION, RETENTION_INTRODUCED, Retention, RetentionSettings};
 use swarmer_runtime::pki::random;
@@ -85,14 +85,6 @@ async fn enqueue(api: &Api, request: &Request, task: Task) -> Outcome {
     let store = api.store();
     if store.is_rehearsal() {
         return Err(Problem::bad(rehearsal::READ_ONLY));
-    }
-    let state = store.state();
-    let leader = store.contact().leader.and_then(|id| state.member(id));
-    if let Some(leader) = leader.filter(|leader| !can_run_job(&leader.version)) {
-        return Err(Problem::Bad(format!(
-            "the leader {} runs version {}, which makes no off-site backups: finish the upgrade of the servers first",
-            leader.name, leader.version
-        )));
     }
     // JavaScript and jq read integers of up to 53 bits exactly.
     let id = random::u64() >> 11;
