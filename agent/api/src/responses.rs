@@ -295,6 +295,9 @@ pub struct UpgradeFinished {
 #[serde(rename_all = "PascalCase")]
 pub struct PackageStatus {
     pub last: Option<Installed>,
+    /// Names the other members that are too old for this agent, with the remedy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outdated_members: Option<String>,
     /// Why the agent is not healthy; empty if it is.
     #[serde(rename = "NotWhole")]
     pub problem: String,

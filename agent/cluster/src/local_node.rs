@@ -52,7 +52,7 @@ impl LocalNode {
             boot: Some(self.boot),
             status: MemberStatus::Lapsed,
             since: ClusterTime::default(),
-            version: crate::VERSION.to_owned(),
+            version: announced_version(),
         }
     }
 
@@ -104,4 +104,12 @@ impl LocalNode {
 pub fn boot_id() -> String {
     let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id");
     id.map(|id| id.trim().to_owned()).unwrap_or_default()
+}
+
+/// The version in this node's member record. A debug build takes it from `SWARMER_TEST_VERSION`, if that is set.
+fn announced_version() -> String {
+    match std::env::var("SWARMER_TEST_VERSION") {
+        Ok(version) if cfg!(debug_assertions) => version,
+        _ => crate::VERSION.to_owned(),
+    }
 }

@@ -2,19 +2,25 @@
 //! which formats may be written, and which nodes may join.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use swarmer_core::model::{Member, Requester, Topic};
 use swarmer_core::state::{Record, RecordError, State};
+use swarmer_plan::upgrade::outdated::is_outdated;
 use swarmer_plan::upgrade::rolling::in_place::IN_PLACE;
-use swarmer_plan::upgrade::rolling::{ROLLING_UPGRADE, RollingUpgrade, UpgradeState};
+use swarmer_plan::upgrade::rolling::{ROLLING_UPGRADE, RollingUpgrade};
 use swarmer_plan::upgrade::settings::{SETTINGS, Settings};
-use swarmer_plan::upgrade::{FORMATS, READERS, Readers, Version};
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
+use swarmer_plan::upgrade::{
+    OLDEST_MEMBER, OLDEST_READER, OlderMembers, READERS, Readers, Version,
+};
+use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
+use crate::raft::handle::{Raft, ViewWatch};
 use crate::store::{Store, StoreError, Watch};
 
 const TICK: Duration = Duration::from_secs(60);
+/// The time that an election gets before an outdated leader is challenged again.
+const ELECTION_PAUSE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, thiserror::Error)]
 pub enum UpgradeError {
@@ -22,18 +28,10 @@ pub enum UpgradeError {
     Record(#[from] RecordError),
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// These members have an older version, and could not read the new formats.
-    #[error(
-        "cannot finish the upgrade, because nodes with an older version would stop working: first upgrade or remove {}",
-        .0.join(", ")
-    )]
-    Older(Vec<String>),
+    #[error(transparent)]
+    Older(#[from] OlderMembers),
     #[error("another command changed the state of the upgrade at the same time")]
     Changed,
-    #[error(
-        "an in-place upgrade is unfinished: resume or abort it with the `swarmer` command of version 0.3.0 or later"
-    )]
-    InPlaceUnfinished,
     #[error(
         "the upgrade to version {0} is not finished; upgrade all nodes, then run `swarmer upgrade finish`, after which you cannot downgrade"
     )]
@@ -42,18 +40,28 @@ pub enum UpgradeError {
 
 struct Readiness {
     store: Arc<Store>,
+    raft: Raft,
     members: Watch,
+    view: ViewWatch,
     oldest_founder: Option<Version>,
+    challenged: Option<Instant>,
 }
 
 /// Runs on every server, because the leader may have an older version. Only a founder of the cluster knows the
 /// version of the `oldest_founder`.
-pub async fn run(store: Arc<Store>, oldest_founder: Option<Version>, shutdown: Shutdown) {
-    let members = store.watch(vec![Topic::Members]);
+pub async fn run(
+    store: Arc<Store>,
+    raft: Raft,
+    oldest_founder: Option<Version>,
+    shutdown: Shutdown,
+) {
     let round = Readiness {
+        members: store.watch(vec![Topic::Members]),
+        view: raft.watch(),
         store,
-        members,
+        raft,
         oldest_founder,
+        challenged: None,
     };
     Looper::new("upgrade", TICK, &shutdown).run(round).await;
 }
@@ -62,42 +70,66 @@ impl Round for Readiness {
     type Error = UpgradeError;
 
     async fn wake(&mut self) {
-        self.members.changed().await;
+        tokio::select! {
+            () = self.members.changed() => {}
+            () = self.raft.changed(&mut self.view) => {}
+        }
     }
 
     async fn round(&mut self) -> Result<Next, UpgradeError> {
-        for (version, record) in FORMATS {
-            let state = self.store.state();
-            let (readers, index) = record.read_or_default(&state)?;
-            let next = readers.next(&version, state.time(), members(&state));
-            let Some(mut next) = next.filter(|_| state.cluster().is_some()) else {
-                continue;
-            };
+        let state = self.store.state();
+        let (readers, index) = READERS.read_or_default(&state)?;
+        if readers.are_all(&OLDEST_MEMBER) && self.challenge_outdated_leader(&state).await {
+            return Ok(Next::After(ELECTION_PAUSE));
+        }
+        let next = readers.next(&OLDEST_READER, state.time(), &members(&state));
+        if let Some(mut next) = next.filter(|_| state.cluster().is_some()) {
             if let Some(gone) = &mut next.gone {
-                gone.since_founding = self.oldest_founder.as_ref() >= Some(&version) && index == 0;
+                gone.since_founding = self.oldest_founder >= Some(OLDEST_READER) && index == 0;
             }
-            if next.are_all(&version) {
-                admit_only(&self.store, Requester::Agent, &version).await?;
-            }
-            self.store
-                .compare_and_set(record.put(Some(&next), Some(index))?)
-                .await?;
+            let op = READERS.put(Some(&next), Some(index))?;
+            self.store.compare_and_set(op).await?;
         }
         Ok(Next::OnTick)
     }
 }
 
+impl Readiness {
+    /// Starts an election if the leader is outdated, because nobody checks a leader's own writes (U2). Returns whether
+    /// it is. Refusing it the votes instead could leave the cluster without a leader, if it has the longest log.
+    async fn challenge_outdated_leader(&mut self, state: &State) -> bool {
+        let view = self.raft.view();
+        let is_member_outdated = |id| {
+            state
+                .member(id)
+                .is_some_and(|row| is_outdated(&row.version))
+        };
+        let own = self.raft.id();
+        let Some(leader) = view.leader.filter(|leader| is_member_outdated(*leader)) else {
+            return false;
+        };
+        let is_due = self
+            .challenged
+            .is_none_or(|at| at.elapsed() >= ELECTION_PAUSE);
+        if is_due && view.voters.contains(&own) && !is_member_outdated(own) {
+            tracing::warn!(
+                leader = state.name_of(leader),
+                "the leader is older than Swarmer {OLDEST_MEMBER}: starting an election"
+            );
+            self.challenged = Some(clock::now());
+            self.raft.start_election().await;
+        }
+        true
+    }
+}
+
 /// Rules out a downgrade, at an operator's request. Returns the oldest version that the cluster now admits.
 pub async fn finish(store: &Store, requester: Requester) -> Result<Readers, UpgradeError> {
-    let mut readers = Readers::default();
-    for (version, _) in FORMATS {
-        readers = admit_only(store, requester, &version).await?;
-    }
-    Ok(readers)
+    admit_only(store, requester, &OLDEST_READER).await
 }
 
 /// Stops admitting nodes that are older than `version`. Fails if a current member is older.
-pub async fn admit_only(
+async fn admit_only(
     store: &Store,
     requester: Requester,
     version: &Version,
@@ -106,8 +138,7 @@ pub async fn admit_only(
         store.linearize().await?;
         let state = store.state();
         let (readers, index) = READERS.read_or_default(&state)?;
-        let finished = readers.finish(version, members(&state));
-        let finished = finished.map_err(UpgradeError::Older)?;
+        let finished = readers.finish(version, &members(&state))?;
         if finished == readers {
             return Ok(finished);
         }
@@ -118,8 +149,8 @@ pub async fn admit_only(
     }
 }
 
-/// Fails while the cluster admits nodes that are older than `version`. A cluster that has never had such a node
-/// has nothing to roll back to, so it stops admitting them now.
+/// The one check for an operation that nodes before `version` must not meet. It fails while the cluster admits such
+/// nodes, unless it can stop admitting them without preventing a rollback.
 pub async fn require_finished(
     store: &Store,
     requester: Requester,
@@ -130,16 +161,10 @@ pub async fn require_finished(
     if readers.are_all(version) {
         return Ok(());
     }
-    for (_, record) in FORMATS {
-        if record
-            .read_or_default(&store.state())?
-            .0
-            .was_founded_with(version)
-        {
-            return admit_only(store, requester, version).await.map(drop);
-        }
+    if readers.would_prevent_rollback(version) {
+        return Err(UpgradeError::Unfinished(version.clone()));
     }
-    Err(UpgradeError::Unfinished(version.clone()))
+    admit_only(store, requester, version).await.map(drop)
 }
 
 /// The state of the last upgrade in `record`, and the record's index, which is 0 if there is none.
@@ -158,11 +183,6 @@ pub async fn save_rolling_upgrade(
     index: u64,
     next: &RollingUpgrade,
 ) -> Result<u64, UpgradeError> {
-    // An older CLI cannot see an in-place upgrade, and would take a second node down.
-    let (in_place, _) = IN_PLACE.read(&store.state())?;
-    if !next.in_place && in_place.is_some_and(|other| other.state != UpgradeState::Ended) {
-        return Err(UpgradeError::InPlaceUnfinished);
-    }
     let record = if next.in_place {
         IN_PLACE
     } else {
@@ -194,13 +214,13 @@ pub async fn keep_settings(
     Ok(())
 }
 
-/// Refuses a node whose version could not read the formats that the other nodes write.
+/// Refuses an outdated node, and one that could not read the formats that the other nodes write.
 pub fn admit(state: &State, member: &Member) -> Result<(), String> {
     let read = READERS.read_or_default(state);
     let (readers, _) = read.map_err(|error| error.to_string())?;
     readers.admit(member)
 }
 
-fn members(state: &State) -> impl Iterator<Item = &Member> {
-    state.members().map(|member| &**member)
+fn members(state: &State) -> Vec<&Member> {
+    state.members().map(|member| &**member).collect()
 }

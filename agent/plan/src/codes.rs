@@ -25,6 +25,7 @@ pub const JOB_SKIPPING_RUNS: &str = "job_skipping_runs";
 pub const LEADER_AWAITS_REPORTS: &str = "leader_awaits_reports";
 pub const LOGS_UNLIMITED: &str = "logs_unlimited";
 pub const MACHINE_IMAGE_OLD: &str = "machine_image_old";
+pub const MEMBERS_OUTDATED: &str = "members_outdated";
 pub const NODE_CERTIFICATE_EXPIRED: &str = "node_certificate_expired";
 pub const NODE_CERTIFICATE_EXPIRING: &str = "node_certificate_expiring";
 pub const NODE_CLOCK_WRONG: &str = "node_clock_wrong";

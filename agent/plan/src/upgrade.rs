@@ -1,7 +1,8 @@
-//! When the cluster may write what an older version of this program can't read. Until then every node
-//! can go back to that version, and nodes of it can join.
+//! When the cluster may write what the previous release cannot read. Until then, every node can be rolled back to
+//! that release, and its nodes can join.
 
 pub mod drain;
+pub mod outdated;
 pub mod rolling;
 pub mod settings;
 pub mod spread;
@@ -9,29 +10,23 @@ pub mod spread;
 use std::time::Duration;
 
 use swarmer_core::model::{ClusterTime, Member, version_of};
-use swarmer_core::state::{Record, State};
+use swarmer_core::state::Record;
 
+pub use outdated::{OLDEST_MEMBER, OlderMembers};
 pub use semver::Version;
 use serde::{Deserialize, Serialize};
 
 pub const READERS: Record<Readers> = Record::new("upgrade/readers");
 
 /// The oldest version that understands everything that this version may write: Raft entries, snapshots, calls
-/// between agents and the workers' copy. A change that older versions must not meet raises it, and is used only
-/// if [`Readers::are_all`] allows it. Version 0.5.0 has introduced stored variables, previews and backup retention.
-pub const OLDEST_READER: Version = Version::new(0, 5, 0);
+/// between agents and the workers' copy. A change that the previous release must not meet raises it to this version,
+/// and is used only if [`Readers::are_all`] allows it.
+pub const OLDEST_READER: Version = OLDEST_MEMBER;
 
-/// Each version with new formats, and the record that counts the time until they are enabled. Older servers would
-/// reset a count in [`READERS`] that is for a version which they do not know.
-pub const FORMATS: [(Version, Record<Readers>); 2] = [
-    (Version::new(0, 3, 0), READERS),
-    (OLDEST_READER, Record::new("upgrade/readers-0.5.0")),
-];
-
-/// After the last older member is gone: so long somebody may still want to go back.
+/// How long a rollback stays possible after the last older member has gone.
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// What the cluster has settled on. Without a record, all versions can read what is written.
+/// What the cluster has settled on. Without a record, nothing was written that any release cannot read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Readers {
     /// The oldest version that can read what is written.
@@ -52,7 +47,7 @@ pub struct Gone {
 impl Default for Readers {
     fn default() -> Self {
         Self {
-            oldest: Version::new(0, 1, 0),
+            oldest: Version::new(0, 0, 0),
             gone: None,
         }
     }
@@ -65,73 +60,65 @@ impl Readers {
         self.oldest >= *version
     }
 
-    /// Refuses a node whose program could not read what the others write.
+    /// Refuses an outdated node, and one that could not read what the others write.
     pub fn admit(&self, member: &Member) -> Result<(), String> {
-        if version_of(member) >= self.oldest {
+        let required = self.oldest.clone().max(OLDEST_MEMBER);
+        if version_of(member) >= required {
             return Ok(());
         }
         Err(format!(
-            "{} has version {}, but this cluster's storage format needs version {} or later: start the node from a newer image",
-            member.name, member.version, self.oldest
+            "{} runs Swarmer {}, but this cluster admits only version {required} or later: install a newer package on the node, or start it from a newer image",
+            member.name, member.version
         ))
     }
 
-    /// What the record becomes as time goes by; `None`: it stays. `wanted` is from [`FORMATS`].
+    /// What the record becomes as time goes by, or `None` if it stays. It records [`OLDEST_MEMBER`] as soon as no
+    /// member is outdated, and a later version that is `wanted` a day after the last older member has gone.
     #[must_use]
-    pub fn next<'m>(
-        &self,
-        wanted: &Version,
-        now: ClusterTime,
-        mut members: impl Iterator<Item = &'m Member>,
-    ) -> Option<Self> {
+    pub fn next(&self, wanted: &Version, now: ClusterTime, members: &[&Member]) -> Option<Self> {
+        let supported = self.finish(&OLDEST_MEMBER, members);
+        let supported = supported.unwrap_or_else(|_| self.clone());
+        let next = supported.count_down(wanted, now, members);
+        (next != *self).then_some(next)
+    }
+
+    fn count_down(self, wanted: &Version, now: ClusterTime, members: &[&Member]) -> Self {
         if self.are_all(wanted) {
-            return None;
+            return self;
         }
-        let gone = self.gone.as_ref().filter(|gone| gone.before == *wanted);
-        let next = match gone {
-            _ if members.any(|member| version_of(member) < *wanted) => Self {
-                gone: None,
-                ..self.clone()
-            },
+        match self.gone.as_ref().filter(|gone| gone.before == *wanted) {
+            _ if self.finish(wanted, members).is_err() => Self { gone: None, ..self },
             Some(gone) if now.since(gone.since) >= DAY => Self::of(wanted),
-            Some(_) => return None,
+            Some(_) => self,
             None => Self {
                 gone: Some(Gone {
                     before: wanted.clone(),
                     since: now,
                     since_founding: false,
                 }),
-                ..self.clone()
+                ..self
             },
-        };
-        (next != *self).then_some(next)
-    }
-
-    /// The record once nobody wants to go back any more, or the names of the members that could not
-    /// read what is written then.
-    pub fn finish<'m>(
-        &self,
-        wanted: &Version,
-        members: impl Iterator<Item = &'m Member>,
-    ) -> Result<Self, Vec<String>> {
-        let older: Vec<String> = members
-            .filter(|member| version_of(member) < *wanted)
-            .map(|member| format!("{} ({})", member.name, member.version))
-            .collect();
-        if !older.is_empty() {
-            Err(older)
-        } else if self.are_all(wanted) {
-            Ok(self.clone())
-        } else {
-            Ok(Self::of(wanted))
         }
     }
 
-    /// Whether all members have had at least `version` since the cluster was founded.
+    /// The record that rules out a rollback to a version before `wanted`. It fails while a member is older.
+    pub fn finish(&self, wanted: &Version, members: &[&Member]) -> Result<Self, OlderMembers> {
+        let versions = members.iter().copied().map(outdated::name_and_version);
+        OlderMembers::check(wanted, versions)?;
+        Ok(if self.are_all(wanted) {
+            self.clone()
+        } else {
+            Self::of(wanted)
+        })
+    }
+
+    /// Whether admitting only `version` or later would rule out a rollback that an operator may still want. That is
+    /// not so for [`OLDEST_MEMBER`], or if all members have had the version since the cluster was founded.
     #[must_use]
-    pub fn was_founded_with(&self, version: &Version) -> bool {
+    pub fn would_prevent_rollback(&self, version: &Version) -> bool {
         let gone = self.gone.as_ref();
-        gone.is_some_and(|gone| gone.since_founding && gone.before >= *version)
+        let is_founding = gone.is_some_and(|gone| gone.since_founding && gone.before >= *version);
+        *version > OLDEST_MEMBER && !is_founding
     }
 
     fn of(version: &Version) -> Self {
@@ -142,28 +129,6 @@ impl Readers {
     }
 }
 
-/// Whether every server would list the labels `swarmer.api` for a worker.
-#[must_use]
-pub fn can_list_api_labels(state: &State) -> bool {
-    state
-        .servers()
-        .all(|member| version_of(member) >= Version::new(0, 7, 0))
-}
-
-/// Whether every server would end the wait for a container that stops slowly (V5).
-#[must_use]
-pub fn can_await_stops(state: &State) -> bool {
-    state
-        .servers()
-        .all(|member| version_of(member) >= Version::new(0, 5, 0))
-}
-
-/// Whether this member answers the question of which containers still run.
-#[must_use]
-pub fn confirms_containers(member: &Member) -> bool {
-    version_of(member) >= Version::new(0, 4, 0)
-}
-
 #[cfg(test)]
 mod tests {
     use swarmer_core::model::{KeyFingerprint, MemberStatus, Name, NodeId, Ports, Role};
@@ -171,7 +136,9 @@ mod tests {
     use super::*;
 
     const HOUR: u64 = 60 * 60 * 1000;
-    const NEW: Version = Version::new(0, 3, 0);
+    const NEW: Version = Version::new(9, 0, 0);
+    const PREVIOUS: &str = "0.7.0";
+    const OUTDATED: &str = "0.6.9";
 
     fn member(name: &str, version: &str) -> Member {
         Member {
@@ -182,66 +149,95 @@ mod tests {
             ports: Ports::default(),
             key: KeyFingerprint([3; 32]),
             boot: None,
-            // A silent one may come back.
+            // An unreachable member counts, because it may return.
             status: MemberStatus::Failed,
             since: ClusterTime(0),
             version: version.into(),
         }
     }
 
+    /// Applies the changes that are due at this hour.
+    fn advance(readers: &mut Readers, wanted: &Version, hours: u64, versions: &[&str]) {
+        let members: Vec<Member> = versions.iter().map(|runs| member("s", runs)).collect();
+        let members: Vec<&Member> = members.iter().collect();
+        while let Some(next) = readers.next(wanted, ClusterTime(hours * HOUR), &members) {
+            *readers = READERS.decode(&READERS.encode(&next).unwrap()).unwrap();
+            assert_eq!(*readers, next);
+        }
+    }
+
+    #[test]
+    fn u1_the_oldest_member_is_recorded_as_soon_as_no_member_is_outdated() {
+        let mut readers = Readers::default();
+        advance(&mut readers, &OLDEST_MEMBER, 0, &[PREVIOUS, OUTDATED]);
+        assert_eq!(readers, Readers::default());
+        advance(&mut readers, &OLDEST_MEMBER, 0, &[PREVIOUS, "9.0.0"]);
+        assert_eq!(readers, Readers::of(&OLDEST_MEMBER));
+        advance(&mut readers, &OLDEST_MEMBER, 1, &[PREVIOUS, OUTDATED]);
+        assert_eq!(readers, Readers::of(&OLDEST_MEMBER));
+    }
+
     #[test]
     fn what_is_new_is_written_a_day_after_the_last_older_member_is_gone() {
         let mut readers = Readers::default();
         for (hours, versions, may_write) in [
-            (0, &["0.1.0", "0.2.0", "0.2.0"][..], false),
-            (1, &["0.3.0", "0.2.0", "0.3.0"], false),
-            (2, &["0.3.0", "0.3.0", "0.3.1"], false),
-            (25, &["0.3.0", "0.3.0", "0.4.0"], false),
-            // Somebody went back: the day begins again.
-            (26, &["0.3.0", "0.2.0", "0.3.0"], false),
-            (27, &["0.3.0", "0.3.0", "0.3.0"], false),
-            (50, &["0.3.0", "0.3.0"], false),
-            (51, &["0.3.0", "0.3.0", "0.3.0"], true),
-            // For good.
-            (52, &["0.3.0", "0.2.0", "0.3.0"], true),
+            (0, &[OUTDATED, PREVIOUS, PREVIOUS][..], false),
+            (1, &["9.0.0", PREVIOUS, "9.0.0"], false),
+            (2, &["9.0.0", "9.0.0", "9.0.1"], false),
+            (25, &["9.0.0", "9.0.0", "9.1.0"], false),
+            // After a rollback, the day begins again.
+            (26, &["9.0.0", PREVIOUS, "9.0.0"], false),
+            (27, &["9.0.0", "9.0.0", "9.0.0"], false),
+            (28, &["9.0.0", OUTDATED, "9.0.0"], false),
+            (29, &["9.0.0", "9.0.0", "9.0.0"], false),
+            (52, &["9.0.0", "9.0.0"], false),
+            (53, &["9.0.0", "9.0.0", "9.0.0"], true),
+            (54, &["9.0.0", PREVIOUS, "9.0.0"], true),
         ] {
-            let members: Vec<Member> = versions.iter().map(|at| member("s", at)).collect();
-            let now = ClusterTime(hours * HOUR);
-            while let Some(next) = readers.next(&NEW, now, members.iter()) {
-                readers = READERS.decode(&READERS.encode(&next).unwrap()).unwrap();
-                assert_eq!(readers, next);
-            }
+            advance(&mut readers, &NEW, hours, versions);
             assert_eq!(readers.are_all(&NEW), may_write, "after {hours} hours");
         }
     }
 
     #[test]
     fn an_operator_can_finish_an_upgrade_once_no_older_member_is_left() {
-        let members = [member("s1", "0.3.0"), member("s2", "0.2.0")];
-        let older = Readers::default().finish(&NEW, members.iter()).unwrap_err();
-        assert_eq!(older, ["s2 (0.2.0)"]);
-        let finished = Readers::default()
-            .finish(&NEW, members[..1].iter())
-            .unwrap();
+        let new = member("s1", "9.0.0");
+        let old = member("s2", PREVIOUS);
+        let older = Readers::default().finish(&NEW, &[&new, &old]).unwrap_err();
+        assert_eq!(older.members, ["s2 (0.7.0)"]);
+        let finished = Readers::default().finish(&NEW, &[&new]).unwrap();
         assert!(finished.are_all(&NEW));
-        // A program that writes nothing new changes nothing.
-        let oldest = Version::new(0, 1, 0);
-        let same = Readers::default().finish(&oldest, members.iter()).unwrap();
-        assert_eq!(same, Readers::default());
+        let again = finished.finish(&OLDEST_MEMBER, &[&new]).unwrap();
+        assert_eq!(again, finished, "the record is never lowered");
     }
 
     #[test]
-    fn an_older_image_joins_if_it_can_read_what_is_written() {
-        let old = member("s4", "0.2.0");
-        assert_eq!(Readers::default().admit(&old), Ok(()));
-        let why = Readers::of(&NEW).admit(&old).unwrap_err();
-        assert!(
-            why.contains("0.2.0") && why.contains("needs version 0.3.0 or later"),
-            "{why}"
-        );
-        for version in ["0.3.0", "0.3.1", "1.0.0"] {
-            assert_eq!(Readers::of(&NEW).admit(&member("s4", version)), Ok(()));
+    fn only_a_new_format_in_an_upgraded_cluster_prevents_a_rollback() {
+        let mut readers = Readers::default();
+        advance(&mut readers, &NEW, 0, &["9.0.0"]);
+        assert!(!readers.would_prevent_rollback(&OLDEST_MEMBER));
+        assert!(readers.would_prevent_rollback(&NEW));
+        readers.gone.as_mut().unwrap().since_founding = true;
+        assert!(!readers.would_prevent_rollback(&NEW));
+    }
+
+    #[test]
+    fn u1_a_node_joins_unless_it_is_outdated_or_cannot_read_what_is_written() {
+        for (readers, version, required) in [
+            (Readers::default(), PREVIOUS, None),
+            (Readers::default(), OUTDATED, Some("0.7.0")),
+            (Readers::default(), "unknown", Some("0.7.0")),
+            (Readers::of(&NEW), PREVIOUS, Some("9.0.0")),
+            (Readers::of(&NEW), "9.0.1", None),
+        ] {
+            let refusal = readers.admit(&member("s4", version)).err();
+            assert_eq!(refusal.is_some(), required.is_some(), "{version}");
+            if let (Some(refusal), Some(required)) = (refusal, required) {
+                let expected = format!(
+                    "s4 runs Swarmer {version}, but this cluster admits only version {required} "
+                );
+                assert!(refusal.starts_with(&expected), "{refusal}");
+            }
         }
-        assert!(Readers::of(&NEW).admit(&member("s4", "unknown")).is_err());
     }
 }

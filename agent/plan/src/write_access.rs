@@ -6,6 +6,8 @@ use swarmer_core::model::{
 };
 use swarmer_core::state::State;
 
+use crate::upgrade::outdated;
+
 /// Why a command is not proposed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Denial {
@@ -21,7 +23,14 @@ pub fn check(state: &State, node: NodeId, requester: Requester, op: &Op) -> Resu
     if state.is_fenced(node) {
         return refused(format!("node {node} was removed from the cluster"));
     }
-    let role = state.member(node).ok_or(Denial::UnknownNode)?.role;
+    let member = state.member(node).ok_or(Denial::UnknownNode)?;
+    // U2: an outdated server would drop the fields of a record that it does not know.
+    if matches!(op, Op::InternalPut { .. })
+        && let Err(older) = outdated::check_members([&**member].into_iter())
+    {
+        return refused(older.to_string());
+    }
+    let role = member.role;
     let (who, may) = match requester {
         Requester::Agent | Requester::Operator(_) if role == Role::Server => return Ok(()),
         // It could claim that any operator asks, and events would say so.

@@ -6,3 +6,4 @@ mod modules;
 mod node_failures;
 mod registry;
 mod returning_nodes;
+mod versions;

@@ -186,12 +186,15 @@ async fn drive(begins: Begins, wanted: &Wanted, connect: &Connect<'_>) -> Result
         heard: now,
     };
     let accepted = wanted.accept_loss.iter().cloned().collect();
-    preconditions::check_hosts(wanted, &status)?;
+    preconditions::check_versions(&status)?;
+    if let Some(command) = &wanted.in_place {
+        preconditions::check_in_place(command, &status)?;
+    }
     let last = undriven(&mut kept, &status, &id).await?;
     if begins == Begins::Undoing {
         preconditions::check_undo(last.as_ref(), wanted)?;
     }
-    let packages = Box::pin(wanted.packages.choose(connect, &status)).await?;
+    let packages = Box::pin(wanted.packages.choose(&status)).await?;
     let goes_on =
         |roll: &RollingUpgrade| roll.state != UpgradeState::Ended && begins != Begins::Undoing;
     let mut roll = match last.clone().filter(goes_on) {
@@ -204,7 +207,7 @@ async fn drive(begins: Begins, wanted: &Wanted, connect: &Connect<'_>) -> Result
         None if begins == Begins::Nothing => return Err(none()),
         None if wanted
             .packages
-            .outdated(&status)
+            .pending(&status)
             .is_some_and(|nodes| nodes.is_empty()) =>
         {
             return output::line(&format!("All nodes already run Swarmer {VERSION}."));
@@ -290,7 +293,7 @@ fn upgrade_request(
         accepted: wanted.accept_loss.iter().cloned().collect(),
         only: match begins {
             Begins::Undoing => Some(last.ok_or_else(none)?.new_machines()),
-            Begins::Anything | Begins::Nothing => wanted.packages.outdated(status),
+            Begins::Anything | Begins::Nothing => wanted.packages.pending(status),
         },
         package: packages.and_then(package::Choice::first),
         in_place: wanted.keeps_machines(),

@@ -1,4 +1,4 @@
-//! The requests that drain a node, activate it or make it leave. Version 0.1.0 supports all of them.
+//! The requests that drain a node, activate it or make it leave.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,6 @@ use swarmer_plan::upgrade::rolling::{Machine, RollingUpgrade, UpgradeStep};
 use swarmer_plan::volumes::local::LOCAL_VOLUMES;
 use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
 
-use super::state_store::keeps_rolls;
 use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
 
@@ -67,19 +66,10 @@ impl<'a> NodeActions<'a> {
         newest.ok_or_else(|| Failure::new("no other server is reachable", ""))
     }
 
-    /// The newest server, preferably another node, and the name by which it finds `member` in the Swarm. Version
-    /// 0.1.0 gets the Swarm's ID, because it looks up host names, which a replaced node that is still listed shares.
-    fn server(&self, member: &MemberSummary) -> Result<(AgentClient, String), Failure> {
-        let server = self
-            .newest(Some(member.id))
-            .or_else(|_| self.newest(None))?;
-        let id = member.reported(facts::SWARM_NODE);
-        let name = if keeps_rolls(&server.version) || id.is_empty() {
-            member.name.clone()
-        } else {
-            id
-        };
-        Ok((self.client(server)?, name))
+    /// The newest server, preferably another node than `member`.
+    fn server(&self, member: &MemberSummary) -> Result<AgentClient, Failure> {
+        let other = self.newest(Some(member.id));
+        self.client(other.or_else(|_| self.newest(None))?)
     }
 
     pub(super) fn client(&self, server: &MemberSummary) -> Result<AgentClient, Failure> {
@@ -103,8 +93,7 @@ impl<'a> NodeActions<'a> {
     }
 
     pub(super) async fn swarm_node(&self, member: &MemberSummary) -> Result<SwarmNode, Failure> {
-        let (server, name) = self.server(member)?;
-        connect::read(&server, &path(&name)).await
+        connect::read(&self.server(member)?, &path(&member.name)).await
     }
 
     /// Records the servers' engine versions, which decide through which server the Swarm is changed.
@@ -142,8 +131,8 @@ impl<'a> NodeActions<'a> {
         if !in_place && !Self::is_in_swarm(member) {
             return Ok(true);
         }
-        let (server, name) = self.server(member)?;
-        let node: SwarmNode = connect::read(&server, &path(&name)).await?;
+        let server = self.server(member)?;
+        let node: SwarmNode = connect::read(&server, &path(&member.name)).await?;
         let mut here = running(&node);
         // The tasks on the nodes that are drained in parallel are about to stop, too.
         let emptied = roll
@@ -158,8 +147,7 @@ impl<'a> NodeActions<'a> {
             let Some(other) = members.find(|member| member.id == other.id) else {
                 continue;
             };
-            let (server, name) = self.server(other)?;
-            let other: SwarmNode = connect::read(&server, &path(&name)).await?;
+            let other: SwarmNode = connect::read(&self.server(other)?, &path(&other.name)).await?;
             for (service, count) in running(&other) {
                 here.entry(service).and_modify(|all| *all += count);
             }
@@ -181,15 +169,15 @@ impl<'a> NodeActions<'a> {
             drain::next(&node.availability, &moving, &machine.more, &asked)
         };
         match next {
-            Next::Pause => set(&server, &name, "pause").await?,
-            Next::Drain => set(&server, &name, "drain").await?,
+            Next::Pause => set(&server, &member.name, "pause").await?,
+            Next::Drain => set(&server, &member.name, "drain").await?,
             Next::Remember(service, replicas) => drop(machine.more.insert(service, replicas)),
             Next::Scale(service, replicas) => scale(&server, &service, replicas).await?,
             Next::Wait => {}
             Next::Done => {
                 // A node without replicated tasks is only paused so far. A node that leaves is drained by the agents.
                 if in_place && node.availability != Availability::Drain.name() {
-                    set(&server, &name, "drain").await?;
+                    set(&server, &member.name, "drain").await?;
                 }
                 self.give_back(&server, machine).await?;
                 return Ok(true);
@@ -202,8 +190,7 @@ impl<'a> NodeActions<'a> {
         if self.swarm_node(member).await?.availability == Availability::Drain.name() {
             return Ok(());
         }
-        let (server, name) = self.server(member)?;
-        set(&server, &name, "drain").await
+        set(&self.server(member)?, &member.name, "drain").await
     }
 
     /// Removes the extra replicas that the drain has added.
@@ -229,8 +216,8 @@ impl<'a> NodeActions<'a> {
         let Some(member) = member.filter(|member| Self::is_in_swarm(member)) else {
             return Ok(());
         };
-        let (server, name) = self.server(member)?;
-        set(&server, &name, "active").await?;
+        let server = self.server(member)?;
+        set(&server, &member.name, "active").await?;
         self.give_back(&server, machine).await
     }
 
@@ -240,8 +227,8 @@ impl<'a> NodeActions<'a> {
         let (Some(member), Some(availability)) = (member, &machine.update.availability) else {
             return Ok(());
         };
-        let (server, name) = self.server(member)?;
-        set(&server, &name, availability).await?;
+        let server = self.server(member)?;
+        set(&server, &member.name, availability).await?;
         self.give_back(&server, machine).await
     }
 

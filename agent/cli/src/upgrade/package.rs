@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Args;
-use futures_util::future::join_all;
 use semver::Version;
-use serde_json::{Value, json};
+use serde_json::json;
 use swarmer_api::digest::digest_of;
 use swarmer_api::responses::PackageStatus;
 use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId};
 use swarmer_plan::facts;
 use swarmer_plan::registry::{Algorithm, Digest};
+use swarmer_plan::upgrade::outdated::{OLDEST_MEMBER, is_outdated};
 use swarmer_plan::upgrade::rolling::{RollingUpgrade, UpgradeStep};
 use swarmer_runtime::http_client::{AgentClient, Request, escape};
 
@@ -34,9 +34,6 @@ const APT_WITHIN: Duration = Duration::from_mins(10);
 /// For an upload over a slow line.
 const UPLOADED_WITHIN: Duration = Duration::from_mins(15);
 
-/// For an engine to tell its architecture.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(5);
-
 #[derive(Args)]
 #[group(id = "packages", multiple = true, conflicts_with_all = ["replace", "in_place", "site", "accept_loss", "same_versions"])]
 pub(super) struct Options {
@@ -46,7 +43,7 @@ pub(super) struct Options {
     /// Like --agents, with the packages of this release, which are checked against its SHA256SUMS
     #[arg(long, value_name = "DIR|URL")]
     release: Option<String>,
-    /// Like --agents, with this Debian package of any version. Repeat it for hosts with different CPUs
+    /// Like --agents, with this Debian package. Repeat it for hosts with different CPUs
     #[arg(long, value_name = "FILE", conflicts_with_all = ["agents", "release"])]
     deb: Vec<PathBuf>,
 }
@@ -57,7 +54,7 @@ impl Options {
     }
 
     /// The nodes that run another version than this program, if the options ask for its version.
-    pub(super) fn outdated(&self, status: &ClusterStatus) -> Option<BTreeSet<NodeId>> {
+    pub(super) fn pending(&self, status: &ClusterStatus) -> Option<BTreeSet<NodeId>> {
         let others = status
             .members
             .iter()
@@ -67,11 +64,7 @@ impl Options {
     }
 
     /// Returns `None` if the upgrade installs no package. It fails if any node would get a wrong one.
-    pub(super) async fn choose(
-        &self,
-        connect: &Connect<'_>,
-        status: &ClusterStatus,
-    ) -> Result<Option<Choice>, Failure> {
+    pub(super) async fn choose(&self, status: &ClusterStatus) -> Result<Option<Choice>, Failure> {
         if !self.wants_own_version() && self.deb.is_empty() {
             return Ok(None);
         }
@@ -90,21 +83,13 @@ impl Options {
             ));
         }
         let mut source = Source::new(&self.deb, self.release.as_deref())?;
-        let known = join_all(
-            status
-                .members
-                .iter()
-                .map(|member| architecture(connect, member)),
-        )
-        .await;
-        let likely = known
-            .iter()
-            .flatten()
-            .next()
-            .map_or(source.likely_architecture(), String::as_str)
-            .to_owned();
         let mut choice = Choice::default();
-        for (member, architecture) in status.members.iter().zip(known) {
+        let mut members = status.members.iter();
+        // An unreachable node reports no architecture. If the guess is wrong, apt refuses the package on that host.
+        let likely = members.find_map(|member| member.fact(facts::ARCHITECTURE));
+        let likely = likely.unwrap_or_else(|| source.likely_architecture().to_owned());
+        for member in &status.members {
+            let architecture = member.fact(facts::ARCHITECTURE);
             let package = Box::pin(source.package(architecture.as_ref().unwrap_or(&likely))).await;
             let package = package.map_err(|failure| match failure {
                 Failure::Other { found, next } => {
@@ -112,6 +97,7 @@ impl Options {
                 }
                 other => other,
             })?;
+            check_version(&package)?;
             let same = choice
                 .packages
                 .iter()
@@ -127,22 +113,20 @@ impl Options {
     }
 }
 
-/// Agents before 0.4.0 do not report their architecture, but their engines do. If it stays unknown, apt still refuses
-/// a wrong package on that host.
-async fn architecture(connect: &Connect<'_>, member: &MemberSummary) -> Option<String> {
-    if let Some(reported) = member.fact(facts::ARCHITECTURE) {
-        return Some(reported);
+/// Refuses a package whose node could not be a member.
+fn check_version(package: &Package) -> Result<(), Failure> {
+    // Debian's versions can have a suffix that is no valid semantic version, such as `~rc1`.
+    let version = package.version().unwrap_or_default();
+    if !is_outdated(version.split(['~', '+', '-']).next().unwrap_or(version)) {
+        return Ok(());
     }
-    let engine = connect
-        .client_at(member.address_of(|ports| ports.docker)?)
-        .ok()?;
-    let version: Value = connect::read(&engine.with_timeout(ANSWERS_WITHIN), "/version")
-        .await
-        .ok()?;
-    let architecture = version["Arch"].as_str()?;
-    ["amd64", "arm64"]
-        .contains(&architecture)
-        .then(|| architecture.to_owned())
+    Err(Failure::new(
+        format!(
+            "{} contains Swarmer {version}, but every member needs version {OLDEST_MEMBER} or later",
+            package.name
+        ),
+        "Use a newer package.",
+    ))
 }
 
 /// The package for each node.
@@ -236,7 +220,7 @@ async fn store(registry: &AgentClient, tag: &str, package: Bytes) -> Result<Dige
     Ok(digest)
 }
 
-/// `swarmer_0.2.0_amd64`, in the letters that a tag may have.
+/// `swarmer_0.8.0_amd64`, in the letters that a tag may have.
 fn tag(file: &Path) -> String {
     let name = file.file_stem().unwrap_or_default().to_string_lossy();
     let allowed = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
@@ -255,19 +239,17 @@ fn tag(file: &Path) -> String {
 /// A host that is to have the package.
 pub(super) struct Host<'h> {
     node: AgentClient,
-    member: &'h MemberSummary,
     package: &'h Digest,
 }
 
 impl<'h> Host<'h> {
     pub(super) fn new(
         connect: &Connect<'_>,
-        member: &'h MemberSummary,
+        member: &MemberSummary,
         package: &'h Digest,
     ) -> Result<Self, Failure> {
         Ok(Self {
             node: client_of(connect, member)?,
-            member,
             package,
         })
     }
@@ -302,14 +284,8 @@ impl<'h> Host<'h> {
         let digest = escape(self.package.as_str());
         let seconds = within.as_secs();
         let path = format!("{PACKAGE}?digest={digest}&seconds={seconds}");
-        match connect::ask(&self.node, Request::put(&path, "")).await {
-            Ok(_) => Ok(StepOutcome::To(UpgradeStep::Installs)),
-            Err(Failure::Refused { status: 404, .. }) => Ok(StepOutcome::Waits(format!(
-                "this node runs Swarmer {}, which does not support --deb; install the package on it with apt",
-                self.member.version
-            ))),
-            Err(failure) => Err(failure),
-        }
+        connect::ask(&self.node, Request::put(&path, "")).await?;
+        Ok(StepOutcome::To(UpgradeStep::Installs))
     }
 
     async fn look(&self) -> Result<StepOutcome, Failure> {
@@ -338,8 +314,8 @@ mod tests {
     #[test]
     fn every_file_has_a_tag() {
         for (file, expected) in [
-            ("a/swarmer_0.2.0_amd64.deb", "swarmer_0.2.0_amd64"),
-            ("swarmer 0.2.0~rc1+ü.deb", "swarmer-0.2.0-rc1--"),
+            ("a/swarmer_0.8.0_amd64.deb", "swarmer_0.8.0_amd64"),
+            ("swarmer 0.8.0~rc1+ü.deb", "swarmer-0.8.0-rc1--"),
             (".deb", "deb"),
             ("é", "package"),
         ] {

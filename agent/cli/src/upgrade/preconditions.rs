@@ -2,15 +2,13 @@
 
 use std::net::{IpAddr, UdpSocket};
 
-use semver::Version;
-use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, text};
+use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId};
+use swarmer_plan::upgrade::outdated::{self, OLDEST_MEMBER};
 use swarmer_plan::upgrade::rolling::{RollingUpgrade, UpgradeState, in_place};
 
 use super::{Begins, Wanted, package};
 use crate::client::connect::LocalAgent;
 use crate::failure::Failure;
-
-const SITE_SINCE: Version = Version::new(0, 7, 0);
 
 /// Checks that the options resume the unfinished upgrade, and do not ask for a different one.
 pub(super) fn check_resume(
@@ -63,30 +61,19 @@ pub(super) fn check_undo(last: Option<&RollingUpgrade>, wanted: &Wanted) -> Resu
     ))
 }
 
-/// Checks that the nodes support `--site` or `--in-place`.
-pub(super) fn check_hosts(wanted: &Wanted, status: &ClusterStatus) -> Result<(), Failure> {
-    if let Some(command) = &wanted.in_place {
-        return check_in_place(command, wanted.keep_volumes, status);
-    }
-    let is_old =
-        |member: &&MemberSummary| !member.version.parse().is_ok_and(|runs| SITE_SINCE <= runs);
-    match status.members.iter().find(is_old) {
-        Some(old) if wanted.site.is_some() => Err(Failure::new(
-            format!(
-                "--site requires Swarmer {SITE_SINCE} or later, but {} runs {}",
-                old.name, old.version
-            ),
-            "upgrade the agents first, with `swarmer upgrade --agents`",
-        )),
-        _ => Ok(()),
-    }
+/// Refuses an upgrade while a member is outdated.
+pub(super) fn check_versions(status: &ClusterStatus) -> Result<(), Failure> {
+    outdated::check_status(status).map_err(|older| {
+        let remedy = older.remedy();
+        Failure::new(
+            format!("cannot upgrade: {}", older.problem()),
+            format!("{remedy} If no node is newer yet, the `swarmer` command of version {OLDEST_MEMBER} can upgrade them without downtime."),
+        )
+    })
 }
 
-fn check_in_place(
-    command: &str,
-    keep_volumes: bool,
-    status: &ClusterStatus,
-) -> Result<(), Failure> {
+/// Checks that the command of `--in-place` would reach the hosts.
+pub(super) fn check_in_place(command: &str, status: &ClusterStatus) -> Result<(), Failure> {
     let is_only_this_machine = status.members.len() == 1 && local_node(status).is_some();
     if !in_place::names_the_host(command) && !is_only_this_machine {
         return Err(Failure::usage(
@@ -94,27 +81,7 @@ fn check_in_place(
             "use a command such as 'ssh root@{address} reboot'",
         ));
     }
-    let required = in_place::required_of_servers(keep_volumes);
-    let is_old = |member: &&MemberSummary| {
-        member.is_server() && !member.version.parse().is_ok_and(|runs| required <= runs)
-    };
-    let old = status.members.iter().filter(is_old);
-    let old: Vec<&str> = old.map(|server| server.name.as_str()).collect();
-    if old.is_empty() {
-        return Ok(());
-    }
-    let option = if keep_volumes {
-        "--keep-volumes"
-    } else {
-        "--in-place"
-    };
-    Err(Failure::new(
-        format!(
-            "{option} requires Swarmer {required} or later on all servers, but an older version runs on {}",
-            text::list(&old)
-        ),
-        "upgrade the agents first, with `swarmer upgrade --agents`",
-    ))
+    Ok(())
 }
 
 /// The node on which this command runs, if any. Only a local address can be bound.

@@ -3,12 +3,11 @@
 
 use std::path::{Path, PathBuf};
 
-use semver::Version;
 use serde::Serialize;
 use serde_json::json;
 use swarmer_api::responses::StoredUpgrade;
 use swarmer_core::model::ClusterStatus;
-use swarmer_plan::upgrade::rolling::{RollingUpgrade, UpgradeState, in_place};
+use swarmer_plan::upgrade::rolling::{RollingUpgrade, UpgradeState};
 use swarmer_plan::upgrade::settings::Settings;
 use swarmer_runtime::disk;
 use swarmer_runtime::http_client::{AgentClient, Request};
@@ -19,19 +18,12 @@ use crate::failure::Failure;
 /// The fields that the services had before the upgrade.
 const SETTINGS: &str = "/v1/swarmer/upgrade/settings";
 const SETTINGS_FILE: &str = "upgrade-services.json";
-/// The first version whose servers store upgrades.
-const SINCE: Version = Version::new(0, 2, 0);
-
-/// Whether servers of this version store upgrades.
-pub(super) fn keeps_rolls(version: &str) -> bool {
-    Version::parse(version).is_ok_and(|version| version >= SINCE)
-}
 
 pub(super) struct StateStore<'c> {
     connect: &'c Connect<'c>,
     /// For upgrades with `--replace` or `--deb`.
     general: Slot,
-    /// In-place upgrades are stored apart, because an older CLI would resume them by replacing the machines.
+    /// For upgrades with `--in-place` or `--site`.
     in_place: Slot,
     settings: PathBuf,
 }
@@ -39,8 +31,6 @@ pub(super) struct StateStore<'c> {
 /// One record in the cluster, and its counterpart in the operator's files.
 struct Slot {
     route: &'static str,
-    /// Whether servers of a version have the route.
-    is_stored_by: fn(&str) -> bool,
     file: PathBuf,
     /// The index of the cluster's record.
     index: u64,
@@ -56,25 +46,16 @@ impl<'c> StateStore<'c> {
                 "run `swarmer login ADDRESS` on your machine, and then `swarmer upgrade` there. --in-place also works on a node that is logged in, with --cluster STACK:DC",
             )
         })?;
-        let slot = |route, file, is_stored_by| Slot {
+        let slot = |route, file| Slot {
             route,
-            is_stored_by,
             file: files.directory().join(file),
             index: 0,
             seen: Vec::new(),
         };
         Ok(Self {
             connect,
-            general: slot(
-                "/v1/swarmer/upgrade/roll",
-                "upgrade.json",
-                keeps_rolls as fn(&str) -> bool,
-            ),
-            in_place: slot(
-                "/v1/swarmer/upgrade/in-place",
-                "upgrade-in-place.json",
-                in_place::is_supported_by,
-            ),
+            general: slot("/v1/swarmer/upgrade/roll", "upgrade.json"),
+            in_place: slot("/v1/swarmer/upgrade/in-place", "upgrade-in-place.json"),
             settings: files.directory().join(SETTINGS_FILE),
         })
     }
@@ -118,7 +99,7 @@ impl<'c> StateStore<'c> {
         }
     }
 
-    /// Saves the services' fields in the cluster, and in the operator's files in case all servers run 0.1.0.
+    /// Saves the services' fields in the cluster and in the operator's files.
     pub(super) async fn save_settings(
         &self,
         status: &ClusterStatus,
@@ -128,7 +109,7 @@ impl<'c> StateStore<'c> {
         let body = serde_json::to_value(settings)
             .map_err(|error| Failure::file("write", SETTINGS, error.into()))?;
         let mut result = Ok(());
-        for server in clients(self.connect, status, keeps_rolls) {
+        for server in clients(self.connect, status) {
             let answer = connect::ask(&server, Request::json("PUT", SETTINGS, &body)).await;
             result = answer.map(drop);
             if result.is_ok() {
@@ -149,7 +130,7 @@ impl<'c> StateStore<'c> {
         if let Some(own) = own.filter(is_meant) {
             return Ok(Some(own));
         }
-        for server in clients(self.connect, status, keeps_rolls) {
+        for server in clients(self.connect, status) {
             let answer = connect::read::<Option<Settings>>(&server, SETTINGS).await;
             if let Ok(Some(settings)) = answer {
                 return Ok(Some(settings).filter(is_meant));
@@ -167,7 +148,7 @@ impl Slot {
         status: &ClusterStatus,
     ) -> Result<Option<RollingUpgrade>, Failure> {
         let mut found = None;
-        for server in clients(connect, status, self.is_stored_by) {
+        for server in clients(connect, status) {
             if let Ok(answer) = connect::read::<StoredUpgrade>(&server, self.route).await {
                 self.index = answer.index;
                 found = answer.roll;
@@ -191,7 +172,7 @@ impl Slot {
         status: &ClusterStatus,
         roll: &RollingUpgrade,
     ) -> Result<(), Failure> {
-        let servers = clients(connect, status, self.is_stored_by);
+        let servers = clients(connect, status);
         if servers.is_empty() && read(&self.file)? != self.seen {
             return Err(Failure::Refused {
                 from: self.file.display().to_string(),
@@ -218,13 +199,9 @@ impl Slot {
     }
 }
 
-/// Clients for the reachable servers that have a suitable version.
-fn clients(
-    connect: &Connect<'_>,
-    status: &ClusterStatus,
-    is_suitable: fn(&str) -> bool,
-) -> Vec<AgentClient> {
-    let members = super::servers(status).filter(|server| is_suitable(&server.version));
+/// Clients for the reachable servers.
+fn clients(connect: &Connect<'_>, status: &ClusterStatus) -> Vec<AgentClient> {
+    let members = super::servers(status);
     let addresses = members.filter_map(|member| member.address_of(|ports| ports.https));
     let clients = addresses.filter_map(|address| connect.client_at(address).ok());
     clients.collect()

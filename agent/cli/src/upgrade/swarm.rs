@@ -15,7 +15,6 @@ use swarmer_runtime::task::clock;
 
 use super::node_actions::{self, NodeActions, client_at_port};
 use super::state_store::StateStore;
-use super::state_store::keeps_rolls;
 use crate::client::connect::{self, Connect};
 use crate::client::stacks::update_has_failed;
 use crate::failure::Failure;
@@ -46,8 +45,7 @@ pub(super) enum Leader {
 }
 
 impl NodeActions<'_> {
-    /// The services as Docker itself has them, over the port for operators that every version has. `None`:
-    /// there is no Swarm.
+    /// The services as Docker itself has them, or `None` if there is no Swarm.
     async fn specs(&self) -> Result<Option<Value>, Failure> {
         let manager = self.newest(None)?;
         if !Self::is_in_swarm(manager) {
@@ -66,7 +64,7 @@ impl NodeActions<'_> {
     /// Has an older engine that leads the Swarm hand over, if its agent says that this is safe.
     pub(super) async fn hand_over(&self) -> Result<Leader, Failure> {
         let server = self.newest(None)?;
-        if !Self::is_in_swarm(server) || !keeps_rolls(&server.version) {
+        if !Self::is_in_swarm(server) {
             return Ok(Leader::IsNewest);
         }
         let seat: Seat = connect::read(&self.client(server)?, LEADER).await?;
@@ -82,12 +80,6 @@ impl NodeActions<'_> {
             });
         };
         let name = leader.name.clone();
-        if !keeps_rolls(&leader.version) {
-            let version = &leader.version;
-            return Ok(Leader::Stays(format!(
-                "{name} runs Swarmer {version}, which cannot hand over the Swarm's leadership"
-            )));
-        }
         match connect::ask(&self.client(leader)?, Request::put(LEADER, "")).await {
             Ok(_) => Ok(Leader::Was(name)),
             Err(Failure::Refused {

@@ -115,7 +115,7 @@ pub async fn serve(
         }
         let call = postcard::from_bytes(&request);
         let host = match call {
-            // This server may have become a member since the channel was opened, and 0.1.0 retries on one channel.
+            // This server may have become a member since the channel was opened.
             Ok(JoinCall::Join(_)) => current_host(),
             _ => Arc::clone(&first_host),
         };

@@ -6,9 +6,10 @@ use swarmer_core::model::grant::Grant;
 use swarmer_core::model::{NewEvent, Operator, Requester, Subject, TokenId, duration};
 use swarmer_core::state::RecordError;
 use swarmer_plan::access::{
-    INTRODUCED, RESTRICTED_TOKENS, RestrictedTokenRow, TokenRefusal, previews, restricted_token,
-    restricted_tokens, tokens_to_delete,
+    RESTRICTED_TOKENS, RestrictedTokenRow, TokenRefusal, restricted_token, restricted_tokens,
+    tokens_to_delete,
 };
+use swarmer_plan::upgrade::OLDEST_MEMBER;
 use swarmer_runtime::pki::RestrictedToken;
 use swarmer_runtime::task::clock;
 
@@ -58,12 +59,7 @@ pub async fn create(
             "its description must be one line of at most {MAX_DESCRIPTION} bytes"
         )));
     }
-    let version = if grant.pattern().is_some() {
-        previews::INTRODUCED
-    } else {
-        INTRODUCED
-    };
-    let finished = upgrade::require_finished(store, Requester::Operator(by), &version).await;
+    let finished = upgrade::require_finished(store, Requester::Operator(by), &OLDEST_MEMBER).await;
     finished.map_err(|error| match error {
         UpgradeError::Store(error) => error.into(),
         other => refused(other.to_string()),

@@ -46,10 +46,9 @@ impl From<UpgradeError> for Problem {
     fn from(error: UpgradeError) -> Self {
         match error {
             UpgradeError::Store(error) => Self::Store(error),
-            UpgradeError::Older(_)
-            | UpgradeError::Changed
-            | UpgradeError::InPlaceUnfinished
-            | UpgradeError::Unfinished(_) => Self::Bad(error.to_string()),
+            UpgradeError::Older(_) | UpgradeError::Changed | UpgradeError::Unfinished(_) => {
+                Self::Bad(error.to_string())
+            }
             UpgradeError::Record(_) => Self::Failed(error.to_string()),
         }
     }

@@ -265,7 +265,12 @@ pub(super) fn run_leader_tasks(joined: &Joined<'_>, server: &RaftServer) {
         shutdown.clone(),
     );
     tasks.critical("failing services", failures);
-    let upgrade = upgrade::run(Arc::clone(&agent.store), oldest_founder, shutdown.clone());
+    let upgrade = upgrade::run(
+        Arc::clone(&agent.store),
+        server.raft.clone(),
+        oldest_founder,
+        shutdown.clone(),
+    );
     tasks.critical("upgrade", upgrade);
     let clouds = agent.sources.clouds();
     let clouds: Vec<_> = clouds.map(|cloud| Arc::clone(cloud.provider())).collect();

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use swarmer_cluster::store::{Answer, Question, Store};
-use swarmer_cluster::upgrade::{self, UpgradeError};
+use swarmer_cluster::upgrade;
 use swarmer_core::model::{NewEvent, NodeId, Requester, Subject};
 use swarmer_core::state::epoch::epoch_of;
 use swarmer_plan::spec::pins::ServiceVolumes;
+use swarmer_plan::upgrade::OLDEST_MEMBER;
 use swarmer_plan::volumes::Volumes;
-use swarmer_plan::volumes::replication::{Arbiter, FIRST_VERSION, ReplicaRequest};
+use swarmer_plan::volumes::replication::{Arbiter, ReplicaRequest};
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::clock;
 
@@ -86,16 +87,10 @@ pub(crate) async fn promote(store: &Store, name: &str, node: NodeId) -> Result {
     arbitrate(store, node, promote).await.map(drop)
 }
 
-/// Must succeed before the record of volumes mentions replication, which older servers would drop.
+/// Must succeed before the record of volumes mentions replication, which an outdated server would drop.
 pub(crate) async fn exclude_old_nodes(store: &Store, requester: Requester) -> Result {
-    match upgrade::admit_only(store, requester, &FIRST_VERSION).await {
-        Ok(_) => Ok(()),
-        Err(UpgradeError::Older(nodes)) => Err(refused(format!(
-            "replication needs version {FIRST_VERSION} on all nodes: first upgrade {}",
-            nodes.join(", ")
-        ))),
-        Err(error) => Err(refused(error)),
-    }
+    let finished = upgrade::require_finished(store, requester, &OLDEST_MEMBER).await;
+    finished.map_err(refused)
 }
 
 /// The volumes whose label asks for replication.

@@ -10,6 +10,6 @@ mod tokens;
 pub mod visibility;
 
 pub use tokens::{
-    INTRODUCED, RESTRICTED_TOKENS, RestrictedTokenRow, TokenRefusal, has_deployer_token,
-    restricted_token, restricted_tokens, tokens_to_delete,
+    RESTRICTED_TOKENS, RestrictedTokenRow, TokenRefusal, has_deployer_token, restricted_token,
+    restricted_tokens, tokens_to_delete,
 };

@@ -4,11 +4,8 @@ use serde::{Deserialize, Serialize};
 use swarmer_core::model::grant::Grant;
 use swarmer_core::state::{Record, State};
 
-use semver::Version;
-
 /// By stack.
 pub const PREVIEWS: Record<Preview> = Record::new("previews/");
-pub const INTRODUCED: Version = Version::new(0, 5, 0);
 /// Of each pattern, including the removed ones that were not purged.
 pub const MAX_PREVIEWS: usize = 200;
 

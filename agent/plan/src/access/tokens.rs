@@ -1,6 +1,5 @@
 //! The stored restricted tokens, with their expiry and revocation.
 
-use semver::Version;
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::TokenId;
 use swarmer_core::model::grant::Grant;
@@ -8,8 +7,6 @@ use swarmer_core::state::{RESTRICTED_TOKEN_PREFIX, Record, State};
 
 /// One record per token, named after its ID.
 pub const RESTRICTED_TOKENS: Record<RestrictedTokenRow> = Record::new(RESTRICTED_TOKEN_PREFIX);
-/// The first version that knows restricted tokens.
-pub const INTRODUCED: Version = Version::new(0, 3, 0);
 const MAX_TOKENS: usize = 1000;
 
 /// Times are in Unix milliseconds.

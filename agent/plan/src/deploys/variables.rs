@@ -11,11 +11,9 @@ use super::project::PROJECTS;
 use super::variable_history::ChangeOrigin;
 use crate::access::previews::{PREVIEWS, REMOVED_PREVIEWS, claimed_by, matches};
 use crate::spec::environment::Variables;
-use semver::Version;
 
 /// By stack or pattern. A record is deleted with its last variable.
 pub const VARIABLES: Record<SealedVariables> = Record::new("variables/");
-pub const INTRODUCED: Version = Version::new(0, 5, 0);
 /// The code of the warning that a change was only stored.
 pub const NOT_DEPLOYED: &str = "variables_not_deployed";
 /// The code of the warning that a deploy leaves a part of the change out.

@@ -32,6 +32,7 @@ pub mod slow_servers;
 mod start_guard;
 mod swarm;
 mod variables;
+mod versions;
 mod volumes;
 pub mod zone;
 
@@ -63,6 +64,7 @@ pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
     }
     findings.extend(epochs::findings(status));
     findings.extend(servers::findings(status));
+    findings.extend(versions::finding(status));
     findings.extend(slow_servers::finding(status));
     findings.extend(machines::findings(status));
     findings.extend(machine_image::findings(status));

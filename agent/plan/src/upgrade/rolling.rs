@@ -34,7 +34,7 @@ pub struct RollingUpgrade {
     pub machines: Vec<Machine>,
     /// The failures that existed when the upgrade began. They do not stop it.
     pub known: BTreeSet<String>,
-    /// The same failures as `CODE SUBJECT`, which does not depend on their wording. Versions before 0.4.0 drop it.
+    /// The same failures as `CODE SUBJECT`, which does not depend on their wording.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub known_codes: BTreeSet<String>,
     pub driver: Driver,
@@ -44,16 +44,16 @@ pub struct RollingUpgrade {
     /// The agent's package in the cluster's registry, if the upgrade only installs that package.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub package: Option<Digest>,
-    /// The nodes that get another package, because they have another architecture. Versions before 0.4.0 drop it.
+    /// The nodes that get another package, because they have another architecture.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub other_packages: BTreeMap<NodeId, Digest>,
     /// Whether the machines stay, and the operator's command updates each of them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub in_place: bool,
-    /// Whether an in-place upgrade changes the site settings instead of running a command. Versions before 0.7.0 drop it.
+    /// Whether an in-place upgrade changes the site settings instead of running a command.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub changes_site: bool,
-    /// Whether an in-place upgrade leaves pinned volumes on their nodes. Versions before 0.6.0 drop it.
+    /// Whether an in-place upgrade leaves pinned volumes on their nodes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep_volumes: bool,
     /// The node on which the driver runs, if any.
@@ -96,7 +96,7 @@ pub struct Machine {
     /// The previous versions of the agent and, for a node in the Swarm, of the engine.
     pub version: String,
     pub engine: String,
-    /// When the previous machine image was built (Unix seconds). Versions before 0.7.0 drop it.
+    /// When the previous machine image was built (Unix seconds).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image_built: Option<u64>,
     pub step: UpgradeStep,

@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 use swarmer_core::state::Record;
 
 use super::records::Backup;
-use semver::Version;
 
 const HOUR: u64 = 3_600_000;
 /// Milliseconds between two prunes, which read the trees of all snapshots.
@@ -17,8 +16,6 @@ pub const PRUNE_EVERY: u64 = HOUR;
 const MOST_HELD: usize = 4;
 
 pub const RETENTION: Record<RetentionSettings> = Record::new("backup-retention");
-/// An older leader would delete the backups that a longer retention keeps.
-pub const RETENTION_INTRODUCED: Version = Version::new(0, 5, 0);
 /// The cluster's state lists every backup.
 const MOST_KEPT: usize = 200;
 

@@ -55,8 +55,7 @@ pub use after_pause::{AfterPause, after_pause};
 pub use anonymous::{ImageVolumes, anonymous_volume_warnings, declared_volumes, images_to_inspect};
 pub use awaited::{AWAITS_RESTORE, AwaitedRestore};
 pub use backup_retention::{
-    BackupSize, PRUNE_EVERY, RETENTION, RETENTION_INTRODUCED, Retention, RetentionSettings,
-    Shrinkage, kept, kept_or_held,
+    BackupSize, PRUNE_EVERY, RETENTION, Retention, RetentionSettings, Shrinkage, kept, kept_or_held,
 };
 pub use backup_schedule::Schedule;
 pub use backup_state::{

@@ -21,6 +21,10 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         if answer.version != env!("CARGO_PKG_VERSION") || answer.problem == NOT_RESTARTED {
             return Err(Failure::new(NOT_RESTARTED, ""));
         }
+        // An older CLI starts an upgrade without this check, so its first host rolls back.
+        if let Some(outdated) = answer.outdated_members {
+            return Err(Failure::new(outdated, ""));
+        }
         Ok(if answer.problem.is_empty() {
             Poll::Done(())
         } else {

@@ -1,6 +1,4 @@
 //! A machine goes down only after its stopping containers have had their grace periods.
-//!
-//! The engines are asked directly, because agents before version 0.7.0 neither report these containers nor wait for them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -99,7 +97,7 @@ impl Orchestrator<'_> {
     }
 }
 
-/// The containers that need longer than every version waits when it leaves. A node that has any is drained now.
+/// The containers that need longer than Docker's default grace period. A node that has any is drained now.
 async fn slow_before_leaving(
     acts: &NodeActions<'_>,
     member: &MemberSummary,

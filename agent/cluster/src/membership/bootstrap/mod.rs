@@ -355,7 +355,6 @@ impl Bootstrap {
             Step::Rejoin(cluster) => return Err(BootstrapError::LeftBehind(cluster)),
             Step::Join(cluster, address) => {
                 self.inner.lock().last_join = Some(address);
-                // Before 0.3.0, a server refuses every join on a channel that was opened before it became a member.
                 let Some(channel) = channels.remove(&address) else {
                     return Ok(Outcome::Waiting);
                 };

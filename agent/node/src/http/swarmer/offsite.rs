@@ -8,7 +8,8 @@ use swarmer_core::model::Requester;
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
 use swarmer_plan::offsite::{self, OFFSITE, Offsite, Setting, Task, normal_address};
 use swarmer_plan::restore::rehearsal;
-use swarmer_plan::volumes::{RETENTION, RETENTION_INTRODUCED, Retention, RetentionSettings};
+use swarmer_plan::upgrade::OLDEST_MEMBER;
+use swarmer_plan::volumes::{RETENTION, Retention, RetentionSettings};
 use swarmer_runtime::pki::random;
 
 use super::volumes::record_event;
@@ -152,7 +153,7 @@ pub(crate) async fn set_retention(api: Api, request: Request) -> Outcome {
     upgrade::require_finished(
         api.store(),
         Requester::Operator(request.caller.operator()),
-        &RETENTION_INTRODUCED,
+        &OLDEST_MEMBER,
     )
     .await?;
     let edit = |old: &mut RetentionSettings| -> Result<(), VolumeError> {

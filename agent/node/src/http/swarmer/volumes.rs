@@ -13,6 +13,7 @@ use swarmer_core::model::{NodeId, Subject};
 use swarmer_core::state::State;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, prepare_read, stamp_contact};
 use swarmer_plan::losses::AfterRecovery;
+use swarmer_plan::upgrade::outdated;
 use swarmer_plan::volumes::{
     BACKUP_STATES, PINS, Summary, VOLUMES, Volume, VolumeJobKind, VolumeRequest,
 };
@@ -116,12 +117,13 @@ pub(crate) async fn move_to(api: Api, request: Request) -> Outcome {
     let preferred = request.query.get("prefer").unwrap_or_default().split(',');
     let away = VolumeRequest::Evacuate(preferred.filter_map(|id| id.parse().ok()).collect());
     let wanted = target(&api, &request)?.map_or(away, VolumeRequest::Move);
-    record_move_options(&api, &request, &[name]).await?;
+    prepare_move(&api, &request, &[name]).await?;
     ask(&api, name, &wanted).await
 }
 
-/// Records whether the next move of these volumes may leave other data behind.
-async fn record_move_options(api: &Api, request: &Request, names: &[&str]) -> Result<(), Problem> {
+/// Refuses a move while an outdated member runs, and records whether the move may leave other data behind.
+async fn prepare_move(api: &Api, request: &Request, names: &[&str]) -> Result<(), Problem> {
+    outdated::check_running(&api.store().state()).map_err(Problem::bad)?;
     let query = &request.query;
     let is_forced = query.has("force");
     let is_checked = (query.some("to").is_some() || query.has("check")) && !is_forced;

@@ -229,7 +229,7 @@ pub(super) fn member(id: NodeId, name: &str, role: Role) -> Member {
         boot: None,
         status: MemberStatus::Alive,
         since: ClusterTime(0),
-        version: "0.1.0".into(),
+        version: swarmer_cluster::VERSION.into(),
     }
 }
 

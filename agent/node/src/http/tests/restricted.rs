@@ -6,7 +6,6 @@ use swarmer_cluster::membership::restricted_tokens::check;
 use swarmer_core::model::TokenId;
 use swarmer_core::model::grant::Grant;
 use swarmer_plan::access::{RESTRICTED_TOKENS, TokenRefusal, restricted_token};
-use swarmer_plan::upgrade::READERS;
 use swarmer_runtime::pki::RestrictedToken;
 
 use super::*;
@@ -26,48 +25,32 @@ async fn create(agent: &TestAgent, body: Value) -> Received {
     as_operator(agent, "PUT", "tokens/create", body).await
 }
 
-fn upgrade_server(agent: &TestAgent) {
-    let mut server = member(NODE, "n1", Role::Server);
-    swarmer_cluster::VERSION.clone_into(&mut server.version);
-    agent.leader.apply(Op::MemberJoin(Box::new(server)));
-}
-
-async fn upgraded() -> TestAgent {
-    let agent = TestAgent::new();
-    upgrade_server(&agent);
-    let finished = as_operator(&agent, "PUT", "upgrade/finish", Value::Null).await;
-    assert_eq!(finished.status, 200, "{finished:?}");
-    agent
+fn set_version(agent: &TestAgent, version: &str) {
+    let mut worker = member(WORKER, "w1", Role::Worker);
+    version.clone_into(&mut worker.version);
+    agent.leader.apply(Op::MemberJoin(Box::new(worker)));
 }
 
 #[tokio::test]
-async fn t10_a_token_requires_a_finished_upgrade_which_locks_older_nodes_out() {
+async fn t10_a_token_and_a_retention_wait_until_no_member_is_outdated() {
     let agent = TestAgent::new();
-    for _ in ["with an old server", "before the upgrade is finished"] {
-        let refused = create(&agent, json!({ "Role": "viewer" })).await;
-        assert_eq!(refused.status, 400);
-        assert!(
-            refused.body.contains("swarmer upgrade finish"),
-            "{refused:?}"
-        );
-        upgrade_server(&agent);
+    let retention = json!({ "volumes": swarmer_plan::volumes::Retention::long() });
+    for (version, status) in [("0.6.0", 400), ("0.7.0", 200)] {
+        set_version(&agent, version);
+        let token = create(&agent, json!({ "Role": "viewer" })).await;
+        let kept = as_operator(&agent, "PUT", "backup-retention", retention.clone()).await;
+        for answer in [token, kept] {
+            assert_eq!(answer.status, status, "{answer:?}");
+            assert_eq!(answer.body.contains("w1 (0.6.0)"), status == 400);
+        }
     }
-    as_operator(&agent, "PUT", "upgrade/finish", Value::Null).await;
-    assert_eq!(
-        create(&agent, json!({ "Role": "viewer" })).await.status,
-        200
-    );
-    let state = agent.store.state();
-    assert_eq!(state.tokens().count(), 0, "older nodes read this table");
-    let mut old = member(WORKER, "w1", Role::Worker);
-    "0.2.0".clone_into(&mut old.version);
-    let (readers, _) = READERS.read_or_default(&state).unwrap();
-    assert!(readers.admit(&old).is_err());
+    let join_tokens = agent.store.state().tokens().count();
+    assert_eq!(join_tokens, 0, "a restricted token is no join token");
 }
 
 #[tokio::test]
 async fn a_token_works_until_it_expires_or_is_revoked() {
-    let agent = upgraded().await;
+    let agent = TestAgent::new();
     let body = json!({ "Role": "deployer", "Stack": "shop", "Lifetime": "1h" });
     let created = create(&agent, body).await.json();
     let text = created["Token"].as_str().unwrap();
@@ -111,7 +94,7 @@ async fn a_token_works_until_it_expires_or_is_revoked() {
 
 #[tokio::test]
 async fn a_limit_that_a_role_cannot_have_is_refused() {
-    let agent = upgraded().await;
+    let agent = TestAgent::new();
     for body in [
         json!({ "Role": "operator", "Lifetime": "1h" }),
         json!({ "Role": "operator", "Stack": "shop" }),
@@ -220,39 +203,4 @@ async fn t11_a_deployer_reads_only_the_services_of_its_stack() {
     let listed = get("services/".to_owned()).await.json();
     assert_eq!(listed[0]["name"], "shop_web");
     assert_eq!(listed[1], Value::Null);
-}
-
-#[tokio::test]
-async fn a_pattern_and_a_retention_need_the_new_formats() {
-    let agent = TestAgent::new();
-    upgrade_server(&agent);
-    let of_0_4_0 = swarmer_plan::upgrade::Readers {
-        oldest: "0.4.0".parse().unwrap(),
-        gone: None,
-    };
-    agent
-        .leader
-        .apply(READERS.put(Some(&of_0_4_0), None).unwrap());
-    assert_eq!(
-        create(&agent, json!({ "Role": "deployer", "Stack": "shop" }))
-            .await
-            .status,
-        200
-    );
-    let retention = json!({ "volumes": swarmer_plan::volumes::Retention::long() });
-    for status in [400, 200] {
-        assert_eq!(
-            create(&agent, json!({ "Role": "deployer", "Stack": "shop-*" }))
-                .await
-                .status,
-            status
-        );
-        assert_eq!(
-            as_operator(&agent, "PUT", "backup-retention", retention.clone())
-                .await
-                .status,
-            status
-        );
-        as_operator(&agent, "PUT", "upgrade/finish", Value::Null).await;
-    }
 }

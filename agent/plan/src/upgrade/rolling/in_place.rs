@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use semver::Version;
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, cluster_status};
 use swarmer_core::state::Record;
@@ -17,12 +16,7 @@ use crate::facts;
 use crate::spec::swarm::EngineRole;
 use crate::volumes::{Summary, local};
 
-/// The state has a key of its own, because version 0.2.0 would take it for an upgrade that replaces machines.
 pub const IN_PLACE: Record<RollingUpgrade> = Record::new("upgrade/in-place");
-/// The first version that reports boot IDs, stores [`IN_PLACE`], and does not remove a rebooting node.
-const SINCE: Version = Version::new(0, 3, 0);
-/// The first version that leaves the volumes of a drained node in place.
-const KEEPS_VOLUMES_SINCE: Version = Version::new(0, 6, 0);
 /// How long a host may take to begin its shutdown. On Ubuntu, unattended-upgrades delays it by up to 30 s.
 const SHUTDOWN_BEGINS_WITHIN: Duration = Duration::from_secs(60);
 /// The same after a lost connection. If a reboot was its cause, the shutdown has already begun.
@@ -191,22 +185,6 @@ pub fn decide(
     }
 }
 
-/// Whether an agent of this version supports in-place upgrades.
-#[must_use]
-pub fn is_supported_by(version: &str) -> bool {
-    Version::parse(version).is_ok_and(|version| version >= SINCE)
-}
-
-/// The oldest version that the servers may run during an in-place upgrade.
-#[must_use]
-pub fn required_of_servers(keep_volumes: bool) -> Version {
-    if keep_volumes {
-        KEEPS_VOLUMES_SINCE
-    } else {
-        SINCE
-    }
-}
-
 /// Why the upgrade must skip this node, with the next step.
 pub(super) fn reason_to_skip(
     status: &ClusterStatus,
@@ -214,12 +192,6 @@ pub(super) fn reason_to_skip(
     accepted: bool,
 ) -> Option<String> {
     let name = &member.name;
-    if !is_supported_by(&member.version) {
-        return Some(format!(
-            "it runs Swarmer {}, which does not report reboots. Upgrade its agent with --deb first",
-            member.version
-        ));
-    }
     if accepted {
         return None;
     }

@@ -12,7 +12,7 @@ fn member(number: u128, name: &str, role: &str) -> MemberSummary {
         name: name.into(),
         role: role.into(),
         status: "alive".into(),
-        version: "0.1.0".into(),
+        version: "0.7.0".into(),
         report: [(facts::SWARM.key.to_owned(), "worker".to_owned())].into(),
         ..MemberSummary::default()
     }
@@ -233,11 +233,11 @@ fn the_old_system_is_recognized() {
     machine.engine = "20.10.24".into();
     machine.image_built = Some(1);
     for (version, engine, built, same) in [
-        ("0.1.0", "20.10.24", Some(1), true),
-        ("0.1.0", "", None, true),
-        ("0.2.0", "20.10.24", Some(1), false),
-        ("0.1.0", "26.1.5", Some(1), false),
-        ("0.1.0", "20.10.24", Some(2), false),
+        ("0.7.0", "20.10.24", Some(1), true),
+        ("0.7.0", "", None, true),
+        ("0.8.0", "20.10.24", Some(1), false),
+        ("0.7.0", "26.1.5", Some(1), false),
+        ("0.7.0", "20.10.24", Some(2), false),
     ] {
         assert_eq!(
             machine.is_the_same_system(version, engine, built),
@@ -406,7 +406,7 @@ fn a_known_failure_is_recognised_by_its_code_or_else_by_its_wording() {
         Finding::fails("too_cold", "w1", "freezes"),
     ];
     assert_eq!(roll.obstacles(&status), ["w2 overheats", "w1 freezes"]);
-    // An older version has stored the upgrade.
+    // An upgrade that was stored before 0.4.0 has no codes.
     roll.known_codes.clear();
     status.findings = vec![Finding::fails("too_hot", "w1", "is hot")];
     assert_eq!(roll.obstacles(&status), [""; 0]);

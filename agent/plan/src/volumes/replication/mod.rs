@@ -36,8 +36,6 @@ pub use scheduler::{is_failing_over, review_pairs};
 pub use stall::{Requests, Stall};
 pub use steps::{ReplicaStep, next_step};
 
-/// The first version that keeps a [`Pair`] when it rewrites the record of volumes.
-pub const FIRST_VERSION: semver::Version = semver::Version::new(0, 4, 0);
 /// The UDP port of the WireGuard tunnel between nodes.
 pub const TUNNEL_PORT: u16 = 8304;
 pub const TUNNEL_INTERFACE: &str = "swarmer-wg";

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use swarmer_core::model::size;
-use swarmer_plan::volumes::replication::{FIRST_VERSION, LARGEST, initial_size, promotion_cost};
+use swarmer_plan::volumes::replication::{LARGEST, initial_size, promotion_cost};
 use swarmer_plan::volumes::{Summary, backup_group};
 use swarmer_runtime::http_client::{AgentClient, Request, escape};
 use swarmer_runtime::task::clock;
@@ -124,7 +124,6 @@ fn costs(arguments: &ReplicateArguments, volumes: &[Summary]) -> Vec<String> {
             format!("About {} is reserved on each of two nodes, and more as the data grows.", size(space)),
             "Each commit is slower, because it waits for the second node.".to_owned(),
             "If the second node and the cluster's quorum are both lost, the volume freezes until either returns.".to_owned(),
-            format!("Nodes older than version {FIRST_VERSION} can no longer join the cluster."),
         ]);
     }
     costs

@@ -4,7 +4,8 @@ use swarmer_cluster::upgrade;
 use swarmer_core::model::Requester;
 use swarmer_core::model::grant::StackName;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
-use swarmer_plan::deploys::variables::{INTRODUCED, StoredVariables, VariableChange};
+use swarmer_plan::deploys::variables::{StoredVariables, VariableChange};
+use swarmer_plan::upgrade::OLDEST_MEMBER;
 
 use super::{await_written, parsed, server, verdict};
 use crate::deploys::ChangeRequest;
@@ -89,7 +90,7 @@ async fn submit_change(
         api.features().check_docker().await?;
     }
     if !is_dry_run {
-        upgrade::require_finished(api.store(), Requester::Operator(by), &INTRODUCED).await?;
+        upgrade::require_finished(api.store(), Requester::Operator(by), &OLDEST_MEMBER).await?;
     }
     let change = ChangeRequest {
         name: name.to_owned(),

@@ -10,7 +10,7 @@ use swarmer_plan::volumes::{CompleteBackups, RestoreChoice, Volume, VolumeReques
 use swarmer_runtime::task::clock;
 
 use super::restores::is_lost;
-use super::{details, record_event, record_move_options, target};
+use super::{details, prepare_move, record_event, target};
 use crate::http::Api;
 use crate::volumes::{pinning, record};
 
@@ -61,7 +61,7 @@ pub(crate) async fn move_stack(api: Api, request: Request) -> Outcome {
     let requests = all.move_requests(&names, target(&api, &request)?);
     let requests = requests.map_err(Problem::Bad)?;
     let moving: Vec<&str> = requests.keys().map(String::as_str).collect();
-    record_move_options(&api, &request, &moving).await?;
+    prepare_move(&api, &request, &moving).await?;
     ask_all(&api, &requests, true).await?;
     Ok(Reply::json(request.pretty(), &moving))
 }

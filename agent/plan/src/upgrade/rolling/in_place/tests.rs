@@ -21,7 +21,7 @@ fn cluster() -> ClusterStatus {
             role: role.into(),
             status: "alive".into(),
             address: format!("10.0.0.{number}"),
-            version: "0.3.0".into(),
+            version: "0.7.0".into(),
             leader: number == 1,
             report: [(facts::ENGINE_ROLE.key.into(), engine.into())].into(),
             ..MemberSummary::default()
@@ -182,9 +182,8 @@ fn a_cluster_of_one_node_is_upgraded_without_a_drain() {
 }
 
 #[test]
-fn old_agents_and_unpinned_data_that_would_be_left_behind_are_skipped() {
+fn a_node_with_unpinned_data_that_would_be_left_behind_is_skipped() {
     let mut status = cluster();
-    status.members[3].version = "0.2.0".into();
     report(
         &mut status,
         0,
@@ -200,10 +199,13 @@ fn old_agents_and_unpinned_data_that_would_be_left_behind_are_skipped() {
     );
     assert_eq!(
         plan(&status, &[]).names_at(&UpgradeStep::Waits),
-        ["s3", "s1"]
+        ["w4", "s3", "s1"]
     );
-    let accepted = plan(&status, &["s2", "w4"]);
-    assert_eq!(accepted.names_at(&UpgradeStep::Waits), ["s2", "s3", "s1"]);
+    let accepted = plan(&status, &["s2"]);
+    assert_eq!(
+        accepted.names_at(&UpgradeStep::Waits),
+        ["w4", "s2", "s3", "s1"]
+    );
 }
 
 #[test]
