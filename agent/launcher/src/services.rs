@@ -7,7 +7,7 @@ pub const PROXY: &str = "
 install -d -o 65534 -g 65534 /run/swarmer-entry
 exec setpriv --pdeathsig KILL --reuid 65534 --regid 65534 --clear-groups --no-new-privs \
     --bounding-set -all,+net_bind_service --inh-caps -all,+net_bind_service \
-    --ambient-caps -all,+net_bind_service -- \"$0\" entry serve";
+    --ambient-caps -all,+net_bind_service -- \"$0\" proxy serve";
 
 /// The script that creates the file system of an image in a new directory `$root`. The image has the host's BusyBox
 /// with all applets, its libraries if it is linked dynamically, and an empty `/www`.

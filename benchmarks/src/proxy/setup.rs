@@ -166,7 +166,7 @@ impl<'f> Setup<'f> {
         has_task: bool,
     ) -> Result<()> {
         let socket = format!("{}-{}.sock", self.product.name(), self.proxies.len());
-        self.spawn(program, &format!("entry serve --socket {socket}"))?;
+        self.spawn(program, &format!("proxy serve --socket {socket}"))?;
         let mut agent = until("the proxy listens for the agent", START, || {
             Ok(UnixStream::connect(self.files.path(&socket))?)
         })?;

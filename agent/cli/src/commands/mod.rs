@@ -102,7 +102,6 @@ pub enum Command {
     #[command(subcommand)]
     Registry(registry::RegistryCommand),
     /// Show, enable or disable the HTTPS reverse proxy
-    #[command(alias = "entry")]
     Proxy(proxy::Arguments),
     /// List, upload, renew and remove the proxy's TLS certificates
     #[command(subcommand)]

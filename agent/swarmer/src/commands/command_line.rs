@@ -47,7 +47,15 @@ fn with_synonyms(command: Command) -> Command {
 pub(super) fn parse(
     words: impl IntoIterator<Item = OsString>,
 ) -> Result<(Arguments, Effect), Error> {
-    let words = Vec::from_iter(words);
+    let mut words = Vec::from_iter(words);
+    // swarmer-entry.service of 0.7.0 runs `swarmer entry serve`. During an upgrade and its rollback, systemd may start
+    // this program from that unit.
+    if let [_, command, subcommand, ..] = words.as_mut_slice()
+        && command == "entry"
+        && subcommand == "serve"
+    {
+        *command = "proxy".into();
+    }
     let is_short = words.get(1).is_none_or(|word| word == "-h");
     parse_with(
         &mut help::lay_out(with_synonyms(Arguments::command()), is_short),
@@ -185,7 +193,7 @@ fn flag<'c>(command: &'c Command, name: &str) -> Option<&'c Arg> {
         .filter(|_| name.len() > 1)
 }
 
-/// clap also suggests hidden commands and hidden aliases. An alias is replaced by its command's name.
+/// clap also suggests hidden commands.
 fn without_hidden(mut error: Error, command: &Command) -> Error {
     let kind = ContextKind::SuggestedSubcommand;
     let Some(ContextValue::Strings(names)) = error.remove(kind) else {
@@ -195,33 +203,18 @@ fn without_hidden(mut error: Error, command: &Command) -> Error {
         let found = command.find_subcommand(name);
         found.is_some_and(Command::is_hide_set)
     };
-    let shown = names.into_iter().filter(|name| !hidden(name));
-    let mut shown: Vec<String> = shown
-        .map(|name| renamed(command, &name).unwrap_or(name))
-        .collect();
-    shown.dedup();
+    let shown: Vec<String> = names.into_iter().filter(|name| !hidden(name)).collect();
     if !shown.is_empty() {
         error.insert(kind, ContextValue::Strings(shown));
     }
     error
 }
 
-/// The current name of a command that was released as `old`.
-fn renamed(command: &Command, old: &str) -> Option<String> {
-    if SYNONYMS.iter().any(|names| names.contains(&old)) {
-        return None;
-    }
-    command.get_subcommands().find_map(|below| {
-        if below.get_all_aliases().any(|alias| alias == old) {
-            Some(below.get_name().to_owned())
-        } else {
-            renamed(below, old)
-        }
-    })
-}
-
 #[cfg(test)]
 mod tests {
+    use swarmer_cli::commands::Command as OperatorCommand;
+
+    use super::super::Program;
     use super::*;
 
     fn rewritten(line: &str) -> String {
@@ -302,6 +295,17 @@ mod tests {
     }
 
     #[test]
+    fn the_proxy_starts_from_the_unit_of_the_previous_release() {
+        let parse = |line: &str| parse(line.split(' ').map(OsString::from));
+        let (arguments, _) = parse("swarmer entry serve").unwrap();
+        let Program::Operator(OperatorCommand::Proxy(proxy)) = arguments.program else {
+            panic!("another command was parsed");
+        };
+        assert!(proxy.serves().is_some());
+        assert!(parse("swarmer entry off").is_err());
+    }
+
+    #[test]
     fn a_mistyped_command_suggests_the_nearest_that_is_not_hidden() {
         let error = |word: &str| {
             let words = ["swarmer", word].map(OsString::from);
@@ -314,7 +318,6 @@ mod tests {
             error("memebrs")
         );
         assert!(error("events").contains("'why'"), "{}", error("events"));
-        assert!(error("entri").contains("'proxy'"), "{}", error("entri"));
         let hidden = error("engine-startin");
         assert!(!hidden.contains("engine-starting"), "{hidden}");
     }

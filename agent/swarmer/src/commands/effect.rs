@@ -109,8 +109,8 @@ mod tests {
     #[test]
     fn aliases_and_flags_count() {
         for (line, changes_cluster, shows_progress) in [
-            ("stack back shop", true, true),
-            ("entry off", true, true),
+            ("stack remove shop", true, true),
+            ("proxy off", true, true),
             ("deploy a.yml --dry-run", false, true),
             ("log-level", false, true),
             ("log-level debug", true, true),

@@ -50,7 +50,7 @@ pub struct Arguments {
     #[arg(long)]
     detach: bool,
     /// If the deploy fails, roll back to the last successful one, unless a job has run or a changed service has a volume
-    #[arg(long, alias = "back-on-failure")]
+    #[arg(long)]
     rollback_on_failure: bool,
     /// Declare that the previous release works with the migrated data. --rollback-on-failure then also applies after a job, and leaves databases as they are
     #[arg(long, requires = "rollback_on_failure")]

@@ -33,7 +33,6 @@ pub enum StackCommand {
     ///
     /// The changes are shown first. By default, jobs do not run again, and secrets and replica counts keep
     /// their current values. Data in volumes is never rolled back.
-    #[command(alias = "back")]
     Rollback(Rollback),
     /// Remove a stack with its networks, configs and secrets. Its volumes are kept
     Rm {

@@ -76,7 +76,6 @@ pub enum VolumeCommand {
     /// Start an unavailable replicated volume from a replica that may be outdated
     Promote(PromoteArguments),
     /// Back up a volume now. The options also apply to its scheduled backups
-    #[command(alias = "copy")]
     Backup(BackupArguments),
     /// Restore a volume from a backup, in place or into a separate volume, or undo a restore
     Restore(RestoreArguments),

@@ -38,7 +38,7 @@ pub struct RestoreArguments {
     /// The node to restore to. Default: the volume's current node, or any node if that one is lost
     pub(super) node: Option<String>,
     /// Restore this backup instead of the newest complete one. `swarmer volume ls VOLUME` lists the IDs
-    #[arg(long, alias = "copy", value_name = "ID")]
+    #[arg(long, value_name = "ID")]
     pub(super) backup: Option<String>,
     /// Restore into a new Docker volume with this name. The pinned volume and its services are not touched
     #[arg(long = "as", value_name = "NEW")]
