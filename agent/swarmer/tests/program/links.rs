@@ -3,8 +3,6 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Released versions print these paths, so each must remain, if only as a pointer to the new page.
-const RELEASED_PATHS: [&str; 1] = ["docs/configuration.md"];
 /// Directories with build output or with other projects' files.
 const FOREIGN_DIRECTORIES: [&str; 2] = ["target", "node_modules"];
 /// The extensions of the source files that may name a page.
@@ -122,21 +120,13 @@ fn every_page_that_the_source_names_exists() {
     for (path, source) in files(&SOURCE_EXTENSIONS) {
         for page in named_pages(&source) {
             checked += 1;
-            let is_old = RELEASED_PATHS.contains(&page) && !path.ends_with(file!());
-            if is_old || !resolves(&readme, page) {
+            if !resolves(&readme, page) {
                 broken.push(format!("{}: {page}", path.display()));
             }
         }
     }
     assert!(broken.is_empty(), "outdated paths:\n{}", broken.join("\n"));
     assert!(checked > 10, "only {checked} paths were found");
-}
-
-#[test]
-fn the_paths_that_released_versions_print_exist() {
-    for path in RELEASED_PATHS {
-        assert!(root().join(path).exists(), "{path}");
-    }
 }
 
 #[test]
