@@ -15,7 +15,7 @@ export interface Volume {
   every: number;
   newest: { time: number } | null;
   doing: string | null;
-  failures?: Record<string, { why: string }>;
+  failures: Record<string, { why: string }>;
   backup_health?: { damage: object | null };
   replication?: { enabled: boolean; standby: string; risk: string | null };
 }
@@ -41,7 +41,7 @@ async function poll<T>(path: string, hasEnded: (found: T) => boolean): Promise<T
 
 async function waitFor(name: string, kind: "copy" | "restore", participle: string): Promise<Volume> {
   const volume = await poll<Volume>(route("", name), ({ doing }) => doing !== kind);
-  const failure = volume.failures?.[kind];
+  const failure = volume.failures[kind];
   if (failure) throw new Error(`${name} was not ${participle}: ${failure.why}`);
   return volume;
 }

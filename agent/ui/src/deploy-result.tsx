@@ -5,7 +5,7 @@ import { Mark, Text } from "./parts";
 
 type Result = "in_progress" | "succeeded" | "failed" | "rolled_back" | "superseded";
 
-/** An entry of a stack's history. Servers of version 0.2.0 send none of the optional fields. */
+/** An entry of a stack's history. */
 export interface DeployEntry {
   number: number;
   /** In Unix milliseconds. */
@@ -15,18 +15,19 @@ export interface DeployEntry {
   state: "wanted" | "done" | "running" | "failed" | "replaced";
   error: string | null;
   changes: string[];
-  result?: Result | null;
-  reason?: string | null;
+  /** Deploys that version 0.2.0 stored have none. */
+  result: Result | null;
+  reason: string | null;
   /** The last log lines of the failing container. */
-  log?: string[];
+  log: string[];
   /** What its failed health check has printed. */
   health_output?: string[];
   /** What a deploy in progress waits for. */
-  waiting?: string[];
+  waiting: string[];
   /** A sentence about the automatic rollback. */
-  rollback?: string | null;
+  rollback: string | null;
   /** The number of the deploy that rolls this one back. */
-  rollback_deploy?: number | null;
+  rollback_deploy: number | null;
   commit?: { id: string; message: string; author: string; is_modified: boolean };
 }
 
@@ -44,7 +45,7 @@ const RESULTS: Record<Result, Label> = {
   superseded: { mark: "todo", text: "was superseded" },
 };
 
-/** The labels for deploys without a `result`. Older servers do not check jobs, so none of these claims success. */
+/** The labels for deploys without a `result`. Their jobs were not checked, so none of these claims success. */
 const STATES: Record<DeployEntry["state"], Label> = {
   wanted: RESULTS.in_progress,
   done: { mark: "warn", text: "was applied, but not verified" },
@@ -68,7 +69,7 @@ export function LastDeploy({ deploy }: { deploy: DeployEntry }): JSX.Element {
 
 /** What a deploy waits for, or why it failed and what became of its rollback. `history` has the stack's deploys. */
 export function ResultDetails({ deploy, history }: { deploy: DeployEntry; history: DeployEntry[] }): JSX.Element | null {
-  const { waiting = [], log = [], health_output: check = [], rollback } = deploy;
+  const { waiting, log, health_output: check = [], rollback } = deploy;
   const reason = deploy.reason ?? deploy.error;
   const rollbackDeploy = history.find(({ number }) => number === deploy.rollback_deploy);
   if (!reason && !waiting.length && !log.length && !rollback && !rollbackDeploy) return null;

@@ -25,7 +25,7 @@ import "./page.css";
 /** The pages whose data the agent refuses to a restricted token. */
 const CLOSED: Partial<Record<Role, string[]>> = {
   viewer: ["keys", "deploy", "run", "upgrade"],
-  deployer: ["keys", "deploy", "run", "upgrade", "nodes", "images", "events", "volumes", "entry"],
+  deployer: ["keys", "deploy", "run", "upgrade", "nodes", "images", "events", "volumes", "proxy"],
 };
 const isOpen = (page: string): boolean => !CLOSED[role]?.includes(page);
 
@@ -49,12 +49,12 @@ const ALL = [
   ...PAGES.map(([path, name]) => ({ kind: "page", name, to: `#/${path}` })),
   { kind: "page", name: "Deploy a Compose file", to: "#/deploy" },
   { kind: "page", name: "Run a service", to: "#/run" },
-  { kind: "page", name: "HTTPS proxy", to: "#/entry" },
+  { kind: "page", name: "HTTPS proxy", to: "#/proxy" },
   { kind: "page", name: "Upgrade", to: "#/upgrade" },
 ].filter(({ to }) => isOpen(to.slice(2)));
 
 /** Pages that belong to another one. */
-const PARTS: Record<string, string> = { run: "services", entry: "services", upgrade: "nodes", ...(seesSwarm && { keys: "services" }) };
+const PARTS: Record<string, string> = { run: "services", proxy: "services", upgrade: "nodes", ...(seesSwarm && { keys: "services" }) };
 
 const place = signal(location.hash);
 addEventListener("hashchange", () => (place.value = location.hash));
@@ -90,7 +90,7 @@ function Page() {
     events: () => <Events at={name} />,
     images: () => <Images key={name} at={name} />,
     keys: () => <Keys at={name} />,
-    entry: () => <ProxyPage />,
+    proxy: () => <ProxyPage />,
     volumes: () => (name ? <VolumePage key={name} name={name} /> : <Volumes />),
     upgrade: () => <Upgrade />,
   }[page];

@@ -49,14 +49,6 @@ function catalogRow(service: Service): ServiceRow {
   return { key: `catalog/${name}`, name, stack: null, catalogNames: [name], health, reason: "", replicas, healthy, wanted: replicas.length };
 }
 
-/** Servers of version 0.2.0 and older send only replica counts and task errors. */
-function reportedHealth({ health, running, desired, ended, errors }: SwarmService): Health {
-  if (health) return health;
-  if (running < desired) return errors.length ? "failing" : "starting";
-  if (desired > 0) return "healthy";
-  return ended ? "completed" : "stopped";
-}
-
 /** The catalog's instances, and one replica for each further node on which the Swarm runs a task. */
 function placedReplicas(nodes: string[], instances: Replica[]): Replica[] {
   const unmatched = instances.map(({ node }) => node);
@@ -70,15 +62,15 @@ function placedReplicas(nodes: string[], instances: Replica[]): Replica[] {
 
 /** The server's verdict counts, unless the catalog knows of a failing check or an unreachable node that Swarm does not. */
 function swarmRow(swarm: SwarmService, registered: Service[]): ServiceRow {
-  const { name, running, desired, ended, errors, nodes = [] } = swarm;
+  const { name, available, desired, ended, errors, nodes } = swarm;
   // Each published port is a catalog service of its own. The port with the most failing checks represents the replicas.
   const [instances = []] = registered.map(instancesOf).sort((one, other) => countState(other, "bad") - countState(one, "bad"));
   const failingChecks = countState(instances, "bad");
   const unreachable = nodes.filter((node) => silent.value.has(node));
-  const reachable = Math.max(0, Math.min((swarm.available ?? running) - unreachable.length, desired));
+  const reachable = Math.max(0, Math.min(available - unreachable.length, desired));
   const up = failingChecks ? Math.min(reachable, instances.filter(isUp).length) : reachable;
 
-  let [health, reason] = [reportedHealth(swarm), swarm.reason ?? (running < desired ? errors[0]?.error : "") ?? ""];
+  let [health, reason] = [swarm.health, swarm.reason ?? ""];
   if (health !== "failing" && failingChecks) {
     [health, reason] = ["failing", `${failingChecks === 1 ? "1 instance fails its" : `${failingChecks} instances fail their`} health checks`];
   } else if (health === "healthy" && unreachable.length && up < desired) {
@@ -95,7 +87,7 @@ function swarmRow(swarm: SwarmService, registered: Service[]): ServiceRow {
   return {
     key: `swarm/${name}`,
     name,
-    stack: swarm.stack ?? null,
+    stack: swarm.stack,
     swarm,
     catalogNames: registered.map((service) => service.name),
     health,

@@ -40,7 +40,7 @@ export function Services() {
         </div>
         {seesSwarm && (
           <div class="acts">
-            {seesCluster && <a class="btn" href="#/entry">HTTPS proxy</a>}
+            {seesCluster && <a class="btn" href="#/proxy">HTTPS proxy</a>}
             {operator && <a class="btn" href="#/keys">Keys</a>}
             {operator && <a class="btn main" href="#/run">Run a service</a>}
           </div>
@@ -94,7 +94,7 @@ export function ServicePage({ name }: { name: string }) {
             <p class="facts">
               {stack && <span>Stack <a href={`#/stacks/${encodeURIComponent(stack)}`}>{stack}</a></span>}
               {!!runs.restarts && <span>{runs.restarts} failed {runs.restarts === 1 ? "task" : "tasks"} in this version</span>}
-              {!!runs.urls?.length && <span><Urls urls={runs.urls} /></span>}
+              {!!runs.urls.length && <span><Urls urls={runs.urls} /></span>}
             </p>
           )}
         </div>

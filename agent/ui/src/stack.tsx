@@ -110,7 +110,7 @@ export function StackPage({ name }: { name: string }): JSX.Element {
     return <Empty title={`Stack ${name} not found`}>{list.note || "No stack has this name."} <a href="#/stacks">All stacks</a></Empty>;
   }
   const volumes = allVolumes.value?.filter(({ stack, services }) => stack === name || rows.some((row) => services.includes(row.name))) ?? [];
-  const urls = rows.flatMap((row) => row.swarm?.urls?.map((url) => ({ url, row })) ?? []);
+  const urls = rows.flatMap((row) => row.swarm?.urls.map((url) => ({ url, row })) ?? []);
   const names = [...rows, ...volumes].map((one) => one.name).concat(urls.map(({ url }) => hostOf(url)));
   const findings = status.value?.findings.filter((one) => one.subject === `stack ${name}` || isAbout(one, names)) ?? [];
   const [jobs, services] = [true, false].map((isJob) => rows.filter(({ swarm }) => !!swarm?.schedule === isJob));

@@ -1,7 +1,7 @@
 // The Swarm's services, and the changes that operators can make to them.
 import { useSignal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
-import { Refused, ask, seesSwarm, stale, status, useAnswer } from "./api";
+import { ask, seesSwarm, stale, status, useAnswer } from "./api";
 import { Copy, type Question, confirm, say } from "./parts";
 
 export type Health = "healthy" | "starting" | "failing" | "completed" | "stopped" | "scheduled";
@@ -19,19 +19,18 @@ export interface SwarmService {
   ended: number;
   update: string | null;
   errors: { node: string; error: string }[];
-  // Servers of version 0.2.0 and older do not send the remaining fields.
-  stack?: string | null;
-  urls?: string[];
+  stack: string | null;
+  urls: string[];
   /** The nodes on which its tasks run. */
-  nodes?: string[];
+  nodes: string[];
   /** Like `running`, but without the tasks that are stopping or on unreachable nodes. */
-  available?: number | null;
+  available: number;
   /** The number of failed tasks of the current version that Swarm still lists. */
-  restarts?: number;
-  health?: Health;
-  reason?: string | null;
+  restarts: number;
+  health: Health;
+  reason: string | null;
   /** The cron expression of a scheduled job. */
-  schedule?: string | null;
+  schedule: string | null;
 }
 
 export const withoutDigest = (image: string) => image.replace(/@.*/, "");
@@ -45,21 +44,16 @@ interface ChangeCheck {
   refusal: { problem: string; next: string } | null;
   risks: string[];
   start_first_risk: string | null;
-  warnings?: string[];
+  warnings: string[];
 }
 
 /** Asks the server for the risks of a change, as `swarmer scale` and `swarmer restart` do. */
 async function checkChange(name: string, query: string): Promise<string[]> {
-  try {
-    const { refusal, risks, start_first_risk, warnings = [] }: ChangeCheck = await (await ask(`swarmer/swarm/change-check/${encodeURIComponent(name)}?${query}`)).json();
-    if (refusal) throw new Error(`${refusal.problem}. ${refusal.next}`);
-    risks.push(...warnings.map((warning) => `Warning: ${warning}.`));
-    if (!start_first_risk) return risks;
-    return [...risks, query === "restart" ? `${start_first_risk} \`swarmer restart ${name}\` stops the old container first.` : start_first_risk];
-  } catch (error) {
-    if (!(error instanceof Refused && error.status === 404)) throw error;
-    return [`The server cannot check whether this change endangers data: it is older than version 0.4.0, or ${name} no longer exists.`];
-  }
+  const { refusal, risks, start_first_risk, warnings }: ChangeCheck = await (await ask(`swarmer/swarm/change-check/${encodeURIComponent(name)}?${query}`)).json();
+  if (refusal) throw new Error(`${refusal.problem}. ${refusal.next}`);
+  risks.push(...warnings.map((warning) => `Warning: ${warning}.`));
+  if (!start_first_risk) return risks;
+  return [...risks, query === "restart" ? `${start_first_risk} \`swarmer restart ${name}\` stops the old container first.` : start_first_risk];
 }
 
 /** What can be done to a service: a question, and the change in the words of the API. */

@@ -51,13 +51,8 @@ function TaskRow({ task }: { task: Task }): JSX.Element {
   );
 }
 
-/** For servers that cannot list tasks. */
-function TaskErrors({ errors }: Pick<SwarmService, "errors">): JSX.Element {
-  return <>{errors.map(({ node, error }) => <p class="log" key={node + error}><span class="dim">{node || "not scheduled on any node"}</span><br />{error}</p>)}</>;
-}
-
 /** `useAnswer` polls only while this component is mounted and the tab is visible, so no usage is read otherwise. */
-export function Tasks({ service: { name, errors } }: { service: SwarmService }): JSX.Element {
+export function Tasks({ service: { name } }: { service: SwarmService }): JSX.Element {
   const [withStats, showEarlier] = [useSignal(false), useSignal(false)];
   const { answer, refused } = useAnswer<Task[]>(`swarmer/swarm/tasks/${encodeURIComponent(name)}${withStats.value ? "?stats" : ""}`);
   const tasks = answer.value;
@@ -72,7 +67,6 @@ export function Tasks({ service: { name, errors } }: { service: SwarmService }):
         {earlier.length > 0 && <button class="btn bare" onClick={() => (showEarlier.value = !showEarlier.value)}>{showEarlier.value ? "Hide" : "Show"} {earlier.length} earlier {earlier.length === 1 ? "task" : "tasks"}</button>}
       </div>
       {refused.value && <p class="dim">Cannot load the tasks: {refused.value}</p>}
-      {refused.value && !tasks && <TaskErrors errors={errors} />}
       {tasks && !shown.length && <p class="dim">The service has no current tasks.</p>}
       {shown.length > 0 && (
         <table class="folds" aria-label="Tasks">

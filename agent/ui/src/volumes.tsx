@@ -4,10 +4,10 @@ import { PollFailure } from "./deploy-result";
 import { size } from "./images";
 import { Copy, Empty, ForOperators, Found, Mark, Rows } from "./parts";
 
-/** A backup is identified by its time. Backups of version 0.2.0 have no size. */
+/** A backup is identified by its time. Backups that version 0.2.0 stored have no size. */
 interface VolumeDetails {
   copies: { time: number; snapshot: string; paused: number }[];
-  sizes?: { time: number; bytes: number; files: number | null }[];
+  sizes: { time: number; bytes: number; files: number | null }[];
   repository: string;
   backup_health?: { held: { backup: number }[]; incomplete: number[]; damage: object | null };
 }
@@ -105,7 +105,7 @@ export function VolumePage({ name }: { name: string }) {
           </thead>
           <tbody>
             {backups.map(({ time, snapshot, paused }) => {
-              const known = details.sizes?.find((one) => one.time === time);
+              const known = details.sizes.find((one) => one.time === time);
               const [mark, state] = stateOf(details, time);
               return (
                 <tr key={time}>

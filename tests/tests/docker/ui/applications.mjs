@@ -10,9 +10,11 @@ const POLL_INTERVAL = 3000;
 
 const member = (name, more) => ({ id: name, name, role: "server", status: "alive", version: "0.3.0", health: "passing", since: 60_000, report: { engine_role: "manager" }, ...more });
 const cluster = (more) => ({ stack: "shop", dc: "prod", node: "s1", expect: 1, leader: "s1", voters: ["s1"], members: [member("s1"), member("s2")], findings: [], ...more });
-const oldService = (name, more) => ({ name, registered: null, image: "app:1", replicas: 1, running: 1, desired: 1, ended: 0, update: null, errors: [], ...more });
-const service = (name, more) => oldService(name, { stack: "shop", urls: [], nodes: ["s1"], restarts: 0, health: "healthy", reason: null, ...more });
-const deploy = (number, more) => ({ number, time: Date.now(), by: "anna", back_to: null, state: "running", error: null, changes: [], ...more });
+const service = (name, more) => ({
+  name, registered: null, image: "app:1", replicas: 1, running: 1, available: more?.running ?? 1, desired: 1, ended: 0, update: null, errors: [],
+  stack: "shop", urls: [], nodes: ["s1"], restarts: 0, health: "healthy", reason: null, schedule: null, ...more,
+});
+const deploy = (number, more) => ({ number, time: Date.now(), by: "anna", back_to: null, state: "running", error: null, changes: [], log: [], waiting: [], ...more });
 const task = (id, more) => ({ id, slot: 1, node: "s1", state: "running", current: true, created: Date.now() - 250_000, image: "app:1", error: null, cpu_percent: null, memory_bytes: null, memory_limit_bytes: null, ...more });
 
 const HEALTHY = [
@@ -95,7 +97,6 @@ async function neverClaimsHealthWrongly(ui) {
   const cases = [
     // A service that crashes repeatedly has all its replicas for a moment.
     [{ [SERVICES]: withService(service("shop_worker", { health: "failing", reason: MARKUP })) }, failing, MARKUP],
-    [{ [SERVICES]: withService(oldService("shop_worker", { running: 0, errors: [{ node: "s1", error: "exit (1)" }] })) }, failing, "exit (1)"],
     [{ [SERVICES]: withService(service("shop_worker", { running: 0, nodes: [], health: "starting" })) }, "1 of 5 services is starting"],
     [{ "swarmer/services": [...CATALOG, failingPort] }, failing, "shop_web: 1 of 2 replicas healthy"],
     [{ [SERVICES]: 500 }, "The state of the Swarm's services is unknown", "error 500"],
@@ -169,10 +170,8 @@ async function readsUsageOnlyWhileShown(ui) {
   await ui.heading("1 stack, 5 services on 2 nodes");
   await staysIdle();
 
-  const errors = [{ node: "s1", error: "No such image" }];
-  await ui.open("services/shop_web", { [SERVICES]: [oldService("shop_web", { running: 0, errors })] });
+  await ui.open("services/shop_web");
   await ui.text("Cannot load the tasks");
-  await ui.page.locator(".log", { hasText: "No such image" }).waitFor();
 
   const lines = Array.from({ length: 200 }, (_, index) => ({ time: "2026-01-01T00:00:00Z", text: `line ${index}` }));
   await ui.open("services/shop_web", { "swarmer/swarm/log/shop_web": { lines } });
@@ -254,7 +253,7 @@ async function showsTheRunsOfAJob(ui) {
 
 async function asksBeforeARiskyChange(ui) {
   const [CHECK, CHANGE] = ["swarmer/swarm/change-check/shop_web", `${SERVICES}shop_web`];
-  const result = (more) => ({ refusal: null, risks: [], start_first_risk: null, ...more });
+  const result = (more) => ({ refusal: null, risks: [], start_first_risk: null, warnings: [], ...more });
   const changes = () => ui.requests.filter(({ method }) => method === "PUT").map(({ query }) => query.toString());
   const button = (name) => ui.page.getByRole("button", { name, exact: true });
   const accept = ui.page.getByLabel("I accept the risk");
@@ -278,7 +277,6 @@ async function asksBeforeARiskyChange(ui) {
     ["Restart", result({ refusal: { problem: "its node is paused", next: "Activate it." } }), "its node is paused. Activate it."],
     ["Restart", result({ start_first_risk: "two containers." }), "swarmer restart shop_web"],
     ["Update", result({ risks: ["not pinned"] }), "not pinned"],
-    ["Roll back", 404, "older than version 0.4.0"],
     ["Roll back", 500, "error 500"],
   ]) {
     ui.responses[CHECK] = response;

@@ -300,7 +300,7 @@ const acts = {
     const members = status.members.map((member) => ({ ...member, report: { engine_role: "worker" } }));
     const steps = [{ is: "done" }, { is: "empties" }, { is: "waits" }, { is: "left_out", why: "it has data" }];
     const machines = steps.map((step, at) => ({ name: `m${at}`, role: "worker", id: members[at].id, version: "0.1.0", engine: "", step, since: 0, more: { web: 1, rescaled: 1, removed: 1 } }));
-    const services = [{ name: "web", replicas: 2 }, { name: "rescaled", replicas: 5 }].map((service) => ({ ...service, image: "app:1", running: 0, desired: 0, ended: 0, errors: [] }));
+    const services = [{ name: "web", replicas: 2 }, { name: "rescaled", replicas: 5 }].map((service) => ({ ...service, image: "app:1", running: 0, desired: 0, ended: 0, errors: [], stack: null, urls: [], nodes: [], available: 0, restarts: 0, health: "stopped" }));
     const write = async (state, heard = Date.now()) => fetch(path, { method: "PUT", headers, body: JSON.stringify({ Index: (await kept()).Index, Roll: { begun: 0, state, machines, known: [], driver: { id: "a", heard } } }) });
     const says = (name) => page.getByRole("heading", { name }).waitFor();
     const [put, acts] = [[], []];
