@@ -34,8 +34,8 @@ resource "aws_lb_target_group" "web" {
   deregistration_delay = 30
   tags                 = var.tags
 
-  # A node that leaves, or that cannot serve any site, answers 503. Nodes of version 0.2.0 answer 404, and a Traefik may
-  # redirect: both count as healthy.
+  # A node that leaves, or that cannot serve any site, answers 503. A Traefik may answer 404 or redirect, which counts
+  # as healthy.
   health_check {
     protocol            = "HTTP"
     port                = "80"

@@ -36,10 +36,9 @@ pub enum JoinCall {
     Join(Box<Member>),
     /// An operator asks for a certificate.
     Login,
-    /// `swarmer join` asks which cluster this is. Servers before 0.3.0 refuse the call.
+    /// `swarmer join` asks which cluster this is.
     Describe,
     /// A node asks whether it was removed under this ID in its epoch, and may join again.
-    /// Servers before 0.4.0 refuse the call.
     Readmit(NodeId, Epoch),
 }
 

@@ -59,10 +59,10 @@ pub struct AlertTest {
 pub struct AlertTests {
     #[serde(flatten)]
     pub own: AlertTest,
-    /// `None` unless the request has `?all`, which servers before 0.7.0 ignore.
+    /// `None` unless the request has `?all`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub others: Option<Vec<AlertTest>>,
-    /// The servers that are unreachable, or older than 0.7.0.
+    /// The servers that are unreachable.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub untested: Vec<String>,
 }
@@ -103,10 +103,8 @@ pub struct JobOverview {
     /// Why the job is not scheduled.
     pub error: Option<String>,
     /// `swarmer job pause` has paused the schedule.
-    #[serde(default)]
     pub paused: bool,
     /// `swarmer stop` has paused the schedule.
-    #[serde(default)]
     pub stopped: bool,
     /// In Unix milliseconds.
     pub next_due: Option<u64>,
@@ -137,14 +135,11 @@ pub struct VolumeDetails {
     pub backups: Vec<Backup>,
     pub repository: String,
     pub before: String,
-    /// Backups that were made by version 0.2.0 have no size.
-    #[serde(default)]
+    /// Backups that version 0.2.0 stored have no size.
     pub sizes: Vec<BackupSize>,
     /// The times of the backups that are incomplete for this volume, or for one that is restored with it.
-    #[serde(default)]
     pub incomplete_in_group: BTreeSet<u64>,
     /// The cluster was recovered, and has not found out yet which backups are complete.
-    #[serde(default)]
     pub is_unchecked: bool,
 }
 
@@ -298,8 +293,7 @@ pub struct PackageStatus {
     /// Why the agent is not healthy; empty if it is.
     #[serde(rename = "NotWhole")]
     pub problem: String,
-    /// The version of the running agent. Version 0.2.0 does not send it.
-    #[serde(default)]
+    /// The version of the running agent.
     pub version: String,
 }
 

@@ -22,7 +22,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(5);
 const LOG_BYTES: usize = 512 * 1024;
 const DOCKER_SOCKET: &str = "/var/run/docker.sock";
 pub const AGENT_LOG: &str = "agent.log";
-pub const DOCKER_INFO: &str = "docker.json";
+const DOCKER_INFO: &str = "docker.json";
 
 /// The keys are file names.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -104,7 +104,7 @@ async fn ask_docker(docker: &AgentClient, path: &str) -> Result<Value, String> {
 }
 
 /// The chosen fields of `docker info`.
-pub async fn docker_info(docker: &AgentClient) -> Result<Value, String> {
+async fn docker_info(docker: &AgentClient) -> Result<Value, String> {
     let info = ask_docker(docker, "/info").await?;
     Ok(json!({
         "Engine": choose(&info, DOCKER_FIELDS),

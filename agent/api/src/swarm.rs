@@ -13,7 +13,7 @@ pub struct SwarmNode {
     /// In bytes.
     pub memory: u64,
     pub tasks: Vec<NodeTask>,
-    /// A container is stopping. Versions before 0.7.0 count only those with data and a long grace period.
+    /// A container is stopping.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_slow_stop: bool,
 }
@@ -90,28 +90,25 @@ pub struct TaskError {
     pub error: String,
 }
 
-/// Servers of version 0.2.0 and older send only `status`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceOverview {
     #[serde(flatten)]
     pub status: SwarmServiceStatus,
     pub stack: Option<String>,
-    pub mode: Option<Mode>,
+    pub mode: Mode,
     /// Where the reverse proxy serves the service.
     pub urls: Vec<String>,
     /// The nodes of the available tasks.
     pub nodes: Vec<String>,
     /// The running tasks. Unlike `running`, this excludes tasks that are stopping or on unreachable nodes.
-    pub available: Option<u64>,
+    pub available: u64,
     /// The failed tasks of the current version that Swarm still lists.
-    pub restarts: Option<u64>,
-    pub health: Option<Health>,
+    pub restarts: u64,
+    pub health: Health,
     /// Why the service is starting, failing or stopped, or when a scheduled job runs next.
     pub reason: Option<String>,
     /// The cron expression of a scheduled job.
     pub schedule: Option<String>,
-    /// Servers before 0.7.0 send none.
     pub ports: Vec<PublishedPort>,
 }
 

@@ -110,17 +110,6 @@ impl Failure {
         )
     }
 
-    /// Replaces a refusal with the status 404, with which an older server answers for a route that it lacks. `found`
-    /// gets the server's address.
-    pub(crate) fn explain_404(self, found: impl FnOnce(&str) -> String, next: &str) -> Self {
-        match self {
-            Self::Refused {
-                status: 404, from, ..
-            } => Self::new(found(&from), next),
-            other => other,
-        }
-    }
-
     /// Whether a request got no response or was refused. A later one may succeed.
     pub(crate) fn is_request(&self) -> bool {
         matches!(self, Self::Client(_) | Self::Refused { .. })

@@ -17,12 +17,9 @@ pub(crate) fn read(file: &Path) -> Result<Site, Failure> {
     parse(file, &text_file::read(file)?).map_err(Failure::Config)
 }
 
-/// The settings of the node that answers. A node before version 0.7.0 has none.
+/// The settings of the node that answers.
 pub(crate) async fn fetch(node: &AgentClient) -> Result<Site, Failure> {
-    let status = match connect::read::<SiteStatus>(node, ROUTE).await {
-        Err(Failure::Refused { status: 404, .. }) => return Ok(Site::default()),
-        other => other?,
-    };
+    let status: SiteStatus = connect::read(node, ROUTE).await?;
     let document = status.document.ok_or_else(|| {
         Failure::new(
             "a server's site settings are invalid, so a new node cannot take them",

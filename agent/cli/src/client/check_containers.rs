@@ -54,7 +54,6 @@ impl CheckEngine {
     pub fn local(socket: &Path) -> Self {
         Self::new(Engine {
             name: "this host".to_owned(),
-            version: String::new(),
             client: AgentClient::new(Target::Socket(socket.to_owned())),
         })
     }

@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 
 use clap::Args;
 use serde::de::DeserializeOwned;
-use swarmer_api::responses::{NO_LEADER, NO_LEADER_CODE};
+use swarmer_api::responses::NO_LEADER_CODE;
 use swarmer_core::config::{Config, Secret};
 use swarmer_core::model::duration::{NEVER, ago};
 use swarmer_runtime::http_client::{
@@ -388,7 +388,7 @@ pub(crate) async fn ask_anyway(client: &AgentClient, path: &str) -> Result<Answe
         if answer.is_success() {
             return Ok(answer);
         }
-        if !is_no_leader(&answer) {
+        if answer.error_code.as_deref() != Some(NO_LEADER_CODE) {
             return Err(refused(&answer));
         }
     }
@@ -400,14 +400,6 @@ pub(crate) async fn ask_anyway(client: &AgentClient, path: &str) -> Result<Answe
         answer.from
     ));
     Ok(answer)
-}
-
-/// Agents before 0.4.0 send only the text.
-fn is_no_leader(error: &Answer) -> bool {
-    match &error.error_code {
-        Some(code) => code == NO_LEADER_CODE,
-        None => error.text() == NO_LEADER,
-    }
 }
 
 async fn lacks_leader(client: &AgentClient) -> Result<bool, Failure> {

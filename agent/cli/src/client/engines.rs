@@ -29,8 +29,6 @@ const LOG_IN: &str = "Run this command as root on a server, or log in with `swar
 #[derive(Clone)]
 pub(crate) struct Engine {
     pub(crate) name: String,
-    /// The version of the node's agent.
-    pub(crate) version: String,
     pub(crate) client: AgentClient,
 }
 
@@ -156,7 +154,6 @@ impl Engines {
         };
         Some(Engine {
             name: member.name.clone(),
-            version: member.version.clone(),
             client: AgentClient::new(target).with_timeout(TIMEOUT),
         })
     }
@@ -251,12 +248,6 @@ pub(crate) async fn temporary_login(agent: &AgentClient) -> Result<Arc<ClientCon
             return Err(Failure::new(
                 "a worker has no operator access to other nodes",
                 LOG_IN,
-            ));
-        }
-        Err(Failure::Refused { status: 404, .. }) => {
-            return Err(Failure::new(
-                "this node's agent runs an older version, which cannot give access to other nodes",
-                "Upgrade the node, or log in with `swarmer login ADDRESS` and add --cluster STACK:DC to this command.",
             ));
         }
         answer => connect::parse(&answer?)?,

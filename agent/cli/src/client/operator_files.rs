@@ -195,7 +195,7 @@ impl OperatorFiles {
         self.read(CERTIFICATE)
     }
 
-    /// Logins of versions before 0.3.0, and those with `--no-renew`, have no token.
+    /// Logins that versions before 0.3.0 saved, and those with `--no-renew`, have no token.
     pub(super) fn token(&self) -> Result<Option<Token>, Failure> {
         if self.path(TOKEN).exists() {
             Ok(Some(self.read(TOKEN)?.trim().parse()?))

@@ -123,7 +123,7 @@ impl ProjectOptions {
 }
 
 /// The name in Docker of a service or volume of the project in the working directory. Commands try it only after the
-/// name as it is given has selected nothing, because that is all that earlier versions accepted.
+/// name as it is given has selected nothing.
 pub(crate) fn full_name(short: &str) -> Option<String> {
     Some(format!(
         "{}_{short}",

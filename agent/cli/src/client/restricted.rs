@@ -70,7 +70,7 @@ async fn verify(token: &RestrictedToken, address: &str) -> Result<String, String
     let answer = answer.map_err(|error| error.to_string())?;
     if !answer.is_success() {
         return Err(format!(
-            "{address} answered with status {}, so it is not the HTTPS port of a server with Swarmer 0.3.0 or newer",
+            "{address} answered with status {}, so it is not the HTTPS port of a Swarmer server",
             answer.status
         ));
     }

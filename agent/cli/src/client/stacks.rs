@@ -1,7 +1,6 @@
 //! Deploys a stack: shows its plan, lets the cluster accept the deploy, and follows it.
 
 mod follow;
-mod old_servers;
 mod timeout;
 use std::path::Path;
 use std::time::Duration;
@@ -9,12 +8,10 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 pub(crate) use self::follow::{backup_advice, explain};
-pub(crate) use self::old_servers::update_has_failed;
 use swarmer_core::model::duration;
 use swarmer_plan::deploys::project::Command;
 use swarmer_plan::deploys::verdict::DEFAULT_TIMEOUT;
 use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::stacks::masking::mask;
 use swarmer_plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
 use swarmer_runtime::http_client::{AgentClient, ClientError, Request, escape, escape_path};
 use swarmer_runtime::task::clock;
@@ -32,9 +29,6 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const BROKEN_CONNECTIONS: u32 = 3;
 /// A plan is always requested with this, and a deploy only after [`StackClient::confirm_starts`].
 const ACCEPT_MISSING_DATA: &str = "accept_missing_data";
-const OLD_SERVER: &str = "the server that planned this deploy runs Swarmer 0.2.0. It ignores depends_on, does not \
-    run a failed job again, and may report a failed job as completed. --timeout and --rollback-on-failure work only \
-    while this command runs";
 
 /// The options that `swarmer deploy`, `swarmer up` and `swarmer stack rollback` share.
 #[derive(Default)]
@@ -168,19 +162,7 @@ impl StackClient {
             client.prefer_next_server();
             tokio::time::sleep(RETRY_PAUSE).await;
         };
-        let mut plan: StackPlan = connect::parse(&answer)?;
-        if plan.stop_seconds.is_none() {
-            plan.warn_of_slow_stops(&self.stack, false);
-        }
-        if !plan.verifies {
-            plan.problems
-                .push(StackProblem::warning("old_server", OLD_SERVER.to_owned()));
-            plan.problems.extend(old_servers::refuse_jobs(&self.stack));
-            if !self.options.show_values {
-                mask(&mut plan, &self.stack, None);
-            }
-        }
-        Ok(plan)
+        connect::parse(&answer)
     }
 
     /// Returns what the deploy would change. Adds this user's logins to the body if registries require them.
@@ -235,6 +217,13 @@ pub(crate) fn refuse(plan: &StackPlan, file: Option<&Path>) -> Result<(), Failur
     } else {
         Err(Failure::new(fails.join("\n"), "Nothing was changed."))
     }
+}
+
+/// Whether Docker has stopped or undone an update, by its own word for how that goes.
+pub(crate) fn update_has_failed(update: &str) -> bool {
+    ["paused", "rollback"]
+        .iter()
+        .any(|end| update.starts_with(end))
 }
 
 /// Whether an error is about a missing leader or Docker Engine, which time or another server may fix.

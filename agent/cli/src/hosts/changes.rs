@@ -165,9 +165,7 @@ pub(crate) fn changes(facts: &Facts, setup: &Setup) -> Vec<Change> {
     let is_unit_changed = path.is_some();
     changes.extend(path.map(|path| Change::AllowDataRoot { path }));
 
-    // An older package, which a member keeps, would never update or remove the line.
-    let keeps_line = !has_package || facts.package.as_ref() == Some(&setup.version);
-    changes.extend((keeps_line && gets_registry(facts, setup)).then_some(Change::AddRegistry));
+    changes.extend(gets_registry(facts, setup).then_some(Change::AddRegistry));
     changes.extend(settings);
     let restarted = restarted_engine(facts, setup);
     let containers = restarted.map(|engine| engine.containers.as_slice());
@@ -319,7 +317,7 @@ pub(super) fn bridge(file: &DaemonJson) -> IpAddr {
 #[must_use]
 pub fn config_text(setup: &Setup, daemon_json: Option<&str>) -> String {
     let has_dns = setup.config.lines().any(|line| line.starts_with("dns:"));
-    // A file that the user wrote may belong to an older agent, which would refuse the key.
+    // A file that the user wrote stays as it is.
     let may_append = !has_dns && node_config::is_generated(&setup.config);
     let file = DaemonJson::parse(daemon_json).ok().filter(|_| may_append);
     let mut servers = Vec::new();

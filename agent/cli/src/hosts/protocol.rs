@@ -170,13 +170,10 @@ pub struct Backup {
     /// The address of the manager whose Swarm state is in the backup.
     pub manager: Option<IpAddr>,
     /// The servers of the original cluster that still answer.
-    #[serde(default)]
     pub running: Vec<IpAddr>,
-    /// The addresses of all its nodes. A program that cannot rehearse reports none.
-    #[serde(default)]
+    /// The addresses of all its nodes.
     pub addresses: BTreeSet<IpAddr>,
-    /// An older program ignores the request for new keys.
-    #[serde(default)]
+    /// Confirms the request for new keys. The CLI of 0.7.0 reads this.
     pub replaces_keys: bool,
     /// Sentences for the operator.
     pub description: Vec<String>,

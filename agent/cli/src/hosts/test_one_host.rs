@@ -35,7 +35,7 @@ fn setup() -> Setup {
         stack: "a".to_owned(),
         dc: "b".to_owned(),
         address: "10.0.0.1".parse().unwrap(),
-        version: "0.3.0".to_owned(),
+        version: "0.8.0".to_owned(),
         data_port: 4789,
         member_networks: Vec::new(),
         site: None,
@@ -62,7 +62,7 @@ fn finished() -> Facts {
     let mut facts = blank();
     engine(&mut facts);
     facts.daemon_json = Some(r#"{"dns": ["10.0.0.1"]}"#.to_owned());
-    facts.package = Some("0.3.0".to_owned());
+    facts.package = Some("0.8.0".to_owned());
     facts.config = Some(setup().config);
     facts.agent_running = true;
     facts.has_node_data = true;
@@ -191,7 +191,7 @@ fn a_new_host_gets_a_log_limit_unless_the_user_has_chosen_a_setting() {
 #[test]
 fn only_what_is_missing_is_changed() {
     let restart = "ConfigureDocker RestartDocker StartContainers";
-    let cases: [(Edit, &str); 16] = [
+    let cases: [(Edit, &str); 15] = [
         (|_| {}, ""),
         (|host| host.daemon_json = None, restart),
         (
@@ -207,7 +207,7 @@ fn only_what_is_missing_is_changed() {
             "StartContainers",
         ),
         (|host| host.docker = Docker::Stopped, "StartDocker"),
-        (|host| host.package = Some("0.2.0".into()), ""),
+        (|host| host.package = Some("0.7.0".into()), ""),
         (|host| host.package = None, "InstallPackage"),
         (|host| host.agent_running = false, "StartAgent"),
         (|host| host.own_files.clear(), "HostDns"),
@@ -216,13 +216,6 @@ fn only_what_is_missing_is_changed() {
             |host| {
                 host.resolver.hosts = String::new();
                 host.resolver.has_read_only_hosts = true;
-            },
-            "",
-        ),
-        (
-            |host| {
-                host.resolver.hosts = String::new();
-                host.package = Some("0.2.0".into());
             },
             "",
         ),

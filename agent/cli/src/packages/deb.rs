@@ -16,7 +16,7 @@ pub(crate) struct Identity {
 }
 
 /// The error completes a sentence about the file. The identity is `None` for a package that dpkg-deb has compressed,
-/// as for releases before 0.4.0, unless the file has its usual name.
+/// unless the file has its usual name.
 pub(super) fn identity(file_name: &str, bytes: &[u8]) -> Result<Option<Identity>, &'static str> {
     let is_package = |rest: &&[u8]| rest.starts_with(b"debian-binary");
     let mut rest = bytes

@@ -78,7 +78,7 @@ fn sum(name: &str, content: &[u8]) -> String {
 async fn a_release_with_a_wrong_digest_version_or_cpu_is_refused() {
     let name = format!("swarmer_{VERSION}_arm64.deb");
     let right = deb("swarmer", VERSION, "arm64");
-    let old = deb("swarmer", "0.3.0", "arm64");
+    let old = deb("swarmer", "0.7.0", "arm64");
     let other_cpu = deb("swarmer", VERSION, "amd64");
     let windows = format!(
         "\u{feff}{}",
@@ -90,12 +90,12 @@ async fn a_release_with_a_wrong_digest_version_or_cpu_is_refused() {
         (windows, &right, None),
         (sum(&name, &old), &right, Some("does not have the digest")),
         (
-            sum("swarmer_0.3.0_arm64.deb", &old),
+            sum("swarmer_0.7.0_arm64.deb", &old),
             &right,
-            Some("lists swarmer_0.3.0_arm64.deb"),
+            Some("lists swarmer_0.7.0_arm64.deb"),
         ),
         (String::new(), &right, Some("lists no package")),
-        (sum(&name, &old), &old, Some("contains version 0.3.0")),
+        (sum(&name, &old), &old, Some("contains version 0.7.0")),
         (sum(&name, &other_cpu), &other_cpu, Some("for amd64")),
     ] {
         fs::write(directory.path().join("SHA256SUMS"), sums).unwrap();

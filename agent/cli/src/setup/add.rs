@@ -181,9 +181,7 @@ async fn client_with(token: &Token, server: &str) -> Result<AgentClient, Failure
                 continue;
             }
         };
-        let cluster = channel.describe().await.map_err(|error| {
-            Failure::new(error.to_string(), "`swarmer join` needs a server of version 0.3.0 or later. `swarmer members add` also works with older servers.")
-        })?;
+        let cluster = channel.describe().await.map_err(Failure::Join)?;
         let certificates = CertStore::empty();
         certificates.trust(&cluster.ca)?;
         let target = http_client::Target::Tls {
@@ -211,10 +209,7 @@ async fn prepare(
         ));
     }
     let existing = existing(&status, site_file::fetch(client).await?);
-    let settings = match connect::read(client, "/v1/swarmer/network").await {
-        Err(Failure::Refused { status: 404, .. }) => NetworkSettings::default(),
-        other => other?,
-    };
+    let settings: NetworkSettings = connect::read(client, "/v1/swarmer/network").await?;
     let checks = async {
         let survey = Box::pin(Survey::take(hosts, ssh, options, existing)).await?;
         let layout = layout::add(

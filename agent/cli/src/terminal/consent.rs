@@ -43,7 +43,7 @@ impl Consent {
     }
 }
 
-/// The option of commands that ask only in a terminal, because version 0.1.0 let scripts run them without `--yes`.
+/// The option of commands that ask only in a terminal, so that scripts can run them without `--yes`.
 #[derive(Args)]
 pub struct Yes {
     /// Do not ask for confirmation

@@ -43,10 +43,7 @@ impl Backends {
     pub(super) fn find(context: &Context<'_>, services: &[Service<'_>], shipped: &Stack) -> Self {
         let declared = context.sections.stack(BTreeMap::new()).configs;
         let mut backends = Self::default();
-        for server in services
-            .iter()
-            .filter(|service| !service.is_job() && !context.inputs.has_old_servers)
-        {
+        for server in services.iter().filter(|service| !service.is_job()) {
             let configs = SpecView(&server.spec).container().configs();
             let names = configs.map(|config| config.name());
             let files = names.filter_map(|name| shipped.configs.get(name).or(declared.get(name)));

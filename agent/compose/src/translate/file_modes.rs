@@ -42,7 +42,7 @@ pub(super) fn private_owner(
         user => user.and_then(|user| user.parse().ok()),
     };
     let warn = |text: String| context.notes.warn(service.name, text);
-    match uid.filter(|_| needs_mode && !context.inputs.has_old_servers) {
+    match uid.filter(|_| needs_mode) {
         Some(0) => {
             // Somebody has given the file to the user to whom the container switches.
             let project_owner = local

@@ -26,7 +26,7 @@ pub(super) fn route(context: &Context<'_>, service: &mut Service<'_>, ports: &[P
     } else {
         labelled
     };
-    // Nodes with version 0.2.0 know the port label, but no port after a name.
+    // The port label has the first name's port, and only other ports follow their names.
     let first = hosts.first().and_then(|host| host.port);
     let shared = default.or(first.filter(|_| in_file.is_none() && !needs_default));
     let mut names: Vec<String> = in_file.into_iter().collect();

@@ -12,8 +12,6 @@ pub struct Inputs<'a> {
     pub choices: &'a Choices,
     /// Whether every node's kernel has IPVS, which virtual IPs and the routing mesh need.
     pub has_ipvs: bool,
-    /// A server before 0.4.0 would restart a database for the settings that its version ignored, so they are left out.
-    pub has_old_servers: bool,
     /// The ports that services cannot publish, each with the program that uses it.
     pub reserved_ports: &'a BTreeMap<u16, String>,
     /// The images that are known, by the service's name in Docker.

@@ -33,7 +33,6 @@ mod tests;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
-use serde_json::Value;
 use swarmer_core::config::diagnostics::Diagnostics;
 use swarmer_core::config::error::ConfigErrors;
 use swarmer_core::config::field::Field;
@@ -207,16 +206,6 @@ fn translate_services(context: &Context<'_>, entries: &[(&str, Field<'_>)]) -> T
     for service in &mut services {
         lifecycle::translate(context, service, awaited.contains(service.name));
         tmpfs::translate(context, service);
-        let variables = service.spec.pointer_mut("/TaskTemplate/ContainerSpec/Env");
-        if context.inputs.has_old_servers
-            && let Some(variables) = variables.and_then(Value::as_array_mut)
-        {
-            variables.retain(|variable| {
-                variable
-                    .as_str()
-                    .is_none_or(|variable| variable.contains('='))
-            });
-        }
     }
     ports.extend(translate_ports(context, &mut services));
 

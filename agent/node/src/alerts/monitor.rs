@@ -53,7 +53,7 @@ impl Monitor {
             Some(TaskFailure {
                 service: service.status.name,
                 reason: service.reason?,
-                has_running_task: service.available != Some(0),
+                has_running_task: service.available != 0,
             })
         });
         failures.collect()

@@ -127,7 +127,7 @@ impl LocalEngine {
             nodes: &nodes,
             is_reachable: &is_reachable,
         };
-        Ok(state.check_beside(change, writers))
+        Ok(state.check(change, writers))
     }
 
     /// The specifications of the running services that write to the data of this stopped one. `can_wait`: all servers

@@ -85,14 +85,9 @@ pub struct ServiceState<'a> {
 }
 
 impl ServiceState<'_> {
-    #[must_use]
-    pub fn check(&self, change: &ServiceChange) -> ChangeCheck {
-        self.check_beside(change, Vec::new())
-    }
-
     /// `writers` has the running services that write to the data of [`ServiceChange::started_spec`].
     #[must_use]
-    pub fn check_beside(&self, change: &ServiceChange, mut writers: Vec<Value>) -> ChangeCheck {
+    pub fn check(&self, change: &ServiceChange, mut writers: Vec<Value>) -> ChangeCheck {
         let spec = spec_of(self.service);
         let checked = match change {
             ServiceChange::Replicas(count) => self.scale(*count),
@@ -377,7 +372,7 @@ mod tests {
             nodes: &nodes.map(|(id, state)| json!({ "ID": id, "Spec": { "Availability": state } })),
             is_reachable: &|id| id != "dead",
         };
-        state.check(change)
+        state.check(change, Vec::new())
     }
 
     fn scale(service: &Value, replicas: u64) -> ChangeCheck {

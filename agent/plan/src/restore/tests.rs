@@ -152,7 +152,7 @@ fn a_stopped_service_gets_the_checks_of_a_running_one_and_its_start_asks() {
                 is_reachable: &|_| true,
             };
             assert_eq!(
-                state.check(&ServiceChange::Start).risks.len(),
+                state.check(&ServiceChange::Start, Vec::new()).risks.len(),
                 usize::from(lacks_data)
             );
             stopped::start(&mut spec);

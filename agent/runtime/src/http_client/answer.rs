@@ -10,7 +10,7 @@ pub struct Answer {
     pub index: Option<u64>,
     /// `X-Consul-LastContact`: the milliseconds since the responding node last heard from the leader.
     pub contact: Option<u64>,
-    /// `X-Swarmer-Error`: the stable code of an error. Agents before 0.4.0 send none.
+    /// `X-Swarmer-Error`: the stable code of an error.
     pub error_code: Option<String>,
     pub body: Bytes,
     pub from: String,

@@ -33,7 +33,7 @@ pub(super) const OTHER_UNITS: [&str; 5] = [
     "swarmer-entry.service",
 ];
 
-/// The agent's unit starts these, so a member with an older package does not miss them.
+/// The agent's unit starts these.
 pub(super) const SITE_UNITS: [&str; 2] =
     ["swarmer-floating-ip.service", "swarmer-site-change.path"];
 

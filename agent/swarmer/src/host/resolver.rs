@@ -182,7 +182,7 @@ fn keep_registry(config: &Config, address: Option<IpAddr>) -> Result<(), Failure
     }
 }
 pub(super) fn remove_registry() -> Result<(), Failure> {
-    // A package before 0.4.0 has no such unit.
+    // The unit is missing if the package is not installed.
     program::run("systemctl", &["stop", HOSTS_WATCHER]);
     rewrite(etc_hosts::PATH, etc_hosts::without_registry)
 }

@@ -253,7 +253,7 @@ impl LocalReplica {
             } else if step == ReplicaStep::Ask(PairRequest::TakeOver)
                 && comparison.progress().is_some()
             {
-                // A server of version 0.4.0 would grant this request.
+                // A replica does not take over while it is being compared.
                 return drbd.renew_attachment().map(|()| true);
             }
         }

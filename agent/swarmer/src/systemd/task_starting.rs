@@ -12,7 +12,8 @@ use crate::service;
 /// The exit code with which the guard asks the wrapper for another run.
 const RUN_AGAIN: u8 = 75;
 
-/// The wrapper sets the options in the environment, which the program of 0.6.0 ignores after a rollback.
+/// The wrapper sets the options in the environment. The one that 0.6.0 has left on a host sets none, and needs the
+/// defaults until the agent has replaced it.
 #[derive(Args)]
 pub(crate) struct Arguments {
     /// The Docker Engine's socket

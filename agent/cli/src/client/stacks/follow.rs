@@ -23,15 +23,13 @@ use crate::terminal::table::clean;
 const AFTER_DEADLINE: Duration = Duration::from_secs(45);
 /// A server that takes longer to answer loses its turn to the next one.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
-/// In a cluster of mixed versions, a server that knows the result is looked for during this time.
-const FIND_NEWER_SERVER: Duration = Duration::from_secs(10);
 /// After this many refusals in a row, the token has expired or was revoked, and waiting longer does not help.
 const MOST_DENIALS: u32 = 5;
 /// A shorter wait is ordinary progress.
 const LONG_WAIT: Duration = Duration::from_secs(20);
+
 /// What is known when the command ends without an error.
-#[derive(Clone, PartialEq, Eq)]
-pub(super) enum Reached {
+enum Reached {
     /// The deploy waits for a dependency before it writes the remaining services.
     Started,
     Written,
@@ -73,26 +71,15 @@ impl News {
 impl StackClient {
     /// Waits for the deploy's result, or with `--detach` only for its start, and prints `success` or the plan.
     pub(crate) async fn finish(&self, plan: &StackPlan, success: &str) -> Result<(), Failure> {
-        let detach = self.options.detach;
         let name = &self.stack.name;
         let problems = plan.problems.iter();
         for problem in problems.filter(|problem| problem.code == StackProblem::IMAGE_NOT_COPIED) {
             output::note(&format!("warning: {}", clean(&problem.what)));
         }
-        let mut reached = match plan.number {
-            Some(number) => match self.follow(number, plan, detach).await {
-                Err(failure) if self.options.rollback_on_failure && !plan.verifies && !detach => {
-                    return Err(self.roll_back(plan, &failure).await?);
-                }
-                reached => reached?,
-            },
-            None if plan.verifies => Reached::Succeeded(plan.failing_urls.clone()),
-            None => Reached::Written,
+        let reached = match plan.number {
+            Some(number) => self.follow(number, plan).await?,
+            None => Reached::Succeeded(plan.failing_urls.clone()),
         };
-        if reached == Reached::Written && !detach {
-            self.wait_without_verdict(plan).await?;
-            reached = Reached::Succeeded(Vec::new());
-        }
         let history = format!("Run `swarmer stack history {name}` to see the result.");
         match reached {
             Reached::Succeeded(failing_urls) if !failing_urls.is_empty() => {
@@ -120,19 +107,14 @@ impl StackClient {
         }
     }
 
-    pub(super) async fn follow(
-        &self,
-        number: u64,
-        plan: &StackPlan,
-        detach: bool,
-    ) -> Result<Reached, Failure> {
+    async fn follow(&self, number: u64, plan: &StackPlan) -> Result<Reached, Failure> {
+        let detach = self.options.detach;
         let mut client = self.client.clone().with_timeout(ANSWER_TIMEOUT);
         let mut others = match client.target() {
             Target::Socket(socket) => other_servers::beside(socket),
             _ => None,
         };
         let mut news = News::default();
-        let mut last_result = clock::now();
         let name = &self.stack.name;
         let no_result =
             |why: String| format!("cannot get the result of deploy {number} of {name}: {why}");
@@ -156,14 +138,6 @@ impl StackClient {
             let Some(deploy) = chain.last() else {
                 return Err(self.superseded("it is no longer in the stack's history"));
             };
-            if deploy.report.result.is_some() {
-                last_result = clock::now();
-            } else if plan.verifies && !detach && clock::now() - last_result < FIND_NEWER_SERVER {
-                client.prefer_next_server();
-                return Ok(Poll::Waiting(
-                    "looking for a server that knows the result".into(),
-                ));
-            }
             news.print(&deploy.report, detach, self.options.is_brief);
             self.interpret(deploy, &deploys, detach)
         };
@@ -173,10 +147,10 @@ impl StackClient {
         };
         let stop_seconds = plan.stop_seconds.filter(|_| self.options.timeout.is_none());
         let timeout = self.options.timeout() + Duration::from_secs(stop_seconds.unwrap_or(0));
-        let limit = match (plan.verifies, self.options.rollback_on_failure) {
-            (false, _) => timeout,
-            (true, false) => timeout + AFTER_DEADLINE,
-            (true, true) => timeout + rollback_timeout(timeout) + AFTER_DEADLINE,
+        let limit = if self.options.rollback_on_failure {
+            timeout + rollback_timeout(timeout) + AFTER_DEADLINE
+        } else {
+            timeout + AFTER_DEADLINE
         };
         poll::until(Some(limit), poll, timed_out).await
     }
@@ -241,11 +215,13 @@ impl StackClient {
             (Some(DeployResult::Superseded), _) => {
                 Err(self.superseded(report.reason.as_deref().unwrap_or_default()))
             }
-            (Some(DeployResult::InProgress), _) if !detach => Ok(if report.waiting.is_empty() {
-                writing()
-            } else {
-                Poll::Waiting(report.waiting.join("; "))
-            }),
+            (Some(DeployResult::InProgress) | None, _) if !detach => {
+                Ok(if report.waiting.is_empty() {
+                    writing()
+                } else {
+                    Poll::Waiting(report.waiting.join("; "))
+                })
+            }
             (_, Known(DeployState::Wanted)) if report.waiting.is_empty() => Ok(writing()),
             (_, Known(DeployState::Wanted)) => Ok(Poll::Done(Reached::Started)),
             (_, Known(DeployState::Failed)) => {
@@ -290,7 +266,7 @@ impl StackClient {
         }
     }
 
-    pub(super) fn rolled_back(&self, to: u64) -> Failure {
+    fn rolled_back(&self, to: u64) -> Failure {
         let name = &self.stack.name;
         Failure::new(
             format!("the deploy of {name} failed, and the stack was rolled back to deploy {to}"),

@@ -29,7 +29,7 @@ pub(crate) struct CaOptions {
 }
 
 impl CaOptions {
-    /// The fields for the request. Absent options are left out, because version 0.2.0 refuses unknown keys.
+    /// The fields for the request. Absent options are left out.
     pub(super) fn fields(&self) -> Result<Map<String, Value>, Failure> {
         let root = self.ca_root.as_deref().map(text_file::read).transpose()?;
         let hmac_key = self.eab_hmac_key_file.as_deref().map(read_hmac_key);

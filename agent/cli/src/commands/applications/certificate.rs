@@ -87,7 +87,7 @@ pub(crate) async fn run(
     }
 }
 
-/// A script without `--yes` is not asked, as in version 0.2.0. The server then keeps a valid public certificate
+/// A script without `--yes` is not asked. The server then keeps a valid public certificate
 /// until it has been replaced.
 async fn remove(operator: &AgentClient, name: &str, yes: &Yes) -> Result<(), Failure> {
     let mut is_confirmed = yes.is_given();
@@ -126,7 +126,6 @@ fn removal_costs(proxy: &Value, in_service: &[Value], name: &str) -> Vec<String>
         "The certificate for {name} is valid until {}.",
         time(&one["Ends"])
     )];
-    // A server of version 0.2.0 does not report whether a certificate is in use.
     if one["InUse"] != false && in_service.contains(one) {
         costs.push("Browsers reject the site until the CA issues a new one, which its rate limits can delay for days.".to_owned());
         costs.push(format!(

@@ -82,12 +82,7 @@ async fn start(arguments: &Arguments, operator: &AgentClient) -> Result<Vec<Stri
     let name = escape_path(arguments.name.as_deref().unwrap_or_default());
     let query = if arguments.force { "?force" } else { "" };
     let path = format!("{RENEW}{name}{query}");
-    let found = |from: &str| {
-        format!("cannot renew certificates through {from}: its version is older than 0.3.0")
-    };
-    let next = "Upgrade that server, or run the command on a server that has been upgraded.";
-    let answer = connect::ask(operator, Request::put(&path, "")).await;
-    connect::parse(&answer.map_err(|failure| failure.explain_404(found, next))?)
+    connect::parse(&connect::ask(operator, Request::put(&path, "")).await?)
 }
 
 fn has_failed(certificate: &Value) -> bool {

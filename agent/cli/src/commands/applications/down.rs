@@ -112,9 +112,7 @@ async fn remove_preview(
         escape_path(name),
         if purge { "?purge" } else { "" }
     );
-    let answer = connect::ask(client, Request::delete(&path))
-        .await
-        .map_err(projects::needs_0_5_0)?;
+    let answer = connect::ask(client, Request::delete(&path)).await?;
     let answer: RemovedPreview = connect::parse(&answer)?;
     if json {
         return output::json(&answer);

@@ -85,9 +85,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     if matches!(arguments.command, EnvCommand::Ls) {
         path.push_str("?undeployed");
     }
-    let listed: StoredVariables = connect::read(&client, &path)
-        .await
-        .map_err(projects::needs_0_5_0)?;
+    let listed: StoredVariables = connect::read(&client, &path).await?;
     let mut change = VariableChange::default();
     let options = match &arguments.command {
         EnvCommand::Ls if connect.json() => return output::json(&listed),

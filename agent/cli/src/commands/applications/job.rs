@@ -115,10 +115,7 @@ pub(crate) async fn run(command: &JobCommand, connect: &Connect<'_>) -> Result<(
 }
 
 async fn read_all(client: &AgentClient) -> Result<Vec<JobOverview>, Failure> {
-    let found = |from: &str| format!("{from} runs a version of Swarmer that has no scheduled jobs");
-    let next = "Upgrade the cluster with `swarmer upgrade`.";
-    let answer = connect::ask_anyway(client, JOBS).await;
-    connect::parse(&answer.map_err(|failure| failure.explain_404(found, next))?)
+    connect::parse(&connect::ask_anyway(client, JOBS).await?)
 }
 
 async fn list(client: &AgentClient, stack: Option<&str>, as_json: bool) -> Result<(), Failure> {

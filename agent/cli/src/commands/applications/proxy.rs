@@ -150,12 +150,7 @@ async fn confirm_ca(
     if !is_public(ca) {
         costs.push(format!("Browsers do not trust certificates from {ca}."));
     }
-    let current = if proxy["Retained"].is_array() {
-        "The current certificates are retained until they expire, and are served again if you switch back."
-    } else {
-        "This server has version 0.2.0 and may delete the current certificates, so switching back needs new orders."
-    };
-    costs.push(current.to_owned());
+    costs.push("The current certificates are retained until they expire, and are served again if you switch back.".to_owned());
     if yes.is_needed() {
         yes.to(&format!("Switch to {ca}"), &costs)
     } else {

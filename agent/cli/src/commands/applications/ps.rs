@@ -1,20 +1,17 @@
 //! `swarmer ps`: the Swarm's services with their health, and the tasks of one service.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use clap::Args;
 use serde::Serialize;
-use serde::de::IgnoredAny;
-use serde_json::Value;
 use swarmer_api::swarm::{PublishedPort, ServiceOverview, TaskOverview};
 use swarmer_core::model::duration::age;
 use swarmer_plan::health::service_health::{Health, Mode};
 use swarmer_plan::spec::image::ImageRef;
-use swarmer_plan::spec::json::{items, string};
 use swarmer_plan::spec::task::TaskState;
 use swarmer_plan::stacks::stack_changes::name_in_file;
-use swarmer_runtime::http_client::{AgentClient, escape_path};
+use swarmer_runtime::http_client::escape_path;
 use swarmer_runtime::task::clock;
 
 use super::docker::is_cluster;
@@ -50,12 +47,8 @@ struct Listed {
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
     let client = connect.operator()?;
-    let mut services: Vec<ServiceOverview> =
+    let services: Vec<ServiceOverview> =
         connect::read(&client, "/v1/swarmer/swarm/services/").await?;
-    let is_older_server = services.iter().any(|service| service.health.is_none());
-    if is_older_server {
-        complete_from_older_server(&client, &mut services).await;
-    }
     let given = arguments.name.as_deref();
     let exists = |name: &str| services.iter().any(|service| is_meant(service, name));
     let in_project = given.filter(|name| !exists(name)).and_then(full_name);
@@ -72,7 +65,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         .or(given);
     let mut listed = Vec::new();
     for service in select(services, name)? {
-        let tasks = match name.filter(|name| *name == service.status.name && !is_older_server) {
+        let tasks = match name.filter(|name| *name == service.status.name) {
             Some(name) => {
                 let path = format!("/v1/swarmer/swarm/tasks/{}?stats", escape_path(name));
                 Some(connect::read(&client, &path).await?)
@@ -81,48 +74,11 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         };
         listed.push(Listed { service, tasks });
     }
-    if is_older_server {
-        output::note(
-            "This server runs an older version, which does not report nodes, restarts, crash loops or tasks. Run `swarmer docker service ps SERVICE` to see them.",
-        );
-    }
     match (connect.json(), listed.is_empty()) {
         (true, _) => output::json(&listed),
         (false, true) => output::line("No services yet. Run `swarmer deploy FILE` to deploy some."),
         (false, false) => output::raw(render(&listed, clock::unix_millis()).as_bytes()),
     }
-}
-
-/// Adds what servers up to version 0.2.0 provide on other routes. Version 0.1.0 does not have these routes.
-async fn complete_from_older_server(client: &AgentClient, services: &mut [ServiceOverview]) {
-    let stacks = connect::read(client, "/v1/swarmer/stacks/").await;
-    let stacks: BTreeMap<String, IgnoredAny> = stacks.unwrap_or_default();
-    let proxy = connect::read(client, "/v1/swarmer/entry").await;
-    let stacks: Vec<String> = stacks.into_keys().collect();
-    let proxy: Value = proxy.unwrap_or_default();
-    for service in services {
-        complete(service, &stacks, &proxy);
-    }
-}
-
-fn complete(service: &mut ServiceOverview, stacks: &[String], proxy: &Value) {
-    let name = service.status.name.as_str();
-    let stacks = stacks.iter();
-    let stacks = stacks.filter(|stack| name.starts_with(&format!("{stack}_")));
-    service.stack = stacks.max_by_key(|stack| stack.len()).cloned();
-    let sites = items(&proxy["Sites"]);
-    let sites = sites.filter(|site| site["Service"] == name && site["Closed"] != true);
-    let places = sites.flat_map(|site| items(&site["Places"]));
-    let urls = places.map(|place| format!("https://{}", string(place)));
-    service.urls = urls.collect();
-    service.reason = service
-        .status
-        .errors
-        .first()
-        .map(|error| match error.node.as_str() {
-            "" => error.error.clone(),
-            node => format!("{} (on {node})", error.error),
-        });
 }
 
 fn is_meant(service: &ServiceOverview, name: &str) -> bool {
@@ -187,13 +143,12 @@ fn render(listed: &[Listed], now: u64) -> String {
     let mut reasons = String::new();
     for Listed { service, .. } in listed {
         let name = &service.status.name;
-        let restarts = service.restarts;
         let ports: Vec<String> = service.ports.iter().map(port).collect();
         table.row([
             name.clone(),
             replicas(service),
             health(service).to_owned(),
-            restarts.map(|count| count.to_string()).unwrap_or_default(),
+            service.restarts.to_string(),
             ImageRef(&service.status.image).short().to_owned(),
             short_list(&service.nodes, ","),
             short_list(&service.urls, ","),
@@ -221,31 +176,23 @@ fn port(port: &PublishedPort) -> String {
 }
 
 fn replicas(service: &ServiceOverview) -> String {
-    let status = &service.status;
-    let available = service.available.unwrap_or(status.running);
+    let available = service.available;
     match service.mode {
         _ if service.schedule.is_some() => "job".to_owned(),
-        Some(Mode::ReplicatedJob | Mode::GlobalJob) => "job".to_owned(),
-        Some(Mode::Global) => format!("{available} (global)"),
-        Some(Mode::Replicated) | None => format!("{available}/{}", status.desired),
+        Mode::ReplicatedJob | Mode::GlobalJob => "job".to_owned(),
+        Mode::Global => format!("{available} (global)"),
+        Mode::Replicated => format!("{available}/{}", service.status.desired),
     }
 }
 
-/// An older server does not detect crash loops, so its services are at best "running".
 fn health(service: &ServiceOverview) -> &'static str {
-    let status = &service.status;
     match service.health {
-        Some(Health::Healthy) => "healthy",
-        Some(Health::Starting) => "starting",
-        Some(Health::Failing) => "failing",
-        Some(Health::Completed) => "completed",
-        Some(Health::Stopped) => "stopped",
-        Some(Health::Scheduled) => "scheduled",
-        None if service.reason.is_some() || status.given_up > 0 => "failing",
-        None if status.running < status.desired => "starting",
-        None if status.running > 0 => "running",
-        None if status.ended > 0 => "completed",
-        None => "stopped",
+        Health::Healthy => "healthy",
+        Health::Starting => "starting",
+        Health::Failing => "failing",
+        Health::Completed => "completed",
+        Health::Stopped => "stopped",
+        Health::Scheduled => "scheduled",
     }
 }
 
@@ -280,7 +227,12 @@ mod tests {
     use super::*;
 
     fn services() -> Vec<ServiceOverview> {
-        let service = |name: &str, stack: Option<&str>| json!({ "name": name, "stack": stack });
+        let service = |name: &str, stack: Option<&str>| {
+            json!({
+                "name": name, "stack": stack, "mode": "replicated", "health": "stopped", "available": 0, "restarts": 0,
+                "urls": [], "nodes": [], "ports": [],
+            })
+        };
         let services = json!([
             service("plain", None),
             service("shop_db", Some("shop")),
@@ -347,28 +299,5 @@ TASK          SLOT  NODE  STATE    FOR  CPU    MEMORY  IMAGE           ERROR
 abcdefghijkl  1     w1    running  9 s  12.5%  3 MB    shop@sha256:ab  -
 ";
         assert_eq!(render(&[listed], 10_000), expected);
-    }
-
-    #[test]
-    fn the_response_of_a_0_2_0_server_is_completed() {
-        let released = json!({
-            "name": "shop_two_web", "registered": null, "image": "shop:2", "replicas": 2, "running": 1,
-            "desired": 2, "stand_ins": 0, "ended": 0, "given_up": 0, "update": null,
-            "errors": [{ "node": "w1", "error": "exit (1)" }],
-        });
-        let mut service: ServiceOverview = serde_json::from_value(released).unwrap();
-        let site =
-            json!({ "Service": "shop_two_web", "Places": ["a.example.com"], "Closed": false });
-        let stacks = ["shop", "shop_two"].map(str::to_owned);
-        complete(&mut service, &stacks, &json!({ "Sites": [site] }));
-        assert_eq!(service.stack.as_deref(), Some("shop_two"));
-        let tasks = None;
-        let expected = "\
-SERVICE       REPLICAS  HEALTH   RESTARTS  IMAGE   NODES  URL                    PORTS
-shop_two_web  1/2       failing  -         shop:2  -      https://a.example.com  -
-
-shop_two_web is failing: exit (1) (on w1)
-";
-        assert_eq!(render(&[Listed { service, tasks }], 0), expected);
     }
 }

@@ -122,7 +122,7 @@ impl Rollback {
     }
 }
 
-/// A deploy by version 0.2.0 has no result, only a state.
+/// A deploy that version 0.2.0 stored has no result, only a state.
 fn state(deploy: &DeploySummary) -> String {
     let word = match deploy.report.result {
         Some(DeployResult::InProgress) => "in progress",

@@ -24,7 +24,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         Err(Failure::Refused {
             status: 404, text, ..
         }) => {
-            let next = "Run `swarmer stack ls` to list the stacks. This command needs version 0.4.0 on the server.";
+            let next = "Run `swarmer stack ls` to list the stacks.";
             return Err(Failure::new(
                 format!("cannot read the usage: {}", text.trim()),
                 next,

@@ -253,7 +253,6 @@ async fn carry_out(
         // The operation has succeeded, even if the list cannot be read now.
         report_group(
             command,
-            &done,
             &companions(&client, volume).await.unwrap_or_default(),
         )
     }
@@ -264,25 +263,16 @@ fn move_query(node: Option<&str>, force: bool) -> String {
     format!("?to={}&{option}", escape(node.unwrap_or_default()))
 }
 
-/// Says what has happened to the `others` in the group of the volume that is `done`.
-fn report_group(
-    command: &VolumeCommand,
-    done: &Summary,
-    others: &[Summary],
-) -> Result<(), Failure> {
+/// Says what has happened to the `others` in the group of the command's volume.
+fn report_group(command: &VolumeCommand, others: &[Summary]) -> Result<(), Failure> {
     let backup = match command {
         VolumeCommand::Backup(backup) => Some(backup),
         _ => None,
     };
     for other in others {
         let name = &other.name;
-        let volume = &done.name;
         output::line(&match backup.map(|backup| backup.every) {
             None => format!("{name} is on {}", other.owner),
-            // A server of version 0.2.0 only changes the interval of the named volume.
-            Some(Some(every)) if every != other.every => format!(
-                "The interval of {name} is unchanged, and {volume} is backed up with it. Repeat the command for {name}."
-            ),
             Some(Some(0)) => format!("Scheduled backups of {name} are disabled."),
             Some(_) => format!(
                 "{name} is backed up with it: {}",

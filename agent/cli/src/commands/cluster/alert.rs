@@ -168,28 +168,12 @@ fn read_url(argument: &str) -> Result<String, Failure> {
     Ok(url.trim().to_owned())
 }
 
-/// Servers before 0.3.0 do not have these routes.
-fn explain(failure: Failure) -> Failure {
-    match failure {
-        Failure::Refused {
-            from,
-            status: 404,
-            text,
-            ..
-        } if text.starts_with("Invalid URL path") => Failure::new(
-            format!("{from} runs a version of Swarmer that has no alerts"),
-            "Upgrade the servers with `swarmer upgrade`.",
-        ),
-        other => other,
-    }
-}
-
 async fn read(client: &AgentClient) -> Result<AlertSettings, Failure> {
-    connect::parse(&connect::ask_anyway(client, ALERTS).await.map_err(explain)?)
+    connect::parse(&connect::ask_anyway(client, ALERTS).await?)
 }
 
 async fn change(client: &AgentClient, request: Request<'_>) -> Result<AlertSettings, Failure> {
-    connect::parse(&connect::ask(client, request).await.map_err(explain)?)
+    connect::parse(&connect::ask(client, request).await?)
 }
 
 fn mute_notice(until: u64) -> String {
@@ -292,17 +276,7 @@ async fn test(client: &AgentClient, name: Option<&str>, json: bool) -> Result<()
 
 /// A server that cannot be asked is no failure, because the test must also work during an outage or an upgrade.
 fn untested_notes(tests: &AlertTests) -> Vec<String> {
-    if tests.others.is_none() {
-        let server = &tests.own.server;
-        return vec![format!(
-            "Only {server} was tested, because it runs a version before 0.7.0."
-        )];
-    }
-    let note = |server| {
-        format!(
-            "{server} was not tested, because it is unreachable or runs a version before 0.7.0."
-        )
-    };
+    let note = |server| format!("{server} was not tested, because it is unreachable.");
     tests.untested.iter().map(note).collect()
 }
 

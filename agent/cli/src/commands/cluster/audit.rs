@@ -35,11 +35,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     if let Some(since) = arguments.since {
         path.push_str(&format!("&since={}ms", since.as_millis()));
     }
-    let found =
-        |from: &str| format!("{from} has no audit log, because its version is older than 0.3.0");
-    let next = "upgrade it with `swarmer upgrade`";
-    let answer = connect::ask_anyway(&connect.operator()?, &path).await;
-    let answer = answer.map_err(|failure| failure.explain_404(found, next))?;
+    let answer = connect::ask_anyway(&connect.operator()?, &path).await?;
     let entries: Vec<Entry> = connect::parse(&answer)?;
     if connect.json() {
         return output::json(&entries);

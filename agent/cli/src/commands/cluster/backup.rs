@@ -104,21 +104,13 @@ pub(crate) async fn run(command: &BackupCommand, connect: &Connect<'_>) -> Resul
     }
 }
 
-/// Servers before 0.3.0 do not have these endpoints.
-fn explain(failure: Failure) -> Failure {
-    failure.explain_404(
-        |from| format!("{from} runs a version of Swarmer that has no off-site backup"),
-        "Upgrade the servers with `swarmer upgrade`.",
-    )
-}
-
 async fn details(client: &AgentClient) -> Result<Details, Failure> {
-    connect::parse(&connect::ask_anyway(client, BACKUP).await.map_err(explain)?)
+    connect::parse(&connect::ask_anyway(client, BACKUP).await?)
 }
 
 async fn key(client: &AgentClient) -> Result<String, Failure> {
-    let answer = connect::ask_anyway(client, &format!("{BACKUP}-key")).await;
-    Ok(connect::parse::<Key>(&answer.map_err(explain)?)?.key)
+    let answer = connect::ask_anyway(client, &format!("{BACKUP}-key")).await?;
+    Ok(connect::parse::<Key>(&answer)?.key)
 }
 
 /// Sends a request to the route with the suffix `act`, and waits for the leader's answer.
@@ -129,8 +121,8 @@ async fn request(
     doing: &str,
     failed: &str,
 ) -> Result<(Details, Vec<String>), Failure> {
-    let accepted = connect::ask(client, Request::put(&format!("{BACKUP}{act}"), body)).await;
-    let Accepted { id } = connect::parse(&accepted.map_err(explain)?)?;
+    let accepted = connect::ask(client, Request::put(&format!("{BACKUP}{act}"), body)).await?;
+    let Accepted { id } = connect::parse(&accepted)?;
     let poll = async || {
         let details: Details = connect::read(client, BACKUP).await?;
         if details.waiting.contains(&id) {

@@ -69,11 +69,6 @@ fn check(status: ClusterStatus) -> Result<(), Failure> {
 
 async fn fetch(arguments: &Arguments, connect: &Connect<'_>) -> Result<ClusterStatus, Failure> {
     let (_, mut status) = cluster_status::fetch(connect).await?;
-    // Agents of 0.1.0 send no findings, which must not pass the check.
-    let asked = status.member_named(&status.node);
-    if arguments.check && asked.is_some_and(|member| member.version.starts_with("0.1.")) {
-        status.findings = health::findings(&status);
-    }
     let missing = arguments
         .nodes
         .filter(|_| has_leader(&status))

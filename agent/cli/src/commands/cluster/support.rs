@@ -13,7 +13,7 @@ use rustls::ClientConfig;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use swarmer_api::reach;
-use swarmer_api::support::{AGENT_LOG, DOCKER_INFO, HostReport, docker_info};
+use swarmer_api::support::{AGENT_LOG, HostReport};
 use swarmer_api::swarm::ServiceOverview;
 use swarmer_core::config::Config;
 use swarmer_core::model::{ClusterStatus, EventSummary};
@@ -52,7 +52,6 @@ struct Node {
     name: String,
     /// A client for the node's agent, or the reason why there is none.
     agent: Result<AgentClient, String>,
-    docker: Option<AgentClient>,
 }
 
 /// One node's view of the cluster, with a client for that node.
@@ -145,7 +144,6 @@ fn members(
     let mut nodes = Vec::from_iter(local.map(|client| Node {
         name: status.node.clone(),
         agent: Ok(client.clone()),
-        docker: None,
     }));
     let members = status.members.iter();
     for member in members.filter(|member| local.is_none() || member.name != status.node) {
@@ -153,7 +151,6 @@ fn members(
         nodes.push(Node {
             name: member.name.clone(),
             agent: agent.ok_or_else(|| NO_ACCESS.to_owned()),
-            docker: client_at(member.address_of(|ports| ports.docker), tls),
         });
     }
     nodes
@@ -176,7 +173,6 @@ fn saved_nodes(
     let nodes = addresses.into_iter().map(|address| Node {
         name: address.ip().to_string(),
         agent: client_at(Some(address), tls).ok_or_else(|| NO_ACCESS.to_owned()),
-        docker: None,
     });
     Ok(nodes.collect())
 }
@@ -227,7 +223,7 @@ impl Collector {
         let agent = node.agent.clone()?.with_timeout(self.step_limit);
         let log_path = format!("/v1/swarmer/agent-log/{}", escape_path(&node.name));
         let (report, status, log) = tokio::join!(
-            self.within(host_report(&agent, node.docker.as_ref())),
+            self.read::<HostReport>(&agent, "/v1/swarmer/support"),
             self.read::<ClusterStatus>(&agent, STATUS),
             self.read::<Value>(&agent, &log_path),
         );
@@ -277,24 +273,6 @@ impl Collector {
         report.add("events.json", events);
         report.add("services.json", services.map(|services| json!(services)));
         report
-    }
-}
-
-/// Agents before 0.7.0 lack the route, but their engine port has Docker's information.
-async fn host_report(
-    agent: &AgentClient,
-    docker: Option<&AgentClient>,
-) -> Result<HostReport, Failure> {
-    match connect::read(agent, "/v1/swarmer/support").await {
-        Err(Failure::Refused { status: 404, .. }) => {
-            let why = "an agent before 0.7.0 sends no configuration and no journal: run this command on that node";
-            let mut report = without_report(why.to_owned());
-            if let Some(docker) = docker {
-                report.add(DOCKER_INFO, docker_info(docker).await);
-            }
-            Ok(report)
-        }
-        report => report,
     }
 }
 

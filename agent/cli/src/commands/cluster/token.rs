@@ -163,7 +163,6 @@ fn lifetime(text: &str) -> Result<Duration, String> {
     })
 }
 
-/// A server of version 0.2.0 would ignore these options, and create a token without their limits.
 fn check_options(
     role: TokenRole,
     stack: Option<&str>,

@@ -126,10 +126,6 @@ impl Arguments {
                 format!("{address} is the address of a node in the backup"),
                 "Rehearse on hosts with other addresses.",
             )),
-            None if original.is_empty() => Err(Failure::new(
-                "the package for the hosts cannot rehearse a restore",
-                "Use version 0.5.0 or later.",
-            )),
             None => Ok(()),
         }
     }

@@ -135,14 +135,7 @@ async fn read_backup(
         Some(_) => Failure::Advised(Box::new(failure), KEEPS_SITE.to_owned()),
         None => failure,
     })?;
-    let backup: Backup = host.parse(&printed)?;
-    if source.replaces_keys && !backup.replaces_keys {
-        return Err(Failure::new(
-            "the package for the hosts cannot replace the cluster's keys",
-            "Use version 0.5.0 or later.",
-        ));
-    }
-    Ok(backup)
+    host.parse(&printed)
 }
 
 async fn check(

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::Serialize;
 use swarmer_api::swarm::ServiceOverview;
 use swarmer_core::model::list;
-use swarmer_plan::health::service_health::{Health, Mode};
+use swarmer_plan::health::service_health::Health;
 use swarmer_runtime::task::clock;
 
 use crate::failure::Failure;
@@ -34,9 +34,8 @@ pub struct NotRunning {
 fn not_running(services: &[ServiceOverview]) -> Vec<NotRunning> {
     let listed = services.iter().filter_map(|service| {
         let status = &service.status;
-        let is_job = service.schedule.is_some()
-            || matches!(service.mode, Some(Mode::ReplicatedJob | Mode::GlobalJob));
-        let is_starting = match service.health? {
+        let is_job = service.schedule.is_some() || service.mode.is_job();
+        let is_starting = match service.health {
             Health::Starting if !is_job => true,
             Health::Failing if service.schedule.is_none() => false,
             _ => return None,
@@ -50,7 +49,7 @@ fn not_running(services: &[ServiceOverview]) -> Vec<NotRunning> {
         Some(NotRunning {
             name: status.name.clone(),
             reason: table::clean(reason),
-            is_down: !is_job && service.available.unwrap_or(status.running) == 0,
+            is_down: !is_job && service.available == 0,
             awaits_node,
             is_starting: is_starting && !awaits_node,
         })
@@ -121,16 +120,18 @@ pub fn verdict(services: &[NotRunning], expects_nodes: bool) -> Result<(), Failu
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
     use swarmer_api::swarm::TaskError;
 
     use super::*;
 
     fn service(health: Health, failed_on: Option<&str>) -> ServiceOverview {
-        let mut service = ServiceOverview {
-            health: Some(health),
-            available: Some(u64::from(health == Health::Healthy)),
-            ..ServiceOverview::default()
-        };
+        let available = u64::from(health == Health::Healthy);
+        let service = json!({
+            "mode": "replicated", "health": health, "available": available, "restarts": 0,
+            "urls": [], "nodes": [], "ports": [],
+        });
+        let mut service: ServiceOverview = serde_json::from_value(service).unwrap();
         service
             .status
             .errors

@@ -54,16 +54,6 @@ fn a_private_key_keeps_its_mode_and_stays_readable_by_the_container_s_user() {
 }
 
 #[test]
-fn settings_that_an_old_server_would_apply_at_once_are_left_out() {
-    let keys = "user: '70', environment: [DEBUG], volumes: ['./private/id:/f:ro']";
-    let mut case = Case::web(keys).with(&[("private/id", KEY)]);
-    case.has_old_servers = true;
-    let done = case.done();
-    assert_eq!(done.at("web", "/C/Env"), json!([]));
-    assert_eq!(done.at("web", "/C/Secrets/0/File/Mode"), 0o444);
-}
-
-#[test]
 fn a_variable_without_a_value_is_unset() {
     let done = Case::web("environment: [DEBUG, TOKEN]").done();
     assert_eq!(

@@ -23,7 +23,6 @@ struct Case {
     choices: Choices,
     stored: Option<BTreeMap<String, String>>,
     has_ipvs: bool,
-    has_old_servers: bool,
     images: BTreeMap<String, ImageFacts>,
     deployed: BTreeMap<String, String>,
 }
@@ -36,7 +35,6 @@ impl Case {
             choices: Choices::default(),
             stored: None,
             has_ipvs: true,
-            has_old_servers: false,
             images: BTreeMap::new(),
             deployed: BTreeMap::new(),
         }
@@ -84,7 +82,6 @@ impl Case {
             variable: &variable,
             choices: &self.choices,
             has_ipvs: self.has_ipvs,
-            has_old_servers: self.has_old_servers,
             reserved_ports: &[(53, "the agent".to_owned())].into(),
             images: &self.images,
             deployed: &self.deployed,

@@ -225,12 +225,12 @@ fn overviews(
         Some(ServiceOverview {
             status,
             stack: stack.map(str::to_owned),
-            mode: Some(service.mode),
+            mode: service.mode,
             urls: Vec::new(),
             nodes: nodes.into_iter().collect(),
-            available: Some(available().count() as u64),
-            restarts: Some(service.restarts()),
-            health: Some(verdict.health),
+            available: available().count() as u64,
+            restarts: service.restarts(),
+            health: verdict.health,
             reason: verdict.reason,
             schedule: schedule.map(str::to_owned),
             ports: published_ports(found),
@@ -395,16 +395,16 @@ mod tests {
             ]
         };
         let fixed = overview(&service, &tasks("old"), false);
-        assert_eq!(fixed.health, Some(Health::Healthy));
-        assert_eq!((fixed.restarts, fixed.available), (Some(0), Some(1)));
+        assert_eq!(fixed.health, Health::Healthy);
+        assert_eq!((fixed.restarts, fixed.available), (0, 1));
         assert_eq!(fixed.stack.as_deref(), Some("shop"));
         assert_eq!(fixed.nodes, ["w1"]);
         let crashing = overview(&service, &tasks("new"), false);
-        assert_eq!(crashing.health, Some(Health::Failing));
-        assert_eq!(crashing.restarts, Some(2));
+        assert_eq!(crashing.health, Health::Failing);
+        assert_eq!(crashing.restarts, 2);
         let lost = overview(&service, &tasks("old"), true);
         assert_eq!(lost.reason.as_deref(), Some("node w1 is unreachable"));
-        assert_eq!((lost.available, lost.nodes.len()), (Some(0), 0));
+        assert_eq!((lost.available, lost.nodes.len()), (0, 0));
     }
 
     #[test]
@@ -420,8 +420,8 @@ mod tests {
             ];
             overview(&service, &tasks, false).restarts
         };
-        assert_eq!(restarts("node.hostname == ip-10-0-0-4"), Some(1));
-        assert_eq!(restarts("node.hostname == another"), Some(0));
+        assert_eq!(restarts("node.hostname == ip-10-0-0-4"), 1);
+        assert_eq!(restarts("node.hostname == another"), 0);
     }
 
     #[test]
@@ -438,7 +438,7 @@ mod tests {
             let nodes = nodes.map(|(id, role)| json!({ "ID": id, "Spec": { "Role": role } }));
             let now = unix_millis(&json!(NOW));
             let all = overviews(&services, &tasks, &nodes, &ClusterNodes::new(), &[], now);
-            assert_eq!(all.unwrap()[0].health, Some(expected), "{role}");
+            assert_eq!(all.unwrap()[0].health, expected, "{role}");
         }
     }
 
@@ -452,7 +452,7 @@ mod tests {
         let mut second = docker_task(20, "shutdown", "failed", &json!({}));
         second["JobIteration"] = json!({ "Index": 1 });
         let completed = overview(&job, std::slice::from_ref(&first), false);
-        assert_eq!(completed.health, Some(Health::Completed));
+        assert_eq!(completed.health, Health::Completed);
         job["JobStatus"]["JobIteration"]["Index"] = json!(1);
         let failed = json!(overview(&job, &[first, second], false));
         assert_eq!(failed["health"], "failing");

@@ -295,9 +295,9 @@ pub(super) fn add_results(state: &State, services: &mut [ServiceOverview]) {
             .filter(|service| service.schedule.is_some());
         if let Some(service) = scheduled.find(|service| service.status.name == name) {
             // The record learns of `swarmer stop` and `swarmer start` only in the scheduler's next round.
-            job.is_stopped = service.health == Some(Health::Stopped);
+            job.is_stopped = service.health == Health::Stopped;
             let (health, reason) = verdict(&job, now);
-            service.health = Some(health);
+            service.health = health;
             service.reason = reason;
             service.nodes = Vec::from_iter(job.active().and_then(|run| run.node.clone()));
         }

@@ -61,10 +61,6 @@ pub(super) async fn run(
     change: &Change,
     options: &DeployOptions,
 ) -> Result<(), Failure> {
-    if options.rollback_on_failure {
-        // An older server would accept the option, and keep the wrong value.
-        history::read(connect, stack).await?;
-    }
     let follow = Options {
         timeout: options.timeout.explicit()?,
         rollback_on_failure: options.rollback_on_failure,
@@ -181,7 +177,7 @@ fn success(stack: &str, plan: &StackPlan) -> String {
     }
 }
 
-/// The next step after a failed deploy. `revision` is `None` if no value has changed, or if the server is older.
+/// The next step after a failed deploy. `revision` is `None` if no value has changed.
 async fn way_back(connect: &Connect<'_>, stack: &str, revision: Option<u64>) -> String {
     let Some(number) = revision else {
         return "The variables stay stored, and a rollback does not undo them. Correct them with `swarmer env set`.".to_owned();

@@ -18,12 +18,7 @@ pub(super) async fn read(
     connect: &Connect<'_>,
     stack: &str,
 ) -> Result<Vec<RevisionSummary>, Failure> {
-    let found = |from: &str| {
-        format!("the history of variables needs Swarmer 0.6.0, but {from} runs an older version")
-    };
-    let next = "Upgrade the cluster first.";
-    let answer = connect::read(&connect.operator()?, &projects::history_path(stack)).await;
-    answer.map_err(|failure| failure.explain_404(found, next))
+    connect::read(&connect.operator()?, &projects::history_path(stack)).await
 }
 
 fn describe(revision: &RevisionSummary) -> String {

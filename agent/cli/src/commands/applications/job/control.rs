@@ -11,14 +11,6 @@ use crate::client::poll::{self, Poll};
 use crate::failure::Failure;
 use crate::terminal::output;
 
-/// The job is known to exist, so only the route can be missing.
-fn explain_old_server(failure: Failure) -> Failure {
-    failure.explain_404(
-        |from| format!("this command needs Swarmer 0.4.0, but {from} runs an older version"),
-        "Upgrade the cluster with `swarmer upgrade`.",
-    )
-}
-
 /// Stops the job's run, if it has one, and waits until the run's service is removed.
 pub(crate) async fn stop_run(client: &AgentClient, name: &str) -> Result<Option<Run>, Failure> {
     let path = format!("/v1/swarmer/jobs-stop/{}", escape_path(name));
@@ -45,7 +37,7 @@ pub(crate) async fn stop_run(client: &AgentClient, name: &str) -> Result<Option<
 }
 
 pub(super) async fn stop(client: &AgentClient, name: &str, as_json: bool) -> Result<(), Failure> {
-    match stop_run(client, name).await.map_err(explain_old_server)? {
+    match stop_run(client, name).await? {
         run if as_json => output::json(&run),
         Some(run) => output::line(&format!("Stopped run {} of {name}.", run.id)),
         None => output::line(&format!(
@@ -66,8 +58,7 @@ pub(super) async fn set_paused(
     } else {
         Request::delete(&path)
     };
-    let answer = connect::ask(client, request).await;
-    let job: JobOverview = connect::parse(&answer.map_err(explain_old_server)?)?;
+    let job: JobOverview = connect::parse(&connect::ask(client, request).await?)?;
     if as_json {
         return output::json(&job);
     }

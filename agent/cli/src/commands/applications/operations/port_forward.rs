@@ -110,17 +110,8 @@ impl Forwarder<'_> {
     async fn open(&self, port: u16) -> Result<(Engine, TokioIo<Upgraded>), Failure> {
         let container = self.services.replica(self.name, self.index).await?;
         let path = format!("/swarmer/forward/{}/{port}", container.id);
-        let opened = container.engine.upgrade(post(&path)).await;
-        match opened {
-            Err(Failure::Refused { status: 404, .. }) => Err(Failure::new(
-                format!(
-                    "node {} runs an older version, which cannot forward ports",
-                    container.engine.name
-                ),
-                "Upgrade the node with `swarmer upgrade`.",
-            )),
-            opened => Ok((container.engine, opened?)),
-        }
+        let opened = container.engine.upgrade(post(&path)).await?;
+        Ok((container.engine, opened))
     }
 
     async fn serve(&self, mut client: TcpStream, port: u16) {

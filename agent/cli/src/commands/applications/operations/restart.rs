@@ -3,21 +3,18 @@
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::{Value, json};
+use serde_json::json;
 use swarmer_api::swarm::ServiceOverview;
 use swarmer_plan::deploys::verdict::DEFAULT_TIMEOUT;
 use swarmer_plan::health::service_health::Health;
-use swarmer_plan::operations::change_check::{
-    ChangeCheck, ServiceChange, ServiceState, nothing_to_restart,
-};
+use swarmer_plan::operations::change_check::{ChangeCheck, nothing_to_restart};
 use swarmer_plan::operations::restart::{Progress, is_too_early, progress};
-use swarmer_plan::operations::selection::{self, display_name, name};
+use swarmer_plan::operations::selection::{display_name, name};
 use swarmer_plan::operations::stop::StopProgress;
 use swarmer_plan::operations::task::Task;
 use swarmer_plan::spec::job_labels::is_template;
 use swarmer_plan::spec::json::container_spec;
 use swarmer_plan::spec::node::{NodeView, find_node};
-use swarmer_plan::spec::one_off::is_run_of;
 use swarmer_plan::spec::pins::ServiceVolumes;
 use swarmer_plan::spec::replicas::is_half_way;
 use swarmer_plan::spec::slow_stop::stop_time;
@@ -151,7 +148,7 @@ pub(crate) async fn restart(
             continue;
         }
         let query = "restart".to_owned();
-        let check = Box::pin(check(&services, service, &ServiceChange::Restart, &query)).await?;
+        let check = Box::pin(check(&services, name, &query)).await?;
         risks.extend(check.risks);
         if !is_named {
             risks.extend(services.outside_project(service));
@@ -185,9 +182,8 @@ pub(crate) async fn scale(
         if changes.iter().any(|change| change.name == name) {
             return Err(Failure::usage(format!("{name} is named twice"), ""));
         }
-        let change = ServiceChange::Replicas(u64::from(*count));
         let query = format!("replicas={count}");
-        let check = Box::pin(check(&services, service, &change, &query)).await?;
+        let check = Box::pin(check(&services, name, &query)).await?;
         risks.extend(check.risks);
         let unit = if *count == 1 { "replica" } else { "replicas" };
         changes.push(Change {
@@ -211,44 +207,12 @@ pub(crate) async fn scale(
 /// Returns the server's check of a change, or fails with its refusal. `query` is the change in the route's words.
 pub(super) async fn check(
     services: &Services,
-    service: &Value,
-    change: &ServiceChange,
+    name: &str,
     query: &str,
 ) -> Result<ChangeCheck, Failure> {
-    let name = name(service);
     let path = format!("{CHANGE_CHECK}{}?{query}", escape_path(name));
-    let check = match connect::read(&services.engines.agent, &path).await {
-        // Servers before version 0.4.0 do not have this route.
-        Err(Failure::Refused {
-            status: 404, from, ..
-        }) if matches!(change, ServiceChange::Stop | ServiceChange::Start) => {
-            return Err(Failure::new(
-                format!("`swarmer {query}` needs Swarmer 0.4.0, but {from} runs an older version"),
-                "Upgrade the cluster. Until then, use `swarmer scale`.",
-            ));
-        }
-        Err(Failure::Refused { status: 404, .. }) => {
-            let runs = services.all.iter().map(selection::name);
-            let runs: Vec<&str> = runs.filter(|run| is_run_of(run, name)).collect();
-            let tasks = services.tasks(&[name]).await?;
-            let run_tasks = services.tasks(&runs).await?;
-            let nodes = services.list("/nodes").await?;
-            let state = ServiceState {
-                service,
-                tasks: &tasks,
-                run_tasks: &run_tasks,
-                nodes: &nodes,
-                is_reachable: &|node| services.is_reachable(node),
-            };
-            state.check(change)
-        }
-        answer => answer?,
-    };
-    for warning in check
-        .warnings
-        .clone()
-        .unwrap_or_else(|| change.warnings(spec_of(service), false))
-    {
+    let check: ChangeCheck = connect::read(&services.engines.agent, &path).await?;
+    for warning in check.warnings.iter().flatten() {
         output::note(&format!("warning: {warning}."));
     }
     match check.refusal {
@@ -386,16 +350,6 @@ async fn wait(services: &Services, change: &Change<'_>, timeout: Duration) -> Re
         let all: Vec<ServiceOverview> = connect::read(&services.engines.agent, SERVICES).await?;
         let overview = all.into_iter().find(|service| service.status.name == name);
         let overview = overview.ok_or_else(|| Failure::new(format!("{name} was removed"), ""))?;
-        let health = overview.health.ok_or_else(|| {
-            let problem = format!(
-                "{}, but this server is too old to report the result",
-                change.done
-            );
-            Failure::new(
-                problem,
-                format!("Run `swarmer ps {name}` to see its replicas."),
-            )
-        })?;
         let stop = StopProgress::of(&tasks, is_reachable);
         if change.until == Until::Stopped && stop != StopProgress::Stopped {
             if stop == StopProgress::ReplicaWanted && clock::now() - sent > SCALES_DOWN_WITHIN {
@@ -429,7 +383,7 @@ async fn wait(services: &Services, change: &Change<'_>, timeout: Duration) -> Re
                 )),
             }
         }
-        let health = match (change.until, health) {
+        let health = match (change.until, overview.health) {
             (Until::Stopped | Until::Written, _) => Health::Stopped,
             (Until::Running, Health::Stopped)
                 if is_stopped(spec_of(&services.inspect(name).await?)) =>

@@ -187,17 +187,7 @@ impl<'a> Runner<'a> {
         .await
         {
             Ok(_) => {}
-            Err(Failure::Refused {
-                status: 404, from, ..
-            }) if request.is_from_project => {
-                return Err(Failure::new(
-                    format!(
-                        "running the project's version of a service needs Swarmer 0.4.0, but {from} runs an older version"
-                    ),
-                    "Upgrade the cluster, or deploy the service first.",
-                ));
-            }
-            // Servers before version 0.4.0 do not have this route, and one without a working engine cannot serve it.
+            // A server without a working engine cannot serve this route.
             Err(Failure::Refused { status: 400.., .. }) if !request.is_from_project => {
                 let create = Request {
                     login: request.login.as_deref(),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::Args;
 use serde_json::{Value, json};
 use swarmer_plan::deploys::finished::is_finished;
-use swarmer_plan::operations::change_check::{ServiceChange, unstoppable};
+use swarmer_plan::operations::change_check::unstoppable;
 use swarmer_plan::operations::selection::{display_name, name};
 use swarmer_plan::operations::stop::{Dependencies, start_rank, with_dependencies};
 use swarmer_plan::operations::task::Task;
@@ -72,7 +72,7 @@ pub(crate) async fn stop(arguments: &StopArguments, connect: &Connect<'_>) -> Re
             output::note(&format!("{}. {}", obstacle.problem, obstacle.next));
             continue;
         }
-        let check = Box::pin(check(&services, service, &ServiceChange::Stop, "stop")).await?;
+        let check = Box::pin(check(&services, name, "stop")).await?;
         risks.extend(check.risks);
         if !is_named {
             risks.extend(services.outside_project(service));
@@ -178,7 +178,7 @@ pub(crate) async fn start(
             }
             continue;
         }
-        let check = Box::pin(check(&services, service, &ServiceChange::Start, "start")).await?;
+        let check = Box::pin(check(&services, name, "start")).await?;
         risks.extend(check.risks);
         steps
             .entry(start_rank(name, &dependencies))

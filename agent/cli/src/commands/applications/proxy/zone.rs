@@ -7,8 +7,8 @@ use swarmer_plan::proxy::zone::{PublicZone, ZoneChange};
 use swarmer_runtime::http_client::Request;
 
 use super::Table;
+use crate::client::cluster_status;
 use crate::client::connect::{self, Connect};
-use crate::client::{cluster_status, projects};
 use crate::failure::Failure;
 use crate::terminal::{consent, output};
 
@@ -40,9 +40,7 @@ enum Act {
 
 pub(super) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
     let client = connect.operator()?;
-    let mut zone: Option<PublicZone> = connect::read(&client, PATH)
-        .await
-        .map_err(projects::needs_0_5_0)?;
+    let mut zone: Option<PublicZone> = connect::read(&client, PATH).await?;
     match (&arguments.act, &zone) {
         (Some(Act::Set { zone: name, ns }), _) => {
             let body = json!({ "name": name, "name_servers": ns }).to_string();

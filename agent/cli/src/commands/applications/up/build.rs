@@ -277,10 +277,7 @@ impl Builds<'_> {
             .filter_map(|id| self.engines.as_ref()?.node(id).ok())
             .collect();
         let site = match &self.engines {
-            // A node before version 0.7.0 has no site settings.
-            Some(engines) => connect::read(&engines.agent, site_file::ROUTE)
-                .await
-                .unwrap_or_default(),
+            Some(engines) => connect::read(&engines.agent, site_file::ROUTE).await?,
             None => SiteStatus::default(),
         };
         let builder = Builder {

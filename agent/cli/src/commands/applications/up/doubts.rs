@@ -1,5 +1,5 @@
-//! Finds the likely mistakes that earlier versions deployed without asking. Their pipelines must keep working, so
-//! without a terminal these are only warnings, unless `--strict` is given.
+//! Finds likely mistakes in a deploy. Pipelines must keep working, so without a terminal these are only warnings,
+//! unless `--strict` is given.
 
 use swarmer_plan::deploys::project::UpRequest;
 use swarmer_plan::policy::side_effects::{HOST_DROPPED, NAME_AMBIGUOUS};

@@ -161,7 +161,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     ))
     .await;
     let mut news = data.notes.clone();
-    news.extend(session.warnings(&translation, &plan, &[&mistakes[..], &doubts].concat()));
+    news.extend(session.warnings(&translation, &[&mistakes[..], &doubts].concat()));
     let report = Report {
         stack: &session.project.name,
         plan: &plan,

@@ -9,8 +9,7 @@ use swarmer_plan::deploys::project::{ProjectState, Settings, UpRequest};
 use swarmer_plan::deploys::restarts::front_servers;
 use swarmer_plan::facts;
 use swarmer_plan::spec::choices::ImageFacts;
-use swarmer_plan::stacks::deferred::is_too_old;
-use swarmer_plan::stacks::stack_changes::{StackPlan, name_in_file};
+use swarmer_plan::stacks::stack_changes::name_in_file;
 
 use super::local_files::Disk;
 use crate::client::connect::Connect;
@@ -28,7 +27,6 @@ pub(super) struct Session {
     reserved_ports: BTreeMap<u16, String>,
     /// The only services that are deployed, by their names in Docker. `None`: all are.
     selected: Option<BTreeSet<String>>,
-    has_old_servers: bool,
     /// The revision of the stored variables with which the project was loaded, or 0.
     pub(super) variables: u64,
 }
@@ -73,8 +71,6 @@ impl Session {
             state,
             previous,
             reserved_ports,
-            has_old_servers: (status.members.iter())
-                .any(|member| member.is_server() && is_too_old(&member.version)),
             selected: None,
             variables: 0,
         })
@@ -87,7 +83,6 @@ impl Session {
             state: ProjectState::default(),
             previous: Settings::default(),
             reserved_ports: BTreeMap::new(),
-            has_old_servers: false,
             selected: None,
             variables: 0,
         }
@@ -103,26 +98,19 @@ impl Session {
             variable: &|name| std::env::var(name).ok(),
             choices: &self.state.settings.choices,
             has_ipvs: self.state.settings.without_ipvs.is_empty(),
-            has_old_servers: self.has_old_servers,
             reserved_ports: &self.reserved_ports,
             images,
             deployed: &self.state.services,
         };
         let mut translation = self.project.translate(&inputs).map_err(Failure::Config)?;
         // A newer image could be a new major version of a database, which nobody has asked for yet.
-        let is_deferred =
-            |name: &String| self.has_old_servers || self.state.unedited.contains(name);
+        let is_deferred = |name: &String| self.state.unedited.contains(name);
         for name in translation.pulled.extract_if(.., is_deferred) {
-            let until = if self.has_old_servers {
-                "all servers run version 0.4.0"
-            } else {
-                "the service has been changed once, because it has data and earlier versions of Swarmer ignored the key"
-            };
             translation.notes.push(Note {
                 services: Vec::from_iter(
                     name_in_file(&name, &self.project.name).map(str::to_owned),
                 ),
-                text: format!("pull_policy is ignored until {until}"),
+                text: "pull_policy is ignored until the service has been changed once, because it has data and earlier versions of Swarmer ignored the key".to_owned(),
                 is_warning: true,
             });
         }
@@ -266,17 +254,8 @@ impl Session {
     }
 
     /// Warns of differences from the previous `swarmer up` that are easily overlooked.
-    pub(super) fn warnings(
-        &self,
-        translation: &Translation,
-        plan: &StackPlan,
-        mistakes: &[String],
-    ) -> Vec<Note> {
+    pub(super) fn warnings(&self, translation: &Translation, mistakes: &[String]) -> Vec<Note> {
         let mut texts = mistakes.to_vec();
-        let stack = &translation.stack;
-        if !(plan.checks_urls || stack.restarts_after.is_empty() && stack.optional.is_empty()) {
-            texts.push("the server runs a version before 0.4.0, which ignores `restart` and `required` in depends_on".to_owned());
-        }
         let before = &self.previous.files;
         let now = self.file_names();
         if !before.is_empty() && *before != now && mistakes.is_empty() {
@@ -304,7 +283,7 @@ impl Session {
     }
 }
 
-/// A node that is unreachable, or that runs version 0.2.0, reports nothing.
+/// A node that is unreachable reports nothing.
 fn lacks_ipvs(member: &MemberSummary, known_to_lack: &BTreeSet<String>) -> bool {
     let has_ipvs = member.fact(facts::IPVS);
     has_ipvs.map_or(known_to_lack.contains(&member.name), |has_ipvs| !has_ipvs)

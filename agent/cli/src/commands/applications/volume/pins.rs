@@ -13,7 +13,7 @@ use crate::failure::Failure;
 use crate::terminal::{consent, output};
 
 const TIMEOUT: Duration = Duration::from_mins(5);
-const OLD_SERVERS: &str = "This command needs a version later than 0.2.0 on all servers.";
+const SEE_STATE: &str = "Run `swarmer volume ls` to see the state of the pinned volumes.";
 
 pub(super) async fn pin(client: &AgentClient, volume: &str, json: bool) -> Result<(), Failure> {
     let ask = async |volume: &str| {
@@ -29,34 +29,22 @@ pub(super) async fn pin(client: &AgentClient, volume: &str, json: bool) -> Resul
         asked = Ok(answer);
         volume = full.as_str();
     }
-    if let Err(Failure::Refused { status: 404, .. }) = asked {
-        return Err(Failure::new(
-            format!("{volume} was not pinned"),
-            OLD_SERVERS,
-        ));
-    }
     asked?;
     match pinned(client, volume).await? {
         PinProgress::Pinned { node } if !json => {
             output::line(&format!("{volume} is pinned to {node}"))
         }
         done @ PinProgress::Pinned { .. } => output::json(&done),
-        _ => Err(Failure::new(
-            format!("{volume} was not pinned"),
-            OLD_SERVERS,
-        )),
+        _ => Err(Failure::new(format!("{volume} was not pinned"), SEE_STATE)),
     }
 }
 
 /// Pins those of these volumes that tasks use, before a deploy adds their constraints. The node then has its
-/// label first, so the tasks keep running. Version 0.2.0 cannot do that, and restarts them.
+/// label first, so the tasks keep running.
 pub(crate) async fn pin_in_use(client: &AgentClient, volumes: &[String]) -> Result<(), Failure> {
     for volume in volumes {
         let path = format!("{}?if_in_use", path("-pin", volume));
-        let answer = match connect::ask(client, Request::put(&path, String::new())).await {
-            Err(Failure::Refused { status: 404, .. }) => return Ok(()),
-            answer => answer?,
-        };
+        let answer = connect::ask(client, Request::put(&path, String::new())).await?;
         if connect::parse::<Value>(&answer)?["new"] == true {
             pinned(client, volume).await?;
         }
@@ -64,7 +52,7 @@ pub(crate) async fn pin_in_use(client: &AgentClient, volumes: &[String]) -> Resu
     Ok(())
 }
 
-/// Waits for the pin. A leader of version 0.2.0 drops the request, which leaves the volume unpinned.
+/// Waits for the pin.
 async fn pinned(client: &AgentClient, volume: &str) -> Result<PinProgress, Failure> {
     match settled(client, volume).await? {
         PinProgress::Blocked { reason } => {
@@ -72,8 +60,10 @@ async fn pinned(client: &AgentClient, volume: &str) -> Result<PinProgress, Failu
                 connect::ask(client, Request::delete(&path("-pin", volume))).await?;
                 settled(client, volume).await?;
             }
-            let next = "Run `swarmer volume ls` to see the state of the pinned volumes.";
-            Err(Failure::new(format!("cannot pin {volume}: {reason}"), next))
+            Err(Failure::new(
+                format!("cannot pin {volume}: {reason}"),
+                SEE_STATE,
+            ))
         }
         done => Ok(done),
     }
@@ -114,8 +104,7 @@ async fn settled(client: &AgentClient, volume: &str) -> Result<PinProgress, Fail
         })
     };
     let timed_out = |missing| {
-        let next =
-            format!("The cluster continues in the background; see `swarmer status`. {OLD_SERVERS}");
+        let next = "The cluster continues in the background; see `swarmer status`.";
         Failure::new(format!("timed out: {missing}"), next)
     };
     poll::until(Some(TIMEOUT), poll, timed_out).await

@@ -4,20 +4,18 @@ use std::time::Duration;
 
 use clap::Args;
 use swarmer_core::model::size;
-use swarmer_plan::volumes::replication::{FIRST_VERSION, LARGEST, initial_size, promotion_cost};
+use swarmer_plan::volumes::replication::{LARGEST, initial_size, promotion_cost};
 use swarmer_plan::volumes::{Summary, backup_group};
 use swarmer_runtime::http_client::{AgentClient, Request, escape};
 use swarmer_runtime::task::clock;
 
 use super::backups::names;
-use super::restore::explain_unknown_route;
 use crate::client::connect;
 use crate::client::poll::{self, Poll};
 use crate::client::volumes::{VOLUMES, path};
 use crate::failure::Failure;
 use crate::terminal::{consent, output};
 
-const OLD_SERVERS: &str = "Replication needs version 0.4.0 on all nodes.";
 /// The limit for a volume to start, or for its resync to begin.
 const TIMEOUT: Duration = Duration::from_mins(2);
 
@@ -124,7 +122,6 @@ fn costs(arguments: &ReplicateArguments, volumes: &[Summary]) -> Vec<String> {
             format!("About {} is reserved on each of two nodes, and more as the data grows.", size(space)),
             "Each commit is slower, because it waits for the second node.".to_owned(),
             "If the second node and the cluster's quorum are both lost, the volume freezes until either returns.".to_owned(),
-            format!("Nodes older than version {FIRST_VERSION} can no longer join the cluster."),
         ]);
     }
     costs
@@ -166,9 +163,7 @@ pub(super) async fn run(
     if !costs.is_empty() {
         consent::confirm(&format!("{action} {name}"), &costs, arguments.yes, json)?;
     }
-    let answer = connect::ask(client, request).await;
-    let changed: Vec<String> =
-        connect::parse(&answer.map_err(|failure| explain_unknown_route(failure, OLD_SERVERS))?)?;
+    let changed: Vec<String> = connect::parse(&connect::ask(client, request).await?)?;
     let mut done = Vec::new();
     for volume in &changed {
         let found = wait(client, volume, arguments.off).await?;
@@ -181,7 +176,7 @@ pub(super) async fn run(
         {
             return Err(Failure::new(
                 format!("{volume} is replicated, but has not grown"),
-                "--size needs version 0.5.0 on all servers. If they have it, run the command again.",
+                "Run the command again.",
             ));
         }
         if !json {

@@ -21,10 +21,6 @@ use crate::client::{connect, projects};
 use crate::failure::Failure;
 use crate::terminal::{consent, output};
 
-const OLD_SERVERS: &str = "This option needs a version later than 0.2.0 on all servers.";
-/// How a leader of version 0.2.0 refuses an undo.
-const OLD_LEADER: &str = "that copy is gone";
-
 #[derive(Args)]
 pub struct RestoreArguments {
     /// The name of the volume, of the stack with --stack, or of the lost node with --from-node
@@ -180,23 +176,6 @@ pub(super) async fn print_undone_jobs(
     Ok(())
 }
 
-/// Explains the answer of a server that does not have the route. Other answers with 404 are about a node or a volume.
-pub(super) fn explain_unknown_route(failure: Failure, advice: &str) -> Failure {
-    match &failure {
-        Failure::Refused {
-            status: 404, text, ..
-        } if !text.contains('"') && !text.contains('`') => Failure::new(
-            "nothing was changed: the server does not know this request",
-            advice,
-        ),
-        _ => failure,
-    }
-}
-
-fn explain_old_server(failure: Failure) -> Failure {
-    explain_unknown_route(failure, OLD_SERVERS)
-}
-
 async fn separate(
     client: &AgentClient,
     route: &str,
@@ -204,8 +183,7 @@ async fn separate(
     new: &str,
     json: bool,
 ) -> Result<(), Failure> {
-    let asked = connect::ask(client, Request::put(route, String::new())).await;
-    asked.map_err(explain_old_server)?;
+    connect::ask(client, Request::put(route, String::new())).await?;
     let poll = async || {
         let found: SeparateRestore = connect::read(client, route).await?;
         match found.progress {
@@ -240,8 +218,7 @@ async fn separate(
 }
 
 pub(super) async fn undo_state(client: &AgentClient, volume: &str) -> Result<UndoState, Failure> {
-    let state = connect::read(client, &path("-undo", volume)).await;
-    state.map_err(explain_old_server)
+    connect::read(client, &path("-undo", volume)).await
 }
 
 /// Describes what the undo does to each volume of the group.
@@ -314,15 +291,7 @@ async fn undo(
     )?;
     let route = format!("{}?time={}", path("-undo", volume), point.time);
     connect::ask(client, Request::put(&route, String::new())).await?;
-    let done = match wait_for_job(client, volume, VolumeJobKind::Restore).await {
-        Err(failure) if failure.to_string().contains(OLD_LEADER) => {
-            return Err(Failure::new(
-                "nothing was changed: the Swarm leader cannot undo a restore",
-                OLD_SERVERS,
-            ));
-        }
-        done => done?,
-    };
+    let done = wait_for_job(client, volume, VolumeJobKind::Restore).await?;
     if json {
         return output::json(&done);
     }

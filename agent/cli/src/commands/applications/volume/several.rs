@@ -10,16 +10,13 @@ use swarmer_runtime::http_client::{AgentClient, Request, escape};
 
 use super::backups::{names, restore_effects, with_companions};
 use super::restore::{
-    RestoreArguments, explain_unknown_route, print_set_aside, print_undone_jobs, undo_effects,
-    undo_state, when,
+    RestoreArguments, print_set_aside, print_undone_jobs, undo_effects, undo_state, when,
 };
 use super::{BackupArguments, ReplicateArguments, VolumeCommand, move_query, report};
 use crate::client::connect;
 use crate::client::volumes::{VOLUMES, path, wait_for_job};
 use crate::failure::Failure;
 use crate::terminal::{consent, output};
-
-const OLD_SERVERS: &str = "--stack and --from-node need servers of version 0.4.0. Until you have upgraded, name each volume.";
 
 /// Returns `None` if the command is about a single volume.
 pub(super) async fn run(
@@ -130,8 +127,7 @@ fn by_time(times: &BTreeMap<String, u64>) -> BTreeMap<u64, Vec<&String>> {
 
 impl Several<'_> {
     async fn ask<T: DeserializeOwned>(&self, request: Request<'_>) -> Result<T, Failure> {
-        let answer = connect::ask(self.client, request).await;
-        connect::parse(&answer.map_err(|failure| explain_unknown_route(failure, OLD_SERVERS))?)
+        connect::parse(&connect::ask(self.client, request).await?)
     }
 
     async fn wait(&self, volumes: impl Iterator<Item = &String>, kind: VolumeJobKind) -> Results {
@@ -175,8 +171,7 @@ impl Several<'_> {
         route: &str,
         times: &BTreeMap<String, u64>,
     ) -> Result<Results, Failure> {
-        let asked = connect::ask(self.client, Request::put(route, json!(times).to_string())).await;
-        asked.map_err(|failure| explain_unknown_route(failure, OLD_SERVERS))?;
+        connect::ask(self.client, Request::put(route, json!(times).to_string())).await?;
         let results = self.wait(times.keys(), VolumeJobKind::Restore).await;
         if self.json {
             output::json(&results.done)?;

@@ -6,7 +6,7 @@ use swarmer_plan::volumes::{Retention, RetentionSettings};
 use swarmer_runtime::http_client::{AgentClient, Request};
 
 use super::Table;
-use crate::client::{connect, projects};
+use crate::client::connect;
 use crate::failure::Failure;
 use crate::terminal::{consent, output};
 
@@ -44,9 +44,7 @@ pub(super) async fn run(
     client: &AgentClient,
     json: bool,
 ) -> Result<(), Failure> {
-    let mut settings: RetentionSettings = connect::read(client, PATH)
-        .await
-        .map_err(projects::needs_0_5_0)?;
+    let mut settings: RetentionSettings = connect::read(client, PATH).await?;
     let (key, old) = match arguments.backups {
         Some(Backups::Offsite) => ("offsite", settings.offsite.unwrap_or_default()),
         _ => ("volumes", settings.volumes.unwrap_or_default()),

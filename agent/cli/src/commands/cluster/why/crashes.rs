@@ -12,7 +12,7 @@ use crate::terminal::table::clean;
 /// Without `--details`, a service's newest series shows this many lines of each output, and the others one.
 const FOLDED_LINES: usize = 3;
 
-/// The text is empty for a node, for a caller who may not read logs, and on servers before 0.4.0.
+/// The text is empty for a node, and for a caller who may not read logs.
 pub(super) async fn describe(
     connect: &Connect<'_>,
     services: &[String],

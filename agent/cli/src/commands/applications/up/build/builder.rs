@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use serde_json::json;
 use swarmer_compose::Build;
 use swarmer_plan::deploys::project::is_in_cluster_registry;
-use swarmer_plan::disks::{BUILD_REQUEST, collects_images};
+use swarmer_plan::disks::BUILD_REQUEST;
 use swarmer_plan::registry::is_build_tag;
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::json::{items, string};
@@ -169,9 +169,6 @@ pub(super) type Announcement<'n> = Box<dyn Send + 'n>;
 
 /// Returns `None` if the node's agent does not know of the build, and will thus not delete its image.
 async fn announce<'n>(node: &'n Engine, image: &str) -> Option<Announcement<'n>> {
-    if !collects_images(&node.version) {
-        return None;
-    }
     let request = format!("{BUILD_REQUEST}{image} HTTP/1.1\r\nHost: docker\r\n\r\n");
     let exchange = async {
         let mut connection = node.client.tunnel().await.ok()?;
