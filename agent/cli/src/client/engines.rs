@@ -250,12 +250,6 @@ pub(crate) async fn temporary_login(agent: &AgentClient) -> Result<Arc<ClientCon
                 LOG_IN,
             ));
         }
-        Err(Failure::Refused { status: 404, .. }) => {
-            return Err(Failure::new(
-                "this node's agent runs an older version, which cannot give access to other nodes",
-                "Upgrade the node, or log in with `swarmer login ADDRESS` and add --cluster STACK:DC to this command.",
-            ));
-        }
         answer => connect::parse(&answer?)?,
     };
     let certificates = CertStore::empty();

@@ -33,7 +33,6 @@ pub enum StackCommand {
     ///
     /// The changes are shown first. By default, jobs do not run again, and secrets and replica counts keep
     /// their current values. Data in volumes is never rolled back.
-    #[command(alias = "back")]
     Rollback(Rollback),
     /// Remove a stack with its networks, configs and secrets. Its volumes are kept
     Rm {
@@ -123,7 +122,7 @@ impl Rollback {
     }
 }
 
-/// A deploy by version 0.2.0 has no result, only a state.
+/// A deploy that version 0.2.0 stored has no result, only a state.
 fn state(deploy: &DeploySummary) -> String {
     let word = match deploy.report.result {
         Some(DeployResult::InProgress) => "in progress",

@@ -10,14 +10,12 @@ use swarmer_runtime::http_client::{AgentClient, Request, escape};
 use swarmer_runtime::task::clock;
 
 use super::backups::names;
-use super::restore::explain_unknown_route;
 use crate::client::connect;
 use crate::client::poll::{self, Poll};
 use crate::client::volumes::{VOLUMES, path};
 use crate::failure::Failure;
 use crate::terminal::{consent, output};
 
-const OLD_SERVERS: &str = "Replication needs version 0.4.0 on all nodes.";
 /// The limit for a volume to start, or for its resync to begin.
 const TIMEOUT: Duration = Duration::from_mins(2);
 
@@ -165,9 +163,7 @@ pub(super) async fn run(
     if !costs.is_empty() {
         consent::confirm(&format!("{action} {name}"), &costs, arguments.yes, json)?;
     }
-    let answer = connect::ask(client, request).await;
-    let changed: Vec<String> =
-        connect::parse(&answer.map_err(|failure| explain_unknown_route(failure, OLD_SERVERS))?)?;
+    let changed: Vec<String> = connect::parse(&connect::ask(client, request).await?)?;
     let mut done = Vec::new();
     for volume in &changed {
         let found = wait(client, volume, arguments.off).await?;
@@ -180,7 +176,7 @@ pub(super) async fn run(
         {
             return Err(Failure::new(
                 format!("{volume} is replicated, but has not grown"),
-                "--size needs version 0.5.0 on all servers. If they have it, run the command again.",
+                "Run the command again.",
             ));
         }
         if !json {
