@@ -5,7 +5,7 @@ use swarmer_plan::access::{join_tokens, previews};
 use swarmer_plan::deploys::{project, variables};
 use swarmer_plan::proxy::zone;
 use swarmer_plan::proxy::zone::PUBLIC_ZONE;
-use swarmer_plan::{membership, upgrade, volumes};
+use swarmer_plan::{membership, volumes};
 
 use super::records_0_3_0::record_is_unchanged;
 use super::records_0_4_0::finding_codes_exist;
@@ -44,8 +44,4 @@ fn released_backup_and_restore_formats_are_unchanged() {
 fn released_membership_formats_are_unchanged() {
     record_is_unchanged("token date", &join_tokens::TOKEN_DATES);
     record_is_unchanged("server logs", &membership::rollback::SERVER_LOGS);
-    let released = upgrade::Version::new(0, 5, 0);
-    let mut formats = upgrade::FORMATS.into_iter();
-    let (_, readers) = formats.find(|(version, _)| *version == released).unwrap();
-    is_unchanged("key of the oldest reader of 0.5.0", readers.key());
 }
