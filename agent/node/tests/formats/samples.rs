@@ -1,4 +1,4 @@
-//! Compares today's types with the JSON samples in the files `formats.txt` below `docs/interface/released/`.
+//! Compares today's types with the JSON samples in the files `N.samples.txt`, which have what format N added.
 //!
 //! Each line of such a file is `NAME: JSON`. The samples set every field and enum variant of a released format. They
 //! contain no Rust names, so a type may be renamed as long as its serialized form stays the same.
@@ -8,11 +8,12 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 const SAMPLES: &str = concat!(
-    include_str!("../../../../docs/interface/released/formats.txt"),
-    include_str!("../../../../docs/interface/released/0.3.0/formats.txt"),
-    include_str!("../../../../docs/interface/released/0.4.0/formats.txt"),
-    include_str!("../../../../docs/interface/released/0.5.0/formats.txt"),
-    include_str!("../../../../docs/interface/released/0.6.0/formats.txt"),
+    include_str!("2.samples.txt"),
+    include_str!("3.samples.txt"),
+    include_str!("4.samples.txt"),
+    include_str!("5.samples.txt"),
+    include_str!("6.samples.txt"),
+    include_str!("7.samples.txt"),
 );
 
 /// Returns all samples with this name. There must be at least one.
@@ -24,7 +25,7 @@ pub(crate) fn samples(name: &str) -> Vec<Value> {
     let found: Vec<Value> = found
         .map(|json| serde_json::from_str(json).unwrap())
         .collect();
-    assert!(!found.is_empty(), "formats.txt has no sample of {name:?}");
+    assert!(!found.is_empty(), "no release has a sample of {name:?}");
     found
 }
 
