@@ -18,6 +18,6 @@ fn the_data_of_0_3_0_still_works_a_year_later() -> Result<()> {
 
 #[test]
 #[ignore = "make release-check"]
-fn the_data_scripts_and_interface_of_0_6_0_still_work_a_year_later() -> Result<()> {
+fn the_data_of_0_6_0_still_works_a_year_later() -> Result<()> {
     release_0_6_0::stored_data::check_a_year_later()
 }

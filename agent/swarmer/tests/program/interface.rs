@@ -1,6 +1,6 @@
 //! What users rely on, recorded in `docs/interface/`: commands, the configuration's schema, HTTP
 //! endpoints, metrics and the data folder. `make fix` renews the record; a change of it belongs in
-//! the changelog. What a released version offers is in `docs/interface/released/`, too, and stays.
+//! the changelog. What the last release offers is in `docs/interface/released/`, too, and stays.
 //! Commands are compared with that in `src/commands/test_released.rs`, which sees hidden flags.
 
 use std::collections::BTreeSet;
@@ -97,7 +97,12 @@ fn released_configuration_files_are_valid() {
     let node = readers::schema("swarmer.yaml", &schema(&["config", "schema"]));
     let servers = schema(&["config", "schema", "--servers"]);
     let servers = readers::schema("servers.yml", &servers);
-    released::check(&[("swarmer.yaml.txt", &node), ("servers.yml.txt", &servers)]);
+    let site = readers::schema("site.yaml", &schema(&["config", "schema", "--site"]));
+    released::check(&[
+        ("swarmer.yaml.txt", &node),
+        ("servers.yml.txt", &servers),
+        ("site.yaml.txt", &site),
+    ]);
 }
 
 #[test]

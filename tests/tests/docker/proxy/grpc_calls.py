@@ -55,7 +55,7 @@ def create_keys():
 def start_proxy(keys, sites):
     """Returns the reports that the proxy sends to its agent. `sites` maps a name to its protocol and port."""
     path = str(DIRECTORY / "socket")
-    subprocess.Popen([SWARMER, "entry", "serve", "--socket", path], stdout=subprocess.DEVNULL)
+    subprocess.Popen([SWARMER, "proxy", "serve", "--socket", path], stdout=subprocess.DEVNULL)
     agent, deadline = socket.socket(socket.AF_UNIX), time.monotonic() + 30
     while agent.connect_ex(path) and time.monotonic() < deadline:
         time.sleep(0.02)

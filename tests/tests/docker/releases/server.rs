@@ -62,10 +62,12 @@ impl Server {
         let bin = cluster.folder().join("bin");
         fs::create_dir_all(&bin)?;
         symlink(binary::swarmer()?, bin.join("swarmer"))?;
-        // This is the command line in the unit of 0.2.0's package.
-        let serve = "mkdir -p /run/swarmer-entry; exec swarmer entry serve";
+        let serve = format!(
+            "mkdir -p /run/swarmer-entry; exec swarmer {} serve",
+            proxy_command()?
+        );
         let log = cluster.folder().join("proxy.log");
-        let proxy = Process::spawn("proxy", shell(&cluster, serve), &log)?;
+        let proxy = Process::spawn("proxy", shell(&cluster, &serve), &log)?;
         Ok(Self {
             _proxy: proxy,
             pebble,
@@ -120,6 +122,16 @@ impl Server {
             Ok(())
         })
     }
+}
+
+/// The fixture of 0.2.0 is generated with that release's program, whose command for the proxy has another name.
+fn proxy_command() -> Result<&'static str> {
+    let version = run(Command::new(binary::swarmer()?).arg("--version"))?;
+    Ok(if version.trim() == "swarmer 0.2.0" {
+        "entry"
+    } else {
+        "proxy"
+    })
 }
 
 /// A shell on the server, in the cluster's scratch directory. It has the agent's environment, and so its clock.

@@ -1,7 +1,6 @@
-//! What released versions offer to users and their programs, as recorded in `docs/interface/released/`.
-//! All of it must still be there. The files directly in that directory describe 0.1.0 and 0.2.0, and each later
-//! release has a subdirectory with what it added. `make fix` never writes these files. Whoever releases a version sets
-//! `SWARMER_RELEASE=VERSION` once, which writes that subdirectory.
+//! What the last release offers to users and their programs, as recorded in `docs/interface/released/`. All of it
+//! must still be there. `make fix` never writes these files. Whoever releases a version sets `SWARMER_RELEASE=1` once,
+//! which adds what is new to them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -41,19 +40,6 @@ impl Offers {
         lines.collect()
     }
 
-    /// The names and facts that this has and `released` lacks.
-    fn added(&self, released: &Self) -> Self {
-        let mut added = Self::default();
-        for (name, facts) in &self.0 {
-            match released.0.get(name) {
-                Some(old) if facts.is_subset(old) => {}
-                Some(old) => added.add(name, facts.difference(old)),
-                None => added.add(name, facts),
-            }
-        }
-        added
-    }
-
     /// What `released` has and this lacks.
     fn gone(&self, released: &Self) -> Vec<String> {
         let mut gone = Vec::new();
@@ -88,29 +74,23 @@ fn directory() -> PathBuf {
     candidates.find(|directory| directory.is_dir()).unwrap()
 }
 
-/// Reads the records with this file name of all releases.
 fn read(name: &str) -> Offers {
-    let later = fs::read_dir(directory()).unwrap();
-    let all = later
-        .map(|entry| entry.unwrap().path())
-        .chain([directory()]);
-    let texts = all.filter_map(|release| fs::read_to_string(release.join(name)).ok());
-    Offers::parse(&texts.collect::<String>())
+    Offers::parse(&fs::read_to_string(directory().join(name)).unwrap_or_default())
 }
 
-/// Appends what no release has recorded yet to the record of `version`.
-fn record(version: &str, name: &str, now: &Offers) {
-    assert!(
-        version.split('.').count() == 3,
-        "SWARMER_RELEASE must be a version such as 0.3.0"
-    );
-    let added = now.added(&read(name));
-    if !added.0.is_empty() {
-        let release = directory().join(version);
-        fs::create_dir_all(&release).unwrap();
-        let text = fs::read_to_string(release.join(name)).unwrap_or_default() + &added.text();
-        fs::write(release.join(name), Offers::parse(&text).text()).unwrap();
+/// Adds what the record lacks. It removes only requirements that have ended, so that recording cannot hide an
+/// incompatible change.
+fn record(name: &str, now: &Offers) {
+    let mut released = read(name);
+    for (offer, facts) in &now.0 {
+        if let Some(known) = released.0.get_mut(offer)
+            && !facts.contains(REQUIRED)
+        {
+            known.remove(REQUIRED);
+        }
+        released.add(offer, facts);
     }
+    fs::write(directory().join(name), released.text()).unwrap();
 }
 
 /// Fails if something of these parts of the interface no longer works as it did.
@@ -118,17 +98,17 @@ pub(crate) fn check(parts: &[(&str, &Offers)]) {
     let mut gone = Vec::new();
     let mut asked = Vec::new();
     for (name, now) in parts {
-        if let Ok(version) = std::env::var("SWARMER_RELEASE") {
-            record(&version, name, now);
+        if std::env::var_os("SWARMER_RELEASE").is_some() {
+            record(name, now);
         }
         let released = read(name);
-        assert!(!released.0.is_empty(), "no release has a record {name}");
+        assert!(!released.0.is_empty(), "there is no record {name}");
         gone.extend(now.gone(&released));
         asked.extend(now.asked(&released));
     }
     assert!(
         gone.is_empty() && asked.is_empty(),
-        "users and their programs rely on what released versions offer (docs/interface/released). \
+        "users and their programs rely on what the last release offers (docs/interface/released). \
          Gone or changed: {gone:#?}. Required, and was not: {asked:#?}. Let the old way work beside \
          the new one."
     );

@@ -1,4 +1,5 @@
-//! Generates the stored data in `tests/fixtures/v0.2.0` with the program of that release.
+//! Generates the stored data in `tests/fixtures/v0.2.0` with the program of that release, and so with the command
+//! names that it had.
 
 use std::fs;
 

@@ -1,7 +1,6 @@
 //! Release 0.2.0 added the deploy history, the proxy, pinned volumes and rolling upgrades.
 
 mod generate;
-mod interface;
 pub(crate) mod stored_data;
 
 use super::fixture::Fixture;

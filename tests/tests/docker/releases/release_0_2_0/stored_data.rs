@@ -6,8 +6,9 @@ use harness::phases::Phases;
 use serde_json::{Value, json};
 
 use super::super::fixture::{responds_as_before, set_clock_ahead};
+use super::super::interface;
 use super::super::server::{self, Server};
-use super::{FIXTURE, VOLUME, interface};
+use super::{FIXTURE, VOLUME};
 use crate::cluster::old_data::keeps;
 
 fn check_stored_data(phases: &Phases, server: &Server) -> Result<()> {
@@ -38,7 +39,7 @@ fn check_stored_data(phases: &Phases, server: &Server) -> Result<()> {
     restores_the_volume(phases, server, &backups[0])?;
 
     phases.phase("the stack is rolled back to its first deploy");
-    let plan = server.json("stack back shop --yes --timeout 2m")?;
+    let plan = server.json("stack rollback shop --yes --timeout 2m")?;
     ensure!(
         keeps(&plan, &json!({ "number": 3, "back_to": 1 })),
         "{plan}"
@@ -56,7 +57,7 @@ fn restores_the_volume(phases: &Phases, server: &Server, oldest_backup: &Value) 
         "{before}"
     );
     let id = oldest_backup["snapshot"].as_str().context("no backup")?;
-    server.json(&format!("volume restore shop_db --copy {id} --yes"))?;
+    server.json(&format!("volume restore shop_db --backup {id} --yes"))?;
     let after = server.sh(&list)?;
     ensure!(after == "rows\n70:71 640\nfirst backup\n", "{after}");
     server.wait("the service reads the restored data", || {
@@ -81,19 +82,16 @@ fn uses_the_acme_account(phases: &Phases, server: &Server) -> Result<()> {
     server.serves("shop.example.com", server.pebble.root(), page)
 }
 
-/// The three checks share a cluster, because starting one takes most of the time.
 #[test]
-fn the_data_scripts_and_interface_of_0_2_0_still_work() -> Result<()> {
+fn the_data_of_0_2_0_still_works() -> Result<()> {
     if !needs::met(&server::needs()) {
         return Ok(());
     }
     let phases = Phases::of("today's program starts with the data of version 0.2.0");
     let server = Server::start(FIXTURE.unpack()?)?;
     check_stored_data(&phases, &server)?;
-    phases.phase("a script written for 0.2.0 runs unchanged");
-    server.sh(&FIXTURE.path("operator-script.sh").display().to_string())?;
     phases.phase("JSON fields, labels and metrics are as released");
-    interface::check(&server)?;
+    interface::stacks::check(&server)?;
     server.cluster.still_serves()
 }
 

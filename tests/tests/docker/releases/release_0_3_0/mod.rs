@@ -2,7 +2,6 @@
 
 mod alerts;
 mod generate;
-mod interface;
 pub(crate) mod stored_data;
 
 use std::fs;

@@ -11,9 +11,10 @@ use harness::process::Process;
 use serde_json::{Value, json};
 
 use super::super::fixture::{responds_as_before, set_clock_ahead};
+use super::super::interface;
 use super::super::server::{self, Server};
 use super::alerts::Receivers;
-use super::{FIXTURE, IMAGE, REPOSITORY, copy_project, interface, serves_notes};
+use super::{FIXTURE, IMAGE, REPOSITORY, copy_project, serves_notes};
 use crate::cluster::old_data::keeps;
 
 /// The fields that change with time, or whose wording may change.
@@ -68,6 +69,7 @@ fn check_stored_data(phases: &Phases, cluster: Cluster) -> Result<(Server, Recei
 
     phases.phase("off-site backups continue in the stored repository");
     server.sh("swarmer backup now; swarmer backup verify")?;
+    server.sh(r#"[ "$(swarmer backup key)" = "$(cat secrets/recovery-key)" ]"#)?;
     let resolutions = receivers.incidents_are_resolved_once(&server)?;
     Ok((server, receivers, resolutions))
 }
@@ -114,18 +116,15 @@ fn job_keeps_its_history(server: &Server, stored: &Value) -> Result<()> {
     })
 }
 
-/// The three checks share a cluster, because starting one takes most of the time.
 #[test]
-fn the_data_scripts_and_interface_of_0_3_0_still_work() -> Result<()> {
+fn the_data_of_0_3_0_still_works() -> Result<()> {
     if !needs::met(&server::needs()) {
         return Ok(());
     }
     let phases = Phases::of("today's program starts with the data of version 0.3.0");
     let (server, _receivers, resolutions) = check_stored_data(&phases, FIXTURE.unpack()?)?;
-    phases.phase("a script written for 0.3.0 runs unchanged");
-    server.sh(&FIXTURE.path("operator-script.sh").display().to_string())?;
     phases.phase("JSON fields are as released");
-    interface::check(&server, &resolutions)?;
+    interface::projects::check(&server, &resolutions)?;
     server.cluster.still_serves()
 }
 

@@ -1,7 +1,6 @@
 //! Release 0.4.0 added image copies, remembered inputs, paused jobs, graphs and replicated volumes.
 
 mod generate;
-mod interface;
 mod replication;
 mod stored_data;
 
@@ -40,7 +39,7 @@ fn check_out_project(server: &Server) -> Result<()> {
     server.sh(&script).map(drop)
 }
 
-fn serves_wiki(server: &Server) -> Result<()> {
+pub(super) fn serves_wiki(server: &Server) -> Result<()> {
     server.sh("swarmer ca show >cluster-ca.pem")?;
     server.serves("shop.example.com", "cluster-ca.pem".as_ref(), PAGE)
 }

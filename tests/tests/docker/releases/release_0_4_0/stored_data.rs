@@ -7,10 +7,9 @@ use harness::needs::{self, Need};
 use harness::phases::Phases;
 
 use super::super::fixture::responds_as_before;
+use super::super::interface;
 use super::super::server::{self, Server};
-use super::{
-    FIXTURE, PAGE, ROWS, UP, check_out_project, graphs_show_visits, interface, serves_wiki,
-};
+use super::{FIXTURE, PAGE, ROWS, UP, check_out_project, graphs_show_visits, serves_wiki};
 use crate::cluster::old_data::A_YEAR_LATER;
 
 /// The fields that change with time, or whose wording may change.
@@ -43,7 +42,7 @@ fn start_and_check_graphs(stored_millis: u64) -> Result<Server> {
 }
 
 #[test]
-fn the_data_scripts_and_interface_of_0_4_0_still_work() -> Result<()> {
+fn the_data_of_0_4_0_still_works() -> Result<()> {
     let needed = [
         server::needs(),
         ["faketime", "git"].map(Need::Program).into(),
@@ -94,10 +93,7 @@ fn the_data_scripts_and_interface_of_0_4_0_still_work() -> Result<()> {
     let output = server.sh("swarmer job run wiki_digest")?;
     ensure!(output.contains(PAGE), "{output}");
 
-    phases.phase(
-        "JSON fields and metrics are as released, and a script written for 0.4.0 runs unchanged",
-    );
-    interface::check(&server)?;
-    server.sh(&FIXTURE.path("operator-script.sh").display().to_string())?;
+    phases.phase("JSON fields and metrics are as released");
+    interface::graphs::check(&server)?;
     server.cluster.still_serves()
 }

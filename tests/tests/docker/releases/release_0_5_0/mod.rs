@@ -1,7 +1,6 @@
 //! Release 0.5.0 added stored variables, previews, the public zone and the retention of backups.
 
 mod generate;
-mod interface;
 mod stored_data;
 
 use anyhow::{Result, ensure};

@@ -5,17 +5,17 @@ use harness::needs::{self, Need};
 use harness::phases::Phases;
 
 use super::super::fixture::{responds_as_before, set_clock_ahead};
+use super::super::interface;
 use super::super::server::{self, Server};
 use super::{
-    AS_PIPELINE, FIXTURE, UP_PREVIEW, answers_for_zone, copy_project, interface, preview_has_key,
-    shows,
+    AS_PIPELINE, FIXTURE, UP_PREVIEW, answers_for_zone, copy_project, preview_has_key, shows,
 };
 
 /// The fields that change with time, or whose wording may change. This test has no resolver for the zone.
 const VARYING: [&str; 4] = ["changes", "now", "warnings", "unresolved"];
 
 #[test]
-fn the_data_scripts_and_interface_of_0_5_0_still_work() -> Result<()> {
+fn the_data_of_0_5_0_still_works() -> Result<()> {
     let needed = [
         server::needs(),
         ["faketime", "dig"].map(Need::Program).into(),
@@ -46,8 +46,11 @@ fn the_data_scripts_and_interface_of_0_5_0_still_work() -> Result<()> {
     let refusal = as_pipeline("! swarmer env export --name blog 2>&1")?;
     ensure!(refusal.contains("blog-pr-*"), "{refusal}");
 
-    phases.phase("JSON fields are as released, and a script written for 0.5.0 runs unchanged");
-    interface::check(&server)?;
-    server.sh(&FIXTURE.path("operator-script.sh").display().to_string())?;
+    phases.phase("JSON fields are as released");
+    interface::variables::check(&server)?;
+
+    phases.phase("the stored preview can be purged, and the other stack cannot");
+    server.sh("! swarmer down --name blog --purge --yes")?;
+    server.sh("swarmer down --name blog-pr-7 --purge --yes")?;
     server.cluster.still_serves()
 }

@@ -1,7 +1,6 @@
 //! Release 0.6.0 added the history of variables, the label `swarmer.api` and the start guard.
 
 mod generate;
-mod interface;
 pub(crate) mod stored_data;
 
 use anyhow::{Result, ensure};

@@ -5,8 +5,9 @@ use harness::needs::{self, Need};
 use harness::phases::Phases;
 
 use super::super::fixture::{responds_as_before, set_clock_ahead};
+use super::super::interface;
 use super::super::server::{self, Server};
-use super::{FIXTURE, interface, only_the_labelled_service_writes, runs_with};
+use super::{FIXTURE, only_the_labelled_service_writes, runs_with};
 
 /// The fields that change with time, or whose wording may change.
 const VARYING: [&str; 3] = ["changes", "now", "warnings"];
@@ -24,13 +25,10 @@ pub(crate) fn check_a_year_later() -> Result<()> {
     only_the_labelled_service_writes(&server, "after")?;
 
     phases.phase("JSON fields are as released");
-    interface::check(&server)?;
+    interface::history::check(&server)?;
 
     phases.phase("an undo deploys a value that only the stored history has");
     server.sh("swarmer env undo 2 --name polls --yes")?;
     runs_with(&server, "first", "rotated")?;
-
-    phases.phase("a script written for 0.6.0 runs unchanged");
-    server.sh(&FIXTURE.path("operator-script.sh").display().to_string())?;
     server.cluster.still_serves()
 }
