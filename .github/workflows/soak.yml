@@ -24,7 +24,7 @@ jobs:
   soak:
     needs: parts
     runs-on: ubuntu-24.04
-    # This is GitHub's maximum. Each job also builds its programs and the old releases, without a cache.
+    # This is GitHub's maximum. Each job also builds its programs and the previous release, without a cache.
     timeout-minutes: 360
     strategy:
       fail-fast: false
@@ -33,7 +33,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # The upgrade tests build earlier releases from the history.
+          # The upgrade tests build the previous release from the history.
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/debian

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-*OLDER_RELEASES, PREVIOUS_RELEASE = sorted(
+PREVIOUS_RELEASE = max(
     (path.name.removeprefix("v") for path in (ROOT / "tests/fixtures").glob("v*.*.*")),
     key=lambda version: [int(number) for number in version.split(".")],
 )
@@ -16,14 +16,13 @@ ROOT = Path(__file__).resolve().parents[2]
 class Variant:
     """The programs that tests get. The tests of one variant can run at the same time."""
 
-    old_release: str = PREVIOUS_RELEASE
     # The default is the engine of the machine image.
     engine: str = ""
     # Whether the program under test is the one that `make dist` builds.
     dist: bool = False
 
     def __str__(self) -> str:
-        return f"from-{self.old_release}" + f"-engine-{self.engine}" * bool(self.engine) + "-dist" * self.dist
+        return f"engine-{self.engine or 'image'}" + "-dist" * self.dist
 
 
 @dataclass(frozen=True)
@@ -41,8 +40,6 @@ class Part:
 
 
 ON_EACH_ENGINE = "^docker::(proxy::from_outside|proxy::labels|silent_nodes|start_guard|volumes)::"
-# Restricted tokens and recovery epochs must also be safe beside the newest release that lacks them.
-ONLY_WITH = {"0.2.0": "|::t10_an_old_release|::a_cluster_of_two_versions"}
 
 # Among the parts of one variant, a test belongs to the first that matches it.
 PARTS = [
@@ -62,10 +59,6 @@ PARTS = [
     Part("replica-upgrades", "^soak::replication::(maintenance|upgrade)::"),
     Part("replication", "^soak::replication::"),
     Part("others", "^soak::(?!arm64::)", weekly="::(alerts|conformance|retries|prometheus)::"),
-    *(
-        Part(f"upgrades-{release}", "^soak::upgrade::swarm::" + ONLY_WITH.get(release, ""), variant=Variant(release))
-        for release in OLDER_RELEASES
-    ),
     Part("engine-host", weekly=ON_EACH_ENGINE, variant=Variant(engine="host")),
     # Docker 29 has the containerd image store, which pushes, builds and lists images differently.
     Part(
@@ -90,9 +83,10 @@ PARTS = [
     Part("platforms", command="make test-platforms", stage=2),
 ]
 
-# The tests that start the variant's old release, and those that always start the same one.
-NEED_OLD_RELEASE = "::upgrade::(faults::|a_cluster_of_an_old|swarm::)|^soak::(two_versions::a_|replication::upgrade::)"
-NEED_RELEASE = {"0.2.0": "_version_0_2_0_", "0.3.0": "^soak::hosts::upgrade::"}
+# The tests that call `harness::binary::previous_release`.
+NEED_PREVIOUS_RELEASE = (
+    "^soak::(upgrade::(faults|previous_release|swarm)|(hosts|replication)::upgrade)::|::two_versions::"
+)
 # Consul and its clients take many minutes to build.
 NEED_CONSUL = "^soak::(consul_clients|go_client|moving_in)::"
 
@@ -116,9 +110,5 @@ def assign(parts: Iterable[Part], tests: list[str], is_weekly: bool) -> dict[Par
 
 def builds(variant: Variant, test: str) -> list[str]:
     """The commands that build what a test needs, apart from the release binary."""
-    releases = {release for release, pattern in NEED_RELEASE.items() if matches(pattern, test)}
-    if matches(NEED_OLD_RELEASE, test) or variant.old_release != PREVIOUS_RELEASE:
-        releases.add(variant.old_release)
-    # The program of 0.1.0 is among its fixtures.
-    scripts = [f"tests/fixtures/v{release}/build.sh" for release in sorted(releases - {"0.1.0"})]
+    scripts = [f"tests/fixtures/v{PREVIOUS_RELEASE}/build.sh"] * matches(NEED_PREVIOUS_RELEASE, test)
     return scripts + ["tests/setup.sh consul"] * matches(NEED_CONSUL, test) + ["make dist"] * variant.dist

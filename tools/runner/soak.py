@@ -73,8 +73,7 @@ def list_tests() -> list[str]:
 
 def choose_parts(options: argparse.Namespace) -> list[Part]:
     if options.only:
-        old_release = os.environ.get("SWARMER_OLD_RELEASE", parts.PREVIOUS_RELEASE)
-        variant = Variant(old_release, os.environ.get("SWARMER_ENGINE", ""), dist="arm64" in options.only)
+        variant = Variant(os.environ.get("SWARMER_ENGINE", ""), dist="arm64" in options.only)
         # The excluded tests need machine images, write files or wait for a person.
         names = "|".join(map(re.escape, options.only.split()))
         return [Part("selected", f"^(?!vm::|.*::(fixture_of_|pictures::|by_hand::)).*({names})", variant=variant)]
@@ -111,7 +110,6 @@ def run_tests(mode: str, directory: Path, variant: Variant, names: list[str]) ->
     environment = os.environ | {
         "SWARMER_BIN": str(TARGET / ("x86_64-unknown-linux-gnu" if variant.dist else "") / "release/swarmer"),
         "SWARMER_ENGINE": variant.engine,
-        "SWARMER_OLD_RELEASE": variant.old_release,
         "SWARMER_RESULTS": str(directory),
     }
     # A test with a missing requirement is then recorded as skipped, and runs when the check resumes.

@@ -140,13 +140,12 @@ class Runs(unittest.TestCase):
 
 class Parts(unittest.TestCase):
     def test_each_test_is_in_the_right_parts(self):
-        plain_upgrades = " ".join(["upgrades", *(f"upgrades-{release}" for release in parts.OLDER_RELEASES)])
         for test, release_check, weekly in [
             ("soak::new_feature::a", "others", "others"),
             ("soak::up::half_year::a", "", "half-year"),
             ("soak::volumes::partitions::a", "partitions", "partitions"),
             ("soak::upgrade::faults::a", "upgrades", "upgrades"),
-            ("soak::upgrade::swarm::a", plain_upgrades, plain_upgrades),
+            ("soak::upgrade::swarm::a", "upgrades", "upgrades"),
             ("soak::replication::faults::a", "replica-faults", "replica-faults"),
             ("soak::replication::upgrade::a", "replica-upgrades", "replica-upgrades"),
             ("soak::replication::workers::a", "replication", "replication"),

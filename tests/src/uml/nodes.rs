@@ -19,7 +19,8 @@ const FORMS_WITHIN: Duration = Duration::from_secs(400);
 /// The package's handler for DRBD.
 const HANDLER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../packer/deb/drbd-handler");
 /// This kernel has no WireGuard, so the tunnel is a second interface on the switch, and `wg` only knows keys.
-/// Like Ubuntu's AppArmor profile, it accepts a key only from a pipe, except from version 0.4.0, which uses a file.
+/// Like Ubuntu's AppArmor profile, it accepts a key only from a pipe, except from version 0.4.0, which uses a file
+/// when it generates its fixture.
 const WITHOUT_WIREGUARD: &str = r#"
 cat >/usr/sbin/wg <<'END'
 #!/bin/sh

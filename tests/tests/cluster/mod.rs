@@ -21,7 +21,6 @@ pub(crate) mod images;
 mod kv_faults;
 mod leave;
 mod node_console;
-mod odd_requests;
 pub(crate) mod old_data;
 mod registry_names;
 mod replaced_servers;

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use harness::binary::{V0_1_0, swarmer_0_1_0};
+use harness::binary::fixtures_of;
 use harness::http::Connection;
 use harness::images::{self, Acknowledged, Client};
 use harness::needs::{self, Need};
@@ -35,7 +35,7 @@ fn stored(file: &str) -> Result<String> {
 }
 
 fn data() -> PathBuf {
-    Path::new(V0_1_0).join("data.tar.xz")
+    fixtures_of("0.1.0").join("data.tar.xz")
 }
 
 /// The answer to an operator.
@@ -91,7 +91,7 @@ fn goes_on(environment: &[(&str, &str)]) -> Result<()> {
 
 /// What the old cluster answered.
 fn answers() -> Result<BTreeMap<String, Value>> {
-    let answers = std::fs::read(Path::new(V0_1_0).join("answers.json"))?;
+    let answers = std::fs::read(fixtures_of("0.1.0").join("answers.json"))?;
     Ok(serde_json::from_slice(&answers)?)
 }
 
@@ -247,34 +247,4 @@ fn todays_program_goes_on_with_the_data_of_version_0_1_0_a_year_later() -> Resul
         return Ok(());
     }
     goes_on(&A_YEAR_LATER)
-}
-
-/// The log's first entries are gone, so a blank server can only begin with the leader's snapshot.
-#[test]
-fn version_0_1_0_and_todays_take_one_anothers_raft_snapshots() -> Result<()> {
-    if !needs::met(&[Need::Program("xz")]) {
-        return Ok(());
-    }
-    let phases = Phases::of("version 0.1.0 and today's take one another's raft snapshots");
-    let old = swarmer_0_1_0()?;
-    let cluster = stored_cluster()?;
-    cluster.node("s1").run_with(Some(&old));
-    cluster.start_all()?;
-    cluster.wait_serving()?;
-    for (leader, blank) in [("s1", "s2"), ("s2", "s1")] {
-        cluster.make_leader(leader)?;
-        phases.phase(&format!("{leader} leads, and {blank} loses its disk"));
-        let blank = cluster.node(blank);
-        blank.wipe()?;
-        blank.start()?;
-        cluster.wait_serving()?;
-        has_everything(&cluster, blank)?;
-        let log = blank.log();
-        ensure!(
-            log.to_lowercase().contains("received a raft snapshot"),
-            "{log}"
-        );
-        healthy(&cluster)?;
-    }
-    cluster.still_serves()
 }

@@ -20,7 +20,6 @@ mod recovery;
 mod releases;
 mod replacement;
 mod replication;
-mod restricted_tokens;
 mod stacks;
 mod swarm_recovery;
 mod two_versions;

@@ -1,4 +1,4 @@
-//! Nodes of an old release and today's in one cluster, as during every upgrade. See `binary::old_release`.
+//! Nodes of the previous release and today's in one cluster, as during every upgrade.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,13 +8,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use harness::images::{self, Acknowledged, Client};
 use harness::lab::{self, Lab};
-use harness::needs::{self, Need};
+use harness::needs;
 use harness::phases::Phases;
 use harness::process::run;
 use harness::{Cluster, Node, binary, ledger};
 use serde_json::{Value, json};
-
-use crate::docker::volumes::{self, shop::Shop};
 
 const SOON: Duration = Duration::from_secs(60);
 /// Clients that write all the time.
@@ -113,12 +111,12 @@ fn becomes(node: &Node, program: Option<&Path>, blank: bool) -> Result<()> {
 
 #[test]
 #[ignore = "make release-check"]
-fn a_server_and_a_worker_of_an_old_release_work_with_todays() -> Result<()> {
-    if !needs::met(&[images::NEEDS, &[Need::Program("xz")]].concat()) {
+fn a_server_and_a_worker_of_the_previous_release_work_with_todays() -> Result<()> {
+    if !needs::met(images::NEEDS) {
         return Ok(());
     }
-    let phases = Phases::of("a server and a worker of an old release work with today's");
-    let old = binary::old_release()?;
+    let phases = Phases::of("a server and a worker of the previous release work with today's");
+    let old = binary::previous_release()?;
     let cluster = Cluster::of(3).workers(2).registry().prepare()?;
     let server = cluster.node("s1");
     for node in [server, cluster.node("w1")] {
@@ -187,11 +185,11 @@ fn swarm(cluster: &Cluster) -> Result<Vec<String>> {
 #[test]
 #[ignore = "make release-check"]
 fn a_swarm_and_its_containers_stay_while_the_agents_change() -> Result<()> {
-    if !needs::met(&[lab::ENGINE_NEEDS, &[Need::Program("xz")]].concat()) {
+    if !needs::met(lab::ENGINE_NEEDS) {
         return Ok(());
     }
     let phases = Phases::of("a Swarm and its containers stay while the agents change");
-    let old = binary::old_release()?;
+    let old = binary::previous_release()?;
     let lab = Arc::new(Lab::new()?);
     let cluster = Cluster::of(3).workers(1).in_lab(&lab).docker().prepare()?;
     cluster.run_with(Some(&old));
@@ -226,53 +224,6 @@ fn a_swarm_and_its_containers_stay_while_the_agents_change() -> Result<()> {
         phases.phase(&format!("all run {what} program"));
         let now = swarm(&cluster)?;
         ensure!(now == before, "{now:?}, not {before:?}");
-    }
-    cluster.still_serves()
-}
-
-/// Version 0.1.0 has no pinned volumes.
-#[test]
-#[ignore = "needs target/swarmer-0.2.0: make soak"]
-fn pinned_data_moves_between_version_0_2_0_and_todays() -> Result<()> {
-    if !volumes::is_possible(&[]) {
-        return Ok(());
-    }
-    let phases = Phases::of("a volume is moved, backed up and restored between two versions");
-    let old = binary::swarmer_0_2_0()?;
-    let new = binary::swarmer()?;
-    let cluster = volumes::start(1, 1)?;
-    let server = cluster.node("s1");
-    let worker = cluster.node("w1");
-    let shop = Shop::deploy(&cluster, "node.platform.os == linux", "--pin")?;
-    // The command line always has the worker's version, so it also talks to a server of the other one.
-    let swarmer = |program: &Path, line: &str| {
-        let mut command = server.command(program);
-        run(command.arg("--json").args(line.split(' ')))
-    };
-    for (on_server, on_worker) in [(&new, &old), (&old, &new)] {
-        phases.phase(&format!("the server runs {}", on_server.display()));
-        becomes(server, Some(on_server), false)?;
-        becomes(worker, Some(on_worker), false)?;
-        cluster.wait_serving()?;
-        swarmer(on_worker, "status --wait-healthy --nodes 2 --timeout 3m")?;
-        for node in ["w1", "s1", "w1"] {
-            swarmer(on_worker, &format!("volume move shop_db {node}"))?;
-            shop.runs_on(node)?;
-        }
-        let file = "/var/lib/docker/volumes/shop_db/_data/marker";
-        let marker = on_server.display().to_string();
-        let sh = |script: String| run(worker.command("sh").args(["-ec", &script]));
-        sh(format!("printf %s {marker} >{file}"))?;
-        swarmer(on_worker, "volume copy shop_db --every 1h")?;
-        sh(format!("rm {file}"))?;
-        if on_server == &new {
-            // The first restore loses the rows that were written after the backup.
-            shop.is_whole_on("w1")?;
-        }
-        swarmer(on_worker, "volume restore shop_db --yes")?;
-        let restored = sh(format!("cat {file}"))?;
-        ensure!(restored == marker, "{restored}");
-        shop.runs_on("w1")?;
     }
     cluster.still_serves()
 }

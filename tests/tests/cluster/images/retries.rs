@@ -43,7 +43,7 @@ fn an_interrupted_put_can_be_repeated() -> Result<()> {
     let cluster = Cluster::of(3).workers(1).registry().start()?;
     wait_healthy(&cluster)?;
     let client = Client::of(&cluster)?;
-    // Scripts that were written for 0.2.0 append the digest with a question mark.
+    // Some scripts append the digest with a question mark.
     for (name, separator) in [("w1", '?'), ("s1", '&')] {
         remove_leftovers(&cluster)?;
         let node = cluster.node(name);

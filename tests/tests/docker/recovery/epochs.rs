@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::lab::{self, Lab};
-use harness::needs::{self, Need};
+use harness::needs;
 use harness::phases::Phases;
-use harness::{Cluster, Node, binary, process, wait};
+use harness::{Cluster, Node, process, wait};
 use serde_json::Value;
 
 pub(crate) const WITHIN: Duration = Duration::from_secs(60);
@@ -236,51 +236,4 @@ fn a_worker_follows_a_survivor_that_has_a_new_address() -> Result<()> {
     cluster.wait("the worker writes", WITHIN, || {
         cluster.node("w1").kv_put("after", "the recovery")
     })
-}
-
-#[test]
-fn a_cluster_of_two_versions_is_recovered_on_its_newer_server() -> Result<()> {
-    if !needs::met(&[Need::Program("xz")]) {
-        return Ok(());
-    }
-    let phases = Phases::of("the lost servers and the worker run an old release");
-    let cluster = Cluster::of(3).workers(1).prepare()?;
-    let [s1, s2, s3, w1] = ["s1", "s2", "s3", "w1"].map(|name| cluster.node(name));
-    cluster.run_with(Some(&binary::release_before_0_3_0()?));
-    s3.run_with(None);
-    cluster.start_all()?;
-    cluster.wait_serving()?;
-    s1.kill()?;
-    s2.kill()?;
-    let plan = wait_for_plan(&cluster, s3)?;
-    ensure!(plan.contains("whether they see a leader: w1"), "{plan}");
-    recover(s3, "--yes")?;
-    cluster.wait("the worker writes", WITHIN, || w1.kv_put("after", "it"))?;
-
-    phases.phase("an old server returns, and is named");
-    s1.start()?;
-    cluster.wait("status names s1", WITHIN, || {
-        let status = status(s3)?;
-        ensure!(status.contains("recovered without s1,"), "{status}");
-        Ok(())
-    })?;
-    ensure!(s3.voters()? == 1);
-
-    phases.phase("a blank server joins, although the old server has the first address");
-    s2.wipe()?;
-    s2.run_with(None);
-    s2.start()?;
-    wait_voters(&cluster, s3, 2)?;
-
-    phases.phase("the old server joins as a blank server, and is upgraded");
-    s1.wipe()?;
-    s1.start()?;
-    wait_voters(&cluster, s3, 3)?;
-    for key in ["old", "new"] {
-        cluster.wait("s1 writes", WITHIN, || s1.kv_put(key, "release"))?;
-        s1.run_with(None);
-        s1.restart()?;
-    }
-    ensure!(!s1.log().contains(SET_ASIDE));
-    Ok(())
 }

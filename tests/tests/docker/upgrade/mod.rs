@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::lab::{Docker, Lab, Machine};
-use harness::needs::{self, Need};
 use harness::phases::Phases;
 use harness::process::{self, Process};
 use harness::{Cluster, Node, binary, ledger, speed, wait};
@@ -206,12 +205,17 @@ pub(crate) fn replace_machines(cluster: &Cluster) -> Result<()> {
 
 /// The agent's version on each node.
 pub(crate) fn versions(cluster: &Cluster) -> Result<Vec<String>> {
+    member_fields(cluster, "version")
+}
+
+/// One field of each member in the status.
+fn member_fields(cluster: &Cluster, name: &str) -> Result<Vec<String>> {
     let mut servers = cluster.servers().filter(|server| server.is_running());
     let server = servers.next().context("no server runs")?;
     let status: serde_json::Value = server.http_get("/v1/swarmer/status")?.json()?;
     let members = status["members"].as_array().context("no members")?;
-    let version = |member: &serde_json::Value| member["version"].as_str().unwrap_or("").to_owned();
-    Ok(members.iter().map(version).collect())
+    let field = |member: &serde_json::Value| member[name].as_str().unwrap_or("").to_owned();
+    Ok(members.iter().map(field).collect())
 }
 
 /// The machines that are done, in their order.
@@ -246,36 +250,41 @@ fn an_image_whose_agent_never_answers_stops_the_roll_at_its_first_machine() -> R
 }
 
 #[test]
-fn a_cluster_of_an_old_release_is_rolled_to_todays_program() -> Result<()> {
-    if !needs::met(&[Need::Program("xz")]) {
-        return Ok(());
-    }
-    let phases = Phases::of("one command replaces all machines of a cluster of an old release");
-    let old = binary::old_release()?;
+fn a_cluster_is_rolled_to_new_machines() -> Result<()> {
+    roll_cluster(None)
+}
+
+/// Replaces all machines of a cluster that runs the `old` program. Without one, only the node IDs change.
+pub(crate) fn roll_cluster(old: Option<&Path>) -> Result<()> {
+    let phases = Phases::of("one command replaces all machines of a cluster");
     let cluster = Cluster::of(3).workers(3).prepare()?;
-    cluster.run_with(Some(&old));
+    cluster.run_with(old);
     cluster.start_all()?;
     cluster.wait_serving()?;
     let cloud = Cloud::of(&cluster, None)?;
 
     phases.phase("a machine that comes back with the old system stops it");
-    let (code, output) = cloud.upgrade(Some(&old), &[], None)?;
+    let (code, output) = cloud.upgrade(old, &[], None)?;
     ensure!(
         code == Some(1) && output.contains("runs the same versions"),
         "{code:?}: {output}"
     );
-    let old_version = versions(&cluster)?;
-    ensure!(old_version.len() == 6, "{old_version:?}");
+    let old_ids = member_fields(&cluster, "id")?;
+    ensure!(old_ids.len() == 6, "{old_ids:?}");
 
     phases.phase("the other machines are as they were; the image is mended, and it begins anew");
     process::run(&mut cloud.swarmer(&["upgrade", "abort", "--cluster", &cloud.operator])?)?;
+    let mut options = TOGETHER.to_vec();
+    if old.is_none() {
+        options.push("--same-versions");
+    }
     // Some are always connected to nodes that are just starting, and wait there.
     let ledger = ledger::while_writing(&cluster, 3 * WRITERS, |_| {
-        let (_, output) = cloud.upgrade(None, TOGETHER, Some("make-machine w2"))?;
+        let (_, output) = cloud.upgrade(None, &options, Some("make-machine w2"))?;
         ensure!(done(&output) == ["w1"], "{output}");
         ensure!(output.contains("w3: draining"), "{output}");
         phases.phase("its terminal is gone while two machines are replaced; another goes on");
-        let (code, more) = cloud.upgrade(None, &[&["resume"], TOGETHER].concat(), None)?;
+        let (code, more) = cloud.upgrade(None, &[&["resume"], &options[..]].concat(), None)?;
         eprintln!("{output}{more}");
         ensure!(code == Some(0), "{code:?}: {more}");
         let mut done = done(&more);
@@ -285,11 +294,10 @@ fn a_cluster_of_an_old_release_is_rolled_to_todays_program() -> Result<()> {
         ensure!(done[..2] == ["w2", "w3"], "{more}");
         Ok(())
     })?;
+    let ids = member_fields(&cluster, "id")?;
+    ensure!(ids.iter().all(|id| !old_ids.contains(id)), "{ids:?}");
     let now = versions(&cluster)?;
-    ensure!(
-        now.len() == 6 && now.iter().all(|one| *one != old_version[0]),
-        "{now:?}"
-    );
+    ensure!(now == [env!("CARGO_PKG_VERSION"); 6], "{now:?}");
     let pause = ledger.longest_pause();
     phases.phase(&format!(
         "{} acknowledged writes, without one for {} ms at most",

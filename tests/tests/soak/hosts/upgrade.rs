@@ -1,6 +1,8 @@
-//! One command upgrades a cluster that version 0.3.0 has set up, while it serves requests and stores writes.
+//! One command upgrades a cluster that the previous release has set up, and another one rolls it back, while the
+//! cluster serves requests and stores writes.
 
 use std::fs;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
@@ -15,14 +17,23 @@ use crate::systemd::hosts::{ensure_contains, eventually, is_possible, show, with
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const UPGRADE: &str = "swarmer upgrade --yes --bake 2s";
+const HEALTHY: &str = "status --wait-healthy --timeout 2m";
+/// Packages a release's program with that release's units. Its `build.sh` ends with its commit.
+const PACKAGE_RELEASE: &str = r#"
+fixtures=$1 program=$2 directory=$3
+commit=$(awk 'END { print $NF }' "$fixtures/build.sh")
+mkdir "$directory/source"
+git -C "$fixtures/../../.." archive "$commit" packer/deb | tar -x -C "$directory/source"
+DPKG_DEB_COMPRESSOR_TYPE=none "$directory/source/packer/deb/build.sh" "$program" "$directory"
+"#;
 
 #[test]
 #[ignore = "takes minutes: make soak"]
-fn one_command_upgrades_the_hosts_of_an_older_init() -> Result<()> {
+fn hosts_of_the_previous_release_are_upgraded_and_rolled_back() -> Result<()> {
     if !is_possible() {
         return Ok(());
     }
-    let phases = Phases::of("swarmer upgrade --agents upgrades a cluster of 0.3.0");
+    let phases = Phases::of("swarmer upgrade --agents upgrades a cluster of the previous release");
     let site = Site::new()?;
     let hosts = [
         site.boot("host1", &[])?,
@@ -33,11 +44,9 @@ fn one_command_upgrades_the_hosts_of_an_older_init() -> Result<()> {
 }
 
 fn run(phases: &Phases, site: &Site, hosts: &[BootedMachine]) -> Result<()> {
-    phases.phase("version 0.3.0 sets up the hosts and deploys");
-    fs::copy(
-        binary::swarmer_0_3_0()?,
-        site.program().with_file_name("old"),
-    )?;
+    phases.phase("the previous release sets up the hosts and deploys");
+    let old = site.program().with_file_name("old");
+    fs::copy(binary::previous_release()?, &old)?;
     hosts.iter().try_for_each(Site::wait_for)?;
     show(
         site,
@@ -72,17 +81,8 @@ fn run(phases: &Phases, site: &Site, hosts: &[BootedMachine]) -> Result<()> {
     )?;
 
     phases.phase("the upgrade runs under requests and writes");
-    let is_over = AtomicBool::new(false);
-    let (upgraded, written) = thread::scope(|scope| {
-        let writer = scope.spawn(|| write(site, hosts, &is_over));
-        let upgraded = show(site, &format!("{UPGRADE} --agents"));
-        is_over.store(true, Ordering::Relaxed);
-        (upgraded, writer.join())
-    });
-    ensure_contains(&upgraded?, &["done: 3 nodes upgraded"])?;
-    written
-        .map_err(|_| anyhow!("panicked"))?
-        .verify(site, &hosts[0])?;
+    let upgraded = under_load(site, hosts, "upgrade", &format!("{UPGRADE} --agents"))?;
+    ensure_contains(&upgraded, &["done: 3 nodes upgraded"])?;
     for host in hosts {
         ensure_contains(&host.run("swarmer version")?, &[VERSION])?;
         host.run("grep registry.service.dc1.swarmer /etc/hosts")?;
@@ -90,31 +90,66 @@ fn run(phases: &Phases, site: &Site, hosts: &[BootedMachine]) -> Result<()> {
     ensure_contains(&site.run(&format!("{UPGRADE} --agents"))?, &["already run"])?;
     show(
         site,
-        "swarmer status --wait-healthy --timeout 2m && cd notes && swarmer up",
-    )
-    .map(drop)
+        &format!("swarmer {HEALTHY} && cd notes && swarmer up"),
+    )?;
+
+    phases.phase("the rollback runs under requests and writes");
+    let package = package_of_previous_release(site, &old)?;
+    let undo = format!("swarmer upgrade undo --yes --bake 2s --deb {package}");
+    under_load(site, hosts, "rollback", &undo)?;
+    for host in hosts {
+        ensure_contains(&host.run("swarmer version")?, &[binary::PREVIOUS_RELEASE])?;
+    }
+    show(site, &format!("old {HEALTHY} && cd notes && old up")).map(drop)
 }
 
-/// The numbers of the acknowledged writes, and the errors of the visitors' requests.
+/// Returns the package's path.
+fn package_of_previous_release(site: &Site, program: &Path) -> Result<String> {
+    let mut build = process::child_command("sh");
+    build.args(["-ec", PACKAGE_RELEASE, "sh"]);
+    build.arg(binary::fixtures_of(binary::PREVIOUS_RELEASE));
+    let path = process::run(build.arg(program).arg(site.home()))?;
+    Ok(path.trim().to_owned())
+}
+
+/// Runs `command` while visitors store notes and a client stores keys, whose names begin with `name`. No request may
+/// fail, and no write may be lost. Returns the command's output.
+fn under_load(site: &Site, hosts: &[BootedMachine], name: &str, command: &str) -> Result<String> {
+    let is_over = AtomicBool::new(false);
+    let (output, written) = thread::scope(|scope| {
+        let writer = scope.spawn(|| write(site, hosts, name, &is_over));
+        let output = show(site, command);
+        is_over.store(true, Ordering::Relaxed);
+        (output, writer.join())
+    });
+    let output = output?;
+    written
+        .map_err(|_| anyhow!("panicked"))?
+        .verify(site, &hosts[0])?;
+    Ok(output)
+}
+
+/// The names of the acknowledged writes, and the errors of the visitors' requests.
 #[derive(Default)]
 struct Written {
-    notes: Vec<usize>,
-    keys: Vec<usize>,
+    notes: Vec<String>,
+    keys: Vec<String>,
     errors: Vec<String>,
 }
 
-fn write(site: &Site, hosts: &[BootedMachine], is_over: &AtomicBool) -> Written {
+fn write(site: &Site, hosts: &[BootedMachine], prefix: &str, is_over: &AtomicBool) -> Written {
     let mut written = Written::default();
     for (number, host) in hosts.iter().cycle().enumerate() {
         if is_over.load(Ordering::Relaxed) {
             break;
         }
-        match notes::request(site, host, &number.to_string()) {
-            Ok(_) => written.notes.push(number),
+        let name = format!("{prefix}-{number}");
+        match notes::request(site, host, &name) {
+            Ok(_) => written.notes.push(name.clone()),
             Err(error) => written.errors.push(error.to_string()),
         }
-        if site.run(&format!("old kv put writes/{number} x")).is_ok() {
-            written.keys.push(number);
+        if site.run(&format!("old kv put writes/{name} x")).is_ok() {
+            written.keys.push(name);
         }
         wait::briefly(Duration::from_millis(50));
     }
@@ -133,8 +168,8 @@ impl Written {
         ensure!(notes > 20 && keys > 20 && errors.is_empty(), "{errors:#?}");
         let stored =
             notes::request(site, server, "")? + &site.run("swarmer kv get --keys writes/")?;
-        let expected = self.notes.iter().map(ToString::to_string);
-        for line in expected.chain(self.keys.iter().map(|number| format!("writes/{number}"))) {
+        let expected = self.notes.iter().cloned();
+        for line in expected.chain(self.keys.iter().map(|name| format!("writes/{name}"))) {
             ensure!(stored.lines().any(|found| found == line), "{line} was lost");
         }
         Ok(())

@@ -1,20 +1,13 @@
-//! Agents and proxies of version 0.2.0 and of this version, in every combination that an upgrade passes through.
+//! Agents and proxies of the previous release and of this version, in every combination that an upgrade passes through.
 
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use harness::{binary, needs, phases::Phases, process};
+use harness::{binary, needs, phases::Phases};
 
 use crate::docker::proxy::{Web, briefly, needed, start_proxy};
 
 const NODES: [&str; 2] = ["s1", "w1"];
-const STICKY: &str = "
-services:
-  web:
-    image: app:test
-    deploy:
-      labels: {swarmer.host: shop.example.com, swarmer.sticky: 'true'}
-";
 
 impl Web {
     /// Restarts the agent and the proxy of each node with these programs.
@@ -47,7 +40,7 @@ impl Web {
             let problems = ["Failed", "Twice", "Lost"];
             ensure!(problems.iter().all(|key| found[key] == 0), "{found}");
         }
-        // The authentication service refuses everybody, and an old proxy cannot ask it.
+        // The authentication service has no replica, so nobody may pass.
         for node in NODES {
             let served = self.curl(node, "https://private.example.com/", &[]);
             ensure!(served.is_err(), "{node} has skipped the authentication");
@@ -57,13 +50,13 @@ impl Web {
 }
 
 #[test]
-#[ignore = "needs target/swarmer-0.2.0: make soak"]
-fn proxies_of_version_0_2_0_and_todays_serve_together() -> Result<()> {
+#[ignore = "make release-check"]
+fn proxies_of_the_previous_release_and_todays_serve_together() -> Result<()> {
     if !needs::met(&needed()) {
         return Ok(());
     }
     let phases = Phases::of("proxies of two versions serve the same services");
-    let old = binary::swarmer_0_2_0()?;
+    let old = binary::previous_release()?;
     let new = binary::swarmer()?;
     let old = old.as_path();
     let new = new.as_path();
@@ -80,30 +73,20 @@ fn proxies_of_version_0_2_0_and_todays_serve_together() -> Result<()> {
         "--label swarmer.host=private.example.com --label swarmer.forward-auth=auth:8080/",
     )?;
     for (phase, programs) in [
-        ("the server has version 0.2.0", [[old, old], [new, new]]),
+        ("the server has the old version", [[old, old], [new, new]]),
         (
             "each agent has another version than its proxy",
             [[new, old], [old, new]],
         ),
-        ("both proxies have version 0.2.0", [[new, old], [new, old]]),
-        ("the worker has version 0.2.0", [[new, new], [old, old]]),
+        (
+            "both proxies have the old version",
+            [[new, old], [new, old]],
+        ),
+        ("the worker has the old version", [[new, new], [old, old]]),
     ] {
         phases.phase(phase);
         web.run_versions(programs)?;
         web.serves_across_nodes()?;
     }
-    phases.phase("a deploy refuses a new label");
-    let file = web.cluster.folder().join("shop.yml");
-    std::fs::write(&file, STICKY)?;
-    let mut deploy = web
-        .cluster
-        .node("s1")
-        .swarmer_as_root(&["deploy", "--dry-run"])?;
-    let output = process::output(deploy.arg(file))?;
-    let printed = process::printed(&output);
-    ensure!(
-        !output.status.success() && printed.contains("swarmer.sticky") && printed.contains("w1"),
-        "{printed}"
-    );
     Ok(())
 }

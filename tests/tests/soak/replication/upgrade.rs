@@ -10,7 +10,7 @@ use crate::docker::replication::site::Site;
 #[ignore = "make release-check"]
 fn a_volume_of_the_previous_release_fails_over_after_the_upgrade() -> Result<()> {
     let phases = Phases::of("the previous release replicates the volume");
-    let Some(site) = Site::of_program(0, &binary::old_release()?)? else {
+    let Some(site) = Site::of_program(0, &binary::previous_release()?)? else {
         return Ok(());
     };
     site.run(|site| {

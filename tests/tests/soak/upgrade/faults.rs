@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use harness::faults::{Faults, rounds};
 use harness::lab::{self, Lab};
-use harness::needs::{self, Need};
+use harness::needs;
 use harness::phases::Phases;
 use harness::{Cluster, binary, ledger, wait};
 
@@ -122,11 +122,8 @@ fn roll_and_kill(phases: &Phases, cloud: &Cloud<'_>, old: &Path, count: usize) -
 #[test]
 #[ignore = "takes many minutes: make soak"]
 fn rolls_go_on_whoever_is_killed() -> Result<()> {
-    if !needs::met(&[Need::Program("xz")]) {
-        return Ok(());
-    }
     let phases = Phases::of("rolls go on whoever is killed");
-    let old = binary::old_release()?;
+    let old = binary::previous_release()?;
     let cluster = Cluster::of(3).workers(1).prepare()?;
     cluster.run_with(Some(&old));
     cluster.start_all()?;
@@ -137,12 +134,12 @@ fn rolls_go_on_whoever_is_killed() -> Result<()> {
 #[test]
 #[ignore = "takes many minutes: make soak"]
 fn rolls_of_a_swarm_go_on_whoever_is_killed() -> Result<()> {
-    let needed = [lab::ENGINE_NEEDS, &[Need::Program("xz"), lab::IMAGE_ENGINE]].concat();
+    let needed = [lab::ENGINE_NEEDS, &[lab::IMAGE_ENGINE]].concat();
     if !needs::met(&needed) {
         return Ok(());
     }
     let phases = Phases::of("rolls of a Swarm with real engines go on whoever is killed");
-    let old = binary::old_release()?;
+    let old = binary::previous_release()?;
     let lab = Arc::new(Lab::new()?);
     let cluster = super::swarm::old_swarm(&lab, Some(&old))?;
     roll_and_kill(

@@ -2,6 +2,7 @@
 
 mod faults;
 mod package;
+mod previous_release;
 mod swarm;
 mod undo;
 mod volumes;

@@ -1,4 +1,4 @@
-//! A rolling upgrade without faults, of a cluster with Docker Engines. It runs from every old release.
+//! A rolling upgrade without faults, from the previous release, of a cluster with Docker Engines.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use harness::lab::{self, Docker, Lab};
-use harness::needs::{self, Need};
+use harness::needs;
 use harness::phases::Phases;
 use harness::{Cluster, binary, process, swarm, wait};
 
@@ -89,13 +89,13 @@ fn finish_run(cluster: &Cluster, output: &dyn Fn() -> String) -> Result<()> {
 #[test]
 #[ignore = "make release-check"]
 fn a_swarm_is_rolled_and_its_service_stays() -> Result<()> {
-    let needed = [lab::ENGINE_NEEDS, &[Need::Program("xz"), lab::IMAGE_ENGINE]].concat();
+    let needed = [lab::ENGINE_NEEDS, &[lab::IMAGE_ENGINE]].concat();
     if !needs::met(&needed) {
         return Ok(());
     }
     let phases = Phases::of("a Swarm is rolled, and a service of one instance is never without it");
     let lab = Arc::new(Lab::new()?);
-    let cluster = old_swarm(&lab, Some(&binary::old_release()?))?;
+    let cluster = old_swarm(&lab, Some(&binary::previous_release()?))?;
     let cloud = Cloud::of(&cluster, Some(&lab))?;
     start_run(&cluster)?;
     let over = AtomicBool::new(false);

@@ -1,3 +1,0 @@
-//! Restricted tokens in clusters with an old release.
-
-mod two_versions;
