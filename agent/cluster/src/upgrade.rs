@@ -6,13 +6,11 @@ use std::time::{Duration, Instant};
 
 use swarmer_core::model::{Member, Requester, Topic};
 use swarmer_core::state::{Record, RecordError, State};
-use swarmer_plan::upgrade::outdated::is_outdated;
 use swarmer_plan::upgrade::rolling::in_place::IN_PLACE;
 use swarmer_plan::upgrade::rolling::{ROLLING_UPGRADE, RollingUpgrade};
 use swarmer_plan::upgrade::settings::{SETTINGS, Settings};
-use swarmer_plan::upgrade::{
-    OLDEST_MEMBER, OLDEST_READER, OlderMembers, READERS, Readers, Version,
-};
+use swarmer_plan::upgrade::{OLDEST_READER, READERS, Readers, Version};
+use swarmer_plan::versions::{OLDEST_MEMBER, OlderMembers, is_outdated};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
 use crate::raft::handle::{Raft, ViewWatch};

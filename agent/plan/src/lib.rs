@@ -44,5 +44,6 @@ pub mod stats;
 pub mod support;
 pub mod swarm;
 pub mod upgrade;
+pub mod versions;
 pub mod volumes;
 pub mod write_access;

@@ -2,7 +2,6 @@
 //! that release, and its nodes can join.
 
 pub mod drain;
-pub mod outdated;
 pub mod rolling;
 pub mod settings;
 pub mod spread;
@@ -12,9 +11,10 @@ use std::time::Duration;
 use swarmer_core::model::{ClusterTime, Member, version_of};
 use swarmer_core::state::Record;
 
-pub use outdated::{OLDEST_MEMBER, OlderMembers};
 pub use semver::Version;
 use serde::{Deserialize, Serialize};
+
+use crate::versions::{self, OLDEST_MEMBER, OlderMembers};
 
 pub const READERS: Record<Readers> = Record::new("upgrade/readers");
 
@@ -103,7 +103,7 @@ impl Readers {
 
     /// The record that rules out a rollback to a version before `wanted`. It fails while a member is older.
     pub fn finish(&self, wanted: &Version, members: &[&Member]) -> Result<Self, OlderMembers> {
-        let versions = members.iter().copied().map(outdated::name_and_version);
+        let versions = members.iter().copied().map(versions::name_and_version);
         OlderMembers::check(wanted, versions)?;
         Ok(if self.are_all(wanted) {
             self.clone()

@@ -6,7 +6,7 @@ use swarmer_core::model::{
 };
 use swarmer_core::state::State;
 
-use crate::upgrade::outdated;
+use crate::versions;
 
 /// Why a command is not proposed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub fn check(state: &State, node: NodeId, requester: Requester, op: &Op) -> Resu
     let member = state.member(node).ok_or(Denial::UnknownNode)?;
     // U2: an outdated server would drop the fields of a record that it does not know.
     if matches!(op, Op::InternalPut { .. })
-        && let Err(older) = outdated::check_members([&**member].into_iter())
+        && let Err(older) = versions::check_members([&**member].into_iter())
     {
         return refused(older.to_string());
     }

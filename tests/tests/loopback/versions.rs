@@ -48,7 +48,7 @@ fn wait_failures(cluster: &Cluster, codes: &[&str]) -> Result<()> {
 }
 
 #[test]
-fn u1_u2_an_outdated_node_cannot_join_or_lead_or_change_a_record() -> Result<()> {
+fn u2_an_outdated_node_cannot_join_or_lead_or_change_a_record() -> Result<()> {
     let phases = Phases::of("an old cluster is stopped, and two of its three servers are upgraded");
     let cluster = &Cluster::of(3).prepare()?;
     let [s1, s2, s3] = ["s1", "s2", "s3"].map(|name| cluster.node(name));

@@ -14,6 +14,8 @@ use harness::process::run;
 use harness::{Cluster, Node, binary, ledger};
 use serde_json::{Value, json};
 
+use crate::docker::volumes::{self, shop::Shop};
+
 const SOON: Duration = Duration::from_secs(60);
 /// Clients that write all the time.
 const WRITERS: u64 = 2;
@@ -224,6 +226,52 @@ fn a_swarm_and_its_containers_stay_while_the_agents_change() -> Result<()> {
         phases.phase(&format!("all run {what} program"));
         let now = swarm(&cluster)?;
         ensure!(now == before, "{now:?}, not {before:?}");
+    }
+    cluster.still_serves()
+}
+
+#[test]
+#[ignore = "make release-check"]
+fn pinned_data_moves_between_the_previous_release_and_todays() -> Result<()> {
+    if !volumes::is_possible(&[]) {
+        return Ok(());
+    }
+    let phases = Phases::of("a volume is moved, backed up and restored between two versions");
+    let old = binary::previous_release()?;
+    let new = binary::swarmer()?;
+    let cluster = volumes::start(1, 1)?;
+    let server = cluster.node("s1");
+    let worker = cluster.node("w1");
+    let shop = Shop::deploy(&cluster, "node.platform.os == linux", "--pin")?;
+    // The command line always has the worker's version, so it also talks to a server of the other one.
+    let swarmer = |program: &Path, line: &str| {
+        let mut command = server.command(program);
+        run(command.arg("--json").args(line.split(' ')))
+    };
+    for (on_server, on_worker) in [(&new, &old), (&old, &new)] {
+        phases.phase(&format!("the server runs {}", on_server.display()));
+        becomes(server, Some(on_server), false)?;
+        becomes(worker, Some(on_worker), false)?;
+        cluster.wait_serving()?;
+        swarmer(on_worker, "status --wait-healthy --nodes 2 --timeout 3m")?;
+        for node in ["w1", "s1", "w1"] {
+            swarmer(on_worker, &format!("volume move shop_db {node}"))?;
+            shop.runs_on(node)?;
+        }
+        let file = "/var/lib/docker/volumes/shop_db/_data/marker";
+        let marker = on_server.display().to_string();
+        let sh = |script: String| run(worker.command("sh").args(["-ec", &script]));
+        sh(format!("printf %s {marker} >{file}"))?;
+        swarmer(on_worker, "volume backup shop_db --every 1h")?;
+        sh(format!("rm {file}"))?;
+        if on_server == &new {
+            // The first restore loses the rows that were written after the backup.
+            shop.is_whole_on("w1")?;
+        }
+        swarmer(on_worker, "volume restore shop_db --yes")?;
+        let restored = sh(format!("cat {file}"))?;
+        ensure!(restored == marker, "{restored}");
+        shop.runs_on("w1")?;
     }
     cluster.still_serves()
 }

@@ -13,8 +13,8 @@ use swarmer_api::responses::PackageStatus;
 use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId};
 use swarmer_plan::facts;
 use swarmer_plan::registry::{Algorithm, Digest};
-use swarmer_plan::upgrade::outdated::{OLDEST_MEMBER, is_outdated};
 use swarmer_plan::upgrade::rolling::{RollingUpgrade, UpgradeStep};
+use swarmer_plan::versions::{OLDEST_MEMBER, is_outdated};
 use swarmer_runtime::http_client::{AgentClient, Request, escape};
 
 use super::node_actions::client_of;

@@ -3,8 +3,8 @@
 use std::net::{IpAddr, UdpSocket};
 
 use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId};
-use swarmer_plan::upgrade::outdated::{self, OLDEST_MEMBER};
 use swarmer_plan::upgrade::rolling::{RollingUpgrade, UpgradeState, in_place};
+use swarmer_plan::versions::{self, OLDEST_MEMBER};
 
 use super::{Begins, Wanted, package};
 use crate::client::connect::LocalAgent;
@@ -63,7 +63,7 @@ pub(super) fn check_undo(last: Option<&RollingUpgrade>, wanted: &Wanted) -> Resu
 
 /// Refuses an upgrade while a member is outdated.
 pub(super) fn check_versions(status: &ClusterStatus) -> Result<(), Failure> {
-    outdated::check_status(status).map_err(|older| {
+    versions::check_status(status).map_err(|older| {
         let remedy = older.remedy();
         Failure::new(
             format!("cannot upgrade: {}", older.problem()),

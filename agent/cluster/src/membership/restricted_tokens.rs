@@ -9,7 +9,7 @@ use swarmer_plan::access::{
     RESTRICTED_TOKENS, RestrictedTokenRow, TokenRefusal, restricted_token, restricted_tokens,
     tokens_to_delete,
 };
-use swarmer_plan::upgrade::OLDEST_MEMBER;
+use swarmer_plan::versions::OLDEST_MEMBER;
 use swarmer_runtime::pki::RestrictedToken;
 use swarmer_runtime::task::clock;
 

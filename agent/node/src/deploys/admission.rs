@@ -14,7 +14,7 @@ use swarmer_plan::deploys::verdict::Verdict;
 use swarmer_plan::proxy::{CaOptionsChange, Setting};
 use swarmer_plan::spec::choices::Choices;
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
-use swarmer_plan::upgrade::outdated;
+use swarmer_plan::versions;
 use swarmer_runtime::task::clock;
 
 use super::policy::ask_for_logins;
@@ -79,7 +79,7 @@ impl Server<'_> {
     pub async fn admit(&self, mut request: DeployRequest) -> Result<StackPlan, DeployError> {
         let deploys = self.deploys;
         deploys.store.linearize().await?;
-        outdated::check_running(&deploys.store.state())
+        versions::check_running(&deploys.store.state())
             .map_err(|older| DeployError::Invalid(older.to_string()))?;
         deploys.check_variables(&request.content, request.pattern.as_deref())?;
         let project = request.source.project();

@@ -7,7 +7,7 @@ use swarmer_cluster::upgrade;
 use swarmer_core::model::{NewEvent, NodeId, Requester, Subject};
 use swarmer_core::state::epoch::epoch_of;
 use swarmer_plan::spec::pins::ServiceVolumes;
-use swarmer_plan::upgrade::OLDEST_MEMBER;
+use swarmer_plan::versions::OLDEST_MEMBER;
 use swarmer_plan::volumes::Volumes;
 use swarmer_plan::volumes::replication::{Arbiter, ReplicaRequest};
 use swarmer_runtime::pki::random;

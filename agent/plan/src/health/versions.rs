@@ -3,7 +3,7 @@
 use swarmer_core::model::{ClusterStatus, Finding, is_alive};
 
 use crate::codes;
-use crate::upgrade::{OLDEST_MEMBER, OlderMembers};
+use crate::versions::{OLDEST_MEMBER, OlderMembers};
 
 /// An unreachable member has a finding of its own.
 pub(super) fn finding(status: &ClusterStatus) -> Option<Finding> {

@@ -8,7 +8,7 @@ use swarmer_core::model::Requester;
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
 use swarmer_plan::offsite::{self, OFFSITE, Offsite, Setting, Task, normal_address};
 use swarmer_plan::restore::rehearsal;
-use swarmer_plan::upgrade::OLDEST_MEMBER;
+use swarmer_plan::versions::OLDEST_MEMBER;
 use swarmer_plan::volumes::{RETENTION, Retention, RetentionSettings};
 use swarmer_runtime::pki::random;
 

@@ -6,10 +6,10 @@ use swarmer_cluster::upgrade;
 use swarmer_core::model::{MemberStatus, Requester};
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::registry::Digest;
-use swarmer_plan::upgrade::outdated;
 use swarmer_plan::upgrade::rolling::in_place::IN_PLACE;
 use swarmer_plan::upgrade::rolling::{ROLLING_UPGRADE, RollingUpgrade};
 use swarmer_plan::upgrade::settings::Settings;
+use swarmer_plan::versions;
 
 use crate::http::Api;
 use crate::machine::boot_status;
@@ -67,7 +67,7 @@ pub(crate) async fn package(api: Api, request: Request) -> Outcome {
     let state = api.store().state();
     let members = state.members().map(|member| &**member);
     let others = members.filter(|member| member.id != api.node().id);
-    let outdated = outdated::check_members(others).err();
+    let outdated = versions::check_members(others).err();
     let answer = PackageStatus {
         last,
         outdated_members: outdated.map(|older| older.to_string()),

@@ -13,7 +13,7 @@ use swarmer_core::model::{NodeId, Subject};
 use swarmer_core::state::State;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, prepare_read, stamp_contact};
 use swarmer_plan::losses::AfterRecovery;
-use swarmer_plan::upgrade::outdated;
+use swarmer_plan::versions;
 use swarmer_plan::volumes::{
     BACKUP_STATES, PINS, Summary, VOLUMES, Volume, VolumeJobKind, VolumeRequest,
 };
@@ -123,7 +123,7 @@ pub(crate) async fn move_to(api: Api, request: Request) -> Outcome {
 
 /// Refuses a move while an outdated member runs, and records whether the move may leave other data behind.
 async fn prepare_move(api: &Api, request: &Request, names: &[&str]) -> Result<(), Problem> {
-    outdated::check_running(&api.store().state()).map_err(Problem::bad)?;
+    versions::check_running(&api.store().state()).map_err(Problem::bad)?;
     let query = &request.query;
     let is_forced = query.has("force");
     let is_checked = (query.some("to").is_some() || query.has("check")) && !is_forced;

@@ -177,7 +177,7 @@ mod tests {
             "message": "still running",
         });
         serde_json::from_value(json!({
-            "name": "shop_report", "cron": "* * * * *", "next_due": 360_000,
+            "name": "shop_report", "cron": "* * * * *", "next_due": 360_000, "paused": false, "stopped": false,
             "next_due_local": "1970-01-01 01:06 CET", "last_result": failed, "runs": [skipped, running, failed],
         }))
         .unwrap()

@@ -5,7 +5,7 @@ use swarmer_core::model::Requester;
 use swarmer_core::model::grant::StackName;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::deploys::variables::{StoredVariables, VariableChange};
-use swarmer_plan::upgrade::OLDEST_MEMBER;
+use swarmer_plan::versions::OLDEST_MEMBER;
 
 use super::{await_written, parsed, server, verdict};
 use crate::deploys::ChangeRequest;

@@ -81,6 +81,6 @@ pub fn check_status(status: &ClusterStatus) -> Result<(), OlderMembers> {
     OlderMembers::check(&OLDEST_MEMBER, members)
 }
 
-pub(super) fn name_and_version(member: &Member) -> (&str, &str) {
+pub(crate) fn name_and_version(member: &Member) -> (&str, &str) {
     (member.name.as_str(), member.version.as_str())
 }
