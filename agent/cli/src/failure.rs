@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use swarmer_api::join_client::JoinError;
 use swarmer_core::config::{ConfigErrors, EX_CONFIG};
+use swarmer_plan::risks::NotAccepted;
 use swarmer_runtime::http_client::{Answer, ClientError, TargetError};
 use swarmer_runtime::pki::{PkiError, TokenError};
 use swarmer_runtime::task::Chain;
@@ -25,6 +26,10 @@ pub enum Failure {
         status: u16,
         text: String,
     },
+    #[error("{}", crate::terminal::risks::describe(.0))]
+    Risks(NotAccepted),
+    #[error("nothing was changed, because the stack has changed since the plan was shown")]
+    PlanChanged,
     /// The request succeeded, but its result is not what was asked for.
     #[error("{found}")]
     Other { found: String, next: String },

@@ -36,6 +36,7 @@ pub mod proxy;
 pub mod recovery;
 pub mod registry;
 pub mod restore;
+pub mod risks;
 pub mod services;
 pub mod site;
 pub mod spec;

@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use swarmer_api::responses::NO_LEADER_CODE;
 use swarmer_core::config::{Config, Secret};
 use swarmer_core::model::duration::{NEVER, ago};
+use swarmer_plan::risks;
 use swarmer_runtime::http_client::{
     AgentClient, Answer, DEFAULT_HTTP, Request, Target, host_and_port,
 };
@@ -419,6 +420,15 @@ pub(crate) fn note_stale(answer: &Answer) {
 }
 
 pub(crate) fn refused(answer: &Answer) -> Failure {
+    let code = answer.error_code.as_deref();
+    if code == Some(risks::PLAN_CHANGED) {
+        return Failure::PlanChanged;
+    }
+    if code == Some(risks::NOT_ACCEPTED)
+        && let Ok(refusal) = answer.json()
+    {
+        return Failure::Risks(refusal);
+    }
     Failure::Refused {
         from: answer.from.clone(),
         status: answer.status,

@@ -11,6 +11,7 @@ pub(crate) use self::follow::{backup_advice, explain};
 use swarmer_core::model::duration;
 use swarmer_plan::deploys::project::Command;
 use swarmer_plan::deploys::verdict::DEFAULT_TIMEOUT;
+use swarmer_plan::risks;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
 use swarmer_runtime::http_client::{AgentClient, ClientError, Request, escape, escape_path};
@@ -21,13 +22,15 @@ use super::connect::{self, Connect};
 use super::{docker_logins, projects};
 use crate::failure::Failure;
 use crate::terminal::colour::{BAD, GOOD, WARNING, paint};
-use crate::terminal::{consent, output, progress};
+use crate::terminal::risks::{Accept, Question};
+use crate::terminal::table::clean;
+use crate::terminal::{output, progress};
 
 /// A request is repeated for this long while Raft or the Swarm elects a leader, or an agent restarts.
 const RETRY_FOR: Duration = Duration::from_secs(45);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const BROKEN_CONNECTIONS: u32 = 3;
-/// A plan is always requested with this, and a deploy only after [`StackClient::confirm_starts`].
+/// A plan is always requested with this, and a deploy only after [`StackClient::confirm`].
 const ACCEPT_MISSING_DATA: &str = "accept_missing_data";
 
 /// The options that `swarmer deploy`, `swarmer up` and `swarmer stack rollback` share.
@@ -90,36 +93,32 @@ impl StackClient {
         self
     }
 
-    /// Asks before `command` takes over a stack of the other command. The plan has been shown.
-    pub(crate) fn confirm_conversion(
-        &self,
+    /// Shows the plan's risks, and asks once. Returns the query of the deploy. The plan has been shown.
+    pub(crate) fn confirm(
         plan: &StackPlan,
-        command: Command,
-        yes: bool,
-    ) -> Result<(), Failure> {
-        if !plan.converts {
-            return Ok(());
+        accept: &Accept,
+        question: &Question<'_>,
+        query: &str,
+    ) -> Result<String, Failure> {
+        let confirmation = accept.confirm(question, &plan.risks())?;
+        let mut query = format!("{query}&{}", confirmation.query());
+        // Servers of 0.7.0 know only this form.
+        if confirmation.accepted.contains(risks::DATA_MISSING) {
+            query = format!("{query}&{ACCEPT_MISSING_DATA}");
         }
-        let costs = [
-            "No data is moved. Where the plan changes a service's `volumes`, the service starts without the data of its former mount.".to_owned(),
-        ];
-        let act = format!("Convert {} to a stack of `{command}`", self.stack.name);
-        consent::confirm(&act, &costs, yes, self.json)
+        if let Some(id) = plan.id.as_ref().filter(|_| confirmation.was_asked) {
+            query = format!("{query}&plan={id}");
+        }
+        Ok(query)
     }
 
-    /// Asks before a service starts without its data, and adds the answer to the query. The plan has been shown.
-    pub(crate) fn confirm_starts(
-        &self,
-        plan: &StackPlan,
-        query: &str,
-        yes: bool,
-    ) -> Result<String, Failure> {
-        let mut codes = plan.problems.iter().map(|problem| &problem.code);
-        if !codes.any(|code| code == StackProblem::DATA_MISSING) {
-            return Ok(query.to_owned());
+    /// The end of a dry run: the plan in JSON, or its risks.
+    pub(crate) fn end_dry_run(&self, plan: &StackPlan) -> Result<(), Failure> {
+        if self.json {
+            return output::json(plan);
         }
-        consent::confirm("Start a service without its data", &[], yes, self.json)?;
-        Ok(format!("{query}&{ACCEPT_MISSING_DATA}"))
+        let mut risks = plan.risks().into_iter();
+        risks.try_for_each(|risk| output::line(&clean(&risk.to_string())))
     }
 
     /// `has_answered`: the agent has answered before, so if it is unreachable now, it is probably restarting.
@@ -204,6 +203,27 @@ impl StackClient {
     }
 }
 
+/// Runs a command again, and so shows the new plan, while the stack changes between the question and the deploy.
+pub(crate) async fn until_confirmed(
+    run: impl AsyncFn() -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    loop {
+        match Box::pin(run()).await {
+            Err(changed @ Failure::PlanChanged) => {
+                output::note(&format!("{changed}. This is the new plan:"));
+            }
+            result => return result,
+        }
+    }
+}
+
+/// The risk that `command` takes over a stack of the other command.
+pub(crate) fn conversion(plan: &StackPlan, command: Command) -> Option<StackProblem> {
+    plan.converts.then(|| StackProblem::warning(risks::STACK_CONVERTED, format!(
+        "The stack becomes one of `{command}`, and no data is moved. Where the plan changes a service's `volumes`, the service starts without the data of its former mount."
+    )))
+}
+
 /// Fails if the server refuses the plan. The plan's line numbers refer to `file`.
 pub(crate) fn refuse(plan: &StackPlan, file: Option<&Path>) -> Result<(), Failure> {
     let fails = plan.problems.iter().filter(|problem| problem.fails);
@@ -279,7 +299,7 @@ fn describe(plan: &StackPlan, stack: &str) -> String {
         1 => text.push_str("1 service is unchanged\n"),
         kept => text.push_str(&format!("{kept} services are unchanged\n")),
     }
-    for problem in plan.problems.iter().filter(|problem| !problem.fails) {
+    for problem in plan.warnings() {
         text.push_str(&format!(
             "{}: {}\n",
             paint(WARNING, "warning"),

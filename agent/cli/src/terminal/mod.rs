@@ -5,6 +5,7 @@ pub mod consent;
 pub mod output;
 pub mod progress;
 pub(crate) mod raw_mode;
+pub(crate) mod risks;
 pub mod status_text;
 pub mod table;
 

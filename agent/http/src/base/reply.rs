@@ -7,9 +7,11 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use serde::Serialize;
+use serde_json::json;
 use swarmer_api::responses::NO_LEADER_CODE;
 use swarmer_cluster::store::{HttpReply, StoreError};
 use swarmer_core::model::Refusal;
+use swarmer_plan::risks::{self, NotAccepted};
 use swarmer_runtime::disk::DiskError;
 use swarmer_runtime::http_client::NO_DOCKER_CODE;
 use swarmer_runtime::task::Chain;
@@ -152,6 +154,12 @@ pub enum Problem {
     /// 405, with the methods that are allowed.
     #[error("method {method} not allowed")]
     Method { method: String, allowed: String },
+    /// 409, with the risks in JSON.
+    #[error(transparent)]
+    Risks(#[from] NotAccepted),
+    /// 409.
+    #[error("nothing was changed, because the stack has changed since this plan was made")]
+    PlanChanged,
     /// 413.
     #[error("{0}")]
     TooLarge(String),
@@ -197,6 +205,8 @@ impl Problem {
             Self::Denied(_) | Self::Store(StoreError::Denied(_)) => "denied",
             Self::Missing(_) => "not_found",
             Self::Method { .. } => "method_not_allowed",
+            Self::Risks(_) => risks::NOT_ACCEPTED,
+            Self::PlanChanged => risks::PLAN_CHANGED,
             Self::TooLarge(_) | Self::Store(StoreError::TooLarge(_)) => "too_large",
             Self::Failed(_) | Self::Disk(_) => "failed",
             Self::Unsupported(_) => "unsupported",
@@ -218,6 +228,7 @@ impl Problem {
             Self::Denied(_) | Self::Store(StoreError::Denied(_)) => StatusCode::FORBIDDEN,
             Self::Missing(_) => StatusCode::NOT_FOUND,
             Self::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,
+            Self::Risks(_) | Self::PlanChanged => StatusCode::CONFLICT,
             Self::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::Unsupported(_) => StatusCode::NOT_IMPLEMENTED,
             Self::Busy | Self::Starting | Self::NoDocker(_) => StatusCode::SERVICE_UNAVAILABLE,
@@ -228,6 +239,10 @@ impl Problem {
         };
         let reply = match self {
             Self::Query => Reply::empty().status(status.as_u16()),
+            Self::Risks(refusal) => {
+                let body = json!({ "error": refusal.to_string(), "risks": refusal.risks });
+                Reply::json(false, &body).status(status.as_u16())
+            }
             other => Reply::text(status.as_u16(), other.to_string()),
         };
         let reply = reply.with("x-swarmer-error", self.code());

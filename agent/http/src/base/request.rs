@@ -5,6 +5,8 @@ use axum::http::{HeaderMap, Method, Uri};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
+use swarmer_plan::risks::Accepted;
+
 use super::body::BodyMemory;
 use super::caller::Caller;
 use super::query::Query;
@@ -144,6 +146,11 @@ impl Request {
 
     pub fn pretty(&self) -> bool {
         self.query.has("pretty")
+    }
+
+    /// The risks that the request names in its parameter `accept`.
+    pub fn accepted(&self) -> Accepted {
+        Accepted::parse(self.query.get("accept").unwrap_or_default())
     }
 
     pub fn header(&self, name: &str) -> Option<&str> {

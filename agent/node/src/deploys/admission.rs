@@ -12,6 +12,7 @@ use swarmer_plan::deploys::project::{PROJECTS, orphan_problems};
 use swarmer_plan::deploys::variables::pattern_of;
 use swarmer_plan::deploys::verdict::Verdict;
 use swarmer_plan::proxy::{CaOptionsChange, Setting};
+use swarmer_plan::risks::Accepted;
 use swarmer_plan::spec::choices::Choices;
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 use swarmer_plan::versions;
@@ -42,6 +43,9 @@ pub struct DeployRequest {
     pub is_dry_run: bool,
     pub converts: bool,
     pub shows_values: bool,
+    pub accepted: Accepted,
+    /// The ID of the plan that a person has confirmed.
+    pub confirmed_plan: Option<String>,
 }
 
 /// Where the stack of a deploy comes from.
@@ -63,6 +67,21 @@ pub struct Project {
     pub orphans: BTreeSet<String>,
     /// The proxy gets this setting if it is disabled.
     pub proxy: Option<Setting>,
+    /// The risks that the client has found.
+    pub risks: Vec<StackProblem>,
+}
+
+impl DeployRequest {
+    /// Fails if the plan cannot be deployed, is not the confirmed one, or has a risk that the request does not name.
+    fn check_consent(&self, plan: &StackPlan) -> Result<(), DeployError> {
+        if let Some(problem) = plan.problems.iter().find(|problem| problem.fails) {
+            return Err(EngineError::of_deploy(problem.what.clone()).into());
+        }
+        if self.confirmed_plan.is_some() && self.confirmed_plan != plan.id {
+            return Err(DeployError::PlanChanged);
+        }
+        Ok(self.accepted.check(plan.risks())?)
+    }
 }
 
 impl Source {
@@ -99,6 +118,7 @@ impl Server<'_> {
         if plan.back_to.is_some() {
             Box::pin(deploys.check_rollback(content, &mut plan, is_settled)).await?;
         }
+        self.review_risks(&request, &mut plan)?;
         let unmasked = (request.shows_values && !content.options.by_deployer).then(|| plan.clone());
         safeguards::mask(self, content, &mut plan).await;
         let mut shown = unmasked.unwrap_or_else(|| plan.clone());
@@ -110,9 +130,7 @@ impl Server<'_> {
         if request.is_dry_run || shown.number.is_some() {
             return Ok(shown);
         }
-        if let Some(problem) = plan.problems.iter().find(|problem| problem.fails) {
-            return Err(EngineError::of_deploy(problem.what.clone()).into());
-        }
+        request.check_consent(&plan)?;
         self.record_pattern(&request).await?;
         deploys.record_owners(content, &present.services).await?;
         Box::pin(self.accept(&request, &plan)).await?;
@@ -166,6 +184,27 @@ impl Server<'_> {
         }
         let proxy = project.and_then(|project| project.proxy.as_ref());
         safeguards::check(self, &request.content, plan, proxy).await
+    }
+
+    /// Marks the plan's risks, and gives it its ID. A dry run lacks the client's risks, so the ID leaves them out.
+    fn review_risks(
+        &self,
+        request: &DeployRequest,
+        plan: &mut StackPlan,
+    ) -> Result<(), DeployError> {
+        let name = &request.content.stack.name;
+        let (record, _) = PROJECTS
+            .named(name)
+            .read_or_default(&self.deploys.store.state())?;
+        let (history, _) = self.deploys.history(name)?;
+        let is_release = matches!(request.source, Source::File | Source::Project(_));
+        plan.mark_risks(is_release, &record.accepted_risks);
+        plan.identify(history.deploys.last().map(|deploy| deploy.number));
+        if let Some(project) = request.source.project() {
+            plan.problems.extend(project.risks.iter().cloned());
+            plan.mark_risks(is_release, &record.accepted_risks);
+        }
+        Ok(())
     }
 
     /// Records whose preview a new stack is, or whose variables it inherits.

@@ -50,6 +50,7 @@ use swarmer_core::state::RecordError;
 use swarmer_plan::audit::deploy_author;
 use swarmer_plan::deploys::verdict::{VERDICTS, Verdict, Verdicts, verdict_of};
 use swarmer_plan::deploys::{DEPLOYS, Deploy, History, Progress, changed, histories};
+use swarmer_plan::risks::NotAccepted;
 use swarmer_plan::spec::environment::TemplateAuthor;
 use swarmer_plan::stacks::rollback::jobs;
 use swarmer_plan::stacks::stack_changes::StackPlan;
@@ -74,6 +75,10 @@ pub enum DeployError {
     Content(#[from] ContentError),
     #[error(transparent)]
     Proxy(#[from] crate::proxy::ProxyError),
+    #[error(transparent)]
+    Risks(#[from] NotAccepted),
+    #[error("the stack has changed since the plan was confirmed")]
+    PlanChanged,
     #[error("{0}")]
     Invalid(String),
     #[error("stack {0} has no deploy {1}: list its deploys with `swarmer stack history {0}`")]

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use swarmer_plan::operations::start_check::{self, StartRisk};
+use swarmer_plan::risks;
 use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::spec::views::{SpecView, spec_of};
@@ -73,13 +74,11 @@ impl Deploys {
             for risk in start_check::risks(before, spec, &writers) {
                 plan.problems.push(match risk {
                     StartRisk::MissingData(what) if options.context.accepts_missing_data => {
-                        StackProblem::warning(StackProblem::DATA_MISSING, what)
+                        StackProblem::warning(risks::DATA_MISSING, what)
                     }
-                    StartRisk::MissingData(what) => refusal(
-                        StackProblem::DATA_MISSING,
-                        what,
-                        "Leave it out of the deploy",
-                    ),
+                    StartRisk::MissingData(what) => {
+                        refusal(risks::DATA_MISSING, what, "Leave it out of the deploy")
+                    }
                     StartRisk::SecondWriter(what) => refusal(
                         "volume_second_writer",
                         what,

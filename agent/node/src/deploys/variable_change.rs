@@ -13,6 +13,7 @@ use swarmer_plan::deploys::variables::{
 };
 use swarmer_plan::deploys::verdict::Verdict;
 use swarmer_plan::deploys::{DEPLOYS, Deploy, undo};
+use swarmer_plan::risks::Accepted;
 use swarmer_plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
 use swarmer_runtime::task::clock;
 
@@ -35,6 +36,7 @@ pub struct ChangeRequest {
     pub by: Operator,
     pub is_dry_run: bool,
     pub is_store_only: bool,
+    pub accepted: Accepted,
 }
 
 fn without_deploy(why: String) -> StackPlan {
@@ -71,9 +73,10 @@ impl Server<'_> {
                 plan.problems.extend(deploys.similar_stack(&request));
                 return Ok(plan);
             }
-            if let Some(problem) = plan.problems.into_iter().find(|problem| problem.fails) {
-                return Err(DeployError::Invalid(problem.what));
+            if let Some(problem) = plan.problems.iter().find(|problem| problem.fails) {
+                return Err(DeployError::Invalid(problem.what.clone()));
             }
+            request.accepted.check(plan.risks())?;
             let origin = deploys.origin(request.by, id, request.undoes.into_iter().collect());
             revision = deploys
                 .store_variables(&name, &request.change, &origin, request.by)
@@ -161,6 +164,8 @@ impl Server<'_> {
             is_dry_run,
             converts: false,
             shows_values: false,
+            accepted: request.accepted.clone(),
+            confirmed_plan: None,
         };
         let mut plan = Box::pin(self.admit(deploy)).await?;
         plan.problems.extend(warnings);

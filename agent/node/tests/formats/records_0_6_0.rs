@@ -5,6 +5,7 @@ use swarmer_core::model::SlowServers;
 use swarmer_plan::access::previews;
 use swarmer_plan::deploys::{variable_history, variables};
 use swarmer_plan::proxy::zone;
+use swarmer_plan::risks;
 use swarmer_plan::spec::{labels, stopped};
 use swarmer_plan::stacks::stack_changes::StackProblem;
 use swarmer_plan::volumes::COPIED_VOLUMES;
@@ -20,7 +21,7 @@ fn released_codes_still_exist() {
     finding_codes_exist("finding codes of 0.6.0");
     let codes = [
         variables::UNDOES_DOCKER_CHANGE,
-        StackProblem::HOST_TAKEN,
+        risks::HOST_TAKEN,
         NO_DOCKER_CODE,
         variables::SIMILAR_STACK,
         variables::PARTLY_DEPLOYED,

@@ -32,6 +32,8 @@ const _: fn(UpRequest) = |request| {
         inputs: _,
         commit: _,
         is_older_commit: _,
+        // They can only refuse this deploy, and the stack remembers a bounded number of their checksums.
+        risks: _,
     } = request;
 };
 

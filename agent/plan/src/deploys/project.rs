@@ -20,6 +20,8 @@ use crate::stacks::stack_changes::{Act, StackPlan, StackProblem, name_in_file};
 
 /// One record per stack, named after the stack. It outlives the stack's services, as the stack's data does.
 pub const PROJECTS: Record<ProjectRecord> = Record::new("projects/");
+/// Limits what a deployer can add to the cluster's state. A further risk must be accepted for each deploy.
+const MAX_ACCEPTED_RISKS: usize = 500;
 
 /// The command that has made a stack, and whose rules the stack follows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +43,9 @@ pub struct ProjectRecord {
     pub edited: BTreeSet<String>,
     /// When the newest accepted command began, by a server's clock in Unix milliseconds.
     pub started: u64,
+    /// See [`StackProblem::remembered_as`].
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub accepted_risks: BTreeSet<u64>,
 }
 
 impl ProjectRecord {
@@ -59,6 +64,10 @@ impl ProjectRecord {
             return false;
         }
         self.started = started.min(now);
+        let risks = plan.problems.iter().filter(|problem| problem.is_risk);
+        let room = MAX_ACCEPTED_RISKS.saturating_sub(self.accepted_risks.len());
+        self.accepted_risks
+            .extend(risks.filter_map(StackProblem::remembered_as).take(room));
         let services = plan
             .services
             .iter()
@@ -131,6 +140,8 @@ pub struct ProjectState {
     pub is_preview: bool,
     /// See [`ProjectRecord::unedited`].
     pub unedited: BTreeSet<String>,
+    /// See [`ProjectRecord::accepted_risks`].
+    pub accepted_risks: BTreeSet<u64>,
 }
 
 /// The body of `PUT /v1/swarmer/projects/STACK`. Services have their names in Docker.
@@ -161,6 +172,9 @@ pub struct UpRequest {
     pub started: Option<u64>,
     /// In a dry run: the services whose images have not been built yet.
     pub unbuilt: BTreeSet<String>,
+    /// The risks that only the client can find, because it has the project's files.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub risks: Vec<StackProblem>,
     /// The proxy is enabled with this CA, unless it is enabled already.
     pub ca: Option<String>,
     /// By registry host, as Docker's API takes them.

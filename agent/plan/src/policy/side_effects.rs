@@ -1,17 +1,15 @@
-//! Warns of two effects of a deploy that its file does not show: a host name ends, or a name becomes ambiguous.
+//! Finds two effects of a deploy that its file does not show: a host name ends, or a name becomes ambiguous.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
 use super::resources::{Kind, claims};
+use crate::risks::{HOST_DROPPED, NAME_AMBIGUOUS};
 use crate::spec::labels::STACK_LABEL;
 use crate::spec::stack::Stack;
 use crate::spec::views::{SpecView, spec_of};
 use crate::stacks::stack_changes::StackProblem;
-
-pub const HOST_DROPPED: &str = "host_dropped";
-pub const NAME_AMBIGUOUS: &str = "name_ambiguous";
 
 /// `services` are those of the Swarm, with the names of their networks.
 #[must_use]
@@ -35,9 +33,17 @@ pub fn side_effects(stack: &Stack, services: &[Value]) -> Vec<StackProblem> {
         }));
     }
     for (alias, other) in &ambiguous(&stack.name, &after) - &ambiguous(&stack.name, &before) {
-        problems.push(StackProblem::warning(NAME_AMBIGUOUS, format!(
-            "the name {alias} would lead to services of both {} and {other}, which share a network: rename one of them, or share only a separate network", stack.name
-        )));
+        let problem = StackProblem::warning(
+            NAME_AMBIGUOUS,
+            format!(
+                "the name {alias} would lead to services of both {} and {other}, which share a network: rename one of them, or share only a separate network",
+                stack.name
+            ),
+        );
+        problems.push(StackProblem {
+            subject: Some(format!("{alias} {other}")),
+            ..problem
+        });
     }
     problems
 }

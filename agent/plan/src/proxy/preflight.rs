@@ -6,6 +6,7 @@ use super::labels::{ALLOW, CREATED, FORWARD_AUTH, HOST, LOGIN, is_ours, misspell
 use super::setting::Setting;
 use super::sites::{auth_service_names, sites};
 use crate::access::containers::parse_access;
+use crate::risks;
 use crate::spec::json::container_spec;
 use crate::spec::labels::API_LABEL;
 use crate::spec::swarm::SwarmService;
@@ -59,7 +60,7 @@ impl Preflight {
                 let uses_proxy = labels(spec).any(|(key, _)| misspelled(key).is_some());
                 let what = format!("{}: {}", problem.service, problem.what);
                 let code = if found.taken.contains(&problem.what) {
-                    StackProblem::HOST_TAKEN
+                    risks::HOST_TAKEN
                 } else {
                     "proxy_label_invalid"
                 };

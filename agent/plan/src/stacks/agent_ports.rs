@@ -11,6 +11,7 @@ use swarmer_core::model::Ports;
 use swarmer_core::proxy::protocol::PORT;
 
 use super::stack_changes::{StackPlan, StackProblem};
+use crate::risks;
 use crate::spec::json::items;
 use crate::spec::node::NodeView;
 use crate::spec::pins::pinned_by;
@@ -178,7 +179,7 @@ fn ssh_warning(service: &str, port: PortView) -> Option<StackProblem> {
         );
         StackProblem {
             service: Some(service.to_owned()),
-            ..StackProblem::warning("port_of_ssh", what)
+            ..StackProblem::warning(risks::PORT_OF_SSH, what)
         }
     })
 }

@@ -7,6 +7,7 @@ use ipnet::IpNet;
 use serde_json::Value;
 
 use super::stack_changes::StackProblem;
+use crate::risks;
 use crate::spec::checksum::checksum;
 use crate::spec::json::{entries, items, string};
 use crate::spec::labels::STACK_LABEL;
@@ -201,7 +202,7 @@ pub fn other_writers(stack: &Stack, services: &[Value]) -> Vec<StackProblem> {
             let mut writers = others
                 .iter()
                 .filter(|service| !is_run(&service.name) && service.writes.contains(volume));
-            problems.extend(writers.next().map(|other| StackProblem::warning(StackProblem::VOLUME_OF_OTHER_STACK, format!(
+            problems.extend(writers.next().map(|other| StackProblem::warning(risks::VOLUME_OF_OTHER_STACK, format!(
                 "{name} would write to volume {volume}, which {} uses too. Two writers corrupt most databases: remove the volume's fixed `name:`, or put a variable into it",
                 other.name
             ))));

@@ -2,6 +2,7 @@
 
 pub mod canonical;
 pub mod facts;
+mod risks;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -21,8 +22,11 @@ pub struct StackPlan {
     pub services: Vec<ServiceChanges>,
     /// The networks, configs and secrets that the deploy creates.
     pub made: Vec<String>,
-    /// The refusals and warnings.
+    /// The refusals, risks and warnings.
     pub problems: Vec<StackProblem>,
+    /// A request that names this ID is refused if it would do something else than this plan.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
     /// The effects that a rollback would not undo.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(rename = "lasting")]
@@ -120,9 +124,15 @@ pub struct StackProblem {
     /// The kind of problem, which programs compare instead of the wording.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub code: String,
-    /// The deploy is refused. Otherwise the problem is a warning.
+    /// The deploy is refused. Otherwise the problem is a risk or a warning.
     pub fails: bool,
+    /// The deploy is refused unless the request accepts the code.
+    #[serde(rename = "risk", default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_risk: bool,
     pub what: String,
+    /// What the problem is about within its service, such as a path. A remembered acceptance covers only this subject.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subject: Option<String>,
     /// Which service it is about, by its name in Docker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<String>,
@@ -136,12 +146,6 @@ impl StackProblem {
     pub const IMAGE_MISSING: &str = "image_missing";
     /// An outside image has no copy in the cluster's registry. Only the answer for a stack without changes has this.
     pub const IMAGE_NOT_COPIED: &str = "image_not_copied";
-    /// A service would begin to write to a volume of another stack. `swarmer up` asks before it does that.
-    pub const VOLUME_OF_OTHER_STACK: &str = "volume_of_other_stack";
-    /// An older service has a host name of the stack. `swarmer up` asks before it deploys a service without its site.
-    pub const HOST_TAKEN: &str = "host_taken";
-    /// A service would start without its data. That fails the deploy, unless the request has `accept_missing_data`.
-    pub const DATA_MISSING: &str = "data_missing";
     pub const PLACEMENT_UNMET: &str = "placement_unmet";
     /// A remark about the Compose file, which stays true until the file changes.
     pub const NOTE: &str = "stack_note";
@@ -150,7 +154,9 @@ impl StackProblem {
         Self {
             code: code.to_owned(),
             fails: true,
+            is_risk: false,
             what,
+            subject: None,
             service: None,
             line: None,
         }

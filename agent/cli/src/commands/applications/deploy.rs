@@ -1,7 +1,7 @@
 //! `swarmer deploy`.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
@@ -15,9 +15,9 @@ use swarmer_plan::spec::stack::Stack;
 use super::volume::pins;
 use super::{deploy_pins, up};
 use crate::client::connect::Connect;
-use crate::client::stacks::{Options, StackClient, Timeout};
+use crate::client::stacks::{self, Options, StackClient, Timeout};
 use crate::failure::Failure;
-use crate::terminal::{consent, output};
+use crate::terminal::risks::{Accept, Question};
 use crate::text_file;
 
 /// These file names do not identify an application.
@@ -46,6 +46,8 @@ pub struct Arguments {
     /// Do not ask for confirmation. Required with --prune or --convert when there is no terminal
     #[arg(long)]
     yes: bool,
+    #[command(flatten)]
+    accept: Accept,
     /// Do not wait for the result. `swarmer stack history` shows it later
     #[arg(long)]
     detach: bool,
@@ -63,6 +65,10 @@ pub struct Arguments {
 }
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
+    stacks::until_confirmed(async || deploy(arguments, connect).await).await
+}
+
+async fn deploy(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
     let options = Options {
         timeout: arguments.timeout.explicit()?,
         detach: arguments.detach,
@@ -91,7 +97,10 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let flags = [(arguments.prune, "prune"), (arguments.convert, "convert")];
     let query =
         Vec::from_iter(flags.into_iter().filter(|flag| flag.0).map(|flag| flag.1)).join("&");
-    let plan = stack.plan(&query, &mut body).await?;
+    let mut plan = stack.plan(&query, &mut body).await?;
+    plan.problems
+        .extend(stacks::conversion(&plan, Command::Deploy));
+    plan.mark_risks(true, &BTreeSet::new());
     match stack.show(&plan, Some(&arguments.file)) {
         Err(failure) if !plan.converts => {
             return Err(suggest_up(failure, &arguments.file, &name, Some(connect)).await);
@@ -99,19 +108,18 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         shown => shown?,
     }
     if arguments.dry_run {
-        return if connect.json() {
-            output::json(&plan)
-        } else {
-            Ok(())
-        };
+        return stack.end_dry_run(&plan);
     }
-    stack.confirm_conversion(&plan, Command::Deploy, arguments.yes)?;
-    let query = stack.confirm_starts(&plan, &query, arguments.yes)?;
     let removed = plan.removed();
-    if !removed.is_empty() {
-        let act = format!("Remove {}", removed.join(", "));
-        consent::confirm(&act, &[], arguments.yes, connect.json())?;
-    }
+    let question = Question {
+        act: &match removed[..] {
+            [] => format!("Deploy {name}"),
+            _ => format!("Deploy {name}, and remove {}", removed.join(", ")),
+        },
+        is_always_asked: !removed.is_empty(),
+        yes: arguments.yes,
+    };
+    let query = StackClient::confirm(&plan, &arguments.accept, &question, &query)?;
     // For a deployer, the cluster pins the volumes when it sees the constraints.
     if !pinned.is_empty() && connect.restricted()?.is_none() {
         pins::pin_in_use(&connect.operator()?, &pinned).await?;

@@ -1,6 +1,6 @@
 //! `swarmer stack`: the deploys that the cluster remembers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, Subcommand};
 use serde_json::json;
@@ -14,8 +14,9 @@ use swarmer_runtime::task::clock;
 
 use crate::client::connect::{self, Connect};
 use crate::client::project::ProjectOptions;
-use crate::client::stacks::{Options, StackClient, Timeout, backup_advice, explain};
+use crate::client::stacks::{self, Options, StackClient, Timeout, backup_advice, explain};
 use crate::failure::Failure;
+use crate::terminal::risks::{Accept, Question};
 use crate::terminal::table::{Table, clean};
 use crate::terminal::{consent, output};
 
@@ -68,6 +69,8 @@ pub struct Rollback {
     /// Do not ask for confirmation. Required when there is no terminal
     #[arg(long)]
     yes: bool,
+    #[command(flatten)]
+    accept: Accept,
     /// Do not wait for the result. `swarmer stack history` shows it later
     #[arg(long)]
     detach: bool,
@@ -276,6 +279,10 @@ async fn history(name: &str, connect: &Connect<'_>) -> Result<(), Failure> {
 }
 
 async fn roll_back(rollback: &Rollback, connect: &Connect<'_>) -> Result<(), Failure> {
+    stacks::until_confirmed(async || roll_back_once(rollback, connect).await).await
+}
+
+async fn roll_back_once(rollback: &Rollback, connect: &Connect<'_>) -> Result<(), Failure> {
     let options = Options {
         timeout: rollback.timeout.explicit()?,
         detach: rollback.detach,
@@ -304,17 +311,18 @@ async fn roll_back(rollback: &Rollback, connect: &Connect<'_>) -> Result<(), Fai
         }
     }
     let mut body = json!({});
-    let plan = stack.plan(&query, &mut body).await?;
+    let mut plan = stack.plan(&query, &mut body).await?;
+    plan.mark_risks(false, &BTreeSet::new());
     stack.show(&plan, None)?;
     if rollback.dry_run {
-        return if connect.json() {
-            output::json(&plan)
-        } else {
-            Ok(())
-        };
+        return stack.end_dry_run(&plan);
     }
-    let query = stack.confirm_starts(&plan, &query, rollback.yes)?;
-    consent::confirm("Roll back", &[], rollback.yes, connect.json())?;
+    let question = Question {
+        act: "Roll back",
+        is_always_asked: true,
+        yes: rollback.yes,
+    };
+    let query = StackClient::confirm(&plan, &rollback.accept, &question, &query)?;
     // Somebody may have deployed in the meantime.
     let number = plan.back_to.unwrap_or_default();
     let query = query.replacen(

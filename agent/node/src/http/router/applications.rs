@@ -9,11 +9,21 @@ use crate::http::swarmer::{
 };
 
 /// The parameters of an undo. A plain change has all but the first.
+pub(super) const ACCEPT: (&str, &str) = (
+    "accept",
+    "The codes of the accepted risks, separated by commas; any other risk is refused with status 409",
+);
+const PLAN: (&str, &str) = (
+    "plan",
+    "The `id` of the plan that a dry run has returned; the request is refused with status 409 if it would do something else",
+);
+
 #[rustfmt::skip]
 const VARIABLE_CHANGE: &[(&str, &str)] = &[
     ("undo", "The number of the revision"),
     ("dry_run", "Only report what would change"),
     ("store_only", "Start no deploy"),
+    ACCEPT,
     ("detach", "Respond as soon as two servers have stored the deploy"),
     ("timeout", "The deploy fails unless it has succeeded within this time (default: 10m)"),
     ("rollback_on_failure", "If the deploy fails, undo the change, unless a job has run or a changed service has a volume"),
@@ -102,7 +112,9 @@ pub(super) fn swarm_and_images() -> Vec<Endpoint> {
                 ("dry_run", "Only report what would change, or what is wrong with the file"),
                 ("prune", "Remove services that are no longer in the file"),
                 ("convert", "Deploy the file even though `swarmer up` has made the stack"),
-                ("accept_missing_data", "Also start the services whose data a restore has not brought back"),
+                ACCEPT,
+                PLAN,
+                ("accept_missing_data", "The same as `accept=data_missing`"),
                 ("detach", "Respond as soon as two servers have stored the deploy, without waiting until it is applied to the Swarm"),
                 ("timeout", "The deploy fails unless it has succeeded within this time (default: 10m)"),
                 ("rollback_on_failure", "If the deploy fails, roll back to the last successful one, unless a job has run or a changed service has a volume"),
@@ -141,7 +153,9 @@ pub(super) fn compose_projects() -> Vec<Endpoint> {
             .on("PUT", projects::up).needs_docker().deployers().description("Deploys a stack that `swarmer up` has translated from a Compose project").query(&[
                 ("dry_run", "Only report what would change"),
                 ("convert", "Deploy the stack even though `swarmer deploy` has made it"),
-                ("accept_missing_data", "Also start the services whose data a restore has not brought back"),
+                ACCEPT,
+                PLAN,
+                ("accept_missing_data", "The same as `accept=data_missing`"),
                 ("detach", "Respond as soon as two servers have stored the deploy"),
                 ("timeout", "The deploy fails unless it has succeeded within this time (default: 10m)"),
                 ("rollback_on_failure", "If the deploy fails, roll back to the last successful one, unless a job has run or a changed service has a volume"),

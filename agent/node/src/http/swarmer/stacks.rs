@@ -21,6 +21,7 @@ use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::deploys::inputs::Commit;
 use swarmer_plan::deploys::verdict::{DEFAULT_TIMEOUT, Verdict};
 use swarmer_plan::deploys::{DeploySummary, Progress};
+use swarmer_plan::risks;
 use swarmer_plan::stacks::stack_changes::{StackPlan, name_in_file};
 
 use super::swarm_services::record_event;
@@ -43,6 +44,8 @@ impl From<DeployError> for Problem {
             }
             DeployError::Store(error) => Self::Store(error),
             DeployError::Proxy(error) => error.into(),
+            DeployError::Risks(refusal) => refusal.into(),
+            DeployError::PlanChanged => Self::PlanChanged,
             DeployError::Invalid(why) => Self::Bad(why),
             DeployError::Refused(_) => Self::Denied(error.to_string()),
             DeployError::OtherVariables { .. } => Self::bad(error),
@@ -207,7 +210,12 @@ async fn submit(
     content.options.prune =
         query.has("prune") && matches!(source, Source::File | Source::Rollback(_));
     content.options.by_deployer = request.caller.deployer_stack().is_some();
-    content.options.context.accepts_missing_data = query.has("accept_missing_data");
+    // The plan then lists missing data as a risk. An automatic rollback is refused instead.
+    content.options.context.accepts_missing_data = true;
+    let mut accepted = request.accepted();
+    if query.has("accept_missing_data") {
+        accepted.0.insert(risks::DATA_MISSING.to_owned());
+    }
     let server = server(api)?;
     let plan = Box::pin(server.admit(DeployRequest {
         content,
@@ -218,6 +226,8 @@ async fn submit(
         is_dry_run: query.has("dry_run"),
         converts: query.has("convert"),
         shows_values: query.has("show_values"),
+        accepted,
+        confirmed_plan: query.some("plan").map(str::to_owned),
     }))
     .await?;
     await_written(api, request, &name, &plan).await?;

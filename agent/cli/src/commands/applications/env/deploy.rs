@@ -14,6 +14,7 @@ use crate::client::connect::Connect;
 use crate::client::projects;
 use crate::client::stacks::{Options, StackClient, Timeout};
 use crate::failure::Failure;
+use crate::terminal::risks::{Accept, Question};
 use crate::terminal::{consent, output};
 
 #[derive(Args)]
@@ -27,6 +28,8 @@ pub(super) struct DeployOptions {
     /// Do not ask before an undo, if a removed variable is in use, if a change made with Docker is undone, or if the stack's name looks like a typo
     #[arg(short, long)]
     yes: bool,
+    #[command(flatten)]
+    accept: Accept,
     /// If the deploy fails, undo the change, unless a job has run or a changed service has a volume
     #[arg(long, conflicts_with = "no_deploy")]
     rollback_on_failure: bool,
@@ -79,7 +82,7 @@ pub(super) async fn run(
     let mut plan = client.plan(&query, &mut body).await?;
     if options.dry_run {
         client.show(&plan, None)?;
-        return connect.json().then_some(&plan).map_or(Ok(()), output::json);
+        return client.end_dry_run(&plan);
     }
     let undone = take_problems(&mut plan, UNDOES_DOCKER_CHANGE);
     let doubts = take_problems(&mut plan, SIMILAR_STACK);
@@ -99,8 +102,14 @@ pub(super) async fn run(
         )?;
     }
     confirm(change, &plan, &undone, options.yes, connect.json())?;
+    let question = Question {
+        act: "Deploy the change anyway",
+        is_always_asked: false,
+        yes: options.yes,
+    };
+    let query = StackClient::confirm(&plan, &options.accept, &question, &query)?;
     let plan = client.begin(&query, &body).await.map_err(|failure| match failure {
-        Failure::Refused { status: ..500, .. } => failure,
+        Failure::Refused { status: ..500, .. } | Failure::Risks(_) => failure,
         failure => Failure::Advised(
             Box::new(failure),
             format!("The change may have been stored: `swarmer env ls --name {stack}` marks the values that are not deployed."),

@@ -1,19 +1,18 @@
-//! Asks before a deploy that looks like a mistake: an input has vanished, the project is another one, or a volume
-//! would get a second writer or be replaced by an empty one.
+//! Finds the risks of a deploy that looks like a mistake: an input has vanished, the project is another one, or a
+//! volume would be replaced by an empty one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarmer_compose::{LoadedProject, Translation};
 use swarmer_plan::deploys::inputs::{Comparison, ProjectInputs};
 use swarmer_plan::deploys::project::UpRequest;
+use swarmer_plan::risks;
 use swarmer_plan::spec::checksum::checksum;
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 
 use super::git;
 use super::session::Session;
 use crate::client::project::ProjectOptions;
-use crate::failure::Failure;
-use crate::terminal::consent;
 use crate::terminal::table::clean;
 
 fn names(all: &BTreeMap<String, bool>, is_present: bool) -> BTreeSet<String> {
@@ -63,8 +62,21 @@ pub(super) fn differing_variables(
         .collect()
 }
 
+pub(super) fn find(
+    session: &Session,
+    translation: &Translation,
+    request: &UpRequest,
+    plan: &StackPlan,
+) -> Vec<StackProblem> {
+    let inputs = changed_inputs(session, request, plan).into_iter();
+    let inputs = inputs.map(|what| StackProblem::warning(risks::INPUTS_CHANGED, what));
+    inputs
+        .chain(replaced_volumes(session, translation))
+        .collect()
+}
+
 /// Returns a sentence for each difference from the last successful deploy that suggests a mistake.
-pub(super) fn find(session: &Session, request: &UpRequest, plan: &StackPlan) -> Vec<String> {
+fn changed_inputs(session: &Session, request: &UpRequest, plan: &StackPlan) -> Vec<String> {
     let project = &session.project;
     let Some((ref before, now)) = session.last_inputs().zip(request.inputs.as_ref()) else {
         return Vec::new();
@@ -87,36 +99,8 @@ pub(super) fn find(session: &Session, request: &UpRequest, plan: &StackPlan) -> 
     mistakes.iter().map(|text| clean(text)).collect()
 }
 
-/// The mistakes have been shown as warnings.
-pub(super) fn confirm(
-    session: &Session,
-    translation: &Translation,
-    plan: &StackPlan,
-    mistakes: &[String],
-    (yes, json): (bool, bool),
-) -> Result<(), Failure> {
-    let name = &session.project.name;
-    if !mistakes.is_empty() {
-        consent::confirm(
-            &format!("Deploy {name} from these other inputs"),
-            &[],
-            yes,
-            json,
-        )?;
-    }
-    if plan
-        .problems
-        .iter()
-        .any(|problem| problem.code == StackProblem::VOLUME_OF_OTHER_STACK)
-    {
-        consent::confirm(
-            &format!("Let {name} write to a volume of another stack"),
-            &[],
-            yes,
-            json,
-        )?;
-    }
-    // If one volume goes and another comes, something was probably renamed, and a database would start empty.
+/// If one volume goes and another comes, something was probably renamed, and a database would start empty.
+fn replaced_volumes(session: &Session, translation: &Translation) -> Option<StackProblem> {
     let old = session.abandoned_volumes(translation);
     let names = translation
         .volumes
@@ -125,13 +109,12 @@ pub(super) fn confirm(
     let new: Vec<&str> = names
         .filter(|name| !session.state.pinned.contains(*name))
         .collect();
-    if old.is_empty() || new.is_empty() {
-        return Ok(());
-    }
-    let act = format!(
-        "Start with the new {} instead of the data in {}",
-        new.join(", "),
-        old.join(", ")
-    );
-    consent::confirm(&act, &[], yes, json)
+    (!old.is_empty() && !new.is_empty()).then(|| {
+        let what = format!(
+            "The project starts with the new {} instead of the data in {}.",
+            new.join(", "),
+            old.join(", ")
+        );
+        StackProblem::warning(risks::VOLUME_REPLACED, what)
+    })
 }

@@ -9,8 +9,10 @@ use swarmer_compose::{Note, PinnedVolume, Translation};
 #[cfg(target_os = "linux")]
 use swarmer_copier::read_parts;
 use swarmer_core::model::size;
+use swarmer_plan::risks;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::spec::views::VolumeView;
+use swarmer_plan::stacks::stack_changes::StackProblem;
 use swarmer_plan::volumes::ImportPosition;
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};
 use tokio::sync::mpsc;
@@ -38,7 +40,7 @@ pub(super) fn check_can_copy(os: Os) -> Result<(), Failure> {
     }
 }
 
-/// The warning about local data that is not copied.
+/// Describes local data that is not copied.
 fn left_behind(name: &str, volume: &str, os: Os) -> String {
     let next = match os {
         Os::Linux => "add --copy-data to copy it. After this deploy, that needs `swarmer down --volumes` first".to_owned(),
@@ -59,6 +61,8 @@ fn read_parts(_: &Path, _: &mut dyn FnMut(Vec<u8>) -> io::Result<()>) -> io::Res
 pub(super) struct LocalData {
     /// The lines for the plan.
     pub(super) notes: Vec<Note>,
+    /// The data that stays behind, although nobody was asked.
+    pub(super) risks: Vec<StackProblem>,
     copies: Vec<Source>,
 }
 
@@ -94,6 +98,13 @@ impl LocalData {
                 "Copy {name} into the new volume {volume}? Otherwise the volume starts empty. [y/N] "
             );
             let copy = copy || may_ask && consent::is_yes(&consent::prompt(&question)?);
+            if !copy && !may_ask {
+                let what = left_behind(name, volume, Os::CURRENT);
+                found
+                    .risks
+                    .push(StackProblem::warning(risks::LOCAL_DATA_LEFT_BEHIND, what));
+                continue;
+            }
             let text = match (exists, copy) {
                 (true, _) => format!(
                     "{name} is not copied, because volume {volume} already exists: to start again from the local data, first run `swarmer down --volumes`"

@@ -5,7 +5,6 @@
 //! the server has accepted the plan.
 
 mod build;
-mod doubts;
 pub(super) mod git;
 mod images;
 mod input_checks;
@@ -14,6 +13,7 @@ mod local_files;
 pub(super) mod one_service;
 mod questions;
 mod report;
+mod risks;
 mod session;
 
 use std::path::Path;
@@ -34,9 +34,10 @@ use super::deploy_pins;
 use super::volume::pins;
 use crate::client::connect::Connect;
 use crate::client::project::ProjectOptions;
-use crate::client::stacks::{Options, StackClient, Timeout, refuse};
+use crate::client::stacks::{self, Options, StackClient, Timeout, refuse};
 use crate::failure::Failure;
 use crate::os::Os;
+use crate::terminal::risks::{Accept, Question};
 use crate::terminal::table::clean;
 use crate::terminal::{consent, output};
 
@@ -72,7 +73,9 @@ pub struct Arguments {
     /// Ask no questions, and confirm --convert, replaced volumes, missing data and missing inputs. Pipelines are safer without it. Ports are still published only with --publish
     #[arg(short, long)]
     yes: bool,
-    /// Refuse a likely mistake instead of asking or warning, such as an outdated checkout or a dropped host name
+    #[command(flatten)]
+    accept: Accept,
+    /// Refuse a risk that only --accept accepts, instead of asking. With --dry-run, fail if there is one
     #[arg(long)]
     strict: bool,
     /// Do not wait for the result. `swarmer stack history` shows it later
@@ -128,6 +131,10 @@ impl Arguments {
 }
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
+    stacks::until_confirmed(async || deploy(arguments, connect).await).await
+}
+
+async fn deploy(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
     let options = arguments.options()?;
     let is_operator = connect.restricted()?.is_none();
     let mut session = Box::pin(open_session(arguments, connect)).await?;
@@ -155,13 +162,15 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let mut body = json!(request);
     let mut plan = stack.plan(query, &mut body).await?;
     add_lines(&mut plan, &session.project);
-    let mistakes = input_checks::find(&session, &request, &plan);
-    let doubts = Box::pin(doubts::find(
-        arguments, connect, &session, &request, &mut plan,
-    ))
-    .await;
+    let accept = risks::requested(arguments, &session, &mut plan);
+    let mut found = input_checks::find(&session, &translation, &request, &plan);
+    found.extend(Box::pin(risks::find(arguments, connect, &session, &request, &plan)).await);
+    found.extend(data.risks.iter().cloned());
+    plan.problems.extend(found.iter().cloned());
+    plan.problems.extend(stacks::conversion(&plan, Command::Up));
+    plan.mark_risks(true, &session.state.accepted_risks);
     let mut news = data.notes.clone();
-    news.extend(session.warnings(&translation, &[&mistakes[..], &doubts].concat()));
+    news.extend(session.warnings(&translation, !found.is_empty()));
     let report = Report {
         stack: &session.project.name,
         plan: &plan,
@@ -176,25 +185,25 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
             "Run the command again.",
         ));
     }
-    doubts::confirm(
-        arguments,
-        &session.project.name,
-        &doubts,
-        may_ask && mistakes.is_empty(),
-    )?;
+    if arguments.strict {
+        accept.require(&plan.risks(), true)?;
+    }
     if dry_run {
-        return connect.json().then_some(&plan).map_or(Ok(()), output::json);
+        return stack.end_dry_run(&plan);
     }
     images.require_known()?;
-    stack.confirm_conversion(&plan, Command::Up, arguments.yes)?;
-    let query = stack.confirm_starts(&plan, query, arguments.yes)?;
-    let consent = (arguments.yes, connect.json());
-    input_checks::confirm(&session, &translation, &plan, &mistakes, consent)?;
+    let question = Question {
+        act: &format!("Deploy {} anyway", session.project.name),
+        is_always_asked: false,
+        yes: arguments.yes,
+    };
+    let query = StackClient::confirm(&plan, &accept, &question, query)?;
     if is_operator {
         prepare_volumes(connect, &session, &translation, &data).await?;
     }
     request.settings.shown_warnings = report.warning_ids();
     body["settings"] = json!(request.settings);
+    body["risks"] = json!(found);
     let plan = stack.begin(&query, &body).await?;
     let success = success(&session.project.name, &plan, arguments.detach);
     stack.finish(&plan, &success).await

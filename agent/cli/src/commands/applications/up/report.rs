@@ -79,9 +79,8 @@ impl Report<'_> {
         lines.extend(new.map(|text| warning(&text)));
         let current = self
             .plan
-            .problems
-            .iter()
-            .filter(|problem| !problem.fails && problem.code != StackProblem::NOTE);
+            .warnings()
+            .filter(|problem| problem.code != StackProblem::NOTE);
         lines.extend(current.map(|problem| warning(&problem.what)));
         lines.extend(self.news.iter().map(note_line));
         lines

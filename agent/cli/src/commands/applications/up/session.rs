@@ -254,11 +254,11 @@ impl Session {
     }
 
     /// Warns of differences from the previous `swarmer up` that are easily overlooked.
-    pub(super) fn warnings(&self, translation: &Translation, mistakes: &[String]) -> Vec<Note> {
-        let mut texts = mistakes.to_vec();
+    pub(super) fn warnings(&self, translation: &Translation, has_risks: bool) -> Vec<Note> {
+        let mut texts = Vec::new();
         let before = &self.previous.files;
         let now = self.file_names();
-        if !before.is_empty() && *before != now && mistakes.is_empty() {
+        if !before.is_empty() && *before != now && !has_risks {
             let before = before.join(", ");
             let now = now.join(", ");
             texts.push(format!("the previous `swarmer up` of this stack has read {before}, but this one reads {now}"));

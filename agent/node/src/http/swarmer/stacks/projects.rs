@@ -68,6 +68,7 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
         command: present.command,
         services: images.collect(),
         volumes: record.volumes,
+        accepted_risks: record.accepted_risks,
         pinned,
         is_proxy_for_certificates: proxy
             .as_ref()
@@ -143,6 +144,7 @@ pub(crate) async fn up(api: Api, request: Request) -> Outcome {
         started: input.started,
         adopts_commit: !input.is_partial && !input.is_older_commit,
         orphans: input.orphans,
+        risks: input.risks,
         proxy,
     };
     let content = Content {

@@ -100,6 +100,7 @@ async fn submit_change(
         by,
         is_dry_run,
         is_store_only,
+        accepted: request.accepted(),
     };
     let plan = Box::pin(server(api)?.change_variables(change)).await?;
     await_written(api, request, name, &plan).await?;

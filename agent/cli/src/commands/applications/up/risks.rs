@@ -1,31 +1,29 @@
-//! Finds likely mistakes in a deploy. Pipelines must keep working, so without a terminal these are only warnings,
-//! unless `--strict` is given.
+//! Finds the risks that only this machine can see: an outdated checkout, and variables that are meant for another stack.
 
 use swarmer_plan::deploys::project::UpRequest;
-use swarmer_plan::policy::side_effects::{HOST_DROPPED, NAME_AMBIGUOUS};
+use swarmer_plan::risks;
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem, name_in_file};
 
 use super::session::Session;
 use super::{Arguments, git};
 use crate::client::connect::Connect;
 use crate::client::projects;
-use crate::failure::Failure;
-use crate::terminal::consent;
+use crate::terminal::risks::Accept;
 
-/// Returns a sentence for each likely mistake, and takes those that the server has found out of the plan.
+/// A plan that changes nothing has none of these risks.
 pub(super) async fn find(
     arguments: &Arguments,
     connect: &Connect<'_>,
     session: &Session,
     request: &UpRequest,
-    plan: &mut StackPlan,
-) -> Vec<String> {
+    plan: &StackPlan,
+) -> Vec<StackProblem> {
     let project = &session.project;
     let state = &session.state;
     let name = &session.project.name;
-    let mut doubts = of_server(arguments, name, plan);
+    let mut found = Vec::new();
     if !plan.changes() {
-        return doubts;
+        return found;
     }
     let before = session.last_inputs().unwrap_or_default();
     let uses = &project.uses;
@@ -36,14 +34,14 @@ pub(super) async fn find(
         && !state.is_preview
         && git::is_behind(&project.directory, &old.commit)
     {
-        doubts.push(format!("{name} runs commit {:.7}, which this checkout does not contain, so this deploy may undo it. Run `git pull` first, unless that commit was squashed or rebased into this branch.", old.commit));
+        found.push(StackProblem::warning(risks::CHECKOUT_OUTDATED, format!("{name} runs commit {:.7}, which this checkout does not contain, so this deploy may undo it. Run `git pull` first, unless that commit was squashed or rebased into this branch.", old.commit)));
     }
     if let Some(names) = request
         .inputs
         .as_ref()
         .and_then(|now| before.vanished_variables(now, plan))
     {
-        doubts.push(format!("The env files of {name} had these variables in its last deploy, but lack them now: {names}."));
+        found.push(StackProblem::warning(risks::VARIABLES_VANISHED, format!("The env files of {name} had these variables in its last deploy, but lack them now: {names}.")));
     }
     let store =
         format!("Store the stack's own variables with `swarmer env import FILE --name {name}`.");
@@ -54,16 +52,28 @@ pub(super) async fn find(
                 own != value
             })
     };
-    if uses.of_replaced_file.iter().any(is_foreign) {
-        doubts.push(format!("The services of {name} get the values in .env, because --env-file does not replace `env_file: .env`. {store}"));
+    let foreign = uses
+        .of_replaced_file
+        .iter()
+        .filter(|entry| is_foreign(*entry));
+    let foreign = Vec::from_iter(foreign.map(|(key, _)| key.as_str())).join(", ");
+    if !foreign.is_empty() {
+        let what = format!(
+            "The services of {name} get the values in .env of {foreign}, because --env-file does not replace `env_file: .env`. {store}"
+        );
+        found.push(StackProblem {
+            subject: Some(foreign),
+            ..StackProblem::warning(risks::ENV_FILE_OF_OTHER_STACK, what)
+        });
     }
     if session.variables != 0
         && !uses.overridden.is_empty()
         && let Some(file) = project.env_files.difference(&before.env_files).next()
     {
-        doubts.push(format!("{file} overrides the stored variables of {name}. If it is meant for another stack, add --name."));
+        found.push(StackProblem::warning(risks::VARIABLES_OVERRIDDEN, format!("{file} overrides the stored variables of {name}. If it is meant for another stack, add --name.")));
     }
-    doubts.extend(new_overrides(session));
+    let overrides = new_overrides(session);
+    found.extend(overrides.map(|what| StackProblem::warning(risks::VARIABLES_OVERRIDDEN, what)));
     let uses_default = !uses.of_env_files.is_empty()
         || project
             .used_variables
@@ -74,11 +84,11 @@ pub(super) async fn find(
         && project.env_files.contains(".env")
         && let Some(other) = running_sibling(arguments, connect).await
     {
-        doubts.push(format!(
+        found.push(StackProblem::warning(risks::ENV_FILE_OF_OTHER_STACK, format!(
             "The new stack {name} gets the values in .env, which may be those of {other}. {store}"
-        ));
+        )));
     }
-    doubts
+    found
 }
 
 /// A tool such as direnv may have loaded a developer's values into the shell.
@@ -110,38 +120,22 @@ async fn running_sibling(arguments: &Arguments, connect: &Connect<'_>) -> Option
         .map(|_| name)
 }
 
-/// The doubts have been shown as warnings.
-pub(super) fn confirm(
-    arguments: &Arguments,
-    stack: &str,
-    doubts: &[String],
-    may_ask: bool,
-) -> Result<(), Failure> {
-    match doubts.first() {
-        Some(first) if arguments.strict => Err(Failure::new(
-            format!("nothing was changed: {}", super::clean(first)),
-            "If that is intended, deploy once without --strict.",
-        )),
-        Some(_) if may_ask => {
-            consent::confirm(&format!("Deploy {stack} anyway"), &[], false, false)
-        }
-        _ => Ok(()),
-    }
-}
-
-fn of_server(arguments: &Arguments, name: &str, plan: &mut StackPlan) -> Vec<String> {
-    let is_asked_for = |service: &String| {
-        arguments
-            .choices
-            .no_host
-            .iter()
-            .any(|short_name| Some(short_name.as_str()) == name_in_file(service, name))
+/// Takes the host names that `--no-host` removes out of the plan's risks, and returns the flags that accept them.
+pub(super) fn requested(arguments: &Arguments, session: &Session, plan: &mut StackPlan) -> Accept {
+    let is_requested = |problem: &StackProblem| {
+        let service = problem.service.as_deref();
+        let service = service.and_then(|service| name_in_file(service, &session.project.name));
+        let mut removed = arguments.choices.no_host.iter();
+        problem.code == risks::HOST_DROPPED && removed.any(|name| Some(name.as_str()) == service)
     };
-    let of_server = plan.problems.extract_if(.., |problem| {
-        [HOST_DROPPED, StackProblem::HOST_TAKEN, NAME_AMBIGUOUS].contains(&problem.code.as_str())
-    });
-    of_server
-        .filter(|problem| !problem.service.as_ref().is_some_and(is_asked_for))
-        .map(|problem| problem.what)
-        .collect()
+    let requested = plan
+        .problems
+        .extract_if(.., |problem| is_requested(problem))
+        .count();
+    let mut others = plan.problems.iter();
+    if requested > 0 && !others.any(|problem| problem.code == risks::HOST_DROPPED) {
+        arguments.accept.with(risks::HOST_DROPPED)
+    } else {
+        arguments.accept.clone()
+    }
 }

@@ -1,0 +1,143 @@
+//! Shows all risks of a request together, and asks once. A script names them with `--accept`.
+
+use clap::Args;
+use swarmer_plan::risks::{Acceptance, Accepted, NotAccepted, Risk, acceptance};
+use swarmer_runtime::http_client::escape;
+
+use super::table::clean;
+use super::{consent, output};
+use crate::failure::Failure;
+
+#[derive(Args, Clone, Default)]
+pub(crate) struct Accept {
+    /// Proceed despite the risks with these codes, which the refusal names. Separate several codes with commas
+    #[arg(long = "accept", value_name = "CODE", value_delimiter = ',')]
+    codes: Vec<String>,
+}
+
+/// What the user has agreed to.
+pub(crate) struct Confirmation {
+    pub(crate) accepted: Accepted,
+    /// A person has answered, so the answer is valid only for what was on the screen.
+    pub(crate) was_asked: bool,
+}
+
+impl Confirmation {
+    /// The request's query parameter.
+    pub(crate) fn query(&self) -> String {
+        format!("accept={}", escape(&self.accepted.to_string()))
+    }
+}
+
+/// A command's question.
+pub(crate) struct Question<'q> {
+    /// What the command does, such as "Deploy shop".
+    pub(crate) act: &'q str,
+    /// The command needs a confirmation even without a risk.
+    pub(crate) is_always_asked: bool,
+    pub(crate) yes: bool,
+}
+
+impl Accept {
+    /// Shows the risks on standard error, and asks unless the flags accept all of them.
+    pub(crate) fn confirm(
+        &self,
+        question: &Question<'_>,
+        risks: &[Risk],
+    ) -> Result<Confirmation, Failure> {
+        if question.yes || !consent::has_terminal() {
+            self.require(risks, question.yes)?;
+        }
+        let is_settled = self.open_risks(risks, question.yes).is_empty()
+            && (question.yes || !question.is_always_asked);
+        for risk in risks {
+            output::note(&clean(&risk.to_string()));
+        }
+        if !is_settled {
+            consent::confirm(question.act, &[], false, false)?;
+        }
+        let mut accepted = Accepted::of(risks);
+        accepted.0.extend(self.codes.iter().cloned());
+        Ok(Confirmation {
+            accepted,
+            was_asked: !is_settled,
+        })
+    }
+
+    /// For a request without a dry run. `send` gets the query parameter, and is repeated after a confirmation.
+    pub(crate) async fn send<T>(
+        &self,
+        act: &str,
+        yes: bool,
+        send: impl AsyncFn(String) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let question = Question {
+            act,
+            is_always_asked: false,
+            yes,
+        };
+        match send(self.confirm(&question, &[])?.query()).await {
+            Err(Failure::Risks(refusal)) => {
+                send(self.confirm(&question, &refusal.risks)?.query()).await
+            }
+            result => result,
+        }
+    }
+
+    /// Accepts a kind of risk that another flag has asked for.
+    pub(crate) fn with(&self, code: &str) -> Self {
+        let codes = self.codes.iter().cloned().chain([code.to_owned()]);
+        Self {
+            codes: codes.collect(),
+        }
+    }
+
+    /// Fails if no flag accepts one of these risks.
+    pub(crate) fn require(&self, risks: &[Risk], yes: bool) -> Result<(), Failure> {
+        match self.open_risks(risks, yes) {
+            open if open.is_empty() => Ok(()),
+            risks => Err(Failure::Risks(NotAccepted { risks })),
+        }
+    }
+
+    /// The risks that no flag accepts.
+    fn open_risks(&self, risks: &[Risk], yes: bool) -> Vec<Risk> {
+        let is_accepted = |risk: &&Risk| {
+            self.codes.contains(&risk.code)
+                || yes && acceptance(&risk.code) == Some(Acceptance::Yes)
+        };
+        let open = risks.iter().filter(|risk| !is_accepted(risk));
+        open.cloned().collect()
+    }
+}
+
+/// The text of a refusal: each risk, and the flag that accepts them.
+pub(crate) fn describe(refusal: &NotAccepted) -> String {
+    let risks = refusal.risks.iter();
+    let risks: String = risks.map(|risk| clean(&risk.to_string()) + "\n").collect();
+    let codes = Accepted::of(&refusal.risks);
+    format!("nothing was changed\n{risks}If that is intended, add --accept {codes}.")
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmer_plan::risks::{HOST_DROPPED, VOLUME_REPLACED};
+
+    use super::*;
+
+    #[test]
+    fn yes_accepts_only_the_risks_that_it_always_has() {
+        let risks = [HOST_DROPPED, VOLUME_REPLACED, "of_a_newer_server"];
+        let risks = risks.map(|code| Risk::new(code, ""));
+        for (codes, yes, open) in [
+            ("", false, "host_dropped,of_a_newer_server,volume_replaced"),
+            ("", true, "host_dropped,of_a_newer_server"),
+            ("host_dropped,of_a_newer_server", false, "volume_replaced"),
+            ("host_dropped,of_a_newer_server", true, ""),
+        ] {
+            let codes = Vec::from_iter(Accepted::parse(codes).0);
+            let left = Accept { codes }.open_risks(&risks, yes);
+            assert_eq!(Accepted::of(&left).to_string(), open);
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! Risks: what a request may cost, if Swarmer cannot avoid that by itself (safety.md, K1). The server refuses the
+//! request until it names the code of each risk. The codes are stable, and `docs/reference/risks.md` lists them.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// The code of the refusal, in the header `X-Swarmer-Error`.
+pub const NOT_ACCEPTED: &str = "risk_not_accepted";
+/// The code of the refusal of a request whose confirmed plan is no longer the present one.
+pub const PLAN_CHANGED: &str = "plan_changed";
+
+pub const CHECKOUT_OUTDATED: &str = "checkout_outdated";
+pub const DATA_MISSING: &str = "data_missing";
+pub const ENV_FILE_OF_OTHER_STACK: &str = "env_file_of_other_stack";
+pub const HOST_DROPPED: &str = "host_dropped";
+pub const HOST_TAKEN: &str = "host_taken";
+pub const INPUTS_CHANGED: &str = "inputs_changed";
+pub const LOCAL_DATA_LEFT_BEHIND: &str = "local_data_left_behind";
+pub const NAME_AMBIGUOUS: &str = "name_ambiguous";
+pub const PORT_OF_SSH: &str = "port_of_ssh";
+pub const STACK_CONVERTED: &str = "stack_converted";
+pub const VARIABLES_OVERRIDDEN: &str = "variables_overridden";
+pub const VARIABLES_VANISHED: &str = "variables_vanished";
+pub const VOLUME_OF_OTHER_STACK: &str = "volume_of_other_stack";
+pub const VOLUME_REPLACED: &str = "volume_replaced";
+
+/// How a script accepts a kind of risk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Acceptance {
+    /// With `--accept` or `--yes`. No new kind gets this, because scripts pass `--yes` for other reasons.
+    Yes,
+    /// With `--accept`, for one request.
+    Once,
+    /// With `--accept`. The risk describes the project, so the stack remembers the acceptance.
+    Remembered,
+}
+
+/// All kinds of risks. A problem of a deploy's plan is a risk if its code is here.
+#[rustfmt::skip]
+pub const KINDS: &[(&str, Acceptance)] = &[
+    (CHECKOUT_OUTDATED, Acceptance::Once),
+    (DATA_MISSING, Acceptance::Yes),
+    (ENV_FILE_OF_OTHER_STACK, Acceptance::Remembered),
+    (HOST_DROPPED, Acceptance::Once),
+    (HOST_TAKEN, Acceptance::Remembered),
+    (INPUTS_CHANGED, Acceptance::Yes),
+    (LOCAL_DATA_LEFT_BEHIND, Acceptance::Once),
+    (NAME_AMBIGUOUS, Acceptance::Remembered),
+    (PORT_OF_SSH, Acceptance::Remembered),
+    (STACK_CONVERTED, Acceptance::Yes),
+    (VARIABLES_OVERRIDDEN, Acceptance::Once),
+    (VARIABLES_VANISHED, Acceptance::Once),
+    (VOLUME_OF_OTHER_STACK, Acceptance::Yes),
+    (VOLUME_REPLACED, Acceptance::Yes),
+];
+
+/// Returns `None` if the code is not that of a risk.
+#[must_use]
+pub fn acceptance(code: &str) -> Option<Acceptance> {
+    let mut kinds = KINDS.iter();
+    kinds.find(|(kind, _)| *kind == code).map(|(_, how)| *how)
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Risk {
+    pub code: String,
+    /// What would happen, and how to avoid it.
+    pub what: String,
+}
+
+impl Risk {
+    #[must_use]
+    pub fn new(code: &str, what: impl Into<String>) -> Self {
+        Self {
+            code: code.to_owned(),
+            what: what.into(),
+        }
+    }
+}
+
+impl fmt::Display for Risk {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "risk {}: {}", self.code, self.what)
+    }
+}
+
+/// The codes that a request names. As text, they are separated by commas.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Accepted(pub BTreeSet<String>);
+
+impl Accepted {
+    #[must_use]
+    pub fn parse(list: &str) -> Self {
+        let codes = list.split(',').filter(|code| !code.is_empty());
+        Self(codes.map(str::to_owned).collect())
+    }
+
+    #[must_use]
+    pub fn of(risks: &[Risk]) -> Self {
+        Self(risks.iter().map(|risk| risk.code.clone()).collect())
+    }
+
+    #[must_use]
+    pub fn contains(&self, code: &str) -> bool {
+        self.0.contains(code)
+    }
+
+    /// Fails with the risks that are not named.
+    pub fn check(&self, risks: impl IntoIterator<Item = Risk>) -> Result<(), NotAccepted> {
+        let risks = risks.into_iter();
+        let risks: Vec<Risk> = risks.filter(|risk| !self.contains(&risk.code)).collect();
+        if risks.is_empty() {
+            Ok(())
+        } else {
+            Err(NotAccepted { risks })
+        }
+    }
+}
+
+impl fmt::Display for Accepted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&Vec::from_iter(self.0.iter().map(String::as_str)).join(","))
+    }
+}
+
+/// The refusal of a request, and the body of its response with status 409.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error(
+    "nothing was changed, because these risks were not accepted: {}",
+    Accepted::of(risks)
+)]
+pub struct NotAccepted {
+    pub risks: Vec<Risk>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn k1_a_request_must_name_each_kind_of_its_risks() {
+        let risks = [
+            Risk::new(HOST_DROPPED, "a"),
+            Risk::new(HOST_DROPPED, "b"),
+            Risk::new(PORT_OF_SSH, "c"),
+        ];
+        for (named, refused) in [
+            ("", "host_dropped,port_of_ssh"),
+            ("host_dropped,other", "port_of_ssh"),
+            ("host,port", "host_dropped,port_of_ssh"),
+            ("port_of_ssh,host_dropped", ""),
+        ] {
+            let left = Accepted::parse(named).check(risks.clone()).err();
+            let left = left.map(|refusal| Accepted::of(&refusal.risks));
+            assert_eq!(left.unwrap_or_default().to_string(), refused, "{named}");
+        }
+    }
+}
