@@ -87,7 +87,7 @@ pub(super) fn check_conversion(cluster: &Cluster) -> Result<()> {
     compose("deploy: { endpoint_mode: dnsrr }")?;
     project.run("deploy compose.yaml")?;
     project.fails("up", "was made by `swarmer deploy`")?;
-    project.fails("up --convert", "--yes")?;
+    project.fails("up --convert", "--accept stack_converted")?;
     project.run("up --convert --yes")?;
     ensure!(project.in_volume("wiki_pages", "head -n 1 rows")? == "row\n");
     project.fails("deploy compose.yaml", "was made by `swarmer up`")?;

@@ -7,6 +7,12 @@ use serde_json::{Value, json};
 
 use super::{BASE, Check, Project, is_possible, run_in_parallel, sh, start, until, variables};
 
+/// Confirms a plan after the stack has changed, and declines the new one. `$0` is the program.
+const HOTFIX_DURING_THE_QUESTION: &str = "
+    asked() { timeout 60 sh -c \"until [ \\$(grep -c y/N ../shown) = $1 ]; do sleep 0.1; done\"; }
+    : >../shown
+    { asked 1; docker service update -d --env-add PATCH=1 slips_web >/dev/null; echo y; asked 2; echo n; } |
+        script -qfc \"$0 up\" ../shown";
 /// The page shows the release and the key. The worker uses the key inside another value, and the database does not.
 const COMPOSE: &str = "
 services:
@@ -231,18 +237,18 @@ fn check_slips(cluster: &Cluster) -> Result<()> {
     project.fails("env set KEY=new", "swarmer env import .env")?;
     project.fails("env import staging.env", "of the last deploy: MAIL")?;
     project.fails(
-        "up --strict --host web=other.example.com",
-        "stops serving slips.example.com",
+        "up --yes --host web=other.example.com",
+        "risk host_dropped: slips_web stops serving slips.example.com",
     )?;
     project.fails(
-        "up --strict --name slips-2 --env-file staging.env",
+        "up --name slips-2 --env-file staging.env",
         "does not replace `env_file: .env`",
     )?;
-    project.fails("up --strict --name slips-2", "may be those of slips")?;
+    project.fails("up --strict --dry-run --name slips-2", "may be those of slips")?;
     project.write(".env", "KEY=live")?;
-    project.fails("up --strict", "lack them now: MAIL")?;
+    project.fails("up", "lack them now: MAIL")?;
     git("checkout -q HEAD~")?;
-    project.fails("up --strict", "which this checkout does not contain")?;
+    project.fails("up", "add --accept checkout_outdated,variables_vanished.")?;
     for line in ["up", "down"] {
         let script = format!(
             "echo n | script -qec '{} {line}' /dev/null",
@@ -253,8 +259,15 @@ fn check_slips(cluster: &Cluster) -> Result<()> {
         )?);
         ensure!(shown.contains("[y/N]"), "{shown}");
     }
+    let mut hotfix = project.program("sh");
+    hotfix.args(["-c", HOTFIX_DURING_THE_QUESTION]);
+    let shown = process::run(hotfix.arg(harness::binary::swarmer()?))?;
+    ensure!(shown.contains("This is the new plan"), "{shown}");
     shows(&project, "slips", "fix live")?;
-    project.prints("up", "removes environment.MAIL")?;
+    project.prints(
+        "up --accept checkout_outdated,variables_vanished",
+        "removes environment.MAIL, environment.PATCH",
+    )?;
     project.run("env import .env")?;
     project.run("env set KEY=new")?;
     shows(&project, "slips", "first new")?;

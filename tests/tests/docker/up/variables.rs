@@ -81,12 +81,13 @@ pub(super) fn check_values_in_use(cluster: &Cluster) -> Result<()> {
 
     let up_with_key =
         |options: &[&str]| process::output(project.command(options)?.env("KEY", "test"));
-    let refusal = process::printed(&up_with_key(&["up", "--strict"])?);
+    let refusal = process::printed(&up_with_key(&["up", "--yes"])?);
     ensure!(
-        refusal.contains("nothing was changed: The shell overrides"),
+        refusal.contains("risk variables_overridden: The shell overrides"),
         "{refusal}"
     );
-    ensure!(up_with_key(&["up"])?.status.success());
+    let accepted = up_with_key(&["up", "--accept", "variables_overridden"])?;
+    ensure!(accepted.status.success());
     has(&project, "web", "$ALL $KEY", "123 new test")?;
     project.docker("service update -d --env-add POOL=5 inuse_web")?;
     project.fails(
