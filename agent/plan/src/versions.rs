@@ -74,6 +74,12 @@ pub fn check_running(state: &State) -> Result<(), OlderMembers> {
     check_members(members.filter(|member| member.status == MemberStatus::Alive))
 }
 
+/// Fails while an outdated server runs. If it leads the Swarm, it cannot record a backup.
+pub fn check_running_servers(state: &State) -> Result<(), OlderMembers> {
+    let servers = state.servers().map(|member| &**member);
+    check_members(servers.filter(|member| member.status == MemberStatus::Alive))
+}
+
 /// Fails if a member is outdated, even an unreachable one.
 pub fn check_status(status: &ClusterStatus) -> Result<(), OlderMembers> {
     let members = status.members.iter();

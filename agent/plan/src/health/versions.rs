@@ -1,19 +1,17 @@
 //! Reports the members that run an outdated version.
 
-use swarmer_core::model::{ClusterStatus, Finding, is_alive};
+use swarmer_core::model::{ClusterStatus, Finding};
 
 use crate::codes;
-use crate::versions::{OLDEST_MEMBER, OlderMembers};
+use crate::versions::{self, OLDEST_MEMBER};
 
-/// An unreachable member has a finding of its own.
+/// An unreachable member counts too, because it blocks upgrades, and must not return with its version.
 pub(super) fn finding(status: &ClusterStatus) -> Option<Finding> {
-    let alive = status.members.iter().filter(|member| is_alive(member));
-    let alive = alive.map(|member| (member.name.as_str(), member.version.as_str()));
-    let older = OlderMembers::check(&OLDEST_MEMBER, alive).err()?;
+    let older = versions::check_status(status).err()?;
     let problem = format!("has members that are older than Swarmer {OLDEST_MEMBER}");
     let finding = Finding::fails(codes::MEMBERS_OUTDATED, "the cluster", problem)
-        .evidence(format!("An older version runs on {}.", older.names()))
-        .cost("Deploys, volume moves and upgrades are refused. While such a server leads the Swarm, backups and scheduled jobs stop.")
+        .evidence(format!("An older version is on {}.", older.names()))
+        .cost("Upgrades are refused, and changes of variables, tokens and replication may be. While such a node runs, deploys and the moves and restores of volumes are refused too. While it leads the Swarm, no volume is backed up.")
         .next(older.remedy());
     Some(finding)
 }
@@ -27,7 +25,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_outdated_members_that_run_are_one_failure() {
+    fn all_outdated_members_are_one_failure() {
         let mut status = whole();
         let versions = ["0.8.0", "0.7.0", "0.6.0", "0.1.0", "0.10.0"];
         for (member, version) in status.members.iter_mut().zip(versions) {
@@ -39,10 +37,11 @@ mod tests {
         assert_eq!(found.severity, Severity::Fails);
         assert_eq!(
             found.evidence,
-            "An older version runs on s3 (0.6.0) and w1 (0.1.0)."
+            "An older version is on s3 (0.6.0) and w1 (0.1.0)."
         );
         status.members[2].status = "failed".into();
-        status.members[3].status = "lapsed".into();
+        assert_eq!(finding(&status).as_ref(), Some(found));
+        status.members.drain(2..4);
         assert_eq!(finding(&status), None);
     }
 }
