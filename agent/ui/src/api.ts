@@ -54,10 +54,30 @@ export interface Service {
   instances: [string, "passing" | "warning" | "critical"][];
 }
 
+/** The server refuses a request until it names the code of each of its risks. */
+export interface Risk {
+  code: string;
+  what: string;
+}
+
 export class Refused extends Error {
-  constructor(readonly status: number, text: string) {
+  /** `code` is that of the header `X-Swarmer-Error`. `risks` are those that the request has not accepted. */
+  constructor(readonly status: number, text: string, readonly code = "", readonly risks: Risk[] = []) {
     super(text.trim() || `The agent returned HTTP ${status}`);
   }
+}
+
+async function refusal(answer: Response): Promise<Refused> {
+  const code = answer.headers.get("X-Swarmer-Error") ?? "";
+  if (code !== "risk_not_accepted") return new Refused(answer.status, await answer.text(), code);
+  const { risks }: { risks: Risk[] } = await answer.json();
+  return new Refused(answer.status, `Nothing was changed. ${risks.map(({ what }) => what).join(" ")}`, code, risks);
+}
+
+/** Adds the codes of the accepted risks to a request's path. */
+export function accepting(path: string, risks: Risk[]): string {
+  const codes = [...new Set(risks.map(({ code }) => code).filter(Boolean))];
+  return codes.length ? `${path}${path.includes("?") ? "&" : "?"}accept=${encodeURIComponent(codes.join())}` : path;
 }
 
 // `swarmer ui` prints a URL with a key, and forwards the requests that carry this key with its own credentials.
@@ -119,7 +139,7 @@ export async function ask(path: string, init?: RequestInit): Promise<Response> {
   const alone = !init?.method && status.value?.leader === null;
   const more = path.includes("?") ? "&stale" : "?stale";
   const answer = await fetch(`../v1/${path}${alone ? more : ""}`, { ...init, headers });
-  if (!answer.ok) throw new Refused(answer.status, await answer.text());
+  if (!answer.ok) throw await refusal(answer);
   return answer;
 }
 

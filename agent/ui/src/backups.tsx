@@ -1,7 +1,7 @@
 // Backs a volume up and restores it, with the checks and warnings of `swarmer volume`.
 import { type Signal, useSignal } from "@preact/signals";
 import type { JSX } from "preact";
-import { Refused, ago, ask, now, sleep, stale, status } from "./api";
+import { Refused, type Risk, accepting, ago, ask, now, sleep, stale, status } from "./api";
 import { localTime } from "./log";
 import { Mark, Text, confirm } from "./parts";
 
@@ -86,9 +86,9 @@ async function restore(job: Job, name: string, time: number): Promise<void> {
     const undo = point && point !== earlier ? ` To bring back the data from before this restore, run \`swarmer volume restore ${name} --undo\`.` : "";
     return `Restored ${name} on ${volume.home}.${await undoneJobs(volume)}${undo}`;
   };
-  const act = async (): Promise<void> => {
+  const act = async (_: string, accepted: Risk[]): Promise<void> => {
     const earlier = await undoPoint();
-    await ask(path, { method: "PUT" });
+    await ask(accepting(path, accepted), { method: "PUT" });
     follow(job, `Restoring ${name}…`, result(earlier));
   };
   confirm({ title: `Restore ${name} on ${cluster()}?`, costs: [madeAt(time), ...(await read<string[]>(path))], button: `Restore ${name}`, risk: true, act });
@@ -105,9 +105,9 @@ function restoreAs(job: Job, name: string, time: number): void {
     costs: [madeAt(time), `${name} and its services are not touched. The new volume is not pinned or backed up.`],
     field: { label: "Name of the new volume", value: `${name}_restored` },
     button: "Restore into a new volume",
-    act: async (copy) => {
+    act: async (copy, accepted) => {
       const path = `${route("-restore-as", name)}?time=${time}&as=${encodeURIComponent(copy)}`;
-      await ask(path, { method: "PUT" });
+      await ask(accepting(path, accepted), { method: "PUT" });
       follow(job, `Restoring ${name} as ${copy}…`, result(path, copy));
     },
   });

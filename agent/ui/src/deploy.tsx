@@ -1,10 +1,10 @@
 // A Compose file: what it would change, whether that can work, and how it goes.
 import { type Signal, useSignal } from "@preact/signals";
-import { useEffect } from "preact/hooks";
-import { Refused, ask, operator, stale, status, useAnswer } from "./api";
+import { useEffect, useLayoutEffect } from "preact/hooks";
+import { Refused, type Risk, accepting, ask, operator, stale, status, useAnswer } from "./api";
 import { type Given, add, baseName, begin, given, isDeployed } from "./compose";
 import { type DeployEntry, PollFailure, ResultDetails, labelOf } from "./deploy-result";
-import { Copy, ForOperators, Mark, Option, Problem } from "./parts";
+import { Copy, ForOperators, Mark, Option, PLAN_CHANGED, Problem, Risks } from "./parts";
 import { ServiceLink, Urls } from "./service-cells";
 
 interface Change {
@@ -26,12 +26,19 @@ export interface Plan {
   services: Service[];
   /** Networks, configs and secrets. */
   made: string[];
-  problems: { fails: boolean; what: string }[];
+  problems: { code: string; fails: boolean; risk?: boolean; what: string }[];
+  /** The server refuses a request with this ID if it would do something else than this plan. */
+  id?: string;
   /** Where its services can be reached from outside. */
   addresses?: string[];
   /** The number of the deploy that was started. It is absent if there was nothing to do. */
   number?: number;
 }
+
+export const risksOf = ({ problems }: Plan): Risk[] => problems.filter(({ risk }) => risk);
+
+/** Ties a request's query to the plan on the screen, and accepts that plan's risks. */
+export const confirming = (query: string, { id }: Plan, risks: Risk[]) => accepting(`?${query}${id ? `&plan=${id}` : ""}`, risks).slice(1);
 
 interface Wrong {
   line: number | null;
@@ -193,28 +200,35 @@ export function Deploy() {
   /** The server's answer to the request that started the deploy. */
   const begun = useSignal<Plan | null>(null);
   useEffect(() => void (begun.value = null), [given.value]);
+  const risks = plan ? risksOf(plan) : [];
+  const accepted = useSignal(false);
+  useLayoutEffect(() => void (accepted.value = false), [given.value, JSON.stringify(risks)]);
+  /** The file whose plan was made again, because the server has refused the earlier plan. */
+  const replanned = useSignal<Given | null>(null);
   useEffect(begin, []);
   useDrop();
   if (!operator) return <ForOperators what="Deploy" />;
   const { stack, name } = given.value;
   const cluster = `${status.value?.stack}:${status.value?.dc}`;
 
-  async function deploy(asked: Given) {
+  async function deploy(asked: Given, shown: Plan) {
     [refused.value, starting.value] = ["", true];
     try {
-      const started: Plan = await (await put(asked, missing, `detach${options}`)).json();
+      const started: Plan = await (await put(asked, missing, confirming(`detach${options}`, shown, risksOf(shown)))).json();
       isDeployed(asked);
       begun.value = started;
     } catch (error) {
       // Without a response, the server may have accepted the deploy.
       const hint = error instanceof Refused ? "" : `. The deploy may have started: check the history of ${asked.stack} before you try again.`;
-      refused.value = (error as Error).message + hint;
+      const isOutdated = error instanceof Refused && (error.code === "plan_changed" || error.risks.length > 0);
+      if (isOutdated) replanned.value = given.value = { ...given.value };
+      else refused.value = (error as Error).message + hint;
     }
     starting.value = false;
   }
 
   if (begun.value) return <Running plan={begun.value} stack={stack} again={() => (given.value = { ...given.value })} />;
-  const why = stale.value || (starting.value ? "The deploy is starting" : current ? "" : "The file is being checked");
+  const why = stale.value || (starting.value ? "The deploy is starting" : current ? "" : "The file is being checked") || (risks.length && !accepted.value ? "Accept the risks first" : "");
   return (
     <>
       <header>
@@ -226,11 +240,12 @@ export function Deploy() {
           <div class="acts">
             <Copy dim text={command(given.value, rollBack.value)} />
             <Option label="Roll back if the deploy fails" checked={rollBack} />
-            <button class="btn main" disabled={!!why || plan.problems.some(({ fails }) => fails)} title={why} onClick={() => void deploy(given.value)}>Deploy to {cluster}</button>
+            <button class="btn main" disabled={!!why || plan.problems.some(({ fails }) => fails)} title={why} onClick={() => void deploy(given.value, plan)}>Deploy to {cluster}</button>
           </div>
         )}
       </header>
-      <Problem>{refused.value}</Problem>
+      <Problem>{refused.value || (replanned.value === given.value ? PLAN_CHANGED : "")}</Problem>
+      {risks.length > 0 && <section><div class="head"><h2>Risks</h2></div><Risks all={risks} accepted={accepted} /></section>}
       <div class="halves">
         <File plan={plan} />
         <div class="stack">
@@ -275,6 +290,7 @@ function File({ plan }: { plan: Plan | null }) {
 
 function What({ plan, stack, showValues }: { plan: Plan; stack: string; showValues: Signal<boolean> }) {
   const shown = plan.services.filter(({ act }) => act !== "keep");
+  const problems = plan.problems.filter(({ risk }) => !risk);
   return (
     <>
       {shown.length > 0 && (
@@ -288,8 +304,8 @@ function What({ plan, stack, showValues }: { plan: Plan; stack: string; showValu
       <section>
         <div class="head"><h2>Pre-deploy checks</h2></div>
         <ul class="pre">
-          {plan.problems.map(({ fails, what }) => <li key={what}><Mark state={fails ? "bad" : "warn"} /><span>{what}</span></li>)}
-          {!plan.problems.length && <li><Mark state="ok" /><span>The required images, ports, networks and memory are available.</span></li>}
+          {problems.map(({ fails, what }) => <li key={what}><Mark state={fails ? "bad" : "warn"} /><span>{what}</span></li>)}
+          {!problems.length && <li><Mark state="ok" /><span>The required images, ports, networks and memory are available.</span></li>}
         </ul>
       </section>
     </>

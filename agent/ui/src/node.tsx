@@ -1,5 +1,5 @@
 // One node: what fails on it, what runs on it, and what can be done to it.
-import { type State, OF_CHECK, ago, ask, away, operator, restricted, seesCluster, stale, stateOf, status, useAnswer } from "./api";
+import { type State, OF_CHECK, type Risk, accepting, ago, ask, away, operator, restricted, seesCluster, stale, stateOf, status, useAnswer } from "./api";
 import { Graphs } from "./graphs";
 import { Log } from "./log";
 import { remove } from "./nodes";
@@ -102,7 +102,7 @@ function Tasks({ name }: { name: string }) {
   const { availability, tasks, engine, memory } = answer.value;
   const moving = [...new Set(tasks.filter(({ global }) => !global).map(({ service }) => service))];
   const set = (to: SwarmNode["availability"], title: string, costs: string[]) => () => {
-    const act = () => ask(`${path}?availability=${to}`, { method: "PUT" }).then(() => say(`${name} ${WORK[to]}`));
+    const act = (_: string, accepted: Risk[]) => ask(accepting(`${path}?availability=${to}`, accepted), { method: "PUT" }).then(() => say(`${name} ${WORK[to]}`));
     confirm({ title: `${title} ${name}?`, costs, button: `${title} ${name}`, act });
   };
   const drain = moving.length ? `The tasks of ${moving.join(", ")} stop on this node and start on other nodes. Pinned volumes move with them. Data in other volumes stays on this node.` : "No tasks need to move.";

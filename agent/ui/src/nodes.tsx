@@ -1,4 +1,4 @@
-import { type Member, ago, ask, away, leaderless, operator, stale, stateOf, status } from "./api";
+import { type Member, type Risk, accepting, ago, ask, away, leaderless, operator, stale, stateOf, status } from "./api";
 import { Copy, Mark, Share, confirm, say } from "./parts";
 
 interface Price {
@@ -10,7 +10,7 @@ interface Price {
 export async function remove({ name }: Member, cluster: string) {
   const path = `swarmer/members/remove/${encodeURIComponent(name)}`;
   const { costs, loses }: Price = await (await ask(path)).json();
-  const act = () => ask(loses ? `${path}?force=${loses}` : path, { method: "PUT" }).then(() => say(`Removed ${name} from the cluster`));
+  const act = (_: string, accepted: Risk[]) => ask(accepting(loses ? `${path}?force=${loses}` : path, accepted), { method: "PUT" }).then(() => say(`Removed ${name} from the cluster`));
   confirm({ title: `Remove ${name} from ${cluster}?`, costs, button: `Remove ${name}`, risk: true, act });
 }
 

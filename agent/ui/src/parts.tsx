@@ -2,7 +2,7 @@
 import { type Signal, signal } from "@preact/signals";
 import type { ComponentChildren, VNode } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { type Finding, type State, WORDS, ago, status } from "./api";
+import { type Finding, Refused, type Risk, type State, WORDS, ago, status } from "./api";
 import { guard } from "./unsaved";
 
 export const said = signal("");
@@ -83,22 +83,28 @@ export interface Question {
   risk?: boolean;
   /** What to ask for with it. */
   field?: { label: string; value: string };
+  /** The risks that are known before the question is asked. */
+  risks?: Risk[];
   /** Gets the field's value before the act. It returns the risks that the operator must accept, or throws a refusal. */
-  check?: (value: string) => Promise<string[]>;
-  /** Gets the field's value. */
-  act: (value: string) => Promise<unknown>;
+  check?: (value: string) => Promise<Risk[]>;
+  /** Gets the field's value. If the server refuses further risks, the dialog shows them, and the act can be repeated. */
+  act: (value: string, accepted: Risk[]) => Promise<unknown>;
+  /** Returns the question about the present plan, after the server has refused an outdated one. */
+  renew?: () => Promise<Question>;
 }
+
+export const PLAN_CHANGED = "Nothing was changed, because the plan has changed since it was shown. Review the new plan.";
 
 const asked = signal<Question | null>(null);
 const refused = signal("");
 const typed = signal("");
-/** The result of the question's check for the typed value. */
-const risks = signal<string[]>([]);
+/** The risks of the act with the typed value. */
+const risks = signal<Risk[]>([]);
 const accepted = signal(false);
 guard(() => !!asked.value?.field && typed.value !== asked.value.field.value);
 
 function setTyped(value: string) {
-  [typed.value, refused.value, risks.value, accepted.value] = [value, "", [], false];
+  [typed.value, refused.value, risks.value, accepted.value] = [value, "", asked.value?.risks ?? [], false];
 }
 
 export function confirm(question: Question) {
@@ -111,9 +117,35 @@ async function mayAct(question: Question, value: string): Promise<boolean> {
   const found = (await question.check?.(value)) ?? [];
   // The operator may have cancelled, or typed another value, while the check ran.
   if (asked.value !== question || typed.value.trim() !== value) return false;
-  if (found.every((risk) => accepted.value && risks.value.includes(risk))) return true;
-  [refused.value, risks.value, accepted.value] = ["", found, false];
-  return false;
+  if (!found.every(isShown)) showRisks(found);
+  return accepted.value || !risks.value.length;
+}
+
+const isShown = ({ what }: Risk) => risks.value.some((risk) => risk.what === what);
+
+function showRisks(found: Risk[]) {
+  [refused.value, risks.value, accepted.value] = ["", [...risks.value, ...found.filter((risk) => !isShown(risk))], false];
+}
+
+/** Shows why the act has failed, and what the operator can confirm instead. */
+async function showFailure(question: Question, error: Error) {
+  const isOutdated = error instanceof Refused && error.code === "plan_changed";
+  const renewed = isOutdated ? await question.renew?.().catch(() => undefined) : undefined;
+  if (asked.value !== question) return;
+  if (error instanceof Refused && error.risks.length) return showRisks(error.risks);
+  if (renewed) confirm(renewed);
+  refused.value = renewed ? PLAN_CHANGED : error.message;
+}
+
+/** All risks of an act, with one answer for them. */
+export function Risks({ all, accepted }: { all: Risk[]; accepted: Signal<boolean> }) {
+  if (!all.length) return null;
+  return (
+    <>
+      <ul class="pre" role="alert">{all.map(({ what }) => <li key={what}><Mark state="bad" /><span>{what}</span></li>)}</ul>
+      <Option label={all.length === 1 ? "I accept the risk" : "I accept the risks"} checked={accepted} />
+    </>
+  );
 }
 
 /** Once closed, a dialog gives the focus back. */
@@ -135,9 +167,9 @@ export function Confirm() {
     acting.current = question;
     const value = typed.value.trim();
     try {
-      if (await mayAct(question, value)) await act(value).then(close);
+      if (await mayAct(question, value)) await act(value, risks.value).then(close);
     } catch (error) {
-      refused.value = (error as Error).message;
+      await showFailure(question, error as Error);
     }
     acting.current = null;
   };
@@ -148,12 +180,7 @@ export function Confirm() {
         {costs.map((cost) => <li key={cost}><Mark state="warn" /><span>{cost}</span></li>)}
       </ul>
       {field && <input aria-label={field.label} value={typed.value} onInput={(event) => setTyped(event.currentTarget.value)} onKeyDown={(event) => event.key === "Enter" && void go()} />}
-      {risks.value.length > 0 && (
-        <>
-          <ul role="alert">{risks.value.map((text) => <li key={text}><Mark state="bad" /><span>{text}</span></li>)}</ul>
-          <Option label="I accept the risk" checked={accepted} />
-        </>
-      )}
+      <Risks all={risks.value} accepted={accepted} />
       <Problem>{refused.value}</Problem>
       <footer>
         <button onClick={close}>Cancel</button>

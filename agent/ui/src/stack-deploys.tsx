@@ -2,23 +2,31 @@
 import { useSignal } from "@preact/signals";
 import { Fragment, type JSX } from "preact";
 import { ago, ask, now, operator, stale, status } from "./api";
-import type { Plan } from "./deploy";
+import { type Plan, confirming, risksOf } from "./deploy";
 import { type DeployEntry, ResultDetails, ResultMark, labelOf } from "./deploy-result";
-import { Copy, confirm, say } from "./parts";
+import { Copy, type Question, confirm, say } from "./parts";
 
 const LISTED = 5;
 
-async function rollBack(stack: string, number: number): Promise<void> {
-  const put = (query: string) => ask(`swarmer/stacks/${encodeURIComponent(stack)}?${query}`, { method: "PUT", body: "{}" });
+async function rollbackQuestion(stack: string, number: number): Promise<Question> {
+  const put = (query: string): Promise<Response> => ask(`swarmer/stacks/${encodeURIComponent(stack)}?${query}`, { method: "PUT", body: "{}" });
   const plan: Plan = await (await put(`dry_run&back=${number}`)).json();
-  const changed = plan.services.filter(({ act }) => act !== "keep" && act !== "leave");
+  const changed = plan.services.filter(({ act }) => act !== "keep");
   const changes = changed.map(({ name, changes, how }) => `${name}: ${changes.map(({ key, from, to }) => `${key.join(".")} ${from ?? ""} → ${to ?? ""}; `).join("")}${how}`);
-  confirm({
+  return {
     title: `Roll back ${stack} to deploy ${number} on ${status.value?.stack}:${status.value?.dc}?`,
-    costs: [...changes, ...plan.problems.map(({ what }) => what)],
+    costs: [...changes, ...plan.problems.filter(({ risk }) => !risk).map(({ what }) => what)],
+    risks: risksOf(plan),
     button: `Roll back to deploy ${number}`,
-    act: () => put(`detach&back=${number}`),
-  });
+    act: (_, accepted) => put(confirming(`detach&back=${number}`, plan, accepted)),
+    renew: () => rollbackQuestion(stack, number),
+  };
+}
+
+async function rollBack(stack: string, number: number): Promise<void> {
+  const page = location.hash;
+  const question = await rollbackQuestion(stack, number);
+  if (location.hash === page) confirm(question);
 }
 
 function Commit({ commit }: Pick<DeployEntry, "commit">): JSX.Element | null {

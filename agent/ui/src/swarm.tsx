@@ -1,7 +1,7 @@
 // The Swarm's services, and the changes that operators can make to them.
 import { useSignal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
-import { ask, seesSwarm, stale, status, useAnswer } from "./api";
+import { type Risk, accepting, ask, seesSwarm, stale, status, useAnswer } from "./api";
 import { Copy, type Question, confirm, say } from "./parts";
 
 export type Health = "healthy" | "starting" | "failing" | "completed" | "stopped" | "scheduled";
@@ -43,24 +43,26 @@ export function useSwarm() {
 interface ChangeCheck {
   refusal: { problem: string; next: string } | null;
   risks: string[];
+  risk_codes?: string[];
   start_first_risk: string | null;
   warnings: string[];
 }
 
 /** Asks the server for the risks of a change, as `swarmer scale` and `swarmer restart` do. */
-async function checkChange(name: string, query: string): Promise<string[]> {
-  const { refusal, risks, start_first_risk, warnings }: ChangeCheck = await (await ask(`swarmer/swarm/change-check/${encodeURIComponent(name)}?${query}`)).json();
+async function checkChange(name: string, query: string): Promise<Risk[]> {
+  const { refusal, risks, risk_codes, start_first_risk, warnings }: ChangeCheck = await (await ask(`swarmer/swarm/change-check/${encodeURIComponent(name)}?${query}`)).json();
   if (refusal) throw new Error(`${refusal.problem}. ${refusal.next}`);
-  risks.push(...warnings.map((warning) => `Warning: ${warning}.`));
-  if (!start_first_risk) return risks;
-  return [...risks, query === "restart" ? `${start_first_risk} \`swarmer restart ${name}\` stops the old container first.` : start_first_risk];
+  const found = risks.map((what, index) => ({ code: risk_codes?.[index] ?? "", what }));
+  const advice = query === "restart" ? ` \`swarmer restart ${name}\` stops the old container first.` : "";
+  if (start_first_risk) found.push({ code: "writer_added", what: start_first_risk + advice });
+  return [...found, ...warnings.map((warning) => ({ code: "", what: `Warning: ${warning}.` }))];
 }
 
 /** What can be done to a service: a question, and the change in the words of the API. */
 function acts({ name, image, replicas, schedule }: SwarmService, cluster: string) {
   const change = (query: (value: string) => string, done: (value: string) => string): Pick<Question, "check" | "act"> => ({
     check: (value) => checkChange(name, query(value)),
-    act: (value) => ask(`swarmer/swarm/services/${encodeURIComponent(name)}?${query(value)}`, { method: "PUT" }).then(() => say(done(value))),
+    act: (value, accepted) => ask(accepting(`swarmer/swarm/services/${encodeURIComponent(name)}?${query(value)}`, accepted), { method: "PUT" }).then(() => say(done(value))),
   });
   const scale: Question = {
     title: `Scale ${name} on ${cluster} to how many replicas?`,

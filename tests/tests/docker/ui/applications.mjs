@@ -26,9 +26,17 @@ const HEALTHY = [
 const CATALOG = [{ name: "shop_web", instances: [["s1", "passing"], ["s2", "passing"]] }, { name: "postgres", instances: [["s2", "passing"]] }];
 const withService = (changed) => HEALTHY.map((one) => (one.name === changed.name ? changed : one));
 
+/** A response with status 409. */
+class Conflict {
+  constructor(code, risks) {
+    const body = risks ? JSON.stringify({ error: code, risks }) : code;
+    this.response = { status: 409, body, headers: { "X-Swarmer-Error": code } };
+  }
+}
+
 /** The web UI in front of an API whose responses the test sets. */
 class MockedUi {
-  /** By path. A response is a JSON value, an HTTP error status, or a function from the request to one of these. */
+  /** By path. A response is a JSON value, an HTTP error status, a Conflict, or a function from the request to one of these. */
   responses = {};
   requests = [];
 
@@ -44,6 +52,7 @@ class MockedUi {
     this.requests.push(request);
     const response = this.responses[request.path] ?? 404;
     const body = typeof response === "function" ? await response(request) : response;
+    if (body instanceof Conflict) return route.fulfill(body.response);
     await route.fulfill(typeof body === "number" ? { status: body, body: `error ${body}` } : { json: body, headers: { "X-Consul-Index": "1" } });
   }
 
@@ -224,6 +233,45 @@ async function showsTheServersResult(ui) {
   for (const text of ["Deploy 6 succeeded", MARKUP, "Deploy 4 was superseded", "Deploy 3 failed", "no network"]) await ui.text(text);
 }
 
+/** A stack whose plan changes after it was first shown. */
+async function confirmsThePlanOnTheScreen(ui) {
+  const risk = (code) => ({ code, fails: false, risk: true, what: `the risk ${code}` });
+  const warning = { code: "slow_stop", fails: false, what: "only a warning" };
+  const plans = [{ id: "old", problems: [risk("a"), risk("b"), warning] }, { id: "new", problems: [risk("a"), risk("c")] }];
+  const deployFile = async () => {
+    await ui.page.getByLabel("Choose files").setInputFiles({ name: "shop.yml", mimeType: "text/yaml", buffer: Buffer.from("services: {}") });
+    return ui.page.getByRole("button", { name: /^Deploy to/ });
+  };
+  const rollBack = async () => {
+    await ui.page.getByRole("button", { name: "Roll back to deploy 1" }).click();
+    return ui.page.getByRole("dialog").getByRole("button", { name: "Roll back to deploy 1" });
+  };
+  for (const [path, begin] of [["deploy", deployFile], ["stacks/shop", rollBack]]) {
+    let plan = plans[0];
+    const sent = [];
+    const stack = ({ method, query }) => {
+      if (method === "GET") return [deploy(2), deploy(1)];
+      if (!query.has("dry_run")) sent.push(`${query.get("plan")} ${query.get("accept")}`);
+      return query.has("dry_run") || query.get("plan") === plan.id ? { services: [], made: [], ...plan } : new Conflict("plan_changed");
+    };
+    await ui.open(path, { [HISTORY]: stack });
+    const button = await begin();
+    const accept = async (...texts) => {
+      for (const text of texts) await ui.text(text);
+      assert.ok(await button.isDisabled());
+      await ui.page.getByLabel("I accept the risks").check();
+    };
+    await accept("the risk a", "the risk b", warning.what);
+    plan = plans[1];
+    await button.click();
+    await accept("the risk c", "Review the new plan");
+    await ui.lacks(/the risk b/);
+    await button.click();
+    await button.waitFor({ state: "detached" });
+    assert.deepEqual(sent, ["old a,b", "new a,c"]);
+  }
+}
+
 const REPORT = service("shop_report", { replicas: 0, running: 0, desired: 0, nodes: [], health: "scheduled", schedule: "0 3 * * *" });
 const run = (id, more) => ({ id, due: Date.now(), state: "succeeded", started: Date.now() - 9000, ended: Date.now() - 5000, exit_code: 0, node: "s1", ...more });
 const RUNS = [run("202601030300", { state: "skipped", started: null, exit_code: null }), run("202601020300", { state: "failed", exit_code: 7 }), run("202601010300")];
@@ -257,7 +305,7 @@ async function asksBeforeARiskyChange(ui) {
   const changes = () => ui.requests.filter(({ method }) => method === "PUT").map(({ query }) => query.toString());
   const button = (name) => ui.page.getByRole("button", { name, exact: true });
   const accept = ui.page.getByLabel("I accept the risk");
-  await ui.open("services/shop_web", { [CHANGE]: {}, [CHECK]: ({ query }) => result({ risks: [`${query.get("replicas")} writers`] }) });
+  await ui.open("services/shop_web", { [CHANGE]: {}, [CHECK]: ({ query }) => result({ risks: [`${query.get("replicas")} writers`], risk_codes: ["writer_added"] }) });
   ui.requests = [];
   await button("Scale…").click();
   // Pressing Enter again accepts nothing, and an accepted risk does not cover another count.
@@ -285,7 +333,17 @@ async function asksBeforeARiskyChange(ui) {
     await ui.page.getByRole("dialog").getByText(text).waitFor();
     await button("Cancel").click();
   }
-  assert.deepEqual(changes(), ["replicas=4"]);
+  assert.deepEqual(changes(), ["replicas=4&accept=writer_added"]);
+
+  // The server finds a risk that was not known when the dialog opened.
+  ui.responses[CHECK] = result();
+  ui.responses[CHANGE] = ({ query }) => (query.get("accept") === "late" ? {} : new Conflict("risk_not_accepted", [{ code: "late", what: "a late risk" }]));
+  await button("Restart…").click();
+  await button("Restart shop_web").click();
+  await ui.text("a late risk");
+  await accept.check();
+  await button("Restart shop_web").click();
+  await ui.text("Restarting shop_web");
 }
 
 async function isReadOnlyWithARestrictedToken(ui) {
@@ -307,7 +365,7 @@ export async function checkApplications(page, url) {
   await page.clock.install();
   await page.route("**/v1/**", (route) => ui.respond(route));
   await page.goto(`${url}/ui/#key=none`);
-  for (const check of [overviewStartsFromStacks, neverClaimsHealthWrongly, marksOnlyTheDeadNode, readsUsageOnlyWhileShown, showsTheServersResult, showsTheRunsOfAJob, asksBeforeARiskyChange, isReadOnlyWithARestrictedToken]) {
+  for (const check of [overviewStartsFromStacks, neverClaimsHealthWrongly, marksOnlyTheDeadNode, readsUsageOnlyWhileShown, showsTheServersResult, confirmsThePlanOnTheScreen, showsTheRunsOfAJob, asksBeforeARiskyChange, isReadOnlyWithARestrictedToken]) {
     await check(ui).catch((error) => {
       throw new Error(`${check.name}: ${error.message}`);
     });
