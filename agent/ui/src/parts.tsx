@@ -102,6 +102,8 @@ const typed = signal("");
 const risks = signal<Risk[]>([]);
 const accepted = signal(false);
 guard(() => !!asked.value?.field && typed.value !== asked.value.field.value);
+// A question is about the page on which it was asked.
+addEventListener("hashchange", () => (asked.value = null));
 
 function setTyped(value: string) {
   [typed.value, refused.value, risks.value, accepted.value] = [value, "", asked.value?.risks ?? [], false];
@@ -167,7 +169,7 @@ export function Confirm() {
     acting.current = question;
     const value = typed.value.trim();
     try {
-      if (await mayAct(question, value)) await act(value, risks.value).then(close);
+      if (await mayAct(question, value)) await act(value, risks.value).then(() => asked.value === question && close());
     } catch (error) {
       await showFailure(question, error as Error);
     }

@@ -59,36 +59,25 @@ async function checkChange(name: string, query: string): Promise<Risk[]> {
 }
 
 /** What can be done to a service: a question, and the change in the words of the API. */
-function acts({ name, image, replicas, schedule }: SwarmService, cluster: string) {
+function acts({ name, image, replicas, nodes, stack, schedule }: SwarmService, cluster: string) {
   const change = (query: (value: string) => string, done: (value: string) => string): Pick<Question, "check" | "act"> => ({
     check: (value) => checkChange(name, query(value)),
     act: (value, accepted) => ask(accepting(`swarmer/swarm/services/${encodeURIComponent(name)}?${query(value)}`, accepted), { method: "PUT" }).then(() => say(done(value))),
   });
+  const count = replicas === null ? "a replica on each node" : `${replicas} ${replicas === 1 ? "replica" : "replicas"}`;
+  const present = `${name} has ${count} of ${withoutDigest(image)}${nodes.length ? `, running on ${nodes.join(", ")}` : ""}.`;
   const scale: Question = {
     title: `Scale ${name} on ${cluster} to how many replicas?`,
-    costs: [],
+    costs: [present, ...(stack ? [`The next deploy of ${stack} resets the number to that in its Compose file.`] : [])],
     field: { label: "Replicas", value: String(replicas) },
     button: `Scale ${name}`,
     ...change((count) => `replicas=${encodeURIComponent(count)}`, (count) => `Scaling ${name} to ${count} ${count === "1" ? "replica" : "replicas"}`),
   };
-  const update: Question = {
-    title: `Update ${name} on ${cluster} to which image?`,
-    costs: [schedule ? "The next run uses the new image." : "The service's replicas are replaced according to its update policy."],
-    field: { label: "Image", value: withoutDigest(image) },
-    button: `Update ${name}`,
-    ...change((to) => `image=${encodeURIComponent(to)}`, (to) => `Updating ${name} to ${to}`),
-  };
   const restart: Question = {
     title: `Restart ${name} on ${cluster}?`,
-    costs: ["The service's replicas are replaced according to its update policy."],
+    costs: [present, "Its containers are replaced according to its update policy. Its configuration does not change."],
     button: `Restart ${name}`,
     ...change(() => "restart", () => `Restarting ${name}`),
-  };
-  const back: Question = {
-    title: `Roll back ${name} on ${cluster}?`,
-    costs: ["The service returns to the configuration that it had before its last update."],
-    button: `Roll back ${name}`,
-    ...change(() => "rollback", () => `Rolling back ${name}`),
   };
   const remove: Question = {
     title: `Remove ${name} from ${cluster}?`,
@@ -106,8 +95,8 @@ function acts({ name, image, replicas, schedule }: SwarmService, cluster: string
     button: `Run ${name}`,
     act: () => ask(`swarmer/jobs/${encodeURIComponent(name)}`, { method: "PUT" }).then(() => say(`Started a run of ${name}`)),
   };
-  if (schedule) return [["Run now…", run], ["Update…", update], ["Roll back…", back], ["Remove…", remove]] satisfies [string, Question][];
-  const all: [string, Question][] = [["Scale…", scale], ["Update…", update], ["Restart…", restart], ["Roll back…", back], ["Remove…", remove]];
+  if (schedule) return [["Run now…", run], ["Remove…", remove]] satisfies [string, Question][];
+  const all: [string, Question][] = [["Scale…", scale], ["Restart…", restart], ["Remove…", remove]];
   return replicas === null ? all.slice(1) : all;
 }
 

@@ -130,6 +130,10 @@ fn an_operator_sees_why_a_service_does_not_run_and_repairs_it() -> Result<()> {
         !scaled.status.success() && warning.contains("2 replicas of greeter would write to /tmp"),
         "{warning}"
     );
+    person("typo")?;
+    let repair = "service update -d --no-resolve-image --image busybox:test greeter";
+    let repair: Vec<&str> = repair.split(' ').collect();
+    cluster.engine("s1").docker(&repair)?;
     person("swarm")?;
     // What it did not change is as it was.
     let format = "{{json .Spec.TaskTemplate.ContainerSpec.Env}} {{json .Spec.Labels}} {{.Spec.Mode.Replicated.Replicas}}";

@@ -308,6 +308,8 @@ async function asksBeforeARiskyChange(ui) {
   await ui.open("services/shop_web", { [CHANGE]: {}, [CHECK]: ({ query }) => result({ risks: [`${query.get("replicas")} writers`], risk_codes: ["writer_added"] }) });
   ui.requests = [];
   await button("Scale…").click();
+  await ui.text("shop_web has 1 replica of app:1, running on s1, s2.");
+  await ui.lacks(/Update…|Roll back…/);
   // Pressing Enter again accepts nothing, and an accepted risk does not cover another count.
   for (const count of ["3", "4"]) {
     await ui.page.getByLabel("Replicas", { exact: true }).fill(count);
@@ -324,8 +326,8 @@ async function asksBeforeARiskyChange(ui) {
   for (const [action, response, text] of [
     ["Restart", result({ refusal: { problem: "its node is paused", next: "Activate it." } }), "its node is paused. Activate it."],
     ["Restart", result({ start_first_risk: "two containers." }), "swarmer restart shop_web"],
-    ["Update", result({ risks: ["not pinned"] }), "not pinned"],
-    ["Roll back", 500, "error 500"],
+    ["Restart", result({ risks: ["not pinned"] }), "not pinned"],
+    ["Scale", 500, "error 500"],
   ]) {
     ui.responses[CHECK] = response;
     await button(`${action}…`).click();
@@ -344,6 +346,15 @@ async function asksBeforeARiskyChange(ui) {
   await accept.check();
   await button("Restart shop_web").click();
   await ui.text("Restarting shop_web");
+}
+
+async function closesADialogWithItsPage(ui) {
+  await ui.open("services");
+  await ui.page.getByRole("link", { name: "cron", exact: true }).click();
+  await ui.page.getByRole("button", { name: "Remove…" }).click();
+  await ui.page.getByRole("dialog").waitFor();
+  await ui.page.goBack();
+  await ui.page.getByRole("dialog").waitFor({ state: "detached" });
 }
 
 async function isReadOnlyWithARestrictedToken(ui) {
@@ -365,7 +376,7 @@ export async function checkApplications(page, url) {
   await page.clock.install();
   await page.route("**/v1/**", (route) => ui.respond(route));
   await page.goto(`${url}/ui/#key=none`);
-  for (const check of [overviewStartsFromStacks, neverClaimsHealthWrongly, marksOnlyTheDeadNode, readsUsageOnlyWhileShown, showsTheServersResult, confirmsThePlanOnTheScreen, showsTheRunsOfAJob, asksBeforeARiskyChange, isReadOnlyWithARestrictedToken]) {
+  for (const check of [overviewStartsFromStacks, neverClaimsHealthWrongly, marksOnlyTheDeadNode, readsUsageOnlyWhileShown, showsTheServersResult, confirmsThePlanOnTheScreen, showsTheRunsOfAJob, asksBeforeARiskyChange, closesADialogWithItsPage, isReadOnlyWithARestrictedToken]) {
     await check(ui).catch((error) => {
       throw new Error(`${check.name}: ${error.message}`);
     });

@@ -375,18 +375,23 @@ const acts = {
     await other.getByText("this login code has been used").waitFor();
   },
   // A service's image has a typing error.
-  async swarm() {
+  async typo() {
     await page.goto(`${url}/ui/${argument}`);
     await page.getByRole("link", { name: "Services", exact: true }).click();
     await page.getByRole("link", { name: "greeter" }).click();
     await page.getByRole("heading", { name: "greeter: 0 of 1 replicas healthy" }).waitFor();
     await page.getByText("No such image: busybox:tset").first().waitFor();
+  },
+  // That service has got the right image.
+  async swarm() {
+    await page.goto(`${url}/ui/${argument}`);
+    await page.getByRole("link", { name: "Services", exact: true }).click();
+    await page.getByRole("link", { name: "greeter" }).click();
     const act = async (open, label, value, button) => {
       await page.getByRole("button", { name: open }).click();
       if (label) await page.getByRole("dialog").getByLabel(label).fill(value);
       await page.getByRole("dialog").getByRole("button", { name: button }).click();
     };
-    await act("Update…", "Image", "busybox:test", "Update greeter");
     await page.getByRole("heading", { name: "greeter: 1 of 1 replicas healthy" }).waitFor();
     // The task's row has its node, age, CPU and memory.
     await page.getByRole("table", { name: "Tasks" }).getByRole("row", { name: /(s1|w1) running busybox:test \d+ (s|min) [\d.]+ % [\d.]+ MiB/ }).waitFor();
@@ -404,7 +409,7 @@ const acts = {
     await page.goto(`${url}/ui/#/services/hi`);
     await page.getByRole("heading", { name: "greeter: 2 of 2 replicas healthy" }).waitFor();
     await page.getByRole("heading", { name: "Registered as hi" }).waitFor();
-    await page.getByRole("button", { name: "Roll back…" }).waitFor();
+    await page.getByRole("button", { name: "Restart…" }).waitFor();
     await page.getByText("hello").first().waitFor();
   },
   // A Compose file asks for a value and another file, is deployed, and changes.
