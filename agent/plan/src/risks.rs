@@ -13,6 +13,8 @@ pub const PLAN_CHANGED: &str = "plan_changed";
 
 pub const CHECKOUT_OUTDATED: &str = "checkout_outdated";
 pub const DATA_MISSING: &str = "data_missing";
+pub const DATA_NOT_PINNED: &str = "data_not_pinned";
+pub const DATA_STRANDED: &str = "data_stranded";
 pub const ENV_FILE_OF_OTHER_STACK: &str = "env_file_of_other_stack";
 pub const HOST_DROPPED: &str = "host_dropped";
 pub const HOST_TAKEN: &str = "host_taken";
@@ -20,11 +22,13 @@ pub const INPUTS_CHANGED: &str = "inputs_changed";
 pub const LOCAL_DATA_LEFT_BEHIND: &str = "local_data_left_behind";
 pub const NAME_AMBIGUOUS: &str = "name_ambiguous";
 pub const PORT_OF_SSH: &str = "port_of_ssh";
+pub const SERVICE_OUTSIDE_PROJECT: &str = "service_outside_project";
 pub const STACK_CONVERTED: &str = "stack_converted";
 pub const VARIABLES_OVERRIDDEN: &str = "variables_overridden";
 pub const VARIABLES_VANISHED: &str = "variables_vanished";
 pub const VOLUME_OF_OTHER_STACK: &str = "volume_of_other_stack";
 pub const VOLUME_REPLACED: &str = "volume_replaced";
+pub const WRITER_ADDED: &str = "writer_added";
 
 /// How a script accepts a kind of risk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +46,8 @@ pub enum Acceptance {
 pub const KINDS: &[(&str, Acceptance)] = &[
     (CHECKOUT_OUTDATED, Acceptance::Once),
     (DATA_MISSING, Acceptance::Yes),
+    (DATA_NOT_PINNED, Acceptance::Yes),
+    (DATA_STRANDED, Acceptance::Yes),
     (ENV_FILE_OF_OTHER_STACK, Acceptance::Remembered),
     (HOST_DROPPED, Acceptance::Once),
     (HOST_TAKEN, Acceptance::Remembered),
@@ -49,11 +55,13 @@ pub const KINDS: &[(&str, Acceptance)] = &[
     (LOCAL_DATA_LEFT_BEHIND, Acceptance::Once),
     (NAME_AMBIGUOUS, Acceptance::Remembered),
     (PORT_OF_SSH, Acceptance::Remembered),
+    (SERVICE_OUTSIDE_PROJECT, Acceptance::Yes),
     (STACK_CONVERTED, Acceptance::Yes),
     (VARIABLES_OVERRIDDEN, Acceptance::Once),
     (VARIABLES_VANISHED, Acceptance::Once),
     (VOLUME_OF_OTHER_STACK, Acceptance::Yes),
     (VOLUME_REPLACED, Acceptance::Yes),
+    (WRITER_ADDED, Acceptance::Yes),
 ];
 
 /// Returns `None` if the code is not that of a risk.

@@ -6,6 +6,7 @@ use swarmer_api::swarm::{SwarmNode, SwarmServiceStatus};
 use swarmer_core::model::{ClusterStatus, Impact, MemberSummary, NodeId, Ports};
 use swarmer_plan::facts;
 use swarmer_plan::floating_ip::FLOATING_IP;
+use swarmer_plan::operations::change_check::ChangeCheck;
 use swarmer_plan::spec::node::Availability;
 use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::spec::swarm::EngineRole;
@@ -19,6 +20,7 @@ use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
 use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
 
+const CHANGE_CHECK: &str = "/v1/swarmer/swarm/change-check/";
 const LEAVE: &str = "/v1/swarmer/leave";
 const RELEASE: &str = "/v1/swarmer/site/release-floating-ip";
 const SERVICES: &str = "/v1/swarmer/swarm/services/";
@@ -152,11 +154,14 @@ impl<'a> NodeActions<'a> {
                 here.entry(service).and_modify(|all| *all += count);
             }
         }
-        let moving = if late || here.is_empty() {
+        let mut moving = if late || here.is_empty() {
             Vec::new()
         } else {
             moving(member, &here, connect::read(&server, SERVICES).await?)
         };
+        for service in moving.iter_mut().filter(|service| service.needs_replica()) {
+            service.has_data = !may_add_replica(&server, service).await?;
+        }
         let asked = others.iter().flat_map(|other| other.more.keys());
         let asked = asked.map(String::as_str).collect();
         let Some(machine) = roll.machine(member.id) else {
@@ -330,6 +335,14 @@ pub(super) async fn restart(server: &AgentClient, service: &str) -> Result<(), F
     let path = format!("{SERVICES}{}?restart", escape_path(service));
     connect::ask(server, Request::put(&path, "")).await?;
     Ok(())
+}
+
+/// One more replica could be a second writer, for example of a host directory.
+async fn may_add_replica(server: &AgentClient, service: &Moving) -> Result<bool, Failure> {
+    let name = escape_path(&service.name);
+    let path = format!("{CHANGE_CHECK}{name}?replicas={}", service.replicas + 1);
+    let check: ChangeCheck = connect::read(server, &path).await?;
+    Ok(check.refusal.is_none() && check.risks.is_empty())
 }
 
 async fn scale(server: &AgentClient, service: &str, replicas: u64) -> Result<(), Failure> {

@@ -1,6 +1,8 @@
 //! Decides whether a service can be scaled, restarted, updated or rolled back without endangering its data.
 //!
-//! A server runs this check, and both the CLI and the web UI show the result before they ask for the change.
+//! A server runs this check before each such change. The CLI and the web UI show the result before they ask for it.
+
+use std::iter;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -10,6 +12,7 @@ use super::selection::name;
 use super::start_check::{self, StartRisk};
 use super::task::{Task, written_data};
 use crate::deploys::finished::is_finished;
+use crate::risks::{DATA_NOT_PINNED, DATA_STRANDED, Risk, WRITER_ADDED};
 use crate::spec::job_labels::is_template;
 use crate::spec::node::NodeView;
 use crate::spec::one_off::{is_run, is_run_of};
@@ -63,11 +66,38 @@ pub struct ChangeCheck {
     pub refusal: Option<Obstacle>,
     /// What the operator has to confirm.
     pub risks: Vec<String>,
-    /// One more risk, unless the client sets the update order to `stop-first` while the change lasts.
+    /// The code of each of these risks, in the same order.
+    pub risk_codes: Vec<String>,
+    /// One more risk, with the code `writer_added`, unless the client sets the update order to `stop-first` while the change lasts.
     pub start_first_risk: Option<String>,
     /// Risks that need no confirmation. The CLI of 0.7.0 needs the list even if it is empty.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warnings: Option<Vec<String>>,
+}
+
+impl ChangeCheck {
+    fn add(&mut self, risks: impl IntoIterator<Item = Risk>) {
+        for risk in risks {
+            self.risks.push(risk.what);
+            self.risk_codes.push(risk.code);
+        }
+    }
+
+    /// The risks apart from the update order. A server of 0.7.0 sends no codes, and ignores the accepted ones.
+    #[must_use]
+    pub fn coded_risks(&self) -> Vec<Risk> {
+        let codes = self.risk_codes.iter().map(String::as_str);
+        let risks = codes.chain(iter::repeat(WRITER_ADDED)).zip(&self.risks);
+        risks.map(|(code, what)| Risk::new(code, what)).collect()
+    }
+
+    /// The risks that a request for the change must accept.
+    #[must_use]
+    pub fn all_risks(&self) -> Vec<Risk> {
+        let order = self.start_first_risk.iter();
+        let order = order.map(|what| Risk::new(WRITER_ADDED, what));
+        self.coded_risks().into_iter().chain(order).collect()
+    }
 }
 
 /// A service and its surroundings.
@@ -106,7 +136,7 @@ impl ServiceState<'_> {
                 writers.retain(|other| !is_run_of(SpecView(other).name(), name(self.service)));
             }
             let risks = start_check::risks(spec, wanted, &writers).into_iter();
-            check.risks.extend(risks.map(StartRisk::into_text));
+            check.add(risks.map(StartRisk::into_risk));
         }
         check
     }
@@ -141,10 +171,9 @@ impl ServiceState<'_> {
                 format!("To run it once more, use `swarmer run {name}`."),
             ));
         }
-        Ok(ChangeCheck {
-            risks: Vec::from_iter(self.second_writer(spec, replicas)),
-            ..ChangeCheck::default()
-        })
+        let mut check = ChangeCheck::default();
+        check.add(self.second_writer(spec, replicas));
+        Ok(check)
     }
 
     fn restart(&self) -> Result<ChangeCheck, Obstacle> {
@@ -187,21 +216,20 @@ impl ServiceState<'_> {
             self.replace_tasks(previous, "RollbackConfig")
         };
         let replicas = Replicas::of_spec(previous).map_or(0, |replicas| replicas.asked);
-        check.risks.extend(self.second_writer(previous, replicas));
+        check.add(self.second_writer(previous, replicas));
         check
     }
 
     /// The risk of running `spec` with this many replicas.
-    fn second_writer(&self, spec: &Value, replicas: u64) -> Option<String> {
+    fn second_writer(&self, spec: &Value, replicas: u64) -> Option<Risk> {
         let name = name(self.service);
         let present = Replicas::of_service(self.service)?.asked;
         let mut data = written_data(spec);
         let has_run = self.run_tasks.iter().any(Task::is_running);
         if has_run && present == 0 && replicas > 0 && !data.is_empty() {
-            return Some(format!(
-                "A `swarmer run` of {name} is still using {}.",
-                data.join(", ")
-            ));
+            let data = data.join(", ");
+            let what = format!("A `swarmer run` of {name} is still using {data}.");
+            return Some(Risk::new(WRITER_ADDED, what));
         }
         // A template such as `{{.Task.Slot}}` gives each replica its own volume.
         data.retain(|source| !(source.contains("{{") && source.contains(".Task.")));
@@ -216,7 +244,7 @@ impl ServiceState<'_> {
         if volumes.pins.is_empty() && !volumes.writes.is_empty() {
             risk.push_str(" A replica on another node would get separate, empty data.");
         }
-        Some(risk)
+        Some(Risk::new(WRITER_ADDED, risk))
     }
 
     /// The risks of replacing the service's tasks with tasks of `spec`. `policy` is the field with the update order.
@@ -236,17 +264,17 @@ impl ServiceState<'_> {
         });
         let stranded = self
             .stranded_data()
-            .map(|problem| format!("{name} {problem}."));
-        ChangeCheck {
-            refusal: None, warnings: None,
-            risks: stranded.into_iter().chain(unpinned).collect(),
-            start_first_risk: (spec[policy]["Order"] == "start-first").then(|| {
-                format!(
-                    "{name} has the update order start-first, so its old and its new container would write to {} at the same time. That corrupts most databases.",
-                    data.join(", ")
-                )
-            }),
-        }
+            .map(|problem| Risk::new(DATA_STRANDED, format!("{name} {problem}.")));
+        let mut check = ChangeCheck::default();
+        check.add(stranded);
+        check.add(unpinned.map(|what| Risk::new(DATA_NOT_PINNED, what)));
+        check.start_first_risk = (spec[policy]["Order"] == "start-first").then(|| {
+            format!(
+                "{name} has the update order start-first, so its old and its new container would write to {} at the same time. That corrupts most databases.",
+                data.join(", ")
+            )
+        });
+        check
     }
 
     /// The IDs of the nodes that accept new tasks.
@@ -324,152 +352,4 @@ pub(super) fn names_node(service: &ServiceVolumes) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::ServiceChange::{Image, Restart, RollBack};
-    use super::*;
-
-    const PIN: &str = "node.labels.volume.db == here";
-
-    fn service(replicas: u64, mount: &Value, constraint: &str) -> Value {
-        json!({ "Spec": {
-            "Name": "db",
-            "Mode": { "Replicated": { "Replicas": replicas } },
-            "UpdateConfig": { "Order": "start-first" },
-            "TaskTemplate": {
-                "ContainerSpec": { "Mounts": [mount] },
-                "Placement": { "Constraints": [constraint] },
-            },
-        }})
-    }
-
-    fn mount(kind: &str, source: &str, read_only: bool) -> Value {
-        json!({ "Type": kind, "Source": source, "ReadOnly": read_only })
-    }
-
-    /// Checks a service whose task runs on `node`. The node `run` stands for a task of `swarmer run` instead.
-    fn check(service: &Value, node: &str, change: &ServiceChange) -> ChangeCheck {
-        let nodes = [
-            ("n1", "active"),
-            ("n2", "active"),
-            ("paused", "pause"),
-            ("dead", "active"),
-        ];
-        let task = [Task {
-            node: node.into(),
-            state: "running".into(),
-            container: "c".into(),
-            is_wanted: true,
-            ..Task::default()
-        }];
-        let (tasks, run_tasks) = task.split_at(usize::from(node != "run"));
-        let state = ServiceState {
-            service,
-            tasks,
-            run_tasks,
-            nodes: &nodes.map(|(id, state)| json!({ "ID": id, "Spec": { "Availability": state } })),
-            is_reachable: &|id| id != "dead",
-        };
-        state.check(change, Vec::new())
-    }
-
-    fn scale(service: &Value, replicas: u64) -> ChangeCheck {
-        check(service, "n1", &ServiceChange::Replicas(replicas))
-    }
-
-    /// Whether the order is a risk, and the number of other risks. `None`: the change is refused.
-    fn outline(check: &ChangeCheck) -> Option<(bool, usize)> {
-        let outline = (check.start_first_risk.is_some(), check.risks.len());
-        check.refusal.is_none().then_some(outline)
-    }
-
-    #[test]
-    fn replacing_a_task_asks_before_it_adds_a_writer_or_leaves_data_behind() {
-        let volume = mount("volume", "db", false);
-        let reader = mount("volume", "db", true);
-        for (mount, constraint, node, expected, may_restart) in [
-            (&volume, PIN, "n1", (true, 0), true),
-            (&volume, "node.hostname == a", "n1", (true, 0), true),
-            // moby/moby#25446
-            (&volume, "node.role == worker", "n1", (true, 1), true),
-            (&volume, PIN, "paused", (true, 1), false),
-            (&volume, PIN, "dead", (true, 1), false),
-            (&reader, PIN, "dead", (false, 0), true),
-        ] {
-            let service = service(1, mount, constraint);
-            let found = [Image("db:2".into()), Restart];
-            let found = found.map(|change| outline(&check(&service, node, &change)));
-            let expected = [Some(expected), may_restart.then_some(expected)];
-            assert_eq!(found, expected, "{mount} {constraint} {node}");
-        }
-    }
-
-    #[test]
-    fn a_rollback_is_checked_with_the_previous_count_and_rollback_policy() {
-        for (replicas, image, order, expected) in [
-            (2, None, "start-first", (false, 1)),
-            (1, Some("db:1"), "stop-first", (false, 0)),
-            (1, Some("db:1"), "start-first", (true, 0)),
-        ] {
-            let volume = mount("volume", "db", false);
-            let mut previous = service(replicas, &volume, PIN)["Spec"].take();
-            previous["RollbackConfig"]["Order"] = json!(order);
-            if let Some(image) = image {
-                previous["TaskTemplate"]["ContainerSpec"]["Image"] = json!(image);
-            }
-            let mut service = service(1, &volume, PIN);
-            assert_eq!(check(&service, "n1", &RollBack), ChangeCheck::default());
-            service["PreviousSpec"] = previous;
-            let found = outline(&check(&service, "n1", &RollBack));
-            assert_eq!(found, Some(expected), "{service}");
-        }
-    }
-
-    #[test]
-    fn a_scheduled_job_is_neither_scaled_nor_restarted() {
-        let mut job = service(0, &mount("volume", "db", false), PIN);
-        let restarted = check(&job, "n1", &Restart).refusal.unwrap();
-        assert_eq!(restarted.problem, "db has no replicas");
-        job["Spec"]["Labels"] = json!({ "swarmer.cron": "@daily" });
-        let scaled = scale(&job, 1).refusal.unwrap();
-        assert_eq!(scaled.problem, "db cannot be scaled: it is a scheduled job");
-        let restarted = check(&job, "n1", &Restart).refusal.unwrap();
-        assert!(restarted.next.contains("`swarmer job run db`"));
-        assert_eq!(
-            check(&job, "n1", &Image("db:2".into())),
-            ChangeCheck::default()
-        );
-        assert!(scale(&job, 0).refusal.is_some());
-        job["Spec"]["Mode"]["Replicated"]["Replicas"] = json!(1);
-        assert_eq!(scale(&job, 0), ChangeCheck::default());
-    }
-
-    #[test]
-    fn scaling_asks_before_it_adds_a_second_writer() {
-        for (mount, from, to, risks) in [
-            // moby/moby#26445
-            (mount("volume", "db", false), 1, 2, 1),
-            (mount("volume", "db", false), 0, 3, 1),
-            (mount("volume", "db", false), 0, 1, 0),
-            (mount("volume", "db", false), 3, 2, 0),
-            (mount("volume", "db", true), 1, 2, 0),
-            (mount("volume", "", false), 1, 2, 0),
-            // colinmollenhour/mariadb-galera-swarm#69
-            (mount("volume", "db-{{.Task.Slot}}", false), 1, 2, 0),
-            (mount("volume", "{{.Service.Name}}", false), 1, 2, 1),
-            (mount("bind", "/srv/db", false), 1, 2, 1),
-            (mount("bind", "/run/docker.sock", false), 1, 2, 0),
-        ] {
-            let found = outline(&scale(&service(from, &mount, PIN), to));
-            assert_eq!(found, Some((false, risks)), "{mount} from {from} to {to}");
-        }
-        let stopped = service(0, &mount("volume", "db", false), PIN);
-        let beside_run = check(&stopped, "run", &ServiceChange::Replicas(1));
-        assert_eq!(outline(&beside_run), Some((false, 1)));
-        for (mode, expected) in [("Global", "global"), ("ReplicatedJob", "job")] {
-            let refused = scale(&json!({ "Spec": { "Mode": { mode: {} } } }), 2);
-            assert!(refused.refusal.unwrap().problem.contains(expected));
-        }
-    }
-}
+mod tests;

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::stop::second_writer;
 use crate::deploys::finished::is_finished;
+use crate::risks::{DATA_MISSING, Risk, WRITER_ADDED};
 use crate::spec::job_labels::is_template;
 use crate::spec::stack::Stack;
 use crate::spec::stopped::{MISSING_DATA_LABEL, NOT_RESTORED, is_held_by_restore, is_stopped};
@@ -20,9 +21,11 @@ pub enum StartRisk {
 
 impl StartRisk {
     #[must_use]
-    pub fn into_text(self) -> String {
-        let (Self::MissingData(text) | Self::SecondWriter(text)) = self;
-        text
+    pub fn into_risk(self) -> Risk {
+        match self {
+            Self::MissingData(what) => Risk::new(DATA_MISSING, what),
+            Self::SecondWriter(what) => Risk::new(WRITER_ADDED, what),
+        }
     }
 }
 

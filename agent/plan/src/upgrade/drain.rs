@@ -18,6 +18,14 @@ pub struct Moving {
     pub has_data: bool,
 }
 
+impl Moving {
+    /// Whether the drain would stop its last instances, and one more can start elsewhere.
+    #[must_use]
+    pub fn needs_replica(&self) -> bool {
+        !self.has_data && self.running <= self.here
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next {
     /// It is to take no new tasks.
@@ -48,10 +56,7 @@ pub fn next(
         "drain" => return Next::Wait,
         _ => {}
     }
-    // Their last instances would stop.
-    let lacking = moving
-        .iter()
-        .filter(|service| !service.has_data && service.running <= service.here);
+    let lacking = moving.iter().filter(|service| service.needs_replica());
     let mut waits = false;
     for service in lacking {
         match more.get(&service.name) {

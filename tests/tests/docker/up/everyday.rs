@@ -40,6 +40,7 @@ pub(super) fn check(cluster: &Cluster) -> Result<()> {
     project.run("deploy compose.yml --name daily --yes")?;
     project.fails("exec bd ls", "Did you mean db?")?;
     project.fails("scale db=2", "would write to daily_data")?;
+    k1_the_api_refuses_what_the_commands_refuse(cluster)?;
     exec_passes_bytes_and_the_exit_code(&project)?;
     run_has_the_service_s_resources(&project)?;
     a_run_holds_off_moves_until_it_is_interrupted_or_killed(&project)?;
@@ -71,6 +72,17 @@ fn wait_for(text: &str, count: usize, printed: impl Fn() -> String) -> Result<()
         ensure!(printed().matches(text).count() == count, "{}", printed());
         Ok(())
     })
+}
+
+fn k1_the_api_refuses_what_the_commands_refuse(cluster: &Cluster) -> Result<()> {
+    let url = "http://agent/v1/swarmer/swarm/services/daily_db?replicas=2&accept=data_missing";
+    let request = format!("curl -isS -X PUT --unix-socket /var/lib/swarmer/swarmer.sock '{url}'");
+    let response = super::sh(cluster.node("s1"), &request)?;
+    ensure!(
+        response.starts_with("HTTP/1.1 409") && response.contains(r#""code":"writer_added""#),
+        "{response}"
+    );
+    Ok(())
 }
 
 fn exec_passes_bytes_and_the_exit_code(project: &Project<'_>) -> Result<()> {

@@ -69,7 +69,6 @@ pub(super) fn begin(cluster: &Cluster) -> Result<()> {
         })?;
     }
     restarted?.run("restart --detach")?;
-    // This is the web UI's request.
     let rollback = "curl -fsS -X PUT --unix-socket /var/lib/swarmer/swarmer.sock 'http://agent/v1/swarmer/swarm/services/reverted_db?rollback'";
     sh(reverted?.cluster.node("s1"), rollback)?;
     let stopped = stopped?;

@@ -30,8 +30,10 @@ const VARIABLE_CHANGE: &[(&str, &str)] = &[
     ("request_id", "Any text of up to 64 bytes; a repeated request with the same ID starts no second deploy"),
 ];
 
+/// The parameters of a change of one service. Its check has all but the first.
 #[rustfmt::skip]
 const SERVICE_CHANGES: &[(&str, &str)] = &[
+    ACCEPT,
     ("replicas", "New number of replicas"),
     ("image", "New image"),
     ("restart", "Restart the service by replacing its replicas"),
@@ -78,11 +80,11 @@ pub(super) fn swarm_and_images() -> Vec<Endpoint> {
                 ("replicas", "Number of replicas (default: 1)"),
                 ("port", "Container port to publish; each node publishes it on a free host port"),
             ])
-            .on("PUT", swarm_services::update).needs_docker().description("Updates a Swarm service; give one of the query parameters").query(SERVICE_CHANGES)
+            .on("PUT", swarm_services::update).needs_docker().description("Updates a Swarm service; give one of the query parameters, and `accept` if the change has risks").query(SERVICE_CHANGES)
             .on("DELETE", swarm_services::remove).needs_docker().description("Removes a Swarm service")
             .lists("Lists the Swarm's services with their stack, URLs, nodes, restarts and health, and the reason why a service is not healthy"),
         operator("/v1/swarmer/swarm/change-check/{name}")
-            .on("GET", swarm_services::check).needs_docker().description("Returns the risks that an update of a Swarm service has for its data, or why it should not be made; give one of the query parameters").query(SERVICE_CHANGES),
+            .on("GET", swarm_services::check).needs_docker().description("Returns the risks that an update of a Swarm service has for its data, or why it would be refused; give one of the query parameters").query(&SERVICE_CHANGES[1..]),
         operator("/v1/swarmer/swarm/runs/{name}")
             .on("POST", swarm_services::create_run).needs_docker().description("Creates the temporary service of `swarmer run`, with the registry login of its stack").body(r#"{"stack": {"name": "shop", "services": {}}, "login": null}"#),
         operator("/v1/swarmer/swarm/log/{name}")

@@ -1,16 +1,19 @@
 //! `/v1/swarmer/swarm/`: the Swarm's services with their logs, and its nodes.
 
 use serde_json::json;
+use swarmer_cluster::upgrade;
 use swarmer_compose::builds::platform;
 use swarmer_core::model::{NewEvent, Requester, Subject};
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint, restricted};
 use swarmer_plan::access::previews;
 use swarmer_plan::deploys::project::{PROJECTS, ProjectRecord, own_volumes};
 use swarmer_plan::health::crashes::CRASHES;
-use swarmer_plan::operations::change_check::ServiceChange;
+use swarmer_plan::operations::change_check::{ChangeCheck, ServiceChange};
 use swarmer_plan::operations::run::request::{RunRequest, validate};
 use swarmer_plan::spec::views::spec_of;
 use swarmer_plan::swarm::Availability;
+use swarmer_plan::upgrade::rolling::ROLLING_UPGRADE;
+use swarmer_plan::upgrade::rolling::in_place::IN_PLACE;
 use swarmer_plan::volumes::VOLUMES;
 
 use super::swarm_tasks;
@@ -112,12 +115,49 @@ fn replicas(request: &Request) -> Result<Option<i64>, Problem> {
 pub(crate) async fn check(api: Api, request: Request) -> Outcome {
     let name = name(&request)?;
     let change = change(&request)?;
-    let members = cluster_nodes(&api.store().state());
-    let check = api.parts().manager()?.check_change(name, &change, &members);
-    let mut check = Box::pin(check).await?;
+    let mut check = check_change(&api, name, &change).await?;
     let service = api.parts().manager()?.inspect_service(name).await?;
     check.warnings = Some(change.warnings(spec_of(&service)));
     Ok(Reply::json(request.pretty(), &check))
+}
+
+async fn check_change(
+    api: &Api,
+    name: &str,
+    change: &ServiceChange,
+) -> Result<ChangeCheck, Problem> {
+    let members = cluster_nodes(&api.store().state());
+    let check = api.parts().manager()?.check_change(name, change, &members);
+    Ok(Box::pin(check).await?)
+}
+
+/// Fails if the change must not be made, or has a risk that the request does not name.
+async fn admit(
+    api: &Api,
+    request: &Request,
+    name: &str,
+    change: &ServiceChange,
+) -> Result<(), Problem> {
+    let check = check_change(api, name, change).await?;
+    if let Some(obstacle) = &check.refusal {
+        return Err(Problem::Bad(format!(
+            "{}. {}",
+            obstacle.problem, obstacle.next
+        )));
+    }
+    let Err(refusal) = request.accepted().check(check.all_risks()) else {
+        return Ok(());
+    };
+    // `swarmer upgrade` of 0.7.0 names no risk, and would fail in the middle of a drain.
+    if let ServiceChange::Replicas(count) = change {
+        for record in [ROLLING_UPGRADE, IN_PLACE] {
+            let (roll, _) = upgrade::roll(api.store(), record).await?;
+            if roll.is_some_and(|roll| roll.adds_replica(name, *count)) {
+                return Ok(());
+            }
+        }
+    }
+    Err(refusal.into())
 }
 
 /// Creates the temporary service of a `swarmer run`.
@@ -147,6 +187,7 @@ pub(crate) async fn create_run(api: Api, request: Request) -> Outcome {
 pub(crate) async fn update(api: Api, request: Request) -> Outcome {
     let name = name(&request)?;
     let change = change(&request)?;
+    Box::pin(admit(&api, &request, name, &change)).await?;
     let what = match &change {
         ServiceChange::Replicas(number) => format!("was scaled to {number} replicas"),
         ServiceChange::Image(image) => format!("was updated to image {image}"),

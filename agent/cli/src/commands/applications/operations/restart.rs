@@ -12,6 +12,7 @@ use swarmer_plan::operations::restart::{Progress, is_too_early, progress};
 use swarmer_plan::operations::selection::{display_name, name};
 use swarmer_plan::operations::stop::StopProgress;
 use swarmer_plan::operations::task::Task;
+use swarmer_plan::risks::{Risk, WRITER_ADDED};
 use swarmer_plan::spec::job_labels::is_template;
 use swarmer_plan::spec::json::container_spec;
 use swarmer_plan::spec::node::{NodeView, find_node};
@@ -30,7 +31,8 @@ use crate::client::connect::{self, Connect};
 use crate::client::poll::{self, Poll};
 use crate::client::project::ProjectOptions;
 use crate::failure::Failure;
-use crate::terminal::{consent, output};
+use crate::terminal::output;
+use crate::terminal::risks::{Accept, Confirmation, Question};
 
 const SERVICES: &str = "/v1/swarmer/swarm/services/";
 /// How long a failed inspection of a stopping container is repeated.
@@ -46,6 +48,8 @@ pub(super) struct Options {
     /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
+    #[command(flatten)]
+    accept: Accept,
     /// Do not wait for the result
     #[arg(short, long)]
     detach: bool,
@@ -149,7 +153,7 @@ pub(crate) async fn restart(
         }
         let query = "restart".to_owned();
         let check = Box::pin(check(&services, name, &query)).await?;
-        risks.extend(check.risks);
+        risks.extend(check.coded_risks());
         if !is_named {
             risks.extend(services.outside_project(service));
         }
@@ -163,8 +167,9 @@ pub(crate) async fn restart(
             until: Until::Settled,
         });
     }
-    confirm("Restart anyway", &risks, options, connect)?;
-    Box::pin(carry_out(&services, &changes, options, connect.json())).await?;
+    let confirmation = confirm("Restart anyway", &risks, changes.len(), options)?;
+    let work = carry_out(&services, &changes, &confirmation, options, connect.json());
+    Box::pin(work).await?;
     report(changes.iter(), connect.json())
 }
 
@@ -184,7 +189,7 @@ pub(crate) async fn scale(
         }
         let query = format!("replicas={count}");
         let check = Box::pin(check(&services, name, &query)).await?;
-        risks.extend(check.risks);
+        risks.extend(check.coded_risks());
         let unit = if *count == 1 { "replica" } else { "replicas" };
         changes.push(Change {
             name,
@@ -199,8 +204,9 @@ pub(crate) async fn scale(
             },
         });
     }
-    confirm("Scale anyway", &risks, options, connect)?;
-    Box::pin(carry_out(&services, &changes, options, connect.json())).await?;
+    let confirmation = confirm("Scale anyway", &risks, changes.len(), options)?;
+    let work = carry_out(&services, &changes, &confirmation, options, connect.json());
+    Box::pin(work).await?;
     report(changes.iter(), connect.json())
 }
 
@@ -221,22 +227,30 @@ pub(super) async fn check(
     }
 }
 
+/// Asks once for the risks of a command that changes this number of services.
 pub(super) fn confirm(
     act: &str,
-    risks: &[String],
+    risks: &[Risk],
+    changes: usize,
     options: &Options,
-    connect: &Connect<'_>,
-) -> Result<(), Failure> {
-    if risks.is_empty() {
-        Ok(())
-    } else {
-        consent::confirm(act, risks, options.yes, connect.json())
+) -> Result<Confirmation, Failure> {
+    let question = Question {
+        act,
+        is_always_asked: false,
+        yes: options.yes,
+    };
+    let mut confirmation = options.accept.confirm(&question, risks)?;
+    // Services that share a volume may start together, but the server gets their requests one at a time.
+    if changes > 1 {
+        confirmation.accepted.0.insert(WRITER_ADDED.to_owned());
     }
+    Ok(confirmation)
 }
 
 pub(super) async fn carry_out(
     services: &Services,
     changes: &[Change<'_>],
+    confirmation: &Confirmation,
     options: &Options,
     as_json: bool,
 ) -> Result<(), Failure> {
@@ -249,7 +263,7 @@ pub(super) async fn carry_out(
                 set_order(services, change.name, "stop-first").await?;
                 reordered.push(change.name);
             }
-            send(services, change).await?;
+            send(services, change, confirmation).await?;
         }
         for change in changes {
             if !options.detach || change.changes_order {
@@ -259,7 +273,7 @@ pub(super) async fn carry_out(
                 let extra = stop_time
                     .filter(|_| timeout == DEFAULT_TIMEOUT)
                     .unwrap_or_default();
-                wait(services, change, timeout + extra).await?;
+                wait(services, change, confirmation, timeout + extra).await?;
             }
             if change.changes_order {
                 set_order(services, change.name, "start-first").await?;
@@ -284,8 +298,13 @@ pub(super) async fn carry_out(
     result
 }
 
-async fn send(services: &Services, change: &Change<'_>) -> Result<(), Failure> {
-    let path = format!("{SERVICES}{}?{}", escape_path(change.name), change.query);
+async fn send(
+    services: &Services,
+    change: &Change<'_>,
+    confirmation: &Confirmation,
+) -> Result<(), Failure> {
+    let name = escape_path(change.name);
+    let path = format!("{SERVICES}{name}?{}&{}", change.query, confirmation.query());
     connect::ask(&services.engines.agent, Request::put(&path, "")).await?;
     Ok(())
 }
@@ -329,7 +348,12 @@ async fn set_order(services: &Services, name: &str, order: &str) -> Result<(), F
     Box::pin(poll::until(Some(Duration::from_secs(10)), update, failed)).await
 }
 
-async fn wait(services: &Services, change: &Change<'_>, timeout: Duration) -> Result<(), Failure> {
+async fn wait(
+    services: &Services,
+    change: &Change<'_>,
+    confirmation: &Confirmation,
+    timeout: Duration,
+) -> Result<(), Failure> {
     let name = change.name;
     let next = format!(
         "Run `swarmer ps {name}` to see its tasks, and `swarmer logs {name}` to see their output."
@@ -358,7 +382,7 @@ async fn wait(services: &Services, change: &Change<'_>, timeout: Duration) -> Re
                         format!("{}, but another command has started it again", change.done);
                     return Err(Failure::new(problem, &next));
                 }
-                send(services, change).await?;
+                send(services, change, confirmation).await?;
                 sent = clock::now();
             }
             return Ok(Poll::Waiting(format!("{name}: its tasks are stopping")));

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use swarmer_plan::operations::task::{Task, choose_replica};
 use swarmer_plan::operations::{Obstacle, selection};
+use swarmer_plan::risks::{Risk, SERVICE_OUTSIDE_PROJECT};
 use swarmer_plan::spec::one_off::RUN_STACK_LABEL;
 use swarmer_plan::spec::views::{ContainerView, ServiceView};
 use swarmer_runtime::http_client::{Request, escape};
@@ -71,11 +72,12 @@ impl Services {
     }
 
     /// The risk of changing a service that does not belong to the project.
-    pub(super) fn outside_project(&self, service: &Value) -> Option<String> {
+    pub(super) fn outside_project(&self, service: &Value) -> Option<Risk> {
         let project = self.project()?;
         let name = selection::name(service);
         let is_outside = name == selection::display_name(service, Some(project));
-        is_outside.then(|| format!("{name} is not a service of this project, {project}."))
+        let what = format!("{name} is not a service of this project, {project}.");
+        is_outside.then(|| Risk::new(SERVICE_OUTSIDE_PROJECT, what))
     }
 
     pub(super) fn several(&self, names: &[String]) -> Result<Vec<&Value>, Failure> {

@@ -73,7 +73,7 @@ pub(crate) async fn stop(arguments: &StopArguments, connect: &Connect<'_>) -> Re
             continue;
         }
         let check = Box::pin(check(&services, name, "stop")).await?;
-        risks.extend(check.risks);
+        risks.extend(check.coded_risks());
         if !is_named {
             risks.extend(services.outside_project(service));
         }
@@ -92,9 +92,11 @@ pub(crate) async fn stop(arguments: &StopArguments, connect: &Connect<'_>) -> Re
             until: Until::Stopped,
         });
     }
-    confirm("Stop anyway", &risks, options, connect)?;
+    let count = steps.values().flatten().count();
+    let confirmation = confirm("Stop anyway", &risks, count, options)?;
     for (rank, changes) in steps.iter().rev() {
-        Box::pin(carry_out(&services, changes, options, connect.json())).await?;
+        let work = carry_out(&services, changes, &confirmation, options, connect.json());
+        Box::pin(work).await?;
         if *rank == usize::MAX {
             for change in changes {
                 Box::pin(job::stop_run(&services.engines.agent, change.name)).await?;
@@ -179,7 +181,7 @@ pub(crate) async fn start(
             continue;
         }
         let check = Box::pin(check(&services, name, "start")).await?;
-        risks.extend(check.risks);
+        risks.extend(check.coded_risks());
         steps
             .entry(start_rank(name, &dependencies))
             .or_default()
@@ -197,10 +199,11 @@ pub(crate) async fn start(
                 },
             });
     }
-    confirm("Start anyway", &risks, options, connect)?;
+    let count = steps.values().flatten().count();
+    let confirmation = confirm("Start anyway", &risks, count, options)?;
     for (position, changes) in steps.values().enumerate() {
-        let Err(failure) = Box::pin(carry_out(&services, changes, options, connect.json())).await
-        else {
+        let work = carry_out(&services, changes, &confirmation, options, connect.json());
+        let Err(failure) = Box::pin(work).await else {
             continue;
         };
         let later = steps.values().skip(position + 1).flatten();
