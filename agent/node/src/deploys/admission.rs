@@ -12,7 +12,7 @@ use swarmer_plan::deploys::project::{PROJECTS, orphan_problems};
 use swarmer_plan::deploys::variables::pattern_of;
 use swarmer_plan::deploys::verdict::Verdict;
 use swarmer_plan::proxy::{CaOptionsChange, Setting};
-use swarmer_plan::risks::Accepted;
+use swarmer_plan::risks::{Accepted, BACKUP_FAILED};
 use swarmer_plan::spec::choices::Choices;
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 use swarmer_plan::versions;
@@ -151,6 +151,7 @@ impl Server<'_> {
                 .extend(Box::pin(deploys.copy_unchanged(content)).await?);
             return Ok(shown);
         }
+        verdict.accepts_failed_backup = request.accepted.contains(BACKUP_FAILED);
         verdict.start_at(clock::unix_millis());
         if verdict.has_default_timeout {
             verdict.deadline += plan.stop_seconds.unwrap_or(0) * 1000;

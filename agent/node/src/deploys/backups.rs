@@ -1,6 +1,7 @@
 //! Has the stack's volumes backed up before a deploy writes anything (D5). The volumes' coordinator makes the backup.
 
 use swarmer_plan::deploys::backups::NewDeploy;
+use swarmer_plan::deploys::rollout::RolloutStep;
 use swarmer_plan::deploys::verdict::{Verdict, verdict_of};
 use swarmer_plan::deploys::{Deploy, History};
 use swarmer_plan::stacks::masking::mask_texts;
@@ -38,27 +39,33 @@ impl Deploys {
         })
     }
 
-    /// Takes the next step of the deploy's backup, and returns what the deploy waits for. The progress is in the
-    /// verdict, so that the next executor continues with it.
+    /// Takes the next step of the deploy's backup, and returns `None` once the deploy may write. The progress is in
+    /// the verdict, so that the next executor continues with it.
     pub(super) async fn back_up_first(
         &self,
         deploy: &Deploy,
         content: &Content,
-    ) -> Result<Option<String>, DeployError> {
+    ) -> Result<Option<RolloutStep>, DeployError> {
         let verdict = verdict_of(&self.store.state(), deploy).unwrap_or_default();
-        let Some(before) = verdict.backup.filter(|backup| !backup.is_over) else {
+        let Some(before) = verdict.backup.clone().filter(|backup| !backup.is_over) else {
             return Ok(None);
         };
+        let now = clock::unix_millis();
+        let is_late = now >= verdict.deadline;
+        if before.stop_reason.is_some() {
+            return Ok(before.step(is_late));
+        }
         let mut after = before.clone();
         let advance = |volumes: &mut Volumes| {
             after = before.clone();
-            after.advance(volumes, clock::unix_millis(), verdict.deadline);
+            after.advance(volumes, now, &verdict);
             Ok::<_, DeployError>(())
         };
         self.store.update(VOLUMES, advance).await?;
         if after != before {
-            // The warning may quote the output of a pre-backup command.
-            mask_texts(&content.stack, &mut after.warning);
+            // Both may quote the output of a pre-backup command.
+            let texts = after.warning.iter_mut().chain(&mut after.stop_reason);
+            mask_texts(&content.stack, texts);
             self.change_verdict(deploy, |verdict| verdict.backup = Some(after.clone()))
                 .await?;
             tracing::info!(
@@ -68,6 +75,6 @@ impl Deploys {
                 "the backup before a deploy has advanced"
             );
         }
-        Ok((!after.is_over).then(|| "the stack's data is being backed up first".to_owned()))
+        Ok(after.step(is_late))
     }
 }

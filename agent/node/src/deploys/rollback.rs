@@ -59,6 +59,7 @@ impl Deploys {
         let own = Verdict {
             undoes: Some(failed.number),
             has_default_timeout: verdict.has_default_timeout,
+            accepts_failed_backup: verdict.accepts_failed_backup,
             ..Verdict::new(clock::unix_millis(), rollback_timeout(verdict.timeout()))
         };
         if let Some(variables) = &verdict.variables {

@@ -251,8 +251,8 @@ impl Deploys {
                 waits if time.unix < execution.deadline => return Ok(RolloutStep::Wait(waits)),
                 waits => return Ok(RolloutStep::Fail(Failure::timeout(&waits.join("; ")))),
             }
-            if let Some(wait) = Box::pin(self.back_up_first(deploy, &execution.content)).await? {
-                return Ok(RolloutStep::Wait(vec![wait]));
+            if let Some(step) = Box::pin(self.back_up_first(deploy, &execution.content)).await? {
+                return Ok(step);
             }
         }
         let step = execution.rollout.next(observation, time);

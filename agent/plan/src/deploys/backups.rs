@@ -6,13 +6,17 @@ use serde::{Deserialize, Serialize};
 use swarmer_core::model::{duration, list};
 
 use super::History;
+use super::rollout::{Failure, RolloutStep};
+use super::verdict::Verdict;
+use crate::risks::BACKUP_FAILED;
 use crate::spec::pins::ServiceVolumes;
 use crate::spec::stack::Stack;
 use crate::spec::views::SpecView;
 use crate::stacks::stack_changes::{Act, ServiceChanges, StackPlan};
 use crate::volumes::{PlannedService, Volume, VolumeJobKind, VolumeRequest, Volumes};
 
-/// The longest wait for the backup, in milliseconds. A deploy spends at most a quarter of its time on it.
+/// The longest wait of a deploy that may continue without its backup, in milliseconds. Such a deploy spends at most a
+/// quarter of its time on it.
 const LONGEST_WAIT: u64 = 120_000;
 /// A deploy that begins this soon after an unsuccessful one is its retry.
 const RETRY_WITHIN: u64 = 3 * 3_600_000;
@@ -34,7 +38,10 @@ pub struct DeployBackup {
     times: BTreeMap<String, u64>,
     /// A sentence that names the volumes without a backup.
     pub warning: Option<String>,
-    /// The deploy no longer waits.
+    /// Why the deploy has stopped before its first write.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stop_reason: Option<String>,
+    /// The deploy no longer waits, and may write.
     pub is_over: bool,
 }
 
@@ -122,7 +129,7 @@ impl NewDeploy<'_> {
         }
         let spec = self.stack.services.get(&service.name);
         let image = spec.map(|spec| SpecView(spec).image());
-        let last = self.history.deploys.last();
+        let last = self.history.ran_before(u64::MAX);
         image != (last.and_then(|deploy| deploy.images.get(&service.name))).map(String::as_str)
     }
 }
@@ -136,20 +143,25 @@ fn newest(volume: &Volume) -> u64 {
 }
 
 impl DeployBackup {
-    /// Requests the backup in `all`, or finds out its result. `deadline` is the deploy's.
+    /// Requests the backup in `all`, or finds out its result. `deploy` is the deploy's verdict.
     ///
     /// A running job is never cancelled. The request waits for it, so that all volumes are backed up at one moment,
-    /// but only for half of the time.
-    pub fn advance(&mut self, all: &mut Volumes, now: u64, deadline: u64) {
+    /// but only for half of the time if the deploy may continue without a backup.
+    pub fn advance(&mut self, all: &mut Volumes, now: u64, deploy: &Verdict) {
         let since = *self.since.get_or_insert(now);
-        let limit = LONGEST_WAIT.min(deadline.saturating_sub(since) / 4);
+        let mut limit = deploy.deadline.saturating_sub(since);
+        let mut request_by = limit;
+        if deploy.accepts_failed_backup {
+            limit = LONGEST_WAIT.min(limit / 4);
+            request_by = limit / 2;
+        }
         let waited = now.abs_diff(since);
         let own = all.volumes.iter_mut();
         let own: Vec<_> = own
             .filter(|(name, _)| self.volumes.contains(*name))
             .collect();
         let Some(previous) = &self.previous else {
-            if waited >= limit / 2 || !own.iter().any(|(_, volume)| is_busy(volume)) {
+            if waited >= request_by || !own.iter().any(|(_, volume)| is_busy(volume)) {
                 let idle = own.into_iter().filter(|(_, volume)| !is_busy(volume));
                 let requested = idle.map(|(name, volume)| {
                     volume.failures.remove(&VolumeJobKind::Backup);
@@ -173,6 +185,7 @@ impl DeployBackup {
             return;
         }
         let mut missing: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+        let mut made = Vec::new();
         for (name, volume) in own {
             let why = match volume.failures.get(&VolumeJobKind::Backup) {
                 _ if is_fresh(name, volume) => None,
@@ -186,23 +199,40 @@ impl DeployBackup {
             if let Some(why) = why {
                 missing.entry(why).or_default().push(name);
             } else if let Some(backup) = volume.backups.last_mut() {
-                backup.before_deploy = !self.is_retry;
-                self.times.insert(name.clone(), backup.time);
+                made.push((name, backup));
             }
         }
         let missing = missing.iter();
         let missing: Vec<String> =
             (missing.map(|(why, names)| format!("{} ({why})", list(names)))).collect();
-        self.warning = (!missing.is_empty()).then(|| {
-            format!(
-                "the deploy continued without a backup of {}",
-                missing.join(", and of ")
-            )
-        });
+        let missing = (!missing.is_empty()).then(|| missing.join(", and of "));
+        if let Some(missing) = missing.as_ref().filter(|_| !deploy.accepts_failed_backup) {
+            self.stop_reason = Some(format!(
+                "no service was changed, because there is no backup of {missing}. To deploy without that backup, add --accept {BACKUP_FAILED}"
+            ));
+            return;
+        }
+        for (name, backup) in made {
+            backup.before_deploy = !self.is_retry;
+            self.times.insert(name.clone(), backup.time);
+        }
+        self.warning =
+            missing.map(|missing| format!("the deploy continued without a backup of {missing}"));
         self.is_over = true;
         if self.creates_volumes {
             self.cancel(all, now);
         }
+    }
+
+    /// The deploy's next step, unless it may write.
+    #[must_use]
+    pub fn step(&self, is_late: bool) -> Option<RolloutStep> {
+        let step = match &self.stop_reason {
+            Some(reason) if is_late => RolloutStep::Fail(Failure::timeout(reason)),
+            Some(reason) => RolloutStep::Fail(Failure::new(reason.clone())),
+            None => RolloutStep::Wait(vec!["the stack's data is being backed up first".to_owned()]),
+        };
+        (!self.is_over).then_some(step)
     }
 
     /// Cancels the requested backups that have not been made yet.

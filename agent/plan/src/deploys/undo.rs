@@ -136,10 +136,12 @@ pub fn jobs_since<'h>(
 
 /// A deploy that 0.2.0 stored has no record of the services that it has written.
 fn may_have_written(verdicts: &Verdicts, deploy: &Deploy, service: &str) -> bool {
-    let attempted = verdicts
-        .0
-        .get(&deploy.number)
-        .map(|verdict| &verdict.attempted);
+    let verdict = verdicts.0.get(&deploy.number);
+    let backup = verdict.and_then(|verdict| verdict.backup.as_ref());
+    if backup.is_some_and(|backup| !backup.is_over) {
+        return false;
+    }
+    let attempted = verdict.map(|verdict| &verdict.attempted);
     let attempted = attempted.filter(|all| !all.is_empty() && deploy.progress != Progress::Done);
     attempted.is_none_or(|all| all.contains(service))
 }

@@ -65,6 +65,9 @@ pub struct Verdict {
     /// The backup that precedes the deploy, if it needs one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<DeployBackup>,
+    /// The deploy continues if that backup fails or is slow.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub accepts_failed_backup: bool,
     /// If the deploy creates volumes: the services that the choice of their node must consider.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub pinned_services: Vec<PlannedService>,

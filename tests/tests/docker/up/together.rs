@@ -140,8 +140,11 @@ fn name_one_volume(shop: &Project<'_>) -> Result<()> {
 
     shop.in_volume("shop_files", "rm dump")?;
     shop.write(".env", "V=3")?;
+    let before = data(shop)?;
+    shop.fails("up --yes", "there is no backup of shop_files")?;
+    ensure!(data(shop)? == before, "the migration has run");
     shop.prints(
-        "up",
+        "up --accept backup_failed",
         "continued without a backup of shop_files (w2: the pre-backup command",
     )?;
     ensure!(volume(shop, "shop_db")?["newest"]["before_deploy"] == true);

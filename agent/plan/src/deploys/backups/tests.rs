@@ -6,9 +6,17 @@ use super::super::tests::deploy;
 use super::*;
 use crate::spec::stack::Condition;
 use crate::stacks::stack_changes::service_changes;
-use crate::volumes::{Backup, Failure, Owner};
+use crate::volumes::{self, Backup, Owner};
 
 const DEADLINE: u64 = 600_000;
+
+fn verdict(deadline: u64, accepts_failed_backup: bool) -> Verdict {
+    Verdict {
+        deadline,
+        accepts_failed_backup,
+        ..Verdict::default()
+    }
+}
 
 fn volumes() -> Volumes {
     let volume = Volume {
@@ -127,7 +135,7 @@ fn finish(all: &mut Volumes, name: &str, failure: Option<&str>) {
         before_deploy: false,
         skipped_command: false,
     }));
-    let failure = failure.map(|why| Failure {
+    let failure = failure.map(|why| volumes::Failure {
         time: 5,
         why: why.to_owned(),
     });
@@ -137,7 +145,7 @@ fn finish(all: &mut Volumes, name: &str, failure: Option<&str>) {
 fn waiting(all: &mut Volumes) -> DeployBackup {
     let mut backup = planned("db", "Image", &deployed(), all).unwrap();
     for now in [0, 1] {
-        backup.advance(all, now, DEADLINE);
+        backup.advance(all, now, &verdict(DEADLINE, false));
     }
     assert!(!backup.is_over && backup.link(all).is_none());
     backup
@@ -154,7 +162,7 @@ fn d5_a_deploy_waits_for_its_backup_and_links_to_it() {
         for name in ["db", "files"] {
             assert!(!backup.is_over);
             finish(&mut all, name, None);
-            backup.advance(&mut all, 6, DEADLINE);
+            backup.advance(&mut all, 6, &verdict(DEADLINE, false));
         }
         assert_eq!(backup.warning, None);
         assert_eq!(backup.link(&all).unwrap().ids, ["db-01234"]);
@@ -165,14 +173,39 @@ fn d5_a_deploy_waits_for_its_backup_and_links_to_it() {
 }
 
 #[test]
-fn d5_a_failed_or_slow_backup_only_warns() {
+fn d5_a_deploy_stops_if_its_backup_fails_or_outlasts_its_timeout() {
+    let deploy = verdict(DEADLINE, false);
+    for (failure, end, why) in [
+        (Some("the disk is full"), DEADLINE - 1, "the disk is full"),
+        (None, DEADLINE, "the backup took longer than"),
+    ] {
+        let mut all = volumes();
+        let mut backup = waiting(&mut all);
+        finish(&mut all, "files", None);
+        backup.advance(&mut all, DEADLINE - 2, &deploy);
+        assert!(matches!(backup.step(false), Some(RolloutStep::Wait(_))));
+        if failure.is_some() {
+            finish(&mut all, "db", failure);
+        }
+        backup.advance(&mut all, end, &deploy);
+        let Some(RolloutStep::Fail(failure)) = backup.step(end == DEADLINE) else {
+            panic!("the deploy has not stopped: {why}");
+        };
+        assert!(failure.reason.contains(&format!("of db ({why}")));
+        assert_eq!(failure.timed_out, end == DEADLINE);
+        assert!(backup.times.is_empty() && !all.volumes["files"].backups[0].before_deploy);
+    }
+}
+
+#[test]
+fn d5_an_accepted_failure_of_the_backup_only_warns() {
     for (now, deadline) in [(LONGEST_WAIT, DEADLINE), (10_000, 40_000)] {
         let mut all = volumes();
         let mut backup = waiting(&mut all);
         finish(&mut all, "db", Some("the disk is full"));
-        backup.advance(&mut all, now - 1, deadline);
+        backup.advance(&mut all, now - 1, &verdict(deadline, true));
         assert!(!backup.is_over);
-        backup.advance(&mut all, now, deadline);
+        backup.advance(&mut all, now, &verdict(deadline, true));
         assert_eq!(backup.link(&all), Some(BackupLink::default()));
         let warning = backup.warning.unwrap();
         assert!(
@@ -192,7 +225,7 @@ fn a_slow_backup_continues_unless_it_would_delay_a_new_volume() {
             ..waiting(&mut all)
         };
         all.volumes.get_mut("db").unwrap().job = Some((VolumeJobKind::Backup, 1));
-        backup.advance(&mut all, LONGEST_WAIT, DEADLINE);
+        backup.advance(&mut all, LONGEST_WAIT, &verdict(DEADLINE, true));
         assert_eq!(all.volumes.values().any(is_busy), !creates_volumes);
     }
 }
@@ -208,9 +241,9 @@ fn a_deploy_cancels_no_move() {
         .clone_from(&request);
     let mut backup = waiting(&mut all);
     assert_eq!(all.volumes["db"].request, None);
-    backup.advance(&mut all, LONGEST_WAIT / 2, DEADLINE);
+    backup.advance(&mut all, LONGEST_WAIT / 2, &verdict(DEADLINE, true));
     finish(&mut all, "db", None);
-    backup.advance(&mut all, LONGEST_WAIT / 2 + 1, DEADLINE);
+    backup.advance(&mut all, LONGEST_WAIT / 2 + 1, &verdict(DEADLINE, true));
     assert!(backup.warning.unwrap().contains("files (another operation"));
     assert_eq!(all.volumes["files"].request, request);
 }
