@@ -11,6 +11,7 @@ pub const NOT_ACCEPTED: &str = "risk_not_accepted";
 /// The code of the refusal of a request whose confirmed plan is no longer the present one.
 pub const PLAN_CHANGED: &str = "plan_changed";
 
+pub const BACKUP_AFTER_LOSS: &str = "backup_after_loss";
 pub const BACKUP_FAILED: &str = "backup_failed";
 pub const CHECKOUT_OUTDATED: &str = "checkout_outdated";
 pub const DATA_MISSING: &str = "data_missing";
@@ -41,6 +42,7 @@ pub enum Acceptance {
 /// All kinds of risks. A problem of a deploy's plan is a risk if its code is here.
 #[rustfmt::skip]
 pub const KINDS: &[(&str, Acceptance)] = &[
+    (BACKUP_AFTER_LOSS, Acceptance::Once),
     (BACKUP_FAILED, Acceptance::Once),
     (CHECKOUT_OUTDATED, Acceptance::Once),
     (DATA_MISSING, Acceptance::Yes),

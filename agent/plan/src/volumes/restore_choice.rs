@@ -5,9 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::{duration, list};
 
+use super::backup_retention::Shrinkage;
 use super::records::Volumes;
 use super::restores::{Restores, UndoPoint};
 use super::summary::backup_group;
+use crate::risks::{BACKUP_AFTER_LOSS, Risk};
 
 /// By volume: the times of the backups that can be restored.
 pub type CompleteBackups = BTreeMap<String, BTreeSet<u64>>;
@@ -22,6 +24,28 @@ pub struct RestoreChoice {
     pub notes: Vec<String>,
     /// The volumes that stay unavailable, because their node is lost and they have no such backup.
     pub lost: BTreeSet<String>,
+    /// What the restore must accept.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub risks: Vec<Risk>,
+}
+
+/// The risks of a restore whose backups nobody has named. For each volume, `restored` has its held backups and the
+/// time of the chosen one.
+pub fn loss_risks<'h>(restored: impl IntoIterator<Item = (&'h [Shrinkage], u64)>) -> Vec<Risk> {
+    let losses = restored.into_iter().flat_map(|(held, time)| {
+        held.iter()
+            .filter(move |held| !held.is_rollback && held.backup < time)
+    });
+    let shrunk: BTreeSet<&String> = losses.map(|held| &held.volume).collect();
+    let risk = |name| {
+        Risk::new(
+            BACKUP_AFTER_LOSS,
+            format!(
+                "This backup was made after {name} had suddenly shrunk. To get the lost data back, find the held backup with `swarmer volume ls {name}`, and run `swarmer volume restore {name} --backup ID`."
+            ),
+        )
+    };
+    shrunk.into_iter().map(risk).collect()
 }
 
 /// The newest time at which all of these backups exist. Volumes without any backup do not count.
@@ -135,5 +159,34 @@ impl Restores {
         let backup = latest.map(|point| point.backup);
         points.retain(|_, point| Some(point.backup) == backup);
         points
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::BackupSize;
+    use super::*;
+
+    #[test]
+    fn only_a_backup_from_after_a_held_loss_is_a_risk() {
+        let size = BackupSize {
+            time: 0,
+            bytes: 0,
+            files: None,
+        };
+        for (time, is_rollback, risks) in
+            [(4, false, 0), (5, false, 0), (6, false, 1), (6, true, 0)]
+        {
+            let held = [Shrinkage {
+                volume: "db".to_owned(),
+                backup: 5,
+                before: size,
+                after: size,
+                is_rollback,
+            }];
+            // Each volume of a group has the hold.
+            let found = loss_risks([(&held[..], time), (&held[..], time)]);
+            assert_eq!(found.len(), risks, "{time} {is_rollback}");
+        }
     }
 }

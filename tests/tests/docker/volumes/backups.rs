@@ -357,6 +357,7 @@ fn v3_a_damaged_repository_is_repaired_and_the_backup_before_a_shrinkage_is_held
         .map(words)
         .find(|row| row.ends_with(&["3", "MB", "1", "held"]));
     let held = held.context("no backup is held")?[0];
+    is_refused(&cluster, "volume restore files --yes", "backup_after_loss")?;
     restore_separately_and_in_place(&cluster, held, &filled)?;
     swarmer(&cluster, "volume release files --yes")?;
     ensure!(!swarmer(&cluster, "volume ls files")?.contains("held"));

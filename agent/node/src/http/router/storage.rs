@@ -2,6 +2,7 @@
 
 use swarmer_http::endpoint::{Endpoint, STALE, operator};
 
+use super::applications::ACCEPT;
 use crate::http::swarmer::volumes::{self, backups, pins, replication, restores, several};
 use crate::http::swarmer::{losses, offsite};
 
@@ -35,6 +36,7 @@ pub(super) fn pinned_volumes() -> Vec<Endpoint> {
             .on("PUT", restores::in_place).description("Starts restoring a volume from a backup, which replaces its current data").query(&[
                 ("to", "Node to restore to (default: the volume's node, or any node if that one is unavailable)"),
                 ("time", "Time of the backup to restore, in Unix milliseconds (default: the newest complete backup)"),
+                ACCEPT,
             ]),
         operator("/v1/swarmer/volumes-restore-as/{name}")
             .on("GET", restores::show_separate).description("Returns the progress of a restore into a separate volume").query(&[
@@ -100,11 +102,15 @@ pub(super) fn several_volumes() -> Vec<Endpoint> {
             .on("GET", several::choose_for_stack).description("Returns the backups that a restore of a stack would use").query(&[
                 ("backup", "ID of a backup of one of the volumes (default: the newest moment at which all were backed up)"),
             ])
-            .on("PUT", several::restore_stack).description("Starts restoring a stack's volumes from the backups of these times, which replaces their current data").query(&[TO])
+            .on("PUT", several::restore_stack).description("Starts restoring a stack's volumes from the backups of these times, which replaces their current data").query(&[
+                TO,
+                ("backup", "The ID with which the times were chosen. A named backup is no risk"),
+                ACCEPT,
+            ])
             .body(TIMES),
         operator("/v1/swarmer/volumes-restore-node/{name}")
             .on("GET", several::choose_for_node).description("Returns the backups that a restore of a lost node's volumes would use")
-            .on("PUT", several::restore_node).description("Starts restoring a lost node's volumes on other nodes, from the backups of these times").query(&[TO])
+            .on("PUT", several::restore_node).description("Starts restoring a lost node's volumes on other nodes, from the backups of these times").query(&[TO, ACCEPT])
             .body(TIMES),
         operator("/v1/swarmer/volumes-undo-stack/{name}")
             .on("GET", several::show_undo).description("Returns, for each volume of a stack, its part of the latest restore")

@@ -7,9 +7,11 @@ use serde_json::json;
 use swarmer_api::responses::{StackSummary, VolumeDetails};
 use swarmer_core::model::duration;
 use swarmer_plan::deploys::project::Command;
+use swarmer_plan::risks::{Accepted, Risk};
 use swarmer_plan::stacks::stack_changes::name_in_file;
 use swarmer_plan::volumes::{
     RestoreChoice, RestoreProgress, SeparateRestore, Summary, UndoPoint, UndoState, VolumeJobKind,
+    loss_risks,
 };
 use swarmer_runtime::http_client::{AgentClient, Request, escape};
 use swarmer_runtime::task::clock;
@@ -19,6 +21,7 @@ use crate::client::poll::{self, Poll};
 use crate::client::volumes::{VOLUMES, path, wait_for_job};
 use crate::client::{connect, projects};
 use crate::failure::Failure;
+use crate::terminal::risks::Accept;
 use crate::terminal::{consent, output};
 
 #[derive(Args)]
@@ -45,6 +48,26 @@ pub struct RestoreArguments {
     /// Do not ask for confirmation. Required when there is no terminal
     #[arg(long)]
     pub(super) yes: bool,
+    #[command(flatten)]
+    accept: Accept,
+}
+
+impl RestoreArguments {
+    /// Shows the costs and the risks, and asks once. Returns the codes that the request names.
+    pub(super) fn confirm(
+        &self,
+        act: &str,
+        mut costs: Vec<String>,
+        risks: &[Risk],
+        json: bool,
+    ) -> Result<Accepted, Failure> {
+        if self.yes || !consent::has_terminal() {
+            self.accept.require(risks, self.yes)?;
+        }
+        costs.extend(risks.iter().map(Risk::to_string));
+        consent::confirm(act, &costs, self.yes, json)?;
+        Ok(Accepted::of(risks))
+    }
 }
 
 pub(super) async fn run(
@@ -66,7 +89,10 @@ pub(super) async fn run(
     }
     let mut costs = vec![format!("The backup was made at {}.", when(time))];
     costs.extend(backups::restore_effects(client, &[volume], time).await?);
-    consent::confirm(&format!("Restore {volume}"), &costs, *yes, json)?;
+    // The request names the confirmed backup, so the server cannot tell whether the user has chosen it.
+    let held = details.summary.backup_health.held.as_slice();
+    let risks = loss_risks(arguments.backup.is_none().then_some((held, time)));
+    arguments.confirm(&format!("Restore {volume}"), costs, &risks, json)?;
     let earlier = undo_state(client, volume).await.unwrap_or_default().next;
     connect::ask(
         client,

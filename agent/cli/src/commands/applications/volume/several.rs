@@ -206,11 +206,10 @@ impl Several<'_> {
         costs.retain(|line| !choice.notes.contains(line));
         costs.extend(choice.notes);
         let act = format!("Restore the volumes of {kind} {name}");
-        consent::confirm(&act, &costs, arguments.yes, self.json)?;
+        let accepted = arguments.confirm(&act, costs, &choice.risks, self.json)?;
         let to = escape(arguments.node.as_deref().unwrap_or_default());
-        let mut results = self
-            .carry_out(&format!("{route}?to={to}"), &choice.times)
-            .await?;
+        let route = format!("{route}?to={to}&backup={backup}&accept={accepted}");
+        let mut results = self.carry_out(&route, &choice.times).await?;
         if !self.json && !results.done.is_empty() {
             let services = results
                 .done

@@ -1,10 +1,14 @@
 //! The routes of `swarmer volume restore`: in place, into a separate volume, and the undo.
 
+use std::collections::BTreeMap;
+
 use swarmer_api::responses::VolumeDetails;
 use swarmer_core::model::MemberStatus;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
+use swarmer_plan::risks::Risk;
 use swarmer_plan::volumes::{
     RestoreProgress, SeparateRestore, Volume, VolumeRequest, backup_group, check_separate_name,
+    loss_risks,
 };
 use swarmer_runtime::task::clock;
 
@@ -30,6 +34,26 @@ fn backup_time(api: &Api, request: &Request, name: &str, volume: &Volume) -> Res
             "volume {name} has no such backup: list its backups with `swarmer volume ls {name}`"
         ))
     })
+}
+
+/// The risks of restoring each volume from its backup of that time, unless the request has the parameter that names
+/// a backup.
+pub(super) fn risks(
+    api: &Api,
+    request: &Request,
+    parameter: &str,
+    times: &BTreeMap<String, u64>,
+) -> Result<Vec<Risk>, Problem> {
+    if request.query.some(parameter).is_some() {
+        return Ok(Vec::new());
+    }
+    let state = api.store().state();
+    let mut restored = Vec::new();
+    for (name, time) in times {
+        restored.push((details(&state, name)?.summary.backup_health.held, *time));
+    }
+    let restored = restored.iter().map(|(held, time)| (held.as_slice(), *time));
+    Ok(loss_risks(restored))
 }
 
 /// Whether the volume's node is unreachable, or is no longer a member.
@@ -66,6 +90,8 @@ pub(crate) async fn in_place(api: Api, request: Request) -> Outcome {
     let time = backup_time(&api, &request, name, &volume)?;
     let lost = is_lost(&api, &volume);
     let to = target(&api, &request)?;
+    let risks = risks(&api, &request, "time", &[(name.to_owned(), time)].into())?;
+    request.accepted().check(risks)?;
     record_event(&api, &request, format!("restoring volume {name}")).await;
     ask(&api, name, &VolumeRequest::Restore { time, to, lost }).await
 }

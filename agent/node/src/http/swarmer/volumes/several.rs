@@ -9,7 +9,7 @@ use swarmer_http::base::{Outcome, Problem, Reply, Request};
 use swarmer_plan::volumes::{CompleteBackups, RestoreChoice, Volume, VolumeRequest, Volumes};
 use swarmer_runtime::task::clock;
 
-use super::restores::is_lost;
+use super::restores::{is_lost, risks};
 use super::{details, prepare_move, record_event, target};
 use crate::http::Api;
 use crate::volumes::{pinning, record};
@@ -129,6 +129,7 @@ fn answer(
     let lost =
         left_out.filter(|(name, volume)| !choice.times.contains_key(name) && is_lost(api, volume));
     choice.lost = lost.map(|(name, _)| name).collect();
+    choice.risks = risks(api, request, "backup", &choice.times)?;
     Ok(Reply::json(request.pretty(), &choice))
 }
 
@@ -147,12 +148,16 @@ pub(crate) async fn choose_for_node(api: Api, request: Request) -> Outcome {
     answer(&api, &request, &selection, choice)
 }
 
+fn confirmed_times(request: &Request) -> Result<BTreeMap<String, u64>, Problem> {
+    request.json("the body must give a time for each volume")
+}
+
 /// Makes a request from each volume and time in the body. `request_for` returns `None` if it does not know them.
 fn confirmed(
     request: &Request,
     request_for: impl Fn(&String, u64) -> Option<VolumeRequest>,
 ) -> Result<BTreeMap<String, VolumeRequest>, Problem> {
-    let times: BTreeMap<String, u64> = request.json("the body must give a time for each volume")?;
+    let times = confirmed_times(request)?;
     if times.is_empty() {
         return Err(Problem::bad("the body names no volume"));
     }
@@ -178,6 +183,8 @@ async fn restore(
         let exists = volume.backups.iter().any(|backup| backup.time == time);
         exists.then_some(VolumeRequest::Restore { time, to, lost })
     })?;
+    let risks = risks(api, request, "backup", &confirmed_times(request)?)?;
+    request.accepted().check(risks)?;
     start(api, request, "restoring", &requests, with_stack).await
 }
 
