@@ -23,8 +23,10 @@ pub const LOCAL_DATA_LEFT_BEHIND: &str = "local_data_left_behind";
 pub const NAME_AMBIGUOUS: &str = "name_ambiguous";
 pub const PORT_OF_SSH: &str = "port_of_ssh";
 pub const STACK_CONVERTED: &str = "stack_converted";
+pub const VALUE_REVIVED: &str = "value_revived";
 pub const VARIABLES_OVERRIDDEN: &str = "variables_overridden";
 pub const VARIABLES_VANISHED: &str = "variables_vanished";
+pub const VOLUME_ABANDONED: &str = "volume_abandoned";
 pub const VOLUME_OF_OTHER_STACK: &str = "volume_of_other_stack";
 pub const VOLUME_REPLACED: &str = "volume_replaced";
 
@@ -54,8 +56,10 @@ pub const KINDS: &[(&str, Acceptance)] = &[
     (NAME_AMBIGUOUS, Acceptance::Remembered),
     (PORT_OF_SSH, Acceptance::Remembered),
     (STACK_CONVERTED, Acceptance::Yes),
+    (VALUE_REVIVED, Acceptance::Once),
     (VARIABLES_OVERRIDDEN, Acceptance::Once),
     (VARIABLES_VANISHED, Acceptance::Once),
+    (VOLUME_ABANDONED, Acceptance::Once),
     (VOLUME_OF_OTHER_STACK, Acceptance::Yes),
     (VOLUME_REPLACED, Acceptance::Yes),
 ];

@@ -5,8 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use swarmer_core::model::list;
+use swarmer_plan::risks::VALUE_REVIVED;
 use swarmer_plan::spec::environment::{EnvironmentTemplate, Variables};
+use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::spec::views::SpecView;
+use swarmer_plan::stacks::stack_changes::StackProblem;
 
 use super::environment::{entries, render, render_each};
 use super::interpolation::fill;
@@ -102,10 +106,11 @@ pub fn outdated(stack: &Stack, stored: &Variables) -> BTreeSet<String> {
     changed.map(|(name, _)| name.clone()).collect()
 }
 
-/// One warning for each [`outdated`] variable of a rollback's target, whose environments have the stored values.
+/// One problem for each [`outdated`] variable of a rollback's target, whose environments have the stored values.
+/// It is a risk if the `newest` deploy has replaced the value, unless that value only selects an image.
 #[must_use]
-pub fn rollback_warnings(stack: &Stack, stored: &Variables) -> Vec<String> {
-    let warning = |name: String| {
+pub fn rollback_problems(stack: &Stack, newest: &Stack, stored: &Variables) -> Vec<StackProblem> {
+    let problem = |name: String| {
         let in_environment = users_of(stack, &[name.clone()].into(), stored);
         let affected = stack.services.iter().filter(|(service, spec)| {
             let values = stack.variables_by_service.get(*service);
@@ -120,17 +125,42 @@ pub fn rollback_warnings(stack: &Stack, stored: &Variables) -> Vec<String> {
             })
         });
         let affected = Vec::from_iter(affected.map(|(service, _)| service.as_str()));
+        let is_revived = |service: Option<&str>| {
+            let spec = service.and_then(|service| stack.services.get(service));
+            let tag = spec.and_then(|spec| ImageRef(SpecView(spec).image()).tag());
+            deployed_value(stack, service, &name).is_some_and(|earlier| {
+                deployed_value(newest, service, &name) != Some(earlier)
+                    && !tag.is_some_and(|tag| !earlier.is_empty() && tag.contains(earlier))
+            })
+        };
+        let is_risk = affected.iter().any(|service| is_revived(Some(service)))
+            || affected.is_empty() && is_revived(None);
         let services = if affected.is_empty() {
             "the stack".to_owned()
         } else {
             list(&affected)
         };
-        format!(
+        let what = format!(
             "this rollback gives {services} an earlier value of {name}, not the stored one: the project uses \
              that variable outside `environment`, where only `swarmer up` applies the stored value"
-        )
+        );
+        let code = if is_risk {
+            VALUE_REVIVED
+        } else {
+            StackProblem::NOTE
+        };
+        StackProblem {
+            subject: Some(name),
+            ..StackProblem::warning(code, what)
+        }
     };
-    outdated(stack, stored).into_iter().map(warning).collect()
+    outdated(stack, stored).into_iter().map(problem).collect()
+}
+
+/// The value from which a service was made, or else the stack.
+fn deployed_value<'s>(stack: &'s Stack, service: Option<&str>, name: &str) -> Option<&'s str> {
+    let own = service.and_then(|service| stack.variables_by_service.get(service)?.get(name));
+    own.or_else(|| stack.other_variables.get(name))?.as_deref()
 }
 
 fn has_outside_environment(json: &Value, part: &str) -> bool {

@@ -1,5 +1,8 @@
 //! Builds the stack definition for a rollback to an earlier deploy, and rolls a failed deploy back automatically.
 
+use std::collections::BTreeSet;
+
+use swarmer_compose::variable_changes::rollback_problems;
 use swarmer_core::model::duration;
 use swarmer_plan::deploys::project::{Command, PROJECTS};
 use swarmer_plan::deploys::releases::Releases;
@@ -8,7 +11,7 @@ use swarmer_plan::deploys::verdict::{Verdict, Verdicts, rollback_timeout, verdic
 use swarmer_plan::deploys::{Deploy, History, Progress};
 use swarmer_plan::spec::environment::Variables;
 use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::stacks::rollback::{is_same_version, jobs};
+use swarmer_plan::stacks::rollback::{abandoned_data, is_same_version, jobs};
 use swarmer_plan::stacks::stack_changes::{Act, ServiceChanges, StackPlan, StackProblem};
 use swarmer_runtime::task::clock;
 
@@ -91,10 +94,12 @@ impl Deploys {
         content.options.context.back = Some(RollbackOptions { rescaled });
         content.options.by_deployer = deployed.options.by_deployer;
         let (mut plan, _) = Box::pin(self.checked_plan(&mut content)).await?;
+        plan.back_to = Some(target);
+        Box::pin(self.add_rollback_risks(&content.stack, &mut plan)).await?;
+        plan.mark_risks(false, &BTreeSet::new());
         if let Some(why) = undo::objection(&plan, target, kept.as_ref()) {
             return Ok(Some(why));
         }
-        plan.back_to = Some(target);
         let present = self.present(stack).await?;
         self.record_owners(&content, &present.services).await?;
         self.enqueue(&content, &plan, failed.operator, &own).await?;
@@ -150,7 +155,34 @@ impl Deploys {
         Some(newest.number)
     }
 
-    /// Warns that a rollback undoes no variables, and refuses one that would only wait for its timeout.
+    /// Adds to the plan the older data and the replaced values to which a rollback returns.
+    async fn add_rollback_risks(
+        &self,
+        target: &Stack,
+        plan: &mut StackPlan,
+    ) -> Result<(), DeployError> {
+        let (history, _) = self.history(&target.name)?;
+        let mut newest = Stack::default();
+        // A recovery may have lost the newest definition, and must not prevent a rollback.
+        if let Some(deploy) = history.deploys.last()
+            && let Ok(content) = self.content(deploy).await
+        {
+            newest = content.into_whole().stack;
+        }
+        let stored = self.variables(&target.name, None)?.values;
+        if !stored.is_empty() {
+            plan.problems
+                .extend(rollback_problems(target, &newest, &stored));
+        }
+        let mut present = self.present(&target.name).await?.services;
+        if present.is_empty() {
+            present = newest.services;
+        }
+        plan.problems.extend(abandoned_data(target, &present));
+        Ok(())
+    }
+
+    /// Adds the risks, warns that a rollback undoes no variables, and refuses one that would only wait for its timeout.
     /// `is_settled`: the plan changes nothing, and all services run.
     pub(super) async fn check_rollback(
         &self,
@@ -159,6 +191,7 @@ impl Deploys {
         is_settled: bool,
     ) -> Result<(), DeployError> {
         let name = &content.stack.name;
+        Box::pin(self.add_rollback_risks(&content.stack, plan)).await?;
         let undone = self.last_change_of_variables(name).await;
         let advice =
             undone.map(|number| DeployError::OnlyVariables(name.clone(), number).to_string());

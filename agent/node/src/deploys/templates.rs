@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use swarmer_compose::environment::{borrow_templates, render};
-use swarmer_compose::variable_changes::{end_overrides, rollback_warnings};
+use swarmer_compose::variable_changes::end_overrides;
 use swarmer_plan::deploys::verdict::Verdicts;
 use swarmer_plan::policy::{Cluster, Owners, Policy, host_access};
 use swarmer_plan::spec::environment::{TemplateAuthor, Variables};
@@ -29,7 +29,6 @@ pub(super) fn render_earlier(
     if !stored.is_empty() {
         borrow_templates(stack, newest, stored);
         render(stack, stored).map_err(DeployError::Invalid)?;
-        stack.notes.extend(rollback_warnings(stack, stored));
     }
     Ok(())
 }

@@ -285,7 +285,8 @@ impl Deploys {
         if content.options.context.follows != Some(failed.number) {
             return Err(DeployError::Superseded);
         }
-        let (plan, _) = Box::pin(self.checked_plan(&mut content)).await?;
+        let (mut plan, _) = Box::pin(self.checked_plan(&mut content)).await?;
+        plan.mark_risks(false, &BTreeSet::new());
         // A deploy that has failed before its first write leaves only the stored values to undo.
         if let Some(why) = undo::objection(&plan, failed.number, None)
             && plan.changes()

@@ -98,6 +98,10 @@ pub fn objection(plan: &StackPlan, target: u64, kept: Option<&BTreeSet<String>>)
     if let Some(problem) = plan.problems.iter().find(|problem| problem.fails) {
         return Some(problem.what.clone());
     }
+    if let Some(risk) = plan.risks().first() {
+        let what = risk.what.trim_end_matches('.');
+        return Some(format!("of the risk {}: {what}", risk.code));
+    }
     let changed = plan
         .services
         .iter()
@@ -157,6 +161,8 @@ mod tests {
     use super::super::tests::deploy;
     use super::super::verdict::Verdict;
     use super::*;
+    use crate::risks::VALUE_REVIVED;
+    use crate::stacks::stack_changes::StackProblem;
 
     /// The second deploy changes a database, a job and a web service, and creates a cache.
     fn undo(attempted: &[&str], is_retried: bool) -> Result<Undo, String> {
@@ -217,6 +223,20 @@ mod tests {
             let declined = undo(attempted, is_retried).unwrap_err();
             assert!(declined.ends_with(why), "{declined}");
         }
+    }
+
+    #[test]
+    fn k1_an_automatic_rollback_accepts_no_risk() {
+        let mut plan = StackPlan {
+            made: vec!["network shop_default".to_owned()],
+            problems: vec![StackProblem::warning(VALUE_REVIVED, "Why.".to_owned())],
+            ..StackPlan::default()
+        };
+        plan.mark_risks(false, &BTreeSet::new());
+        let why = objection(&plan, 1, None);
+        assert_eq!(why.as_deref(), Some("of the risk value_revived: Why"));
+        plan.problems.clear();
+        assert_eq!(objection(&plan, 1, None), None);
     }
 
     #[test]

@@ -90,7 +90,7 @@ pub fn holds_served_files(mount: MountView) -> bool {
     .contains(&name)
 }
 
-fn data_mounts(spec: &Value) -> impl Iterator<Item = MountView<'_>> {
+pub(crate) fn data_mounts(spec: &Value) -> impl Iterator<Item = MountView<'_>> {
     SpecView(spec).mounts().filter(|mount| {
         let source = mount.source();
         let is_storage = !source.is_empty() && !source.ends_with(".sock");

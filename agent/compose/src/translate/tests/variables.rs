@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use swarmer_plan::risks::VALUE_REVIVED;
 use swarmer_plan::spec::environment::Variables;
 use swarmer_plan::spec::stack::Stack;
 
 use super::Case;
 use crate::environment::{borrow_templates, render};
-use crate::variable_changes::{Applied, Change, rollback_warnings, undeployed, users_of};
+use crate::variable_changes::{Applied, Change, rollback_problems, undeployed, users_of};
 use crate::{read_env_file, write_env_file};
 
 const PROJECT: &str = "
@@ -258,14 +259,34 @@ services:
     );
     case.stored = Some(variables("PASSWORD=leaked"));
     let mut stack = case.done().stack;
-    assert!(rollback_warnings(&stack, &variables("PASSWORD=leaked")).is_empty());
+    assert!(rollback_problems(&stack, &stack, &variables("PASSWORD=leaked")).is_empty());
     let stored = variables("PASSWORD=rotated");
     render(&mut stack, &stored).unwrap();
-    let [warning] = &rollback_warnings(&stack, &stored)[..] else {
-        panic!("there is not exactly one warning");
+    let [problem] = &rollback_problems(&stack, &stack, &stored)[..] else {
+        panic!("there is not exactly one problem");
     };
+    let warning = &problem.what;
     assert!(warning.contains("gives shop_cache and shop_queue an earlier value of PASSWORD"));
     assert!(!warning.contains("leaked") && !warning.contains("rotated"));
+}
+
+#[test]
+fn d6_a_rollback_that_revives_a_replaced_value_is_a_risk() {
+    let deployed = |values: &str| {
+        let mut case = Case::new("services: {web: {image: 'web:${TAG}', command: 'serve ${KEY}'}}");
+        case.stored = Some(variables(values));
+        case.done().stack
+    };
+    let target = deployed("TAG=1.4 KEY=leaked");
+    for (newest, stored, is_risk) in [
+        ("TAG=1.4 KEY=new", "TAG=1.4 KEY=new", true),
+        ("TAG=1.4 KEY=leaked", "TAG=1.4 KEY=new", false),
+        ("TAG=1.5 KEY=leaked", "TAG=1.5 KEY=leaked", false),
+    ] {
+        let problems = rollback_problems(&target, &deployed(newest), &variables(stored));
+        let found = Vec::from_iter(problems.iter().map(|problem| problem.code == VALUE_REVIVED));
+        assert_eq!(found, [is_risk], "{newest}");
+    }
 }
 
 #[test]
