@@ -182,8 +182,8 @@ impl Deploys {
         Ok(())
     }
 
-    /// Adds the risks, warns that a rollback undoes no variables, and refuses one that would only wait for its timeout.
-    /// `is_settled`: the plan changes nothing, and all services run.
+    /// Adds the risks, warns that a rollback undoes no variables, and refuses one that changes no service,
+    /// unless it ends a deploy or its target runs already. `is_settled`: the plan changes nothing, and all services run.
     pub(super) async fn check_rollback(
         &self,
         content: &Content,
@@ -223,6 +223,13 @@ impl Deploys {
             );
             plan.problems
                 .push(StackProblem::failure("rollback_changes_nothing", what));
+        } else if changes_nothing && newest.is_some_and(|newest| is_other_release(newest, plan)) {
+            let advice = advice.unwrap_or_else(|| {
+                format!("choose another deploy from `swarmer stack history {name}`")
+            });
+            let what = format!("this rollback would change no service; {advice}");
+            plan.problems
+                .push(StackProblem::failure("rollback_changes_nothing", what));
         } else {
             plan.problems
                 .extend(advice.map(|what| StackProblem::warning("variables_kept", what)));
@@ -255,6 +262,8 @@ impl Deploys {
             },
         }?;
         let mut content = self.content(found).await?.into_whole();
+        let mut unwanted = undo::added_since(&history, found.number);
+        unwanted.retain(|name| !content.stack.services.contains_key(name));
         content.options = StackOptions {
             context: DeployContext {
                 inherited_logins: content.options.logins.values().cloned().collect(),
@@ -267,7 +276,7 @@ impl Deploys {
             settings: content.options.settings,
             may_finish: content.options.may_finish,
             skipped: jobs(&content.stack),
-
+            unwanted,
             ..StackOptions::default()
         };
         if run_jobs {
@@ -300,6 +309,11 @@ impl Deploys {
         }
         Ok((content, found.number))
     }
+}
+
+/// Whether the newest deploy has succeeded, and is neither the rollback's target nor a rollback to it.
+fn is_other_release(newest: &Deploy, plan: &StackPlan) -> bool {
+    newest.ran && ![Some(newest.number), newest.back_to].contains(&plan.back_to)
 }
 
 fn jobs_since(history: &History, verdicts: &Verdicts, target: &Deploy) -> Vec<String> {

@@ -1,6 +1,6 @@
 //! Decides whether a failed deploy is rolled back automatically, and what that rollback undoes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
@@ -121,6 +121,24 @@ pub fn objection(plan: &StackPlan, target: u64, kept: Option<&BTreeSet<String>>)
     (!plan.changes()).then(|| format!("its services still have the definitions of deploy {target}"))
 }
 
+/// The services that were added after the deploy `target`, which a rollback therefore removes. A service that
+/// already ran then stays, even if that deploy's file lacks it.
+#[must_use]
+pub fn added_since(history: &History, target: u64) -> BTreeSet<String> {
+    let mut first_acts = BTreeMap::new();
+    for deploy in history
+        .deploys
+        .iter()
+        .filter(|deploy| deploy.number > target)
+    {
+        for change in &deploy.changes {
+            first_acts.entry(&change.service).or_insert(change.act);
+        }
+    }
+    first_acts.retain(|_, act| *act == Act::Create);
+    first_acts.into_keys().cloned().collect()
+}
+
 /// The jobs that ran after the deploy `target`, each with the number of its deploy.
 pub fn jobs_since<'h>(
     history: &'h History,
@@ -237,6 +255,33 @@ mod tests {
         assert_eq!(why.as_deref(), Some("of the risk value_revived: Why"));
         plan.problems.clear();
         assert_eq!(objection(&plan, 1, None), None);
+    }
+
+    #[test]
+    fn a_rollback_removes_only_the_services_that_came_after_its_target() {
+        let mut history = History::default();
+        for (service, act) in [
+            ("db", Act::Create),
+            ("web", Act::Create),
+            ("db", Act::Remove),
+            ("db", Act::Create),
+            ("api", Act::Create),
+            ("api", Act::Update),
+        ] {
+            let changes = vec![Changed {
+                service: service.to_owned(),
+                act,
+                keys: String::new(),
+            }];
+            history.add(Deploy {
+                changes,
+                ..deploy(history.next(), Progress::Done)
+            });
+        }
+        for (target, added) in [(1, "api web"), (2, "api"), (3, "api db"), (5, "")] {
+            let found = Vec::from_iter(added_since(&history, target));
+            assert_eq!(found.join(" "), added, "{target}");
+        }
     }
 
     #[test]

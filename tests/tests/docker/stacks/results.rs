@@ -155,7 +155,7 @@ fn a_failed_migration_leaves_the_old_version(stack: &Stack<'_>) -> Result<()> {
     let found = process::output(search.args(["-rlaF", "no table 42"]).arg(data))?;
     ensure!(found.stdout.is_empty(), "the log is stored in clear text");
     let back = stack.swarmer("stack rollback order --yes --timeout 1m")?;
-    says(&back, true, &["order was rolled back to deploy 1"])?;
+    says(&back, true, &["order already runs deploy 1"])?;
     stack.has_results(&["succeeded", "failed", "succeeded"])
 }
 

@@ -128,5 +128,10 @@ pub(super) fn check_one_service(cluster: &Cluster) -> Result<()> {
         ];
         ensure!(found == expected, "{line}: {found:?}");
     }
+    project.compose(json!({ "services": { "web": service, "db": service, "added": service } }))?;
+    project.run("up")?;
+    project.run("stack rollback --yes")?;
+    let services = project.docker("service ls")?;
+    ensure!(!services.contains("single_added"), "{services}");
     Ok(())
 }

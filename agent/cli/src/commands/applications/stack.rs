@@ -60,7 +60,7 @@ pub struct Rollback {
     /// Also restore that deploy's secrets
     #[arg(long)]
     secrets: bool,
-    /// Remove services that were added after the earlier deploy
+    /// Also remove the services that the earlier deploy's file lacks, but that no later deploy has added
     #[arg(long)]
     prune: bool,
     /// Show what would change, and change nothing
@@ -331,7 +331,11 @@ async fn roll_back_once(rollback: &Rollback, connect: &Connect<'_>) -> Result<()
         usize::from(wanted.is_none()),
     );
     let plan = stack.begin(&query, &body).await?;
-    let success = format!("{name} was rolled back to deploy {number}");
+    let success = if plan.changes() {
+        format!("{name} was rolled back to deploy {number}")
+    } else {
+        format!("No service was changed: {name} already runs deploy {number}")
+    };
     stack.finish(&plan, &success).await
 }
 

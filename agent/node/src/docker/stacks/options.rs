@@ -41,8 +41,8 @@ pub struct StackOptions {
     /// These services get no login from `logins`, and keep the one that the Swarm has.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub withheld_logins: BTreeSet<String>,
-    /// These services are removed even without `prune`: the orphans of `swarmer up`, or the services that a
-    /// rollback's failed deploy has created.
+    /// These services are removed even without `prune`: the orphans of `swarmer up`, or the services that were
+    /// added after a rollback's target.
     pub unwanted: BTreeSet<String>,
     /// The jobs that a rollback does not run, and the unchanged services that it does not wait for.
     pub skipped: BTreeSet<String>,
