@@ -11,6 +11,8 @@ pub const NOT_ACCEPTED: &str = "risk_not_accepted";
 /// The code of the refusal of a request whose confirmed plan is no longer the present one.
 pub const PLAN_CHANGED: &str = "plan_changed";
 
+pub const BACKUP_AFTER_LOSS: &str = "backup_after_loss";
+pub const BACKUP_FAILED: &str = "backup_failed";
 pub const CHECKOUT_OUTDATED: &str = "checkout_outdated";
 pub const DATA_MISSING: &str = "data_missing";
 pub const DATA_NOT_PINNED: &str = "data_not_pinned";
@@ -24,8 +26,10 @@ pub const NAME_AMBIGUOUS: &str = "name_ambiguous";
 pub const PORT_OF_SSH: &str = "port_of_ssh";
 pub const SERVICE_OUTSIDE_PROJECT: &str = "service_outside_project";
 pub const STACK_CONVERTED: &str = "stack_converted";
+pub const VALUE_REVIVED: &str = "value_revived";
 pub const VARIABLES_OVERRIDDEN: &str = "variables_overridden";
 pub const VARIABLES_VANISHED: &str = "variables_vanished";
+pub const VOLUME_ABANDONED: &str = "volume_abandoned";
 pub const VOLUME_OF_OTHER_STACK: &str = "volume_of_other_stack";
 pub const VOLUME_REPLACED: &str = "volume_replaced";
 pub const WRITER_ADDED: &str = "writer_added";
@@ -44,6 +48,8 @@ pub enum Acceptance {
 /// All kinds of risks. A problem of a deploy's plan is a risk if its code is here.
 #[rustfmt::skip]
 pub const KINDS: &[(&str, Acceptance)] = &[
+    (BACKUP_AFTER_LOSS, Acceptance::Once),
+    (BACKUP_FAILED, Acceptance::Once),
     (CHECKOUT_OUTDATED, Acceptance::Once),
     (DATA_MISSING, Acceptance::Yes),
     (DATA_NOT_PINNED, Acceptance::Yes),
@@ -57,8 +63,10 @@ pub const KINDS: &[(&str, Acceptance)] = &[
     (PORT_OF_SSH, Acceptance::Remembered),
     (SERVICE_OUTSIDE_PROJECT, Acceptance::Yes),
     (STACK_CONVERTED, Acceptance::Yes),
+    (VALUE_REVIVED, Acceptance::Once),
     (VARIABLES_OVERRIDDEN, Acceptance::Once),
     (VARIABLES_VANISHED, Acceptance::Once),
+    (VOLUME_ABANDONED, Acceptance::Once),
     (VOLUME_OF_OTHER_STACK, Acceptance::Yes),
     (VOLUME_REPLACED, Acceptance::Yes),
     (WRITER_ADDED, Acceptance::Yes),

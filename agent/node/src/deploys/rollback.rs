@@ -1,5 +1,8 @@
 //! Builds the stack definition for a rollback to an earlier deploy, and rolls a failed deploy back automatically.
 
+use std::collections::BTreeSet;
+
+use swarmer_compose::variable_changes::rollback_problems;
 use swarmer_core::model::duration;
 use swarmer_plan::deploys::project::{Command, PROJECTS};
 use swarmer_plan::deploys::releases::Releases;
@@ -8,7 +11,7 @@ use swarmer_plan::deploys::verdict::{Verdict, Verdicts, rollback_timeout, verdic
 use swarmer_plan::deploys::{Deploy, History, Progress};
 use swarmer_plan::spec::environment::Variables;
 use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::stacks::rollback::{is_same_version, jobs};
+use swarmer_plan::stacks::rollback::{abandoned_data, is_same_version, jobs};
 use swarmer_plan::stacks::stack_changes::{Act, ServiceChanges, StackPlan, StackProblem};
 use swarmer_runtime::task::clock;
 
@@ -59,6 +62,7 @@ impl Deploys {
         let own = Verdict {
             undoes: Some(failed.number),
             has_default_timeout: verdict.has_default_timeout,
+            accepts_failed_backup: verdict.accepts_failed_backup,
             ..Verdict::new(clock::unix_millis(), rollback_timeout(verdict.timeout()))
         };
         if let Some(variables) = &verdict.variables {
@@ -90,10 +94,12 @@ impl Deploys {
         content.options.context.back = Some(RollbackOptions { rescaled });
         content.options.by_deployer = deployed.options.by_deployer;
         let (mut plan, _) = Box::pin(self.checked_plan(&mut content)).await?;
+        plan.back_to = Some(target);
+        Box::pin(self.add_rollback_risks(&content.stack, &mut plan)).await?;
+        plan.mark_risks(false, &BTreeSet::new());
         if let Some(why) = undo::objection(&plan, target, kept.as_ref()) {
             return Ok(Some(why));
         }
-        plan.back_to = Some(target);
         let present = self.present(stack).await?;
         self.record_owners(&content, &present.services).await?;
         self.enqueue(&content, &plan, failed.operator, &own).await?;
@@ -149,8 +155,35 @@ impl Deploys {
         Some(newest.number)
     }
 
-    /// Warns that a rollback undoes no variables, and refuses one that would only wait for its timeout.
-    /// `is_settled`: the plan changes nothing, and all services run.
+    /// Adds to the plan the older data and the replaced values to which a rollback returns.
+    async fn add_rollback_risks(
+        &self,
+        target: &Stack,
+        plan: &mut StackPlan,
+    ) -> Result<(), DeployError> {
+        let (history, _) = self.history(&target.name)?;
+        let mut newest = Stack::default();
+        // A recovery may have lost the newest definition, and must not prevent a rollback.
+        if let Some(deploy) = history.deploys.last()
+            && let Ok(content) = self.content(deploy).await
+        {
+            newest = content.into_whole().stack;
+        }
+        let stored = self.variables(&target.name, None)?.values;
+        if !stored.is_empty() {
+            plan.problems
+                .extend(rollback_problems(target, &newest, &stored));
+        }
+        let mut present = self.present(&target.name).await?.services;
+        if present.is_empty() {
+            present = newest.services;
+        }
+        plan.problems.extend(abandoned_data(target, &present));
+        Ok(())
+    }
+
+    /// Adds the risks, warns that a rollback undoes no variables, and refuses one that changes no service,
+    /// unless it ends a deploy or its target runs already. `is_settled`: the plan changes nothing, and all services run.
     pub(super) async fn check_rollback(
         &self,
         content: &Content,
@@ -158,6 +191,7 @@ impl Deploys {
         is_settled: bool,
     ) -> Result<(), DeployError> {
         let name = &content.stack.name;
+        Box::pin(self.add_rollback_risks(&content.stack, plan)).await?;
         let undone = self.last_change_of_variables(name).await;
         let advice =
             undone.map(|number| DeployError::OnlyVariables(name.clone(), number).to_string());
@@ -187,6 +221,13 @@ impl Deploys {
             let what = format!(
                 "this rollback would change no service, and {name} is not healthy; {advice}"
             );
+            plan.problems
+                .push(StackProblem::failure("rollback_changes_nothing", what));
+        } else if changes_nothing && newest.is_some_and(|newest| is_other_release(newest, plan)) {
+            let advice = advice.unwrap_or_else(|| {
+                format!("choose another deploy from `swarmer stack history {name}`")
+            });
+            let what = format!("this rollback would change no service; {advice}");
             plan.problems
                 .push(StackProblem::failure("rollback_changes_nothing", what));
         } else {
@@ -221,6 +262,8 @@ impl Deploys {
             },
         }?;
         let mut content = self.content(found).await?.into_whole();
+        let mut unwanted = undo::added_since(&history, found.number);
+        unwanted.retain(|name| !content.stack.services.contains_key(name));
         content.options = StackOptions {
             context: DeployContext {
                 inherited_logins: content.options.logins.values().cloned().collect(),
@@ -233,7 +276,7 @@ impl Deploys {
             settings: content.options.settings,
             may_finish: content.options.may_finish,
             skipped: jobs(&content.stack),
-
+            unwanted,
             ..StackOptions::default()
         };
         if run_jobs {
@@ -266,6 +309,11 @@ impl Deploys {
         }
         Ok((content, found.number))
     }
+}
+
+/// Whether the newest deploy has succeeded, and is neither the rollback's target nor a rollback to it.
+fn is_other_release(newest: &Deploy, plan: &StackPlan) -> bool {
+    newest.ran && ![Some(newest.number), newest.back_to].contains(&plan.back_to)
 }
 
 fn jobs_since(history: &History, verdicts: &Verdicts, target: &Deploy) -> Vec<String> {

@@ -1,6 +1,6 @@
 //! Decides whether a failed deploy is rolled back automatically, and what that rollback undoes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
@@ -98,6 +98,10 @@ pub fn objection(plan: &StackPlan, target: u64, kept: Option<&BTreeSet<String>>)
     if let Some(problem) = plan.problems.iter().find(|problem| problem.fails) {
         return Some(problem.what.clone());
     }
+    if let Some(risk) = plan.risks().first() {
+        let what = risk.what.trim_end_matches('.');
+        return Some(format!("of the risk {}: {what}", risk.code));
+    }
     let changed = plan
         .services
         .iter()
@@ -115,6 +119,24 @@ pub fn objection(plan: &StackPlan, target: u64, kept: Option<&BTreeSet<String>>)
         return Some(cannot_revert(&plan.irreversible));
     }
     (!plan.changes()).then(|| format!("its services still have the definitions of deploy {target}"))
+}
+
+/// The services that were added after the deploy `target`, which a rollback therefore removes. A service that
+/// already ran then stays, even if that deploy's file lacks it.
+#[must_use]
+pub fn added_since(history: &History, target: u64) -> BTreeSet<String> {
+    let mut first_acts = BTreeMap::new();
+    for deploy in history
+        .deploys
+        .iter()
+        .filter(|deploy| deploy.number > target)
+    {
+        for change in &deploy.changes {
+            first_acts.entry(&change.service).or_insert(change.act);
+        }
+    }
+    first_acts.retain(|_, act| *act == Act::Create);
+    first_acts.into_keys().cloned().collect()
 }
 
 /// The jobs that ran after the deploy `target`, each with the number of its deploy.
@@ -136,10 +158,12 @@ pub fn jobs_since<'h>(
 
 /// A deploy that 0.2.0 stored has no record of the services that it has written.
 fn may_have_written(verdicts: &Verdicts, deploy: &Deploy, service: &str) -> bool {
-    let attempted = verdicts
-        .0
-        .get(&deploy.number)
-        .map(|verdict| &verdict.attempted);
+    let verdict = verdicts.0.get(&deploy.number);
+    let backup = verdict.and_then(|verdict| verdict.backup.as_ref());
+    if backup.is_some_and(|backup| !backup.is_over) {
+        return false;
+    }
+    let attempted = verdict.map(|verdict| &verdict.attempted);
     let attempted = attempted.filter(|all| !all.is_empty() && deploy.progress != Progress::Done);
     attempted.is_none_or(|all| all.contains(service))
 }
@@ -155,6 +179,8 @@ mod tests {
     use super::super::tests::deploy;
     use super::super::verdict::Verdict;
     use super::*;
+    use crate::risks::VALUE_REVIVED;
+    use crate::stacks::stack_changes::StackProblem;
 
     /// The second deploy changes a database, a job and a web service, and creates a cache.
     fn undo(attempted: &[&str], is_retried: bool) -> Result<Undo, String> {
@@ -214,6 +240,47 @@ mod tests {
         ] {
             let declined = undo(attempted, is_retried).unwrap_err();
             assert!(declined.ends_with(why), "{declined}");
+        }
+    }
+
+    #[test]
+    fn k1_an_automatic_rollback_accepts_no_risk() {
+        let mut plan = StackPlan {
+            made: vec!["network shop_default".to_owned()],
+            problems: vec![StackProblem::warning(VALUE_REVIVED, "Why.".to_owned())],
+            ..StackPlan::default()
+        };
+        plan.mark_risks(false, &BTreeSet::new());
+        let why = objection(&plan, 1, None);
+        assert_eq!(why.as_deref(), Some("of the risk value_revived: Why"));
+        plan.problems.clear();
+        assert_eq!(objection(&plan, 1, None), None);
+    }
+
+    #[test]
+    fn a_rollback_removes_only_the_services_that_came_after_its_target() {
+        let mut history = History::default();
+        for (service, act) in [
+            ("db", Act::Create),
+            ("web", Act::Create),
+            ("db", Act::Remove),
+            ("db", Act::Create),
+            ("api", Act::Create),
+            ("api", Act::Update),
+        ] {
+            let changes = vec![Changed {
+                service: service.to_owned(),
+                act,
+                keys: String::new(),
+            }];
+            history.add(Deploy {
+                changes,
+                ..deploy(history.next(), Progress::Done)
+            });
+        }
+        for (target, added) in [(1, "api web"), (2, "api"), (3, "api db"), (5, "")] {
+            let found = Vec::from_iter(added_since(&history, target));
+            assert_eq!(found.join(" "), added, "{target}");
         }
     }
 
