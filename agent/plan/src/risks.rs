@@ -12,6 +12,7 @@ pub const NOT_ACCEPTED: &str = "risk_not_accepted";
 pub const PLAN_CHANGED: &str = "plan_changed";
 
 pub const CHECKOUT_OUTDATED: &str = "checkout_outdated";
+pub const DATA_IN_SOURCE_MOUNT: &str = "data_in_source_mount";
 pub const DATA_MISSING: &str = "data_missing";
 pub const ENV_FILE_OF_OTHER_STACK: &str = "env_file_of_other_stack";
 pub const HOST_DROPPED: &str = "host_dropped";
@@ -41,6 +42,7 @@ pub enum Acceptance {
 #[rustfmt::skip]
 pub const KINDS: &[(&str, Acceptance)] = &[
     (CHECKOUT_OUTDATED, Acceptance::Once),
+    (DATA_IN_SOURCE_MOUNT, Acceptance::Remembered),
     (DATA_MISSING, Acceptance::Yes),
     (ENV_FILE_OF_OTHER_STACK, Acceptance::Remembered),
     (HOST_DROPPED, Acceptance::Once),

@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarmer_plan::spec::choices::{Choices, MountKind};
 
-use super::classify::{self, is_source_code, names_a_file};
+use super::classify::{self, is_data_in_source, is_source_code, names_a_file};
 use super::context::Context;
 use super::mounts::ServiceMount;
 use super::names::below;
+use super::source_data::{self, SourceData};
 use super::survey::Survey;
 
 /// A bind mount that may be data or configuration.
@@ -36,6 +37,7 @@ pub(super) struct Binds {
     pub(super) decided: BTreeMap<String, Bind>,
     pub(super) questions: Vec<MountQuestion>,
     pub(super) keys: BTreeSet<String>,
+    pub(super) source_data: Vec<SourceData>,
 }
 
 /// Decides about each bind mount, records the decisions in `choices`, and removes the mounts that are left out.
@@ -51,6 +53,7 @@ pub(super) fn decide(
             .collect(),
         ..Binds::default()
     };
+    let mut source_mounts = Vec::new();
     // A directory is sorted before its files, which are left out together with it.
     for key in binds.keys.clone() {
         let chosen = choices.mounts.get(&key).copied();
@@ -62,7 +65,12 @@ pub(super) fn decide(
             continue;
         };
         let survey = Survey::of(context.inputs.files, &first.mount.source);
-        let has_source_mount = chosen.is_none() && omit_source_code(context, mounts, &key, &survey);
+        let omitted = match chosen {
+            None => omit_source_code(context, mounts, &key, &survey),
+            Some(_) => Vec::new(),
+        };
+        let has_source_mount = !omitted.is_empty();
+        source_mounts.extend(omitted);
         let users = mounts
             .iter()
             .filter(|mount| mount.key.as_ref() == Some(&key));
@@ -109,17 +117,18 @@ pub(super) fn decide(
     }
     drop_covered_image_volumes(mounts);
     warn_of_nested_data(context, &binds);
+    binds.source_data = source_data::find(context.inputs.files, &source_mounts, mounts);
     binds
 }
 
 /// Leaves out the mounts of this path that replace a built image's code, and the mounts below them that only
-/// serve development. Returns whether there were any.
-fn omit_source_code(
+/// serve development. Returns the former.
+fn omit_source_code<'t>(
     context: &Context<'_>,
-    mounts: &mut Vec<ServiceMount<'_>>,
+    mounts: &mut Vec<ServiceMount<'t>>,
     key: &str,
     survey: &Survey,
-) -> bool {
+) -> Vec<ServiceMount<'t>> {
     let is_omitted = |candidate: &mut ServiceMount<'_>| {
         let mount = &candidate.mount;
         let build = candidate.build_context.as_deref();
@@ -147,17 +156,19 @@ fn omit_source_code(
             }
             let is_same_file =
                 below(&mount.mount.source, &code.mount.source) == Some(path) && names_a_file(path);
-            if mount.is_anonymous() || is_same_file {
+            let is_left_out =
+                is_same_file || mount.is_anonymous() && !is_data_in_source(path, true);
+            if is_left_out {
                 let text = format!(
                     "the mount at {} is left out with the source directory above it",
                     mount.mount.target
                 );
                 context.notes.warn(service, text);
             }
-            !mount.is_anonymous() && !is_same_file
+            !is_left_out
         });
     }
-    !omitted.is_empty()
+    omitted
 }
 
 /// An image's `VOLUME` needs a volume only if no other mount remains at its path.

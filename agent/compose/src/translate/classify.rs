@@ -16,6 +16,9 @@ const FILE_EXTENSIONS: &str = "crt html key lock log pem sh sql txt";
 const STATE_FILES: &str = "PG_VERSION ibdata1 WiredTiger acme.json";
 const CODE_DIRECTORIES: &str = "src app lib";
 const DATA_DIRECTORIES: &str = "uploads storage media logs backups";
+/// What looks like data in these parts of a checkout belongs to a dependency, a test or a file manager.
+const NOT_APPLICATION_DATA: &str =
+    "node_modules vendor venv target docs test tests testdata spec fixtures Thumbs.db";
 
 fn is_one_of(words: &str, word: &str) -> bool {
     words.split(' ').any(|known| known == word)
@@ -59,10 +62,35 @@ pub(super) fn may_be_database(name: &str, target: &str) -> bool {
     has_name(name) || has_name(target) || below(target, "/var/lib").is_some()
 }
 
+fn names_data_directory(path: &str) -> bool {
+    let name = file_name(path).to_ascii_lowercase();
+    name.ends_with("data") || is_one_of(DATA_DIRECTORIES, &name)
+}
+
+/// Whether a path below a source mount may be or contain the application's data.
+pub(super) fn is_searched_for_data(path: &str) -> bool {
+    let name = file_name(path);
+    !is_one_of(NOT_APPLICATION_DATA, name) && (!name.starts_with('.') || name == ".data")
+}
+
+/// Whether a path below a source mount is named like data. Further down, most such names belong to code or assets.
+pub(super) fn is_data_in_source(path: &str, is_directory: bool) -> bool {
+    if is_directory {
+        file_name(path) == "uploads" || !path.contains('/') && names_data_directory(path)
+    } else {
+        is_state_file(path)
+    }
+}
+
+/// Whether a directory is a part of the release, such as a package called `storage`.
+pub(super) fn may_be_code(survey: &Survey) -> bool {
+    let is_code =
+        |file: &LocalFile| !file.path.contains('/') && has_extension(&file.path, CODE_EXTENSIONS);
+    survey.files().iter().any(is_code)
+}
+
 pub(super) fn holds_data(key: &str, target: &str, survey: &Survey) -> bool {
-    let name = file_name(key).to_ascii_lowercase();
-    name.ends_with("data")
-        || is_one_of(DATA_DIRECTORIES, &name)
+    names_data_directory(key)
         || below(target, "/var/lib").is_some()
         || survey.files().iter().any(|file| is_state_file(&file.path))
 }

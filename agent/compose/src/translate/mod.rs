@@ -20,6 +20,7 @@ mod networks;
 mod notes;
 mod ports;
 mod pull_policy;
+mod source_data;
 mod start_limits;
 mod survey;
 mod tmpfs;
@@ -54,6 +55,7 @@ pub use self::names::{directory_volume, mount_key};
 pub use self::notes::Note;
 pub use self::ports::PortQuestion;
 pub use self::ports::withhold_declined_ports;
+pub use self::source_data::SourceData;
 pub use self::volumes::{LocalData, PinnedVolume};
 use swarmer_plan::spec::choices::Choices;
 
@@ -69,6 +71,8 @@ pub struct Translation {
     pub mounts: Vec<MountQuestion>,
     /// The keys of all bind mounts.
     pub mount_keys: BTreeSet<String>,
+    /// The data inside the source mounts, which a release resets.
+    pub source_data: Vec<SourceData>,
     /// The choices to remember: those of the input, and the automatic decisions.
     pub choices: Choices,
     /// The services that have finished if they exit with 0 during their first deploy, by their names in Docker.
@@ -235,6 +239,7 @@ fn translate_services(context: &Context<'_>, entries: &[(&str, Field<'_>)]) -> T
         ports,
         mounts: binds.questions,
         mount_keys: binds.keys,
+        source_data: binds.source_data,
         choices,
         may_finish: may_finish.map(Service::full_name).collect(),
         pulled,

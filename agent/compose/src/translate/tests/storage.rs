@@ -229,6 +229,33 @@ fn the_source_mount_of_a_built_service_is_left_out() {
 }
 
 #[test]
+#[rustfmt::skip]
+fn data_inside_a_source_mount_is_found_unless_a_volume_keeps_it() {
+    for (file, own, other, expected) in [
+        ("db.sqlite3", "", "", "/app/db.sqlite3"),
+        ("var/db/app.db", "", "", "/app/var/db/app.db"),
+        ("data/app.db", "", "", "/app/data"),
+        ("storage/.keep", "", "", "/app/storage"),
+        ("public/uploads/a.png", "", "", "/app/public/uploads"),
+        ("media/a.png", "", "./media:/srv/media:ro", "/app/media"),
+        ("db.sqlite3", "./db.sqlite3:/app/db.sqlite3", "", "/app/db.sqlite3"),
+        ("storage/models.py", "", "", ""),
+        ("static/media/a.png", "", "", ""),
+        ("node_modules/a/a.db", "", "", ""),
+        (".cache/a.db", "", "", ""),
+        ("data/app.db", "./data:/app/data", "", ""),
+        ("data/app.db", "./data:/data", "", ""),
+        ("uploads/a.png", "/app/uploads", "", ""),
+        ("data/pg/PG_VERSION", "", "./data/pg:/var/lib/postgresql", ""),
+    ] {
+        let compose = format!("services:\n  web: {{build: ., volumes: [.:/app, {own}]}}\n  other: {{image: a, volumes: [{other}]}}");
+        let done = Case::new(&compose).with(&[(file, "text")]).done();
+        let found = Vec::from_iter(done.source_data.iter().map(|data| data.target.as_str()));
+        assert_eq!(found.join(" "), expected, "{file} {own} {other}");
+    }
+}
+
+#[test]
 fn an_image_volume_stays_mounted_when_the_image_cannot_be_inspected() {
     let mut case = Case::web("tmpfs: /run, volumes: ['./data:/data']");
     let volumes = ["/var/lib/db/", "/data", "/run"].map(str::to_owned).into();
