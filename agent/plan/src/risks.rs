@@ -15,6 +15,7 @@ pub const CHECKOUT_OUTDATED: &str = "checkout_outdated";
 pub const DATA_IN_SOURCE_MOUNT: &str = "data_in_source_mount";
 pub const DATA_MISSING: &str = "data_missing";
 pub const ENV_FILE_OF_OTHER_STACK: &str = "env_file_of_other_stack";
+pub const EXTERNAL_VOLUME_MISSING: &str = "external_volume_missing";
 pub const HOST_DROPPED: &str = "host_dropped";
 pub const HOST_TAKEN: &str = "host_taken";
 pub const INPUTS_CHANGED: &str = "inputs_changed";
@@ -45,6 +46,7 @@ pub const KINDS: &[(&str, Acceptance)] = &[
     (DATA_IN_SOURCE_MOUNT, Acceptance::Remembered),
     (DATA_MISSING, Acceptance::Yes),
     (ENV_FILE_OF_OTHER_STACK, Acceptance::Remembered),
+    (EXTERNAL_VOLUME_MISSING, Acceptance::Once),
     (HOST_DROPPED, Acceptance::Once),
     (HOST_TAKEN, Acceptance::Remembered),
     (INPUTS_CHANGED, Acceptance::Yes),

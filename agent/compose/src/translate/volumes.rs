@@ -221,12 +221,6 @@ impl Volumes {
                 "{source} is a path on whichever node runs the container, and must exist there. It is not backed up or moved; for a pinned volume, use `--data {source}`"
             )),
             "volume" if is_local => {
-                // The reader gives labels to every volume that is not external.
-                if options["Labels"].is_null() {
-                    context.notes.warn(service.name, format!(
-                        "the external volume {source} is created empty if no node has it"
-                    ));
-                }
                 self.add(service, one, spec, format!("the volume {source}")).is_named = true;
                 return;
             }

@@ -177,6 +177,8 @@ impl Server<'_> {
             let orphans = orphan_problems(stack, &project.orphans, &present.services, plan);
             plan.problems.extend(orphans);
         }
+        let missing = Box::pin(safeguards::missing_volumes(self, stack, &present.services)).await?;
+        plan.problems.extend(missing);
         if let Some(pattern) = claimed_by(&self.deploys.store.state(), &stack.name)
             && request.pattern.is_none()
         {

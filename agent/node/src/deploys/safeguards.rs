@@ -12,7 +12,9 @@ use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::spec::views::MountView;
 use swarmer_plan::stacks::agent_ports::UsedPorts;
 use swarmer_plan::stacks::masking;
-use swarmer_plan::stacks::objects::{PresentVolume, declared_mounts, volume_problems};
+use swarmer_plan::stacks::objects::{
+    PresentVolume, declared_mounts, missing_external_volume, new_external_volumes, volume_problems,
+};
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 use swarmer_plan::volumes::{
     ImageVolumes, VOLUMES, anonymous_volume_warnings, declared_volumes, images_to_inspect,
@@ -134,6 +136,25 @@ async fn changed_volumes(
         &present.collect::<Vec<_>>(),
         content.options.strictness(),
     )
+}
+
+/// Finds the external volumes that neither the cluster nor a node knows. `present` has the stack's services.
+pub(super) async fn missing_volumes(
+    server: &Server<'_>,
+    stack: &Stack,
+    present: &BTreeMap<String, Value>,
+) -> Result<Vec<StackProblem>, DeployError> {
+    let store = &server.deploys.store;
+    let (pinned, _) = VOLUMES.read_or_default(&store.state())?;
+    let mut missing = new_external_volumes(stack, present);
+    missing.retain(|name| !pinned.volumes.contains_key(*name));
+    if !missing.is_empty() {
+        let inventories = inventory::collect(store, &[]).await.into_values();
+        for volume in inventories.flat_map(|inventory| inventory.volumes.unwrap_or_default()) {
+            missing.remove(volume.name.as_str());
+        }
+    }
+    Ok(missing.into_iter().map(missing_external_volume).collect())
 }
 
 /// Looks up the `VOLUME` paths of the stack's images: in the cluster's registry, or else on the nodes.

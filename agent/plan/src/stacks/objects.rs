@@ -1,7 +1,7 @@
 //! Compares a stack's networks and volumes with those that exist. Docker cannot change either, and silently uses an
 //! existing one with its old settings. Swarmer never deletes a volume, or a network in use, to apply a change.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ipnet::IpNet;
 use serde_json::Value;
@@ -147,6 +147,37 @@ pub fn declared_mounts(stack: &Stack) -> impl Iterator<Item = (&str, MountView<'
             .map(move |mount| (name.as_str(), mount))
     });
     mounts.filter(|(_, mount)| mount.has_label(STACK_LABEL))
+}
+
+/// The external volumes that the stack begins to mount. `present` has the specifications of its services in the Swarm.
+#[must_use]
+pub fn new_external_volumes<'s>(
+    stack: &'s Stack,
+    present: &BTreeMap<String, Value>,
+) -> BTreeSet<&'s str> {
+    let mounts = (stack.services.values()).flat_map(|spec| SpecView(spec).mounts());
+    let external = mounts.filter(|mount| mount.kind() == "volume" && !mount.has_label(STACK_LABEL));
+    let is_mounted = |name: &str| {
+        let mut mounts = present.values().flat_map(|spec| SpecView(spec).mounts());
+        mounts.any(|mount| mount.source() == name)
+    };
+    // Swarm expands a template for each task.
+    let names = external.map(MountView::source);
+    names
+        .filter(|name| !name.is_empty() && !name.contains("{{") && !is_mounted(name))
+        .collect()
+}
+
+/// Docker would create the volume empty, whereas Compose refuses.
+#[must_use]
+pub fn missing_external_volume(name: &str) -> StackProblem {
+    let what = format!(
+        "No reachable node has the external volume {name}, so it would be created empty. Check its name, or remove `external: true` if the volume is new."
+    );
+    StackProblem {
+        subject: Some(name.to_owned()),
+        ..StackProblem::warning(risks::EXTERNAL_VOLUME_MISSING, what)
+    }
 }
 
 #[must_use]

@@ -176,7 +176,9 @@ fn check_previews(cluster: &Cluster) -> Result<()> {
     }
     ann.fails("down --purge --yes --name shop-pr-demo", "is not a preview")?;
     pipeline.write("compose.override.yaml", "services: {db: {image: !reset null, build: ., volumes: ['outside:/outside']}}\nvolumes: {outside: {external: true, name: shop-pr-7_outside}}")?;
-    pipeline.run("up --strict --name shop-pr-7 --host web=shop-pr-7.example.com")?;
+    let up = "up --strict --name shop-pr-7 --host web=shop-pr-7.example.com";
+    pipeline.fails(up, "external_volume_missing")?;
+    pipeline.run(&format!("{up} --accept external_volume_missing"))?;
     shows(&ann, "shop-pr-7", "v3 preview")?;
     pipeline.prints("ps shop-pr-7", "web")?;
     clone(cluster, "wider", 3, "deployer --stack shop-*")?

@@ -121,3 +121,25 @@ fn a_second_stack_on_a_volume_is_reported_until_it_has_been_deployed() {
     assert_eq!(other_writers(&stack, std::slice::from_ref(&other)).len(), 1);
     assert_eq!(other_writers(&stack, &[own, other]), []);
 }
+
+#[test]
+fn an_external_volume_is_looked_up_only_when_the_stack_begins_to_mount_it() {
+    let external = |source: &str| json!({ "Type": "volume", "Source": source });
+    for (wanted, present, expected) in [
+        (external("data"), Value::Null, true),
+        (external("data"), external("old"), true),
+        (external("data"), external("data"), false),
+        (external(""), Value::Null, false),
+        (external("data-{{.Task.Slot}}"), Value::Null, false),
+        (mount(&Value::Null), Value::Null, false),
+        (
+            json!({ "Type": "bind", "Source": "/srv" }),
+            Value::Null,
+            false,
+        ),
+    ] {
+        let stack = shop(&wanted, Value::Null);
+        let found = new_external_volumes(&stack, &shop(&present, Value::Null).services);
+        assert_eq!(!found.is_empty(), expected, "{wanted} {present}");
+    }
+}
