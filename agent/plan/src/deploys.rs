@@ -6,6 +6,7 @@
 
 pub mod backups;
 pub mod confirmation;
+pub mod earlier_images;
 pub mod executors;
 pub mod exit_causes;
 pub mod finished;

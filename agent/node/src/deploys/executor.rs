@@ -180,6 +180,10 @@ impl Deploys {
                 Action::RollBack => self.roll_back(stack, newest, &verdict).await?,
                 Action::Forget => {
                     tracing::debug!(stack, "deleting the history of a removed stack");
+                    self.change_project(stack, |record| {
+                        record.last_images.clone_from(&newest.images);
+                    })
+                    .await?;
                     self.forget_project(stack).await?;
                     let forget = DEPLOYS.named(stack).put(None, Some(index))?;
                     return Ok(self.store.write(forget).await.map(drop)?);

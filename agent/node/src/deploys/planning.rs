@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use swarmer_core::model::Member;
+use swarmer_plan::deploys::earlier_images::EarlierImages;
 use swarmer_plan::deploys::project::{Command, PROJECTS};
 use swarmer_plan::deploys::restarts::{Restarts, left_over};
 use swarmer_plan::deploys::rollout::Goal;
@@ -64,6 +65,7 @@ impl Deploys {
             .iter()
             .filter(|_| options.context.back.is_none());
         options.context.unedited = record.unedited(present.map(spec_of));
+        options.context.earlier_images = EarlierImages::of(&history, &record.last_images);
         options.context.kept_images = self.kept_images(&stack.name);
         let mut plan = Box::pin(self.engine.plan_stack(stack, options)).await?;
         plan.problems.extend(job_problems);

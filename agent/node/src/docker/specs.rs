@@ -131,7 +131,7 @@ pub(super) fn with_label(label: &str, value: &str) -> String {
 }
 
 /// `docker.io/library/nginx` is `nginx:latest`.
-fn with_tag(image: &str) -> String {
+pub(super) fn with_tag(image: &str) -> String {
     let short = HUB.iter().find_map(|prefix| image.strip_prefix(prefix));
     let image = short.unwrap_or(image);
     if ImageRef(image).has_version() {

@@ -43,6 +43,9 @@ pub struct ProjectRecord {
     pub edited: BTreeSet<String>,
     /// When the newest accepted command began, by a server's clock in Unix milliseconds.
     pub started: u64,
+    /// By service: the images of the removed stack's last deploy, once its history has expired.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub last_images: BTreeMap<String, String>,
     /// See [`StackProblem::remembered_as`].
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub accepted_risks: BTreeSet<u64>,

@@ -18,7 +18,7 @@ use swarmer_runtime::http_client::escape_path;
 
 use super::super::error::EngineError;
 use super::super::local::LocalEngine;
-use super::super::specs::registry_of;
+use super::super::specs::{registry_of, with_tag};
 use super::{Found, StackOptions};
 use crate::docker::Filter;
 
@@ -49,6 +49,12 @@ impl LocalEngine {
             if keeps_image(name, spec, present, options) {
                 keep_digest(spec, present);
                 return (name, spec, None);
+            }
+            if present.is_none() && keeps_digests(name, spec, options) {
+                let tagged = with_tag(SpecView(spec).image());
+                if let Some(image) = options.context.earlier_images.find(name, &tagged) {
+                    SpecView::set_image(spec, image);
+                }
             }
             let failure = self.resolve(spec, present, options.login(spec)).await;
             (name, spec, failure)
@@ -226,14 +232,19 @@ fn is_missing(image: &str, why: &str, has_login: bool) -> bool {
     }
 }
 
-/// Like `docker compose up`, `swarmer up` does not look up a tag that a service already runs, so it needs no
-/// Internet. The cluster's own registry corresponds to Compose's local images, and is always asked.
-fn keeps_image(name: &str, spec: &Value, present: Option<&Value>, options: &StackOptions) -> bool {
-    let image = SpecView(spec).find_label(IMAGE_LABEL);
+/// Like `docker compose up`, `swarmer up` does not follow a tag that has moved. The cluster's own registry
+/// corresponds to Compose's local images, and is always asked.
+fn keeps_digests(name: &str, spec: &Value, options: &StackOptions) -> bool {
     options.command == Command::Up
         && options.context.back.is_none()
         && !options.context.pull.contains(name)
-        && !is_in_cluster_registry(image.unwrap_or_default())
+        && !is_in_cluster_registry(SpecView(spec).label(IMAGE_LABEL))
+}
+
+/// A tag that a service already runs is not looked up, so `swarmer up` needs no Internet.
+fn keeps_image(name: &str, spec: &Value, present: Option<&Value>, options: &StackOptions) -> bool {
+    let image = SpecView(spec).find_label(IMAGE_LABEL);
+    keeps_digests(name, spec, options)
         && present.is_some_and(|present| SpecView(present).find_label(IMAGE_LABEL) == image)
 }
 

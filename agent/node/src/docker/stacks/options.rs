@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use swarmer_plan::deploys::earlier_images::EarlierImages;
 use swarmer_plan::deploys::project::{Command, Settings};
 use swarmer_plan::image_copies::KeptImages;
 use swarmer_plan::network::encryption::OverlayDefaults;
@@ -88,6 +89,8 @@ pub struct DeployContext {
     pub unbuilt: BTreeSet<String>,
     /// For the plan: the images that the stack can run without their own registry.
     pub kept_images: KeptImages,
+    /// For the plan of `swarmer up`: the digests for the services that it creates.
+    pub earlier_images: EarlierImages,
     /// For the executor, by service: the copy that the service names if its tasks are replaced.
     pub copies: BTreeMap<String, String>,
     /// Set for a rollback.

@@ -59,7 +59,8 @@ pub(super) async fn prepare(
         images.pull = named.keys().cloned().collect();
     }
     let mut known = std::mem::take(&mut session.state.settings.images);
-    // A service keeps its digest while its tag is unchanged, so what is known about its image stays valid.
+    // A service keeps its digest while its tag is unchanged, also across `swarmer down`, so what is known about its
+    // image stays valid.
     known.retain(|image, _| {
         let mut users = named.iter().filter(|(_, other)| *other == image).peekable();
         if users.peek().is_none() {
@@ -69,7 +70,8 @@ pub(super) async fn prepare(
         let is_kept = images.pull.is_empty() && !is_in_cluster_registry(image);
         is_kept
             && users.all(|(service, _)| {
-                session.state.services.get(service) == Some(image)
+                let running = session.state.services.get(service);
+                running.is_none_or(|running| running == image)
                     && (dry_run || !translation.pulled.contains(service))
             })
     });
