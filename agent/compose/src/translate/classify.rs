@@ -149,8 +149,6 @@ pub(super) fn kind(key: &str, written: &[&str], survey: &Survey) -> Option<Mount
             is_state_file(key) || survey.files().iter().any(|file| is_state_file(&file.path));
         return (survey.is_empty() || !(is_personal || has_state)).then_some(MountKind::Config);
     }
-    let is_configuration =
-        |file: &LocalFile| is_placeholder(file) || has_extension(&file.path, CONFIG_EXTENSIONS);
     let is_data = match survey {
         Survey::Missing if names_a_file(key) => false,
         Survey::Special => false,
@@ -161,11 +159,6 @@ pub(super) fn kind(key: &str, written: &[&str], survey: &Survey) -> Option<Mount
         Survey::Unreadable(_) => true,
         _ if survey.is_empty() => true,
         _ if written.iter().any(|target| holds_data(key, target, survey)) => true,
-        _ if written.iter().all(|target| below(target, "/etc").is_some())
-            && survey.files().iter().all(is_configuration) =>
-        {
-            false
-        }
         _ => return None,
     };
     if is_data {

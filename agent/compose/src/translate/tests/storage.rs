@@ -74,11 +74,11 @@ const DECISIONS: &[(&str, &str, Option<MountKind>)] = &[
     ("./locked:/x", "locked/rows", Some(MountKind::Data)),
     ("/home/ann/shop/x:/x", "other", Some(MountKind::Data)),
     ("./x:/x:ro", "x/rows", Some(MountKind::Config)),
-    ("./x:/etc/x", "x/a/app.yml", Some(MountKind::Config)),
+    ("./x:/etc/x:ro", "x/a/app.yml", Some(MountKind::Config)),
     ("./x:/docker-entrypoint-initdb.d", "x/a.sql", Some(MountKind::Config)),
     ("./a.conf:/a.conf", "a.conf", Some(MountKind::Config)),
     ("./x:/x", "x/rows", None),
-    ("./x:/etc/x", "x/key.pem", None),
+    ("./x:/etc/x", "x/app.conf", None),
     ("./app.db:/app.db", "app.db", None),
     ("./app.db:/app.db:ro", "app.db", None),
     ("../.aws:/root/.aws:ro", "../.aws/config", None),
@@ -123,6 +123,14 @@ fn a_decision_is_remembered_when_the_directory_changes() {
         (&*local.path, &*local.summary),
         ("/home/ann/shop/x", "1 file, 1 kB")
     );
+}
+
+#[test]
+fn a_writable_directory_that_is_deployed_as_configuration_stays_so() {
+    let mut case = Case::web("volumes: ['./x:/etc/x']").with(&[("x/a.yml", "a")]);
+    case.choices.mounts.insert("./x".into(), MountKind::Config);
+    let done = case.done();
+    assert_eq!((done.stack.configs.len(), done.mounts.len()), (1, 0));
 }
 
 #[test]
