@@ -201,7 +201,12 @@ pub(super) fn deploys(joined: &Joined<'_>, server: &RaftServer) {
     if let Ok(engine) = manager(&agent.config, &agent.engine) {
         let store = Arc::clone(&agent.store);
         let shutdown = agent.tasks.shutdown();
-        let finisher = Finisher::run(Arc::clone(&store), Arc::clone(&engine), shutdown.clone());
+        let finisher = Finisher::run(
+            Arc::clone(&store),
+            Arc::clone(&engine),
+            Arc::clone(&deploys),
+            shutdown.clone(),
+        );
         agent.tasks.critical("one-off services", Box::pin(finisher));
         let failures = FailureReporter {
             node: agent.node.id,

@@ -5,6 +5,7 @@
 
 pub mod admission;
 mod backups;
+mod commands;
 mod confirmation;
 mod content;
 mod executor;

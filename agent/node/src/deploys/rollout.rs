@@ -11,7 +11,8 @@ use swarmer_plan::deploys::executors::Executors;
 use swarmer_plan::deploys::rollout::{Failure, Goal, Rollout, RolloutStep, Time};
 use swarmer_plan::deploys::sites::SitesStep;
 use swarmer_plan::deploys::verdict::Verdict;
-use swarmer_plan::deploys::{Deploy, Progress, migrations};
+use swarmer_plan::deploys::{Deploy, Progress, finished, migrations};
+use swarmer_plan::spec::task::TaskState;
 use swarmer_plan::spec::views::ServiceView;
 use swarmer_plan::stacks::masking::mask_texts;
 use swarmer_plan::stacks::observation::Observation;
@@ -207,7 +208,9 @@ impl Deploys {
             {
                 rollout.interrupted(ServiceView(&service).name());
             }
-            RolloutStep::Finish(service) => self.finish(deploy, &service).await?,
+            RolloutStep::Finish(service) => {
+                Box::pin(self.finish(deploy, &observation, &service)).await?
+            }
             RolloutStep::Resume(service, forced) => {
                 execution.content.options.resume(service, forced)
             }
@@ -336,15 +339,25 @@ impl Deploys {
     }
 
     /// The exit may also be a server's mistake, so the operator is told about it.
-    async fn finish(&self, deploy: &Deploy, service: &Value) -> Result<(), DeployError> {
-        if self.engine.finish_service(service).await? {
+    async fn finish(
+        &self,
+        deploy: &Deploy,
+        observation: &Observation,
+        service: &Value,
+    ) -> Result<(), DeployError> {
+        if self.finish_command(observation, service).await? {
             tracing::info!(
                 service = ServiceView(service).name(),
                 deploy = deploy.number,
-                "marked a service as finished, because it exited with code 0"
+                "marked a service as finished, because it has exited"
             );
         }
         tokio::time::sleep(SLOW_POLL).await;
+        // A failure becomes the deploy's result.
+        let task = finished::ended_task(observation, service);
+        if task.is_none_or(|task| task.state() != TaskState::Complete) {
+            return Ok(());
+        }
         let warnings = [format!(
             "{} has exited with code 0, so it counts as finished and is not restarted. If it must keep running, give it `restart: always`",
             ServiceView(service).name()

@@ -128,9 +128,10 @@ impl Deploys {
     /// The reason and the log end up in the output of CI jobs, so the stack's secret values are masked in both.
     async fn failed(&self, deploy: &Deploy, failure: &Failure) -> Outcome {
         let mut reason = failure.reason.clone();
-        let (lines, health_output) = match &failure.task {
-            Some(task) => tokio::join!(self.last_lines(task), self.sealed_health_output(task)),
-            None => (None, None),
+        let (lines, health_output) = match (&failure.service, &failure.task) {
+            (Some(service), _) if failure.is_of_command => (self.command_log(service), None),
+            (_, Some(task)) => tokio::join!(self.last_lines(task), self.sealed_health_output(task)),
+            (_, None) => (None, None),
         };
         let mut lines = lines.unwrap_or_default();
         match self.content(deploy).await {

@@ -121,7 +121,7 @@ pub(super) async fn cause_of(store: &Store, exit: &Exit) -> Option<ExitCause> {
     cause.unwrap_or(Some(ExitCause::Stopped))
 }
 
-/// Whether the container that has exited with code 0 during a deploy was stopped.
+/// Whether the container that has exited during a deploy was stopped.
 pub(crate) async fn was_stopped(store: &Store, observation: &Observation, service: &Value) -> bool {
     match last_exit(observation, service) {
         Some(exit) if exit.lifetime >= QUICK_EXIT => {

@@ -1,4 +1,4 @@
-//! Keeps Swarm from restarting a one-off command that succeeds after its deploy has ended.
+//! Keeps Swarm from restarting a one-off command that exits after its deploy has ended.
 //!
 //! Swarm restarts the command after 5 s, so this loop runs on every manager, and needs no election. If it comes too
 //! late, the command runs again: that is better than a server that stays down.
@@ -20,6 +20,7 @@ use swarmer_plan::spec::views::{ServiceView, spec_of};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
 use super::causes::cause_of;
+use crate::deploys::Deploys;
 use crate::docker::{EngineError, Filter, LocalEngine};
 
 /// A deploy watches a new service for at least this long.
@@ -31,16 +32,23 @@ const AFTER_AN_UPDATE: Duration = Duration::from_millis(300);
 pub(crate) struct Finisher {
     store: Arc<Store>,
     engine: Arc<LocalEngine>,
-    /// The IDs of the completed tasks that need no further attention.
+    deploys: Arc<Deploys>,
+    /// The IDs of the ended tasks that need no further attention.
     handled: BTreeSet<String>,
     is_watching: bool,
 }
 
 impl Finisher {
-    pub(crate) async fn run(store: Arc<Store>, engine: Arc<LocalEngine>, shutdown: Shutdown) {
+    pub(crate) async fn run(
+        store: Arc<Store>,
+        engine: Arc<LocalEngine>,
+        deploys: Arc<Deploys>,
+        shutdown: Shutdown,
+    ) {
         let this = Self {
             store,
             engine,
+            deploys,
             handled: BTreeSet::new(),
             is_watching: false,
         };
@@ -58,7 +66,7 @@ impl Finisher {
         self.is_watching = !services.is_empty();
         let ids = Vec::from_iter(services.iter().map(|service| ServiceView(service).id()));
         let mut tasks = self.engine.list_tasks(Filter::services(&ids)).await?;
-        tasks.retain(|task| TaskView::of(task).raw_state() == TaskState::Complete);
+        tasks.retain(|task| finished::ends_command(TaskView::of(task)));
         let is_new = |task: TaskView| !self.handled.contains(task.id());
         let ended =
             (services.iter()).filter(|service| TaskView::all_of(&tasks, service).any(is_new));
@@ -73,7 +81,7 @@ impl Finisher {
     async fn finish(&self, listed: &Value) -> Result<(), EngineError> {
         let name = ServiceView(listed).name();
         let stack = ServiceView(listed).label(STACK_LABEL);
-        let mut is_mine = false;
+        let mut has_completed = false;
         for _ in 0..UPDATE_ATTEMPTS {
             let observation = self.engine.observe_stack(stack).await?;
             let Some(service) = observation.service(name) else {
@@ -86,11 +94,15 @@ impl Finisher {
             if !is_due {
                 break;
             }
-            let is_written = self.engine.finish_service(service).await?;
-            is_mine |= is_written && !finished::is_finished(spec_of(service));
+            let is_written = self.deploys.finish_command(&observation, service).await?;
+            // A failure has the event of a crash.
+            has_completed |= is_written
+                && !finished::is_finished(spec_of(service))
+                && finished::ended_task(&observation, service)
+                    .is_some_and(|task| task.state() == TaskState::Complete);
             tokio::time::sleep(AFTER_AN_UPDATE).await;
         }
-        if is_mine {
+        if has_completed {
             let seen = "its container exited with code 0 by itself. If it must keep running, give it `restart: always`";
             let what = format!("{name} has finished, and is not restarted");
             let event = NewEvent::new(Subject::Service(name.to_owned()), what, seen);

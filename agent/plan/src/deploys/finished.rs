@@ -4,17 +4,21 @@
 //! must come back. If such a service exits with 0 by itself during its first deploy, it has finished. The executor
 //! then scales it to 0 and labels it, because a change of the restart condition would run it again.
 //!
+//! The same happens if the command fails, because Compose would not repeat it either. The label then has the exit
+//! code, and the next deploy runs the command again.
+//!
 //! A slow command outlasts its deploy, which therefore gives it the label [`MAY_FINISH`]. The servers finish such a
 //! service later, if its node confirms that nobody has stopped the container (see [`super::exit_causes`]).
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 use serde_json::Value;
 
 use super::super::stacks::observation::Observation;
 use crate::spec::labels::FINISHED_LABEL;
 use crate::spec::stack::{Condition, Stack};
-use crate::spec::task::TaskState;
+use crate::spec::task::{TaskState, TaskView};
 use crate::spec::views::{ServiceView, SpecView, spec_of};
 use crate::stacks::stack_changes::{Act, StackPlan};
 
@@ -24,14 +28,27 @@ pub const MAY_FINISH: &str = "swarmer:may-finish";
 const FINISHES_WITHIN: u64 = 24 * 3_600_000;
 /// A task that has run for this many milliseconds before a deploy belongs to a server.
 const SERVER_AFTER: u64 = 60_000;
+/// The value of [`FINISHED_LABEL`] after a failure is this prefix and the exit code.
+const EXIT_CODE: &str = "exit:";
+/// The exit codes of a container that Docker could not start, or that a signal has ended.
+const INTERRUPTED: RangeInclusive<i64> = 128..=159;
 
 #[must_use]
 pub fn is_finished(spec: &Value) -> bool {
     SpecView(spec).has_label(FINISHED_LABEL) && SpecView(spec).replicas() == Some(0)
 }
 
-pub fn set_finished(spec: &mut Value) {
-    SpecView::set_label(spec, FINISHED_LABEL, "true");
+/// The exit code of a finished service whose command has failed.
+#[must_use]
+pub fn failure_code(spec: &Value) -> Option<i64> {
+    let label = SpecView(spec).label(FINISHED_LABEL);
+    let code = label.strip_prefix(EXIT_CODE)?.parse().ok();
+    code.filter(|_| is_finished(spec))
+}
+
+pub fn set_finished(spec: &mut Value, failure_code: Option<i64>) {
+    let label = failure_code.map_or("true".to_owned(), |code| format!("{EXIT_CODE}{code}"));
+    SpecView::set_label(spec, FINISHED_LABEL, label);
     SpecView::set_replicas(spec, 0);
     set_may_finish(spec, false);
 }
@@ -61,7 +78,21 @@ pub fn is_watched(service: &Value, now: u64) -> bool {
         && now.saturating_sub(ServiceView(service).updated()) < FINISHES_WITHIN
 }
 
-/// A container that has exited with code 0.
+/// Whether the task has ended in a way that finishes a command. `restart: on-failure` asks for further attempts.
+#[must_use]
+pub fn ends_command(task: TaskView<'_>) -> bool {
+    let is_own_code = |code| code > 0 && !INTERRUPTED.contains(&code);
+    match task.state() {
+        TaskState::Complete => true,
+        TaskState::Failed => {
+            task.template().restart_condition() == "any"
+                && task.exit_code().is_some_and(is_own_code)
+        }
+        _ => false,
+    }
+}
+
+/// A container whose exit may finish its service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Exit {
     /// The node's ID in the Swarm.
@@ -71,17 +102,25 @@ pub struct Exit {
     pub lifetime: u64,
 }
 
-/// The exit of the service's last task, if its code was 0 and no other task has started since.
+/// The exit of the service's last task, if it ends a command and no other task has started since.
 #[must_use]
 pub fn last_exit(observation: &Observation, service: &Value) -> Option<Exit> {
     let tasks = observation.tasks_of(service);
     let started = tasks.filter(|task| task.has_ended() || task.state().is_started());
     let last = started.max_by_key(|task| task.created())?;
-    (last.state() == TaskState::Complete && last.is_current(service)).then(|| Exit {
+    (ends_command(last) && last.is_current(service)).then(|| Exit {
         node: last.node_id().to_owned(),
         container: last.container_id().to_owned(),
         lifetime: last.lifetime(),
     })
+}
+
+/// The newest task of the service's present version that [`ends_command`].
+#[must_use]
+pub fn ended_task<'o>(observation: &'o Observation, service: &'o Value) -> Option<TaskView<'o>> {
+    let tasks = observation.tasks_of(service);
+    let ended = tasks.filter(|task| ends_command(*task) && task.is_current(service));
+    ended.max_by_key(|task| task.created())
 }
 
 /// The exit that finishes a service after its deploy, unless the container was stopped.
@@ -160,20 +199,22 @@ pub fn may_finish(
 /// Runs before the stack is compared with the Swarm, so that an unchanged service stays finished.
 pub fn before_plan(stack: &mut Stack, may_finish: &BTreeSet<String>, present: &Observation) {
     for (name, spec) in &mut stack.services {
-        let has_finished = present
-            .service(name)
-            .is_some_and(|service| is_finished(spec_of(service)));
-        if has_finished && may_finish.contains(name) {
-            set_finished(spec);
+        if let Some(present) = present.service(name).map(spec_of)
+            && is_finished(present)
+            && may_finish.contains(name)
+        {
+            set_finished(spec, failure_code(present));
         }
     }
 }
 
-/// Lets the finished services run again whose containers have changed, and labels the services that get new tasks.
+/// Lets the finished services run again that have failed or whose containers have changed, and labels the services
+/// that get new tasks.
 pub fn after_plan(stack: &mut Stack, may_finish: &BTreeSet<String>, plan: &mut StackPlan) {
     for planned in &mut plan.services {
         let starts = planned.act == Act::Create || planned.replaces_tasks();
-        let Some(spec) = stack.services.get_mut(&planned.name).filter(|_| starts) else {
+        let spec = stack.services.get_mut(&planned.name);
+        let Some(spec) = spec.filter(|spec| starts || failure_code(spec).is_some()) else {
             continue;
         };
         set_may_finish(spec, may_finish.contains(&planned.name));
@@ -190,6 +231,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::deploys::rollout::Goal;
     use crate::stacks::stack_changes::service_changes;
 
     fn spec(image: &str) -> Value {
@@ -203,7 +245,7 @@ mod tests {
 
     fn finished(image: &str) -> Value {
         let mut spec = spec(image);
-        set_finished(&mut spec);
+        set_finished(&mut spec, None);
         spec
     }
 
@@ -273,6 +315,48 @@ mod tests {
                 (plan.services[0].act, &stack.services["seed"]),
                 (act, &expected)
             );
+        }
+    }
+
+    #[test]
+    fn a_failed_command_runs_again_in_the_next_deploy() {
+        let mut present = labelled("1");
+        set_finished(&mut present, Some(3));
+        assert_eq!(failure_code(&present), Some(3));
+        let (mut stack, observation) = situation(spec("1"), Some(&present));
+        let candidates = ["seed".to_owned()].into();
+        before_plan(&mut stack, &candidates, &observation);
+        let changes = service_changes("seed", Some(&present), &stack.services["seed"]);
+        let mut plan = StackPlan {
+            services: vec![changes],
+            ..StackPlan::default()
+        };
+        let is_forced = |stack: &Stack| {
+            let goal = Goal::of(stack, &BTreeSet::new());
+            goal.stuck(&observation, &BTreeSet::new(), 0)
+                .contains("seed")
+        };
+        assert!(!is_forced(&stack), "a rollback runs no command again");
+        after_plan(&mut stack, &candidates, &mut plan);
+        assert_eq!(stack.services["seed"], labelled("1"));
+        assert!(is_forced(&stack));
+    }
+
+    #[test]
+    fn a_failure_ends_a_command_unless_it_was_killed_or_asks_for_retries() {
+        for (condition, code, expected) in [
+            ("any", 1, true),
+            ("any", 255, true),
+            ("any", 137, false),
+            ("any", 0, false),
+            ("on-failure", 1, false),
+        ] {
+            let task = json!({
+                "Spec": { "RestartPolicy": { "Condition": condition } },
+                "Status": { "State": "failed", "ContainerStatus": { "ExitCode": code } },
+            });
+            let ends = ends_command(TaskView::of(&task));
+            assert_eq!(ends, expected, "{condition} {code}");
         }
     }
 

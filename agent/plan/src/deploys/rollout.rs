@@ -2,6 +2,7 @@
 //! for, and whether it has succeeded or failed. This is the only place that decides success.
 
 mod cancelled;
+mod commands;
 mod crashes;
 mod reasons;
 
@@ -43,7 +44,7 @@ pub struct Goal {
     pub start_limits: BTreeMap<String, u64>,
     /// The tasks that had stopped before the deploy began. Their errors are not this deploy's.
     pub earlier_tasks: BTreeSet<String>,
-    /// The services that have finished if they exit with code 0: see [`finished`].
+    /// The services that have finished if they exit: see [`finished`].
     pub may_finish: BTreeSet<String>,
     /// A crash loop fails the deploy before its deadline.
     pub gives_up_early: bool,
@@ -59,6 +60,8 @@ pub struct Failure {
     pub timed_out: bool,
     /// Somebody has changed or removed the service directly. A rollback must not undo that.
     pub is_outside_change: bool,
+    /// The service is a one-off command. Its task is gone, and its log is in the record of its crash.
+    pub is_of_command: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,7 +71,7 @@ pub enum RolloutStep {
         services: BTreeSet<String>,
         is_last: bool,
     },
-    /// This service has exited with code 0, and must not be restarted. The value is the service as observed.
+    /// This service has exited, and must not be restarted. The value is the service as observed.
     Finish(Value),
     /// Docker has cancelled a task. Write this service again when it is due, even if it is unchanged, with this `ForceUpdate`.
     Resume(String, u64),
@@ -179,6 +182,7 @@ impl Goal {
     fn check_present(&self, name: &str, observation: &Observation, now: u64) -> Option<Readiness> {
         let present = Self {
             services: self.services.clone(),
+            off: self.off.clone(),
             ..Self::default()
         };
         let age = |task: TaskView<'_>| {
@@ -209,7 +213,9 @@ impl Goal {
             observed_for,
             now,
         };
-        Some((check.run(observation), check.is_job()))
+        let mut readiness = check.run(observation);
+        self.judge_command(name, check.service, &mut readiness);
+        Some((readiness, check.is_job()))
     }
 }
 
@@ -351,25 +357,6 @@ impl Rollout {
                 services: ready,
             }
         }
-    }
-
-    /// A service that must be scaled to 0. Swarm does not remove a task that changes at the same moment, and would
-    /// keep restarting it, so the update is repeated until no task is wanted.
-    fn newly_finished<'o>(&self, observation: &'o Observation) -> Option<&'o Value> {
-        let candidates = self.goal.may_finish.iter();
-        let written = candidates.filter(|name| self.applied.contains_key(*name));
-        let mut services = written.filter_map(|name| observation.service(name));
-        services.find(|service| {
-            let mut tasks = observation.tasks_of(service);
-            if finished::is_finished(spec_of(service)) {
-                return finished::has_stray_task(observation, service);
-            }
-            ServiceView(service).spec().replicas() == Some(1)
-                && tasks.any(|task| {
-                    let is_own = !self.goal.earlier_tasks.contains(task.id());
-                    task.state() == TaskState::Complete && is_own && task.is_current(service)
-                })
-        })
     }
 
     /// Takes out the optional services that have failed, so that their dependents are written. A server counts

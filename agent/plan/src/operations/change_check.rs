@@ -9,7 +9,7 @@ use super::Obstacle;
 use super::selection::name;
 use super::start_check::{self, StartRisk};
 use super::task::{Task, written_data};
-use crate::deploys::finished::is_finished;
+use crate::deploys::finished::{failure_code, is_finished};
 use crate::spec::job_labels::is_template;
 use crate::spec::node::NodeView;
 use crate::spec::one_off::{is_run, is_run_of};
@@ -278,6 +278,11 @@ impl ServiceState<'_> {
 pub fn nothing_to_restart(service: &Value, short: &str) -> Option<Obstacle> {
     let name = name(service);
     let spec = spec_of(service);
+    if failure_code(spec).is_some() {
+        let next =
+            "Run it again with `swarmer up`. If it must keep running, give it `restart: always`.";
+        return Some(Obstacle::new(format!("{name} has failed"), next));
+    }
     if is_finished(spec) {
         let next = format!("Run it again with `swarmer run {short}`.");
         return Some(Obstacle::new(format!("{name} has finished"), next));

@@ -11,7 +11,7 @@ pub(super) fn check_first_crash(cluster: &Cluster) -> Result<()> {
     let project = Project::new(cluster, "night")?;
     let run = "if [ ! -e /data/n ]; then until [ -e /tmp/go ]; do sleep 1; done; echo >/data/n; echo root-cause; exit 3; fi
         echo >>/data/n; [ $$(wc -l </data/n) -gt 7 ] && touch /tmp/well && exec sleep 1000; echo stale lock; exit 1";
-    project.compose(json!({ "services": { "db": { "run": run, "volumes": ["data:/data"] } }, "volumes": { "data": {} } }))?;
+    project.compose(json!({ "services": { "db": { "run": run, "restart": "always", "volumes": ["data:/data"] } }, "volumes": { "data": {} } }))?;
     project.run("up")?;
     project.inside("db", "touch /tmp/go")?;
     until(cluster, "the first crash is an event", || {

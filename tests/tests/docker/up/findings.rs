@@ -39,6 +39,7 @@ x-command: &command
   deploy: { placement: { constraints: [node.hostname == w1] } }
 services:
   import: *command
+  failed: *command
   stopped: *command
   old: *command
   dead: { <<: *command, restart: "no", healthcheck: { test: [CMD, "true"] } }
@@ -211,6 +212,7 @@ fn check_exits(cluster: &Cluster, target: &Receiver) -> Result<()> {
         Ok(sh(worker, &events)?.lines().count())
     };
     inside(cluster, "exits_import", "echo 0 >/tmp/end")?;
+    inside(cluster, "exits_failed", "echo 3 >/tmp/end")?;
     inside(cluster, "exits_old", "echo 0 >/tmp/end")?;
     inside(cluster, "exits_dead", "echo 1 >/tmp/end")?;
     sh(worker, "docker stop $(docker ps -qf name=exits_stopped)")?;
@@ -223,10 +225,16 @@ fn check_exits(cluster: &Cluster, target: &Receiver) -> Result<()> {
     wait_for(cluster, "exits_import", "completed", None)?;
     wait_for(cluster, "exits_dead", "failing", Some("service_no_tasks"))?;
     ensure!(runs("exits_import")? == 1, "the import has run again");
+    wait_for(cluster, "exits_failed", "failing", Some("service_no_tasks"))?;
+    ensure!(
+        runs("exits_failed")? == 1,
+        "the failed command has run again"
+    );
     wait_for(cluster, "exits_late", "failing", Some("service_crash_loop"))?;
     receives(cluster, target, "firing", "exits_dead has stopped")?;
     project.run("restart dead")?;
     wait_for(cluster, "exits_dead", "healthy", None)?;
     project.run("up")?;
+    wait_for(cluster, "exits_failed", "healthy", None)?;
     wait_for(cluster, "exits_import", "completed", None)
 }

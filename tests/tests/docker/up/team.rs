@@ -290,6 +290,10 @@ fn check_bad_releases(cluster: &Cluster) -> Result<()> {
     project.compose(
         json!({ "services": { "web": { "run": "echo No module named tasks; exit 1" } } }),
     )?;
+    let text = project.fails("up", "bad_web has failed, and is not restarted")?;
+    ensure!(text.contains("| No module named tasks"), "{text}");
+    project.run("down")?;
+    project.compose(json!({ "services": { "web": { "run": "echo No module named tasks; exit 1", "restart": "always" } } }))?;
     let text = project.fails("up", "bad_web keeps crashing")?;
     ensure!(
         text.contains("| No module named tasks") && text.contains("has crashed"),
@@ -311,7 +315,7 @@ fn check_bad_releases(cluster: &Cluster) -> Result<()> {
     project.compose(release(2, 2, "exit 1"))?;
     project.fails(
         "up --rollback-on-failure --compatible-migrations",
-        "was rolled back to deploy 2",
+        "was rolled back to deploy 3",
     )?;
     ensure!(project.inside("web", "echo $V")? == "1");
     ensure!(project.inside("db", "echo $V: $(cat /data/schema)")? == "2: 1 2");

@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 use swarmer_api::swarm::{PublishedPort, ServiceOverview, TaskOverview, Usage};
 use swarmer_core::model::Finding;
 use swarmer_core::state::State;
-use swarmer_plan::deploys::finished::is_finished;
-use swarmer_plan::health::FailedService;
+use swarmer_plan::deploys::finished::{failure_code, is_finished};
 use swarmer_plan::health::crashes::Crash;
 use swarmer_plan::health::service_health::{Health, Mode, NodeState, Service, Task};
+use swarmer_plan::health::{ExitKind, FailedService};
 use swarmer_plan::jobs::job_of;
 use swarmer_plan::spec::image_copy::original;
 use swarmer_plan::spec::job_labels::{CRON_LABEL, is_template};
@@ -143,6 +143,7 @@ impl LocalEngine {
                     running,
                 });
             }
+            problems.failed.extend(failed_command(spec));
             if !service.mode.is_job() && job_of(spec).is_none() {
                 let crashes = tasks
                     .of(found)
@@ -206,6 +207,10 @@ fn overviews(
             verdict.health = Health::Completed;
             verdict.reason = None;
         }
+        if let Some(failed) = failed_command(spec_of(found)) {
+            verdict.health = Health::Failing;
+            verdict.reason = Some(failed.reason);
+        }
         if slow_stop::is_within_grace(found, now) {
             verdict.health = Health::Starting;
             verdict.reason = Some(slow_stop::WAITING.to_owned());
@@ -237,6 +242,19 @@ fn overviews(
         })
     });
     Ok(overviews.collect())
+}
+
+/// A one-off command that has failed has no tasks that would show it.
+fn failed_command(spec: &Value) -> Option<FailedService> {
+    Some(FailedService {
+        service: SpecView(spec).name().to_owned(),
+        kind: ExitKind::NotRestarted,
+        reason: format!(
+            "it exited with code {}, and has no `restart`. `swarmer why` shows its log, and `swarmer up` runs it again",
+            failure_code(spec)?
+        ),
+        running: 0,
+    })
 }
 
 /// Unlike the specification, the endpoint has the numbers that Swarm has chosen.

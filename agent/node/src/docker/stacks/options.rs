@@ -53,7 +53,7 @@ pub struct StackOptions {
     /// The IDs of the tasks that had stopped before this deploy.
     pub earlier_tasks: BTreeSet<String>,
     pub command: Command,
-    /// The services that have finished if they exit with code 0 during this deploy.
+    /// The services that have finished if they exit during this deploy.
     pub may_finish: BTreeSet<String>,
     /// A deployer token has asked for this deploy, so its rules also apply to the automatic rollback.
     pub by_deployer: bool,

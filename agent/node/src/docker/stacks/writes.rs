@@ -147,9 +147,13 @@ impl LocalEngine {
     }
 
     /// Marks an observed service as finished. Returns `false` if the service has changed since the observation.
-    pub async fn finish_service(&self, service: &Value) -> Result<bool, EngineError> {
+    pub async fn finish_service(
+        &self,
+        service: &Value,
+        failure_code: Option<i64>,
+    ) -> Result<bool, EngineError> {
         let mut spec = spec_of(service).clone();
-        set_finished(&mut spec);
+        set_finished(&mut spec, failure_code);
         match self.update_listed(service, &spec).await {
             Err(error) if error.is_outdated() => Ok(false),
             result => result.map(|()| true),

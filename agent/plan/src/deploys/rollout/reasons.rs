@@ -1,6 +1,7 @@
 //! Says what a deploy waits for, and why it has failed.
 
 use super::super::readiness::{Readiness, Stage};
+use super::commands::COMMAND_FAILED;
 use super::{CHANGED_OUTSIDE, Failure, REMOVED_OUTSIDE, STOPPED_OUTSIDE, Services};
 
 pub(super) fn with_cause(text: String, readiness: &Readiness) -> String {
@@ -23,6 +24,7 @@ pub(super) fn failure(services: &Services) -> Option<Failure> {
         let what = readiness.failure?;
         let failure = Failure {
             is_outside_change: [CHANGED_OUTSIDE, REMOVED_OUTSIDE, STOPPED_OUTSIDE].contains(&what),
+            is_of_command: what == COMMAND_FAILED,
             ..Failure::new(with_cause(format!("{name} {what}"), readiness))
         };
         Some(blame(name, readiness, failure))

@@ -448,7 +448,7 @@ fn a_service_that_may_finish_is_stopped_when_it_exits_with_0() {
         let finishes = state == "complete" && may_finish;
         assert_eq!(swarm.step(2) == "finish seed", finishes, "{state}");
         if finishes {
-            finished::set_finished(&mut swarm.seen.services[0]["Spec"]);
+            finished::set_finished(&mut swarm.seen.services[0]["Spec"], None);
             assert_eq!(swarm.step(3), "finish seed", "Swarm has missed the task");
             swarm.seen.tasks[1]["DesiredState"] = json!("remove");
             assert_eq!(swarm.step(3), "succeed");

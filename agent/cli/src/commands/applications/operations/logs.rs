@@ -12,7 +12,7 @@ use clap::Args;
 use futures_util::future::join_all;
 use printer::{Printer, Source};
 use serde_json::Value;
-use swarmer_plan::deploys::finished::is_finished;
+use swarmer_plan::deploys::finished::{failure_code, is_finished};
 use swarmer_plan::operations::logs::{Line, keep_tails, parse_time};
 use swarmer_plan::operations::selection::{display_name, name};
 use swarmer_plan::spec::job_labels::is_template;
@@ -119,6 +119,10 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         let has_log = sources.iter().any(|source| source.service == name);
         if is_template(spec_of(service)) {
             printer.scheduled_job(name);
+        } else if !has_log && failure_code(spec_of(service)).is_some() {
+            printer.note(format!(
+                "{name} has failed, and its container was removed. `swarmer why {name}` shows its last lines."
+            ));
         } else if !has_log && is_finished(spec_of(service)) {
             printer.note(format!(
                 "{name} has finished, and its container was removed together with its log."
