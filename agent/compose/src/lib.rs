@@ -39,7 +39,7 @@ pub use self::project::{
 use self::sections::Sections;
 pub use self::translate::{
     Build, Inputs, LocalData, LocalEntry, LocalFiles, MountQuestion, Note, PinnedVolume,
-    PortQuestion, SourceData, Translation, directory_volume, mount_key, set_image,
+    PortQuestion, SourceData, SourceMount, Translation, directory_volume, mount_key, set_image,
     withhold_declined_ports,
 };
 pub use keys::bytes;

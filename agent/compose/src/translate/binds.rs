@@ -9,7 +9,7 @@ use super::classify::{self, is_data_in_source, is_source_code, names_a_file};
 use super::context::Context;
 use super::mounts::ServiceMount;
 use super::names::below;
-use super::source_data::{self, SourceData};
+use super::source_data::{self, SourceData, SourceMount};
 use super::survey::Survey;
 
 /// A bind mount that may be data or configuration.
@@ -37,6 +37,7 @@ pub(super) struct Binds {
     pub(super) decided: BTreeMap<String, Bind>,
     pub(super) questions: Vec<MountQuestion>,
     pub(super) keys: BTreeSet<String>,
+    pub(super) source_mounts: Vec<SourceMount>,
     pub(super) source_data: Vec<SourceData>,
 }
 
@@ -117,6 +118,7 @@ pub(super) fn decide(
     }
     drop_covered_image_volumes(mounts);
     warn_of_nested_data(context, &binds);
+    binds.source_mounts = SourceMount::all(&source_mounts);
     binds.source_data = source_data::find(context.inputs.files, &source_mounts, mounts);
     binds
 }

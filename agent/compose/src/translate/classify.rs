@@ -18,7 +18,7 @@ const CODE_DIRECTORIES: &str = "src app lib";
 const DATA_DIRECTORIES: &str = "uploads storage media logs backups";
 /// What looks like data in these parts of a checkout belongs to a dependency, a test or a file manager.
 const NOT_APPLICATION_DATA: &str =
-    "node_modules vendor venv target docs test tests testdata spec fixtures Thumbs.db";
+    "node_modules __pycache__ vendor venv target docs test tests testdata spec fixtures Thumbs.db";
 
 fn is_one_of(words: &str, word: &str) -> bool {
     words.split(' ').any(|known| known == word)

@@ -55,7 +55,7 @@ pub use self::names::{directory_volume, mount_key};
 pub use self::notes::Note;
 pub use self::ports::PortQuestion;
 pub use self::ports::withhold_declined_ports;
-pub use self::source_data::SourceData;
+pub use self::source_data::{SourceData, SourceMount};
 pub use self::volumes::{LocalData, PinnedVolume};
 use swarmer_plan::spec::choices::Choices;
 
@@ -71,7 +71,8 @@ pub struct Translation {
     pub mounts: Vec<MountQuestion>,
     /// The keys of all bind mounts.
     pub mount_keys: BTreeSet<String>,
-    /// The data inside the source mounts, which a release resets.
+    pub source_mounts: Vec<SourceMount>,
+    /// The data that the checkout has inside the source mounts, which a release resets.
     pub source_data: Vec<SourceData>,
     /// The choices to remember: those of the input, and the automatic decisions.
     pub choices: Choices,
@@ -239,6 +240,7 @@ fn translate_services(context: &Context<'_>, entries: &[(&str, Field<'_>)]) -> T
         ports,
         mounts: binds.questions,
         mount_keys: binds.keys,
+        source_mounts: binds.source_mounts,
         source_data: binds.source_data,
         choices,
         may_finish: may_finish.map(Service::full_name).collect(),

@@ -25,7 +25,63 @@ pub struct SourceData {
     pub services: BTreeSet<String>,
 }
 
-/// `omitted` has the source mounts that are left out, and `kept` has all other mounts.
+/// A writable source mount that is left out.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SourceMount {
+    /// As the file names it.
+    pub service: String,
+    pub key: String,
+    pub target: String,
+}
+
+impl SourceMount {
+    pub(super) fn all(omitted: &[ServiceMount<'_>]) -> Vec<Self> {
+        let writable = omitted.iter().filter(|code| !code.mount.read_only);
+        writable.map(Self::of).collect()
+    }
+
+    fn of(code: &ServiceMount<'_>) -> Self {
+        Self {
+            service: code.service.to_owned(),
+            key: code.key.clone().unwrap_or_default(),
+            target: code.mount.target.clone(),
+        }
+    }
+
+    /// Adds the data among the paths that a container has `written`. Docker also lists the `mount_points` there.
+    pub fn add_written(&self, written: &[&str], mount_points: &[&str], all: &mut Vec<SourceData>) {
+        let written = written.iter().filter(|path| {
+            let mut mount_points = mount_points.iter();
+            !mount_points.any(|point| below(point, path).is_some())
+        });
+        let paths = written.filter_map(|path| below(path, &self.target));
+        for path in paths.filter(|path| path.split('/').all(is_searched_for_data)) {
+            let parents = path.match_indices('/').map(|(end, _)| (&path[..end], true));
+            let mut candidates = parents.chain([(path, false)]);
+            if let Some((path, is_directory)) =
+                candidates.find(|(path, is_directory)| is_data_in_source(path, *is_directory))
+            {
+                self.add(path, is_directory, all);
+            }
+        }
+    }
+
+    fn add(&self, path: &str, is_directory: bool, all: &mut Vec<SourceData>) {
+        let target = join(&self.target, path);
+        let service = self.service.clone();
+        match all.iter_mut().find(|data| data.target == target) {
+            Some(data) => data.services.extend([service]),
+            None => all.push(SourceData {
+                key: join(&self.key, path),
+                target,
+                is_directory,
+                services: [service].into(),
+            }),
+        }
+    }
+}
+
+/// Searches the checkout. `omitted` has the source mounts that are left out, and `kept` has all other mounts.
 pub(super) fn find(
     files: &dyn LocalFiles,
     omitted: &[ServiceMount<'_>],
@@ -34,17 +90,7 @@ pub(super) fn find(
     let mut all: Vec<SourceData> = Vec::new();
     for code in omitted.iter().filter(|code| !code.mount.read_only) {
         for (path, is_directory) in search(files, code, kept) {
-            let target = join(&code.mount.target, &path);
-            let service = code.service.to_owned();
-            match all.iter_mut().find(|data| data.target == target) {
-                Some(data) => data.services.extend([service]),
-                None => all.push(SourceData {
-                    key: join(code.key.as_deref().unwrap_or_default(), &path),
-                    target,
-                    is_directory,
-                    services: [service].into(),
-                }),
-            }
+            SourceMount::of(code).add(&path, is_directory, &mut all);
         }
     }
     all

@@ -264,6 +264,25 @@ fn data_inside_a_source_mount_is_found_unless_a_volume_keeps_it() {
 }
 
 #[test]
+fn data_that_only_a_container_has_inside_a_source_mount_is_found() {
+    let done = Case::web("build: ., volumes: ['.:/app']").done();
+    let written = [
+        "/app",
+        "/app/data",
+        "/app/data/mounted",
+        "/app/db.sqlite3",
+        "/app/media/avatars/a.png",
+        "/app/media/b.png",
+        "/app/storage/__pycache__/a.pyc",
+        "/tmp/a.db",
+    ];
+    let mut found = Vec::new();
+    done.source_mounts[0].add_written(&written, &["/app/data/mounted"], &mut found);
+    let keys = Vec::from_iter(found.iter().map(|data| data.key.as_str()));
+    assert_eq!(keys, ["./db.sqlite3", "./media"]);
+}
+
+#[test]
 fn an_image_volume_stays_mounted_when_the_image_cannot_be_inspected() {
     let mut case = Case::web("tmpfs: /run, volumes: ['./data:/data']");
     let volumes = ["/var/lib/db/", "/data", "/run"].map(str::to_owned).into();

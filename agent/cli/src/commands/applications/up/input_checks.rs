@@ -1,5 +1,5 @@
-//! Finds the risks of a deploy that looks like a mistake: an input has vanished, the project is another one, a
-//! volume would be replaced by an empty one, or data is in no volume.
+//! Finds the risks of a deploy that looks like a mistake: an input has vanished, the project is another one, or a
+//! volume would be replaced by an empty one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use swarmer_plan::deploys::inputs::{Comparison, ProjectInputs};
 use swarmer_plan::deploys::project::UpRequest;
 use swarmer_plan::risks;
 use swarmer_plan::spec::checksum::checksum;
-use swarmer_plan::stacks::stack_changes::{Act, StackPlan, StackProblem, name_in_file};
+use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 
 use super::git;
 use super::session::Session;
@@ -72,7 +72,6 @@ pub(super) fn find(
     let inputs = inputs.map(|what| StackProblem::warning(risks::INPUTS_CHANGED, what));
     inputs
         .chain(replaced_volumes(session, translation))
-        .chain(reset_data(translation, plan))
         .collect()
 }
 
@@ -118,32 +117,4 @@ fn replaced_volumes(session: &Session, translation: &Translation) -> Option<Stac
         );
         StackProblem::warning(risks::VOLUME_REPLACED, what)
     })
-}
-
-/// The data inside the source mounts of the services that get new containers.
-fn reset_data(translation: &Translation, plan: &StackPlan) -> Vec<StackProblem> {
-    let started = (plan.services.iter())
-        .filter(|service| service.act == Act::Create || service.replaces_tasks())
-        .filter_map(|service| name_in_file(&service.name, &translation.stack.name));
-    let started: BTreeSet<String> = started.map(str::to_owned).collect();
-    let reset = translation.source_data.iter();
-    let reset = reset.filter(|data| !data.services.is_disjoint(&started));
-    let problems = reset.map(|data| {
-        let key = &data.key;
-        let target = &data.target;
-        let services = Vec::from_iter(data.services.iter().map(String::as_str)).join(", ");
-        let remedy = if data.is_directory {
-            format!("add the volume `{key}:{target}`")
-        } else {
-            "move the file into a directory that is mounted as a volume".to_owned()
-        };
-        let what = format!(
-            "{key} looks like data, but the source directory that contains it is not mounted, so each release and restart of {services} resets {target}. To keep the data, {remedy}. If a container has data there already, first save it with `swarmer cp`."
-        );
-        StackProblem {
-            subject: Some(target.clone()),
-            ..StackProblem::warning(risks::DATA_IN_SOURCE_MOUNT, clean(&what))
-        }
-    });
-    problems.collect()
 }

@@ -15,6 +15,7 @@ mod questions;
 mod report;
 mod risks;
 mod session;
+mod source_data;
 
 use std::path::Path;
 
@@ -165,6 +166,7 @@ async fn deploy(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fail
     let accept = risks::requested(arguments, &session, &mut plan);
     let mut found = input_checks::find(&session, &translation, &request, &plan);
     found.extend(Box::pin(risks::find(arguments, connect, &session, &request, &plan)).await);
+    found.extend(Box::pin(source_data::find(connect, is_operator, &translation, &plan)).await);
     found.extend(data.risks.iter().cloned());
     plan.problems.extend(found.iter().cloned());
     plan.problems.extend(stacks::conversion(&plan, Command::Up));
