@@ -298,7 +298,7 @@ fn undecided(mounts: &[MountQuestion]) -> Failure {
         .map(|mount| format!("{}, and may be data or configuration", describe(mount)));
     Failure::usage(
         lines.collect::<Vec<_>>().join("\n"),
-        "Add --data PATH for a pinned volume, --config PATH to ship the files read-only, or --omit PATH. The stack remembers the choice.",
+        "Nothing was changed. Add --data PATH for a pinned volume, --config PATH to ship the files read-only, or --omit PATH. The stack remembers the choice.",
     )
 }
 
