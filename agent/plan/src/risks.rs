@@ -14,10 +14,12 @@ pub const PLAN_CHANGED: &str = "plan_changed";
 pub const BACKUP_AFTER_LOSS: &str = "backup_after_loss";
 pub const BACKUP_FAILED: &str = "backup_failed";
 pub const CHECKOUT_OUTDATED: &str = "checkout_outdated";
+pub const DATA_IN_SOURCE_MOUNT: &str = "data_in_source_mount";
 pub const DATA_MISSING: &str = "data_missing";
 pub const DATA_NOT_PINNED: &str = "data_not_pinned";
 pub const DATA_STRANDED: &str = "data_stranded";
 pub const ENV_FILE_OF_OTHER_STACK: &str = "env_file_of_other_stack";
+pub const EXTERNAL_VOLUME_MISSING: &str = "external_volume_missing";
 pub const HOST_DROPPED: &str = "host_dropped";
 pub const HOST_TAKEN: &str = "host_taken";
 pub const INPUTS_CHANGED: &str = "inputs_changed";
@@ -51,10 +53,12 @@ pub const KINDS: &[(&str, Acceptance)] = &[
     (BACKUP_AFTER_LOSS, Acceptance::Once),
     (BACKUP_FAILED, Acceptance::Once),
     (CHECKOUT_OUTDATED, Acceptance::Once),
+    (DATA_IN_SOURCE_MOUNT, Acceptance::Remembered),
     (DATA_MISSING, Acceptance::Yes),
     (DATA_NOT_PINNED, Acceptance::Yes),
     (DATA_STRANDED, Acceptance::Yes),
     (ENV_FILE_OF_OTHER_STACK, Acceptance::Remembered),
+    (EXTERNAL_VOLUME_MISSING, Acceptance::Once),
     (HOST_DROPPED, Acceptance::Once),
     (HOST_TAKEN, Acceptance::Remembered),
     (INPUTS_CHANGED, Acceptance::Yes),

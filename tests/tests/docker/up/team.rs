@@ -182,7 +182,9 @@ fn check_previews(cluster: &Cluster) -> Result<()> {
     }
     ann.fails("down --purge --yes --name shop-pr-demo", "is not a preview")?;
     pipeline.write("compose.override.yaml", "services: {db: {image: !reset null, build: ., volumes: ['outside:/outside']}}\nvolumes: {outside: {external: true, name: shop-pr-7_outside}}")?;
-    pipeline.run("up --strict --name shop-pr-7 --host web=shop-pr-7.example.com")?;
+    let up = "up --strict --name shop-pr-7 --host web=shop-pr-7.example.com";
+    pipeline.fails(up, "external_volume_missing")?;
+    pipeline.run(&format!("{up} --accept external_volume_missing"))?;
     shows(&ann, "shop-pr-7", "v3 preview")?;
     pipeline.prints("ps shop-pr-7", "web")?;
     clone(cluster, "wider", 3, "deployer --stack shop-*")?
@@ -301,6 +303,10 @@ fn check_bad_releases(cluster: &Cluster) -> Result<()> {
     project.compose(
         json!({ "services": { "web": { "run": "echo No module named tasks; exit 1" } } }),
     )?;
+    let text = project.fails("up", "bad_web has failed, and is not restarted")?;
+    ensure!(text.contains("| No module named tasks"), "{text}");
+    project.run("down")?;
+    project.compose(json!({ "services": { "web": { "run": "echo No module named tasks; exit 1", "restart": "always" } } }))?;
     let text = project.fails("up", "bad_web keeps crashing")?;
     ensure!(
         text.contains("| No module named tasks") && text.contains("has crashed"),
@@ -322,7 +328,7 @@ fn check_bad_releases(cluster: &Cluster) -> Result<()> {
     project.compose(release(2, 2, "exit 1"))?;
     project.fails(
         "up --rollback-on-failure --compatible-migrations",
-        "was rolled back to deploy 2",
+        "was rolled back to deploy 3",
     )?;
     ensure!(project.inside("web", "echo $V")? == "1");
     ensure!(project.inside("db", "echo $V: $(cat /data/schema)")? == "2: 1 2");

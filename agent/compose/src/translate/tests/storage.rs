@@ -74,11 +74,11 @@ const DECISIONS: &[(&str, &str, Option<MountKind>)] = &[
     ("./locked:/x", "locked/rows", Some(MountKind::Data)),
     ("/home/ann/shop/x:/x", "other", Some(MountKind::Data)),
     ("./x:/x:ro", "x/rows", Some(MountKind::Config)),
-    ("./x:/etc/x", "x/a/app.yml", Some(MountKind::Config)),
+    ("./x:/etc/x:ro", "x/a/app.yml", Some(MountKind::Config)),
     ("./x:/docker-entrypoint-initdb.d", "x/a.sql", Some(MountKind::Config)),
     ("./a.conf:/a.conf", "a.conf", Some(MountKind::Config)),
     ("./x:/x", "x/rows", None),
-    ("./x:/etc/x", "x/key.pem", None),
+    ("./x:/etc/x", "x/app.conf", None),
     ("./app.db:/app.db", "app.db", None),
     ("./app.db:/app.db:ro", "app.db", None),
     ("../.aws:/root/.aws:ro", "../.aws/config", None),
@@ -123,6 +123,14 @@ fn a_decision_is_remembered_when_the_directory_changes() {
         (&*local.path, &*local.summary),
         ("/home/ann/shop/x", "1 file, 1 kB")
     );
+}
+
+#[test]
+fn a_writable_directory_that_is_deployed_as_configuration_stays_so() {
+    let mut case = Case::web("volumes: ['./x:/etc/x']").with(&[("x/a.yml", "a")]);
+    case.choices.mounts.insert("./x".into(), MountKind::Config);
+    let done = case.done();
+    assert_eq!((done.stack.configs.len(), done.mounts.len()), (1, 0));
 }
 
 #[test]
@@ -226,6 +234,52 @@ fn the_source_mount_of_a_built_service_is_left_out() {
             .lines()
             .contains("is shipped as read-only files at /app.")
     );
+}
+
+#[test]
+#[rustfmt::skip]
+fn data_inside_a_source_mount_is_found_unless_a_volume_keeps_it() {
+    for (file, own, other, expected) in [
+        ("db.sqlite3", "", "", "/app/db.sqlite3"),
+        ("var/db/app.db", "", "", "/app/var/db/app.db"),
+        ("data/app.db", "", "", "/app/data"),
+        ("storage/.keep", "", "", "/app/storage"),
+        ("public/uploads/a.png", "", "", "/app/public/uploads"),
+        ("media/a.png", "", "./media:/srv/media:ro", "/app/media"),
+        ("db.sqlite3", "./db.sqlite3:/app/db.sqlite3", "", "/app/db.sqlite3"),
+        ("storage/models.py", "", "", ""),
+        ("static/media/a.png", "", "", ""),
+        ("node_modules/a/a.db", "", "", ""),
+        (".cache/a.db", "", "", ""),
+        ("data/app.db", "./data:/app/data", "", ""),
+        ("data/app.db", "./data:/data", "", ""),
+        ("uploads/a.png", "/app/uploads", "", ""),
+        ("data/pg/PG_VERSION", "", "./data/pg:/var/lib/postgresql", ""),
+    ] {
+        let compose = format!("services:\n  web: {{build: ., volumes: [.:/app, {own}]}}\n  other: {{image: a, volumes: [{other}]}}");
+        let done = Case::new(&compose).with(&[(file, "text")]).done();
+        let found = Vec::from_iter(done.source_data.iter().map(|data| data.target.as_str()));
+        assert_eq!(found.join(" "), expected, "{file} {own} {other}");
+    }
+}
+
+#[test]
+fn data_that_only_a_container_has_inside_a_source_mount_is_found() {
+    let done = Case::web("build: ., volumes: ['.:/app']").done();
+    let written = [
+        "/app",
+        "/app/data",
+        "/app/data/mounted",
+        "/app/db.sqlite3",
+        "/app/media/avatars/a.png",
+        "/app/media/b.png",
+        "/app/storage/__pycache__/a.pyc",
+        "/tmp/a.db",
+    ];
+    let mut found = Vec::new();
+    done.source_mounts[0].add_written(&written, &["/app/data/mounted"], &mut found);
+    let keys = Vec::from_iter(found.iter().map(|data| data.key.as_str()));
+    assert_eq!(keys, ["./db.sqlite3", "./media"]);
 }
 
 #[test]
