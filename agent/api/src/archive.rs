@@ -19,7 +19,8 @@ const SUMS: &str = "SHA256SUMS";
 /// applying a state that it can't read, while `snapshot save` does not mind.
 const FORMAT: u32 = 2;
 const MAGIC: &[u8] = b"swarmer-state 1\n";
-const MAX: u64 = 512 * 1024 * 1024;
+/// The largest unpacked archive. A larger state could not be sent to a new server either.
+const MAX: u64 = 4 * 1024 * 1024 * 1024;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
@@ -74,6 +75,12 @@ pub fn pack(saved: &Saved, index: u64, term: u64) -> Result<Vec<u8>, ArchiveErro
 }
 
 pub fn unpack(archive: &[u8]) -> Result<(Meta, Saved), ArchiveError> {
+    let (meta, encoded) = unpack_encoded(archive)?;
+    Ok((meta, postcard::from_bytes(&encoded)?))
+}
+
+/// Verifies the checksums, and returns the [`Saved`] without decoding it.
+pub fn unpack_encoded(archive: &[u8]) -> Result<(Meta, Vec<u8>), ArchiveError> {
     let mut parts: [(&'static str, Option<Vec<u8>>); 3] =
         [(META, None), (STATE, None), (SUMS, None)];
     let mut tar = tar::Archive::new(GzDecoder::new(archive).take(MAX));
@@ -85,12 +92,14 @@ pub fn unpack(archive: &[u8]) -> Result<(Meta, Saved), ArchiveError> {
             .find(|(known, bytes)| *known == name && bytes.is_none());
         let (_, place) = part.ok_or(ArchiveError::Parts("an unknown or duplicate entry"))?;
         let mut bytes = Vec::new();
+        // Growing the buffer in steps would need more memory. If the size is wrong, reading finds that out.
+        let _ = bytes.try_reserve_exact(usize::try_from(entry.size()).unwrap_or(0));
         entry.read_to_end(&mut bytes)?;
         *place = Some(bytes);
     }
     let [(_, meta), (_, state), (_, sums)] = parts;
     let meta = meta.ok_or(ArchiveError::Parts(META))?;
-    let state = state.ok_or(ArchiveError::Parts(STATE))?;
+    let mut state = state.ok_or(ArchiveError::Parts(STATE))?;
     let sums = String::from_utf8(sums.ok_or(ArchiveError::Parts(SUMS))?)
         .map_err(|_| ArchiveError::Checksum(SUMS))?;
     for (name, bytes) in [(META, &meta), (STATE, &state)] {
@@ -100,8 +109,11 @@ pub fn unpack(archive: &[u8]) -> Result<(Meta, Saved), ArchiveError> {
         }
     }
     let meta = serde_json::from_slice(&meta).map_err(|_| ArchiveError::Foreign)?;
-    let content = state.strip_prefix(MAGIC).ok_or(ArchiveError::Foreign)?;
-    Ok((meta, postcard::from_bytes(content)?))
+    if !state.starts_with(MAGIC) {
+        return Err(ArchiveError::Foreign);
+    }
+    state.drain(..MAGIC.len());
+    Ok((meta, state))
 }
 
 fn sum(bytes: &[u8]) -> String {

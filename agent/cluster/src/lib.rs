@@ -6,6 +6,7 @@
 //! * [`membership`]: bootstrapping, joining and leaving a cluster, and certificates and tokens.
 //! * [`leases`]: detecting unreachable nodes, choosing the Raft voters, and expiring sessions.
 //! * [`recovery`]: recovering from a lost quorum, and detecting servers whose disks were rolled back.
+//! * [`snapshot_restore`]: replicating the snapshot of `swarmer snapshot restore`.
 //! * [`upgrade`]: the state of rolling upgrades, and which versions may join.
 //! * [`local_node`] and [`local_services`]: this node's identity, and its services and health checks.
 //! * [`audit`]: the audit log.
@@ -20,6 +21,7 @@ pub mod membership;
 pub mod peers;
 pub mod raft;
 pub mod recovery;
+pub mod snapshot_restore;
 pub mod store;
 pub mod upgrade;
 

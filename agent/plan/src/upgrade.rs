@@ -21,7 +21,7 @@ pub const READERS: Record<Readers> = Record::new("upgrade/readers");
 /// The oldest version that understands everything that this version may write: Raft entries, snapshots, calls
 /// between agents and the workers' copy. A change that the previous release must not meet raises it to this version,
 /// and is used only if [`Readers::are_all`] allows it.
-pub const OLDEST_READER: Version = OLDEST_MEMBER;
+pub const OLDEST_READER: Version = Version::new(0, 8, 0);
 
 /// How long a rollback stays possible after the last older member has gone.
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);

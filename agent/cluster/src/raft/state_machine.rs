@@ -12,7 +12,7 @@ use openraft::{EntryPayload, OptionalSend};
 use super::snapshot::{SnapshotError, Snapshots, decode, encode};
 use super::types::{LogId, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::store::Store;
-use swarmer_core::model::Reply;
+use swarmer_core::model::{Command, Op, Reply, Topic};
 use swarmer_core::state::State;
 
 /// Changes are published after this many entries at the latest, so that a long replay does not hold
@@ -47,6 +47,28 @@ impl Machine {
             membership: meta.last_membership,
         })
     }
+
+    /// Applies a restore on a thread of its own, because it may take long enough for an election to begin.
+    async fn restore(
+        &mut self,
+        index: u64,
+        command: Command,
+        changed: &mut Vec<Topic>,
+    ) -> Result<Reply, io::Error> {
+        let mut state = self.state.clone();
+        let (state, reply, topics) = blocking(move || {
+            let mut topics = Vec::new();
+            let reply = state.apply(index, &command, &mut topics);
+            Ok((state, reply, topics))
+        })
+        .await?;
+        changed.extend(topics);
+        let replaced = std::mem::replace(&mut self.state, state);
+        self.store.publish(self.state.clone(), index, changed);
+        // Freeing the old state is slow too.
+        tokio::task::spawn_blocking(move || drop(replaced));
+        Ok(reply)
+    }
 }
 
 impl RaftStateMachine<TypeConfig> for Machine {
@@ -68,14 +90,17 @@ impl RaftStateMachine<TypeConfig> for Machine {
             match entries.next().await.transpose()? {
                 Some((entry, responder)) => {
                     let index = entry.log_id.index;
-                    let reply = match &entry.payload {
+                    let reply = match entry.payload {
                         EntryPayload::Blank => Reply::Done,
-                        EntryPayload::Normal(command) => {
-                            self.state.apply(index, command, &mut changed)
-                        }
+                        EntryPayload::Normal(command) => match command.op {
+                            Op::Restore(_) | Op::RestoreFinish { .. } => {
+                                self.restore(index, command, &mut changed).await?
+                            }
+                            _ => self.state.apply(index, &command, &mut changed),
+                        },
                         EntryPayload::Membership(membership) => {
                             let id = Some(entry.log_id);
-                            self.membership = StoredMembership::new(id, membership.clone());
+                            self.membership = StoredMembership::new(id, membership);
                             Reply::Done
                         }
                     };
@@ -97,6 +122,14 @@ impl RaftStateMachine<TypeConfig> for Machine {
         Ok(())
     }
 
+    /// Skips a routine snapshot during a restore, because the staged parts would double its size.
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
+        if !force && self.state.staged_restore().is_some() {
+            return None;
+        }
+        Some(self.get_snapshot_builder().await)
+    }
+
     async fn get_snapshot_builder(&mut self) -> Builder {
         Builder {
             snapshots: self.snapshots.clone(),
@@ -113,11 +146,14 @@ impl RaftStateMachine<TypeConfig> for Machine {
         meta: &SnapshotMeta,
         snapshot: SnapshotBytes,
     ) -> Result<(), io::Error> {
-        let (_, state) = decode(&snapshot, "the leader's snapshot")?;
         let snapshots = self.snapshots.clone();
         let index = reach(meta);
-        blocking(move || snapshots.write(&snapshot, index)).await?;
-        self.state = state;
+        self.state = blocking(move || {
+            let (_, state) = decode(&snapshot, "the leader's snapshot")?;
+            snapshots.write(&snapshot, index)?;
+            Ok(state)
+        })
+        .await?;
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         self.store.replace(

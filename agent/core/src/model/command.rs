@@ -103,6 +103,9 @@ impl fmt::Display for Command {
             Op::UserEvent(_) => "user event",
             Op::QueryPut { .. } => "query put",
             Op::QueryDelete(_) => "query delete",
+            Op::RestorePart { .. } => "restore part",
+            Op::RestoreFinish { .. } => "restore finish",
+            Op::RestoreDiscard { .. } => "restore discard",
             Op::Tick => "tick",
         })
     }
@@ -175,6 +178,23 @@ pub enum Op {
         is_new: bool,
     },
     QueryDelete(QueryId),
+    /// Stages one part of a large snapshot. Part 0 discards the parts of any other restore. Replies `false` if the
+    /// previous part is not staged.
+    RestorePart {
+        /// A random number that identifies the restore.
+        id: u64,
+        number: u64,
+        bytes: Bytes,
+    },
+    /// Like [`Op::Restore`], with the staged snapshot. Replies `false` unless all of its `parts` are staged.
+    RestoreFinish {
+        id: u64,
+        parts: u64,
+    },
+    /// Discards the staged parts, if the newest one still has this index.
+    RestoreDiscard {
+        index: u64,
+    },
 }
 
 impl Op {

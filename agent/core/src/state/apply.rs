@@ -84,7 +84,17 @@ impl State {
                 self.internal.put(key, value.clone(), *expect, changes)
             }
             Op::SetExpect(expect) => self.set_expect(*expect, changes),
-            Op::Restore(saved) => self.restore(saved, changes),
+            Op::Restore(saved) => {
+                self.restore(&saved.entries, &saved.registrations, changes);
+                Reply::Done
+            }
+            Op::RestorePart { id, number, bytes } => {
+                Reply::Bool(self.stage_part(*id, *number, bytes, changes))
+            }
+            Op::RestoreFinish { id, parts } => {
+                Reply::Bool(self.finish_restore(*id, *parts, changes))
+            }
+            Op::RestoreDiscard { index } => Reply::Bool(self.discard_restore(*index)),
             Op::SetLimit(resource, limit) => self.set_limit(*resource, *limit, changes),
             Op::Txn(ops) => Reply::Txn(Box::new(self.transact(ops, changes))),
             Op::UserEvent(event) => self.fire(event, changes),

@@ -169,10 +169,6 @@ impl State {
             Op::SetLimit(resource, limit) => {
                 (Subject::Cluster, Change::Limited(*resource, *limit), None)
             }
-            Op::Restore(saved) => {
-                let keys = saved.entries.len() as u64;
-                (Subject::Cluster, Change::Restored { keys }, None)
-            }
             Op::Event(report) => {
                 let NewEvent {
                     subject,
@@ -195,7 +191,7 @@ impl State {
         self.add_event(subject, change, cause, changes);
     }
 
-    fn add_event(
+    pub(super) fn add_event(
         &mut self,
         subject: Subject,
         change: Change,

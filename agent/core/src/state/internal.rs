@@ -59,6 +59,20 @@ impl Internal {
         }
         Reply::Bool(true)
     }
+
+    /// Sets an entry without waking any watcher.
+    pub(super) fn insert(&mut self, key: &str, value: Bytes, index: u64) {
+        self.entries.insert(key.into(), (value, index));
+    }
+
+    /// Removes the entries with this prefix without waking any watcher, and returns their values in order.
+    pub(super) fn take_under(&mut self, prefix: &str) -> Vec<Bytes> {
+        let keys: Vec<String> = self.under(prefix).map(|(key, ..)| key.into()).collect();
+        let removed = keys
+            .iter()
+            .filter_map(|key| self.entries.remove(key.as_str()));
+        removed.map(|(value, _)| value).collect()
+    }
 }
 
 /// Prints only the keys, because values may be secrets.

@@ -70,10 +70,34 @@ impl Kv {
         }
     }
 
-    pub(super) fn set(&mut self, mut entry: KvEntry, changes: &mut Changes) {
-        entry.modify_index = changes.index;
-        self.table = changes.index;
+    pub(super) fn set(&mut self, entry: KvEntry, changes: &mut Changes) {
         changes.touch(Topic::Key(entry.key.clone()));
+        self.insert(entry, changes.index);
+    }
+
+    /// Gives the same state as deleting all keys and then writing each entry's value and flags, in less time.
+    pub(super) fn replace_all(&mut self, entries: &[KvEntry], changes: &mut Changes) {
+        if !self.is_empty() {
+            self.entries = OrdMap::new();
+            self.stored = Amount::default();
+            self.table = changes.index;
+            self.tombstones.add_tree("", changes.index);
+        }
+        for entry in entries {
+            let unlocked = KvEntry {
+                session: None,
+                lock_index: 0,
+                create_index: changes.index,
+                ..entry.clone()
+            };
+            self.insert(unlocked, changes.index);
+        }
+        changes.touch(Topic::Prefix(String::new()));
+    }
+
+    fn insert(&mut self, mut entry: KvEntry, index: u64) {
+        entry.modify_index = index;
+        self.table = index;
         self.stored = self.stored.plus(of_entry(&entry.key, &entry.value));
         let key = Arc::from(entry.key.as_str());
         if let Some(before) = self.entries.insert(key, Arc::new(entry)) {

@@ -29,6 +29,7 @@ mod registrations;
 mod requests;
 mod restore;
 mod sessions;
+mod staged_restore;
 #[cfg(any(test, feature = "test-support"))]
 pub mod test_harness;
 mod tombstones;

@@ -1,9 +1,11 @@
 //! Saving and restoring what clients wrote (`swarmer snapshot`). The cluster's identity, members,
 //! tokens, secrets and sessions are not part of it.
 
+use std::borrow::Borrow;
+
 use super::State;
 use super::changes::Changes;
-use crate::model::{KvOp, Refusal, Registration, Reply, Saved};
+use crate::model::{Change, KvEntry, Refusal, Registration, Reply, Saved, Subject};
 
 impl State {
     /// Returns the content of a snapshot: the KV entries, and the catalog rows of nodes without an agent.
@@ -32,27 +34,18 @@ impl State {
     }
 
     /// Replaces the clients' data with a snapshot. Locks are not restored, because snapshots contain no sessions.
-    pub(super) fn restore(&mut self, saved: &Saved, changes: &mut Changes) -> Reply {
-        self.write_kv(
-            &KvOp::DeletePrefix {
-                prefix: String::new(),
-            },
-            changes,
-        );
-        for entry in &saved.entries {
-            let key = entry.key.clone();
-            let value = entry.value.clone();
-            let flags = entry.flags;
-            self.write_kv(
-                &KvOp::Put {
-                    key,
-                    value,
-                    flags,
-                    cas: None,
-                },
-                changes,
-            );
+    pub(super) fn restore(
+        &mut self,
+        entries: &[KvEntry],
+        registrations: impl IntoIterator<Item = impl Borrow<Registration>>,
+        changes: &mut Changes,
+    ) {
+        for entry in self.kv.range("") {
+            if let Some(holder) = entry.session {
+                self.sessions.remove_lock(holder, &entry.key);
+            }
         }
+        self.kv.replace_all(entries, changes);
         let replaced: Vec<String> = self
             .catalog
             .nodes()
@@ -62,7 +55,8 @@ impl State {
         for node in replaced {
             self.deregister(&node, None, None, changes);
         }
-        for rows in &saved.registrations {
+        for rows in registrations {
+            let rows: &Registration = rows.borrow();
             let taken = self
                 .catalog
                 .node(&rows.node.name)
@@ -74,6 +68,7 @@ impl State {
                 break;
             }
         }
-        Reply::Done
+        let keys = entries.len() as u64;
+        self.add_event(Subject::Cluster, Change::Restored { keys }, None, changes);
     }
 }

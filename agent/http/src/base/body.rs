@@ -9,11 +9,14 @@ use axum::response::{IntoResponse as _, Response};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt as _;
 
+use super::limits::SNAPSHOT_LIMIT;
 use super::reply::Problem;
 use swarmer_runtime::task::{Share, Shares};
 
 /// The timeout for reading a complete request body.
 const TIME: Duration = Duration::from_secs(120);
+/// The same for a snapshot, which may have hundreds of megabytes.
+const SNAPSHOT_TIME: Duration = Duration::from_secs(600);
 /// Up to this many bytes of an oversized body are read and discarded. A client that cannot finish sending would report
 /// its own error instead of the server's response.
 const DISCARD: usize = 16 * 1024 * 1024;
@@ -121,7 +124,12 @@ async fn read(mut body: Body, limit: usize) -> Result<Bytes, BodyError> {
         }
         Ok(())
     };
-    let read = tokio::time::timeout(TIME, all).await;
+    let time = if limit == SNAPSHOT_LIMIT {
+        SNAPSHOT_TIME
+    } else {
+        TIME
+    };
+    let read = tokio::time::timeout(time, all).await;
     read.map_err(|_| BodyError::Broken)??;
     if length > limit {
         return Err(BodyError::TooLarge(length.max(announced)));

@@ -2,6 +2,7 @@
 
 use swarmer_cluster::membership::authority::AuthorityError;
 use swarmer_cluster::membership::restricted_tokens::RestrictedTokenError;
+use swarmer_cluster::snapshot_restore::RestoreError;
 use swarmer_cluster::upgrade::UpgradeError;
 use swarmer_core::state::RecordError;
 use swarmer_plan::alerts::targets::TargetError;
@@ -38,6 +39,18 @@ impl From<RestrictedTokenError> for Problem {
             RestrictedTokenError::Store(error) => Self::Store(error),
             RestrictedTokenError::Record(_) => Self::failed(error),
             RestrictedTokenError::Refused(_) => Self::bad(error),
+        }
+    }
+}
+
+impl From<RestoreError> for Problem {
+    fn from(error: RestoreError) -> Self {
+        match error {
+            RestoreError::Store(error) => Self::Store(error),
+            RestoreError::Unfinished(_) | RestoreError::Refused(_) => Self::bad(error),
+            RestoreError::Content(_) | RestoreError::Cancelled | RestoreError::Thread(_) => {
+                Self::failed(error)
+            }
         }
     }
 }

@@ -7,4 +7,4 @@ pub(crate) const TXN_LIMIT: usize = 2 * VALUE_LIMIT;
 /// A Compose file with its configs and secrets, which are 500 kB each at most.
 pub const STACK_LIMIT: usize = 16 * 1024 * 1024;
 /// Snapshots are read into memory before they are restored.
-pub const SNAPSHOT_LIMIT: usize = 1024 * 1024 * 1024;
+pub const SNAPSHOT_LIMIT: usize = 4 * 1024 * 1024 * 1024;

@@ -25,7 +25,7 @@ use swarmer_cluster::raft::handle::Raft;
 use swarmer_cluster::raft::leader_memory::LeaderMemory;
 use swarmer_cluster::raft::types::Peer;
 use swarmer_cluster::store::{Answer, Leader, Question};
-use swarmer_cluster::upgrade;
+use swarmer_cluster::{snapshot_restore, upgrade};
 use swarmer_core::model::{Member, NodeId, Role};
 use swarmer_http::base::caller::Caller;
 
@@ -272,6 +272,8 @@ pub(super) fn run_leader_tasks(joined: &Joined<'_>, server: &RaftServer) {
         shutdown.clone(),
     );
     tasks.critical("upgrade", upgrade);
+    let cleanup = snapshot_restore::discard_abandoned(Arc::clone(&agent.store), shutdown.clone());
+    tasks.critical("abandoned restores", cleanup);
     let clouds = agent.sources.clouds();
     let clouds: Vec<_> = clouds.map(|cloud| Arc::clone(cloud.provider())).collect();
     if !clouds.is_empty() {

@@ -48,7 +48,7 @@ const CONFIRM: Duration = Duration::from_secs(2);
 
 /// The largest encoded command. An entry that does not fit into one RPC frame could never be
 /// replicated, and would block all later ones.
-const LARGEST: usize = 48 * 1024 * 1024;
+pub(crate) const LARGEST: usize = 48 * 1024 * 1024;
 
 type Inner = openraft::Raft<TypeConfig, Machine>;
 

@@ -13,6 +13,7 @@ mod members;
 mod random_ops;
 mod reference_kv;
 mod requests;
+mod restore;
 mod sessions;
 mod time;
 mod trust;

@@ -1,7 +1,8 @@
 //! Snapshots of the cluster's state, in an archive that Consul's tools can read, and of the Swarm's state.
 
-use swarmer_api::archive;
-use swarmer_core::model::Op;
+use swarmer_api::archive::{self, ArchiveError};
+use swarmer_cluster::snapshot_restore;
+use swarmer_core::model::Requester;
 use swarmer_http::base::read::Mode;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, prepare_read, stamp_contact};
 
@@ -19,9 +20,9 @@ pub(crate) async fn save(api: Api, request: Request) -> Outcome {
         api.parts().authority()?;
     }
     let (state, index) = api.store().state_at();
-    let archive = archive::pack(&state.saved(), index, 0);
+    let archive = blocking(move || archive::pack(&state.saved(), index, 0)).await?;
     let reply = Reply {
-        body: archive.map_err(Problem::failed)?.into(),
+        body: archive.into(),
         ..Reply::empty()
     };
     Ok(stamp_contact(&api, mode, reply)
@@ -29,12 +30,24 @@ pub(crate) async fn save(api: Api, request: Request) -> Outcome {
         .with("x-consul-index", index.max(1).to_string()))
 }
 
-pub(crate) async fn restore(api: Api, request: Request) -> Outcome {
+pub(crate) async fn restore(api: Api, mut request: Request) -> Outcome {
     api.check_dc(&request)?;
-    let (meta, saved) = archive::unpack(&request.body).map_err(Problem::failed)?;
-    let done = api.act(&request, Op::Restore(Box::new(saved))).await?;
+    api.parts().authority()?;
+    // The archive is freed as soon as it is unpacked.
+    let body = std::mem::take(&mut request.body);
+    let (meta, encoded) = blocking(move || archive::unpack_encoded(&body)).await?;
+    let by = Requester::Operator(request.caller.operator());
+    snapshot_restore::restore(api.store(), by, encoded).await?;
     tracing::warn!(index = meta.index, "restored a snapshot");
-    Ok(done)
+    Ok(Reply::empty())
+}
+
+/// Packing or unpacking a large archive on the runtime's threads would delay Raft's heartbeats.
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, ArchiveError> + Send + 'static,
+) -> Result<T, Problem> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(Problem::failed)?.map_err(Problem::failed)
 }
 
 /// A gzipped tar of a manager's directory.

@@ -1,0 +1,202 @@
+//! Restores a snapshot through Raft. A large one is staged in parts, and takes effect with one small entry (R14).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use swarmer_core::model::{Op, Refusal, Reply, Requester, Saved};
+use swarmer_plan::upgrade::Version;
+use swarmer_runtime::pki::random;
+use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
+use tokio::task::{JoinError, spawn_blocking};
+
+use crate::raft::handle::LARGEST;
+use crate::store::{Store, StoreError};
+use crate::upgrade::{UpgradeError, require_finished};
+
+/// The first version that can apply a staged restore.
+const STAGING_SINCE: Version = Version::new(0, 8, 0);
+/// A part is no larger than the largest value, so it delays heartbeats no more than a client's write does.
+const PART: usize = 512 * 1024;
+/// For how long a command is repeated while there is no leader, or its outcome is unknown.
+const RETRY_FOR: Duration = Duration::from_secs(60);
+/// A restore that stages no part for this long is abandoned.
+const ABANDONED_AFTER: Duration = Duration::from_secs(120);
+
+#[derive(Debug, thiserror::Error)]
+pub enum RestoreError {
+    #[error("the snapshot's state cannot be read: {0}")]
+    Content(#[from] postcard::Error),
+    #[error("cannot restore a snapshot of more than {} MiB yet: {}", LARGEST >> 20, .0)]
+    Unfinished(UpgradeError),
+    #[error(
+        "the restore was cancelled, because another restore began or it made no progress; check the cluster's keys, and restore the snapshot again if necessary"
+    )]
+    Cancelled,
+    #[error(transparent)]
+    Refused(Refusal),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Thread(#[from] JoinError),
+}
+
+/// Replaces the clients' data with an encoded [`Saved`], completely or not at all.
+pub async fn restore(store: &Store, by: Requester, encoded: Vec<u8>) -> Result<(), RestoreError> {
+    if encoded.len() > PART {
+        match require_finished(store, by, &STAGING_SINCE).await {
+            Ok(()) => return restore_in_parts(store, by, encoded).await,
+            Err(UpgradeError::Store(error)) => return Err(error.into()),
+            Err(error) if encoded.len() > LARGEST => return Err(RestoreError::Unfinished(error)),
+            // Every version can apply a snapshot that fits into one entry.
+            Err(_) => {}
+        }
+    }
+    let saved = spawn_blocking(move || postcard::from_bytes::<Saved>(&encoded)).await??;
+    check(store.write_for(by, Op::Restore(Box::new(saved))).await?)
+}
+
+async fn restore_in_parts(
+    store: &Store,
+    by: Requester,
+    encoded: Vec<u8>,
+) -> Result<(), RestoreError> {
+    let encoded = Bytes::from(encoded);
+    let split = spawn_blocking(move || -> postcard::Result<Vec<Bytes>> {
+        let parts = Saved::split(&encoded, PART)?.into_iter();
+        Ok(parts.map(|part| encoded.slice_ref(part)).collect())
+    });
+    let split = split.await??;
+    let id = random::u64();
+    let parts = split.len() as u64;
+    for (number, part) in (0..).zip(split) {
+        // With a copy, the whole buffer is freed before the last command needs the memory.
+        let bytes = Bytes::copy_from_slice(&part);
+        write(store, by, Op::RestorePart { id, number, bytes }).await?;
+    }
+    write(store, by, Op::RestoreFinish { id, parts }).await
+}
+
+/// Commits a command that is safe to repeat.
+async fn write(store: &Store, by: Requester, op: Op) -> Result<(), RestoreError> {
+    let deadline = clock::now() + RETRY_FOR;
+    let mut unknown = None;
+    while clock::now() < deadline {
+        match store.write_for(by, op.clone()).await {
+            Err(StoreError::NoLeader) => {}
+            Err(error @ StoreError::Unknown(_)) => unknown = Some(error),
+            result => return check(result?),
+        }
+    }
+    Err(unknown.unwrap_or(StoreError::NoLeader).into())
+}
+
+fn check(reply: Reply) -> Result<(), RestoreError> {
+    match reply {
+        Reply::Bool(false) => Err(RestoreError::Cancelled),
+        Reply::Refused(refusal) => Err(RestoreError::Refused(refusal)),
+        _ => Ok(()),
+    }
+}
+
+/// Discards the parts of a restore whose client or server has gone. Runs on every server.
+pub async fn discard_abandoned(store: Arc<Store>, shutdown: Shutdown) {
+    let round = Cleanup { store, seen: None };
+    Looper::new("abandoned restores", ABANDONED_AFTER, &shutdown)
+        .run_cancellable(round)
+        .await;
+}
+
+struct Cleanup {
+    store: Arc<Store>,
+    /// The index of the newest staged part in the previous round.
+    seen: Option<u64>,
+}
+
+impl Round for Cleanup {
+    type Error = StoreError;
+
+    async fn round(&mut self) -> Result<Next, StoreError> {
+        let staged = self.store.state().staged_restore();
+        let before = std::mem::replace(&mut self.seen, staged);
+        if let Some(index) = staged
+            && staged == before
+            && self
+                .store
+                .compare_and_set(Op::RestoreDiscard { index })
+                .await?
+        {
+            tracing::warn!("discarded the parts of a snapshot whose restore was abandoned");
+        }
+        Ok(Next::OnTick)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmer_core::model::{KvEntry, Member, Role};
+    use swarmer_plan::upgrade::OLDEST_READER;
+
+    use super::*;
+    use crate::store::test_leader::{Cluster, member};
+    use crate::upgrade;
+
+    fn cluster(version: &Version) -> Arc<Cluster> {
+        Cluster::of(vec![Member {
+            version: version.to_string(),
+            ..member(1, Role::Server)
+        }])
+    }
+
+    fn snapshot(keys: usize) -> Vec<u8> {
+        let value = Bytes::from(vec![0; PART]);
+        let entry = |number: usize| KvEntry {
+            key: number.to_string(),
+            value: value.clone(),
+            flags: 0,
+            session: None,
+            lock_index: 0,
+            create_index: 1,
+            modify_index: 1,
+        };
+        let saved = Saved {
+            entries: (0..keys).map(entry).collect(),
+            registrations: Vec::new(),
+        };
+        postcard::to_stdvec(&saved).unwrap()
+    }
+
+    #[tokio::test]
+    async fn r14_a_restore_is_staged_only_after_the_upgrade_is_finished() {
+        let cluster = cluster(&OLDEST_READER);
+        let store = cluster.store();
+        let by = Requester::Agent;
+        let before = cluster.state().index();
+        let refused = restore(&store, by, vec![0; LARGEST + 1]).await;
+        assert!(matches!(refused, Err(RestoreError::Unfinished(_))));
+        restore(&store, by, snapshot(2)).await.unwrap();
+        assert_eq!(cluster.state().index(), before + 1);
+
+        upgrade::finish(&store, by).await.unwrap();
+        let before = cluster.state().index();
+        restore(&store, by, snapshot(3)).await.unwrap();
+        assert!(cluster.state().index() > before + 3);
+        assert_eq!(cluster.state().kv().len(), 3);
+    }
+
+    #[tokio::test]
+    async fn r14_only_a_restore_without_progress_is_discarded() {
+        let cluster = cluster(&OLDEST_READER);
+        let store = cluster.store();
+        let mut cleanup = Cleanup { store, seen: None };
+        for number in 0..2 {
+            let id = 1;
+            let bytes = Bytes::new();
+            cluster.apply(Op::RestorePart { id, number, bytes });
+            cleanup.round().await.unwrap();
+            assert!(cluster.state().staged_restore().is_some());
+        }
+        cleanup.round().await.unwrap();
+        assert_eq!(cluster.state().staged_restore(), None);
+    }
+}
