@@ -17,8 +17,9 @@ use crate::raft::handle::Raft;
 
 /// A member that has not answered within this time counts as unreachable.
 const SURVEY: Duration = Duration::from_secs(3);
-/// The timeout for a recovery that is forwarded to another server, which asks all members again.
-const PASSED_ON: Duration = Duration::from_secs(30);
+/// The timeout for a recovery that is forwarded to another server, which asks all members again and writes the whole
+/// state to its disk.
+const PASSED_ON: Duration = Duration::from_secs(120);
 /// The new epoch's terms begin this far above the survivors' terms, which may still rise until the survivors have
 /// followed the recovery.
 const TERM_GAP: u64 = 1_000_000;

@@ -7,7 +7,8 @@ use std::path::{Component, Path, PathBuf};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ring::digest::{SHA256, digest};
-use serde_json::{Value, json};
+use serde::Serializer as _;
+use serde_json::json;
 use swarmer_api::credentials::ServerSecrets;
 use swarmer_cluster::VERSION;
 use swarmer_cluster::membership::new_cluster::CA_KEY;
@@ -35,6 +36,13 @@ pub struct Contents {
     pub secrets: ServerSecrets,
     /// It has `swarm-copies` and `deploys` in the format of the data directory.
     pub directory: PathBuf,
+}
+
+impl Contents {
+    /// The size of the encoded state.
+    pub(crate) fn state_bytes(&self) -> u64 {
+        self.manifest.files.get(STATE).map_or(0, |file| file.bytes)
+    }
 }
 
 /// The files of a cluster snapshot, by their paths. Those below `readable` are for people who only have restic.
@@ -75,8 +83,9 @@ impl Files {
         let keys = state.kv().range("").map(|entry| {
             json!({ "key": entry.key, "flags": entry.flags, "value": STANDARD.encode(&entry.value) })
         });
-        let keys = serde_json::to_vec_pretty(&keys.collect::<Value>())?;
-        self.0.insert("readable/kv.json".to_owned(), keys);
+        let mut text = Vec::new();
+        serde_json::Serializer::pretty(&mut text).collect_seq(keys)?;
+        self.0.insert("readable/kv.json".to_owned(), text);
         Ok(())
     }
 

@@ -119,7 +119,9 @@ impl Download {
     /// Downloads the images, and reads the volumes' backups without storing them.
     pub async fn finish(&mut self, machine: &Machine, on_step: OnStep<'_>) -> Result {
         let images = self.contents.manifest.images.as_ref();
-        machine.check_space(images.map_or(0, |images| images.bytes))?;
+        // Raft writes each snapshot of the state before it deletes the previous one.
+        let snapshots = self.contents.state_bytes().saturating_mul(2);
+        machine.check_space(snapshots.saturating_add(images.map_or(0, |images| images.bytes)))?;
         if let Some(images) = images {
             on_step(&format!("Downloading {} of images", size(images.bytes)));
             let directory = self.work.join("images");

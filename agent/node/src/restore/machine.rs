@@ -21,7 +21,7 @@ use crate::docker::{Engine as _, LocalEngine};
 use crate::volumes::disk_space;
 
 const WORK: &str = "restore";
-/// The space for Raft's log and snapshots.
+/// The space for Raft's log, and for the state to grow.
 const STATE_BYTES: u64 = 200_000_000;
 
 /// A locked directory inside the data directory, which is deleted when this is dropped.
@@ -122,7 +122,7 @@ impl Machine {
         Ok(Self { config, address })
     }
 
-    /// Refuses a disk on which `bytes` of images do not fit. They are downloaded into the data directory.
+    /// Refuses a disk on which `bytes` of state and images do not fit. They are downloaded into the data directory.
     pub(super) fn check_space(&self, bytes: u64) -> Result {
         for place in [self.config.data_dir.clone(), self.config.images()] {
             let existing = place

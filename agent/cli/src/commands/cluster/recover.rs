@@ -21,6 +21,8 @@ use crate::terminal::table::Table;
 const PATH: &str = "/v1/swarmer/recover";
 const NEWEST: &str = "/v1/swarmer/recovery/newest";
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// The agent responds after it has written the whole state to its disk.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(150);
 /// How long a refused command waits for a recovery that another command has begun.
 const OTHER_RECOVERY: Duration = Duration::from_secs(10);
 
@@ -35,7 +37,7 @@ pub struct Arguments {
 }
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
-    let client = connect.operator()?.with_timeout(TIMEOUT);
+    let client = connect.operator()?.with_timeout(REQUEST_TIMEOUT);
     let json = connect.json();
     let plan = match connect::read::<Plan>(&client, PATH).await {
         Ok(plan) => plan,
