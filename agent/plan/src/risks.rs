@@ -11,9 +11,12 @@ pub const NOT_ACCEPTED: &str = "risk_not_accepted";
 /// The code of the refusal of a request whose confirmed plan is no longer the present one.
 pub const PLAN_CHANGED: &str = "plan_changed";
 
+pub const ANONYMOUS_DATA_LOST: &str = "anonymous_data_lost";
 pub const CHECKOUT_OUTDATED: &str = "checkout_outdated";
 pub const DATA_MISSING: &str = "data_missing";
+pub const DATA_PER_REPLICA: &str = "data_per_replica";
 pub const ENV_FILE_OF_OTHER_STACK: &str = "env_file_of_other_stack";
+pub const HOST_DATA_LEFT_BEHIND: &str = "host_data_left_behind";
 pub const HOST_DROPPED: &str = "host_dropped";
 pub const HOST_TAKEN: &str = "host_taken";
 pub const INPUTS_CHANGED: &str = "inputs_changed";
@@ -40,9 +43,12 @@ pub enum Acceptance {
 /// All kinds of risks. A problem of a deploy's plan is a risk if its code is here.
 #[rustfmt::skip]
 pub const KINDS: &[(&str, Acceptance)] = &[
+    (ANONYMOUS_DATA_LOST, Acceptance::Once),
     (CHECKOUT_OUTDATED, Acceptance::Once),
     (DATA_MISSING, Acceptance::Yes),
+    (DATA_PER_REPLICA, Acceptance::Remembered),
     (ENV_FILE_OF_OTHER_STACK, Acceptance::Remembered),
+    (HOST_DATA_LEFT_BEHIND, Acceptance::Once),
     (HOST_DROPPED, Acceptance::Once),
     (HOST_TAKEN, Acceptance::Remembered),
     (INPUTS_CHANGED, Acceptance::Yes),

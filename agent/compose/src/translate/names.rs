@@ -73,7 +73,8 @@ pub fn directory_volume(stack: &str, key: &str) -> String {
 }
 
 /// The volume that replaces an anonymous one, such as `shop_db.var-lib-mysql`.
-pub(super) fn anonymous_volume(stack: &str, service: &str, target: &str) -> String {
+#[must_use]
+pub fn anonymous_volume(stack: &str, service: &str, target: &str) -> String {
     let slug = unique_slug(target.trim_start_matches('/'));
     format!("{stack}_{service}.{slug}")
 }

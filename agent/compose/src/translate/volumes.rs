@@ -218,7 +218,7 @@ impl Volumes {
                 "{source} is a path on whichever node runs the container, and must exist there"
             )),
             "bind" => context.notes.warn(service.name, format!(
-                "{source} is a path on whichever node runs the container, and must exist there. It is not backed up or moved; for a pinned volume, use `--data {source}`"
+                "{source} is a path on the node that runs the container, and must exist there. It is not backed up or moved; for a pinned volume, use `--data {source}`"
             )),
             "volume" if is_local => {
                 // The reader gives labels to every volume that is not external.
@@ -234,6 +234,9 @@ impl Volumes {
                 "the volume {source} has a driver or options, so it is not pinned or backed up. Its storage must be available on every node"
             )),
             _ => {}
+        }
+        if one.is_cache && !one.mount.read_only && one.mount.kind != "tmpfs" {
+            label_cache_path(service, &one.mount.target);
         }
         push(&mut service.container()["Mounts"], spec);
     }
@@ -363,6 +366,12 @@ fn generated(context: &Context<'_>, name: &str, one: &ServiceMount<'_>) -> Value
         "ReadOnly": one.mount.read_only,
         "VolumeOptions": { "Labels": context.sections.labels(None), "NoCopy": one.mount.no_copy },
     })
+}
+
+/// A bind mount has no labels, so the service's label names its path.
+fn label_cache_path(service: &mut Service<'_>, target: &str) {
+    let paths = format!("{} {target}", SpecView(&service.spec).label(CACHE_LABEL));
+    SpecView::set_label(&mut service.spec, CACHE_LABEL, paths.trim_start());
 }
 
 fn label_mounts(service: &mut Service<'_>, volume: &str, label: &str) {

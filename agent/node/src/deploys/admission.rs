@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use serde_json::Value;
 use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::membership::authority::Authority;
-use swarmer_core::model::{Operator, Requester};
+use swarmer_core::model::{ClusterStatus, Operator, Requester};
 use swarmer_plan::access::previews::{PREVIEWS, Preview, claimed_by};
 use swarmer_plan::deploys::project::{PROJECTS, orphan_problems};
 use swarmer_plan::deploys::variables::pattern_of;
@@ -30,6 +30,8 @@ pub struct Server<'s> {
     pub authority: &'s Authority,
     /// Returns the configuration of an image in the cluster's registry.
     pub image_config: Box<dyn Fn(String) -> BoxFuture<'s, Option<Value>> + Send + Sync + 's>,
+    /// Returns the status, which has the nodes' reports.
+    pub status: Box<dyn Fn() -> BoxFuture<'s, ClusterStatus> + Send + Sync + 's>,
 }
 
 pub struct DeployRequest {
@@ -106,14 +108,14 @@ impl Server<'_> {
         if let Some(started) = project.and_then(|project| project.started) {
             deploys.check_not_removed(&request.content.stack.name, started)?;
         }
+        let present = deploys.present(&request.content.stack.name).await?;
         let (mut plan, is_settled) =
-            match Box::pin(deploys.checked_plan(&mut request.content)).await {
+            match Box::pin(self.plan_with_data(&mut request.content, &present)).await {
                 Err(error) if request.is_dry_run => return ask_for_logins(error, &request.content),
                 planned => planned?,
             };
         let content = &request.content;
         let name = &request.content.stack.name;
-        let present = deploys.present(name).await?;
         Box::pin(self.check(&request, &present, &mut plan)).await?;
         if plan.back_to.is_some() {
             Box::pin(deploys.check_rollback(content, &mut plan, is_settled)).await?;
@@ -173,8 +175,9 @@ impl Server<'_> {
                 .command
                 .check(&stack.name, present.command, request.converts, plan),
         }
-        if let Some(project) = project {
-            let orphans = orphan_problems(stack, &project.orphans, &present.services, plan);
+        if project.is_some() || matches!(request.source, Source::File) {
+            let orphans = project.map(|project| &project.orphans);
+            let orphans = orphan_problems(stack, orphans, &present.services, plan);
             plan.problems.extend(orphans);
         }
         if let Some(pattern) = claimed_by(&self.deploys.store.state(), &stack.name)

@@ -7,6 +7,7 @@ pub mod admission;
 mod backups;
 mod confirmation;
 mod content;
+mod data;
 mod executor;
 mod health_output;
 mod image_copies;

@@ -16,7 +16,7 @@ use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::retired_jobs;
 use swarmer_plan::stacks::rollback::irreversible;
 use swarmer_plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
-use swarmer_plan::volumes::{PINS, StackPins, VOLUMES};
+use swarmer_plan::volumes::{HostHolds, PINS, StackPins, VOLUMES};
 use swarmer_plan::{image_copies, jobs};
 use swarmer_runtime::task::clock;
 
@@ -43,7 +43,14 @@ impl Deploys {
             pins: &pins,
             present: &observation,
         };
+        let new_pins = Box::pin(self.pin_by_default(&pins, stack, options)).await;
         pins.before_plan(stack, options.context.back.is_some());
+        let protected = options.context.protected.clone();
+        let holds = HostHolds {
+            present: &observation,
+            protected: &protected,
+        };
+        let left_behind = holds.before_plan(stack);
         let (history, _) = self.history(&stack.name)?;
         let succeeded = history
             .ran_before(u64::MAX)
@@ -66,7 +73,9 @@ impl Deploys {
         options.context.unedited = record.unedited(present.map(spec_of));
         options.context.kept_images = self.kept_images(&stack.name);
         let mut plan = Box::pin(self.engine.plan_stack(stack, options)).await?;
+        plan.new_pins = new_pins;
         plan.problems.extend(job_problems);
+        plan.problems.extend(left_behind);
         plan.problems.extend(image_copies::label_problems(stack));
         jobs::describe(stack, &mut plan, now);
         // A rollback runs no job again.
@@ -78,6 +87,7 @@ impl Deploys {
         let goal = self.plan_restarts(stack, options, &observation, &mut plan)?;
         retired_jobs::after_plan(stack, &plan);
         pins.after_plan(stack, &mut plan);
+        holds.after_plan(stack, &mut plan);
         Box::pin(self.review_logins(stack, options, &observation, &mut plan)).await?;
         Box::pin(self.check_starts(stack, options, &observation, &mut plan)).await?;
         limit_service_names(stack, &plan, &observation.services, options.by_deployer);

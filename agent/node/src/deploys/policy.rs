@@ -53,6 +53,9 @@ impl Deploys {
         }
         let checked = policy.check(&mut content.stack, &content.options.skipped);
         content.options.context.admission = checked.map_err(DeployError::Refused)?;
+        let protected = policy.protected_services();
+        let protected = protected.map(|spec| SpecView(spec).name().to_owned());
+        content.options.context.protected = protected.collect();
         let (plan, is_settled) = Box::pin(self.plan(content)).await?;
         policy
             .check_plan(&mut content.stack, &plan)

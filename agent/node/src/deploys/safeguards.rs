@@ -15,8 +15,7 @@ use swarmer_plan::stacks::masking;
 use swarmer_plan::stacks::objects::{PresentVolume, declared_mounts, volume_problems};
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 use swarmer_plan::volumes::{
-    ImageVolumes, VOLUMES, anonymous_volume_warnings, declared_volumes, images_to_inspect,
-    replication,
+    ImageVolumes, VOLUMES, declared_volumes, images_to_inspect, replication,
 };
 
 use super::DeployError;
@@ -25,7 +24,7 @@ use crate::deploys::Content;
 use crate::docker::stacks::images::missing;
 use crate::proxy;
 
-/// An image's `VOLUME` only leads to a warning, so a deploy waits no longer than this for each lookup.
+/// A deploy waits no longer than this for each image's `VOLUME`s. The next deploy finds the files in one that it misses.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Adds the problems that only the cluster's state reveals. `proxy`: the setting with which the deploy enables
@@ -50,10 +49,6 @@ pub(super) async fn check(
     plan.problems.extend(preflight.problems);
     plan.warn_of_slow_stops(stack);
     Box::pin(describe_replication(server, stack, plan)).await?;
-    let declared = Box::pin(image_volumes(server, stack)).await;
-    plan.problems
-        .extend(anonymous_volume_warnings(stack, &declared));
-
     let changed = Box::pin(changed_volumes(server, content, plan)).await;
     plan.problems.extend(changed);
     let (nodes, swarm) = Box::pin(server.deploys.engine.nodes_and_swarm()).await?;
@@ -137,7 +132,7 @@ async fn changed_volumes(
 }
 
 /// Looks up the `VOLUME` paths of the stack's images: in the cluster's registry, or else on the nodes.
-async fn image_volumes(server: &Server<'_>, stack: &Stack) -> ImageVolumes {
+pub(super) async fn image_volumes(server: &Server<'_>, stack: &Stack) -> ImageVolumes {
     let mut found = ImageVolumes::new();
     let mut unknown = Vec::new();
     let copies = Copies::of(&server.deploys.store.state());

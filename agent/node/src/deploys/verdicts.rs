@@ -94,6 +94,9 @@ impl Deploys {
         if let Err(error) = Box::pin(self.retire_failed_jobs(stack)).await {
             tracing::warn!(stack, %error, "cannot keep Swarm from repeating the stack's failed jobs");
         }
+        if let Err(error) = Box::pin(self.hold_on_hosts(stack)).await {
+            tracing::warn!(stack, %error, "cannot keep the stack's services on the nodes of their host directories");
+        }
         self.change_verdict(deploy, |verdict| {
             verdict.outcome.get_or_insert_with(|| outcome.clone());
             verdict.waiting.clear();

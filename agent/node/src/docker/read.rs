@@ -12,6 +12,7 @@ use serde_json::Value;
 use swarmer_plan::proxy;
 use swarmer_plan::services::registrator::is_ours;
 use swarmer_plan::spec::container::{Binding, Container, Health, HealthStatus, Port, Protocol};
+use swarmer_plan::spec::host_data::HostData;
 use swarmer_plan::spec::json::{entries, string};
 use swarmer_plan::spec::labels::{API_LABEL, STACK_LABEL};
 use swarmer_plan::spec::mask::Secrets;
@@ -86,6 +87,9 @@ pub(super) fn swarm(swarm: Swarm, nodes: &[Value], services: &[Value]) -> SwarmV
         lacking: views().filter_map(lacking).collect(),
         single: views()
             .filter_map(|service| volumes::single(service.spec(), nodes))
+            .collect(),
+        host_data: views()
+            .filter_map(|service| HostData::of(service.spec().0, nodes))
             .collect(),
         failover: FailoverView {
             has_down_node: nodes.iter().map(NodeView).any(NodeView::is_down),

@@ -7,7 +7,9 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
+use swarmer_plan::spec::host_data::covers;
 use swarmer_plan::spec::json::{items, string};
+use swarmer_plan::spec::labels::CACHE_LABEL;
 use swarmer_plan::spec::views::{ListedContainerView, VolumeView};
 use swarmer_plan::volumes::ImmovableMount;
 
@@ -106,7 +108,12 @@ pub(super) fn classify(volumes: &Value, containers: &Value) -> RealMounts {
             };
             let mounts = container
                 .mounts()
-                .filter(|mount| mount.name() == Some(name));
+                .filter(|mount| mount.name() == Some(name))
+                .filter(|mount| {
+                    let mut labels =
+                        [volume.label(CACHE_LABEL), container.label(CACHE_LABEL)].into_iter();
+                    !labels.any(|value| covers(value, mount.destination()))
+                });
             found.immovable.extend(mounts.map(|mount| {
                 let mount = ImmovableMount {
                     service: service.to_owned(),

@@ -9,6 +9,7 @@ use swarmer_core::state::RecordError;
 use swarmer_plan::facts;
 use swarmer_plan::spec::swarm::EngineRole;
 use swarmer_plan::swarm::{EngineInfo, EngineState, Records, Refusal, Status, SwarmView};
+use swarmer_plan::volumes::unmovable::SWARM_HOST_DATA;
 use swarmer_runtime::disk::DiskError;
 use swarmer_runtime::task::{Chain, RepeatedLog};
 use tokio::sync::watch;
@@ -105,6 +106,9 @@ impl Report {
         let single = swarm.map(|swarm| &swarm.single[..]).unwrap_or_default();
         let single = single.iter().map(|(name, nodes)| format!("{name}={nodes}"));
         self.node.set(facts::SWARM_SINGLE, Vec::from_iter(single));
+        let host_data = swarm.map(|swarm| swarm.host_data.clone());
+        self.node
+            .set(SWARM_HOST_DATA, host_data.unwrap_or_default());
     }
 
     /// The nodes that the agents have paused, if this node's engine leads the Swarm.

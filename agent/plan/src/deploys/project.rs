@@ -10,6 +10,7 @@ use swarmer_core::state::Record;
 
 use super::inputs::{Commit, ProjectInputs};
 use crate::spec::choices::{Choices, ImageFacts};
+use crate::spec::host_data::host_directories;
 use crate::spec::image::ImageRef;
 use crate::spec::json::items;
 use crate::spec::labels::STACK_LABEL;
@@ -279,18 +280,26 @@ pub fn own_volumes<'s>(stack: &str, specs: impl Iterator<Item = &'s Value>) -> B
 }
 
 /// The problems of the orphans that keep running. A renamed database must not run twice on one volume.
-/// `present`: the specifications of the stack's services in the Swarm.
+/// `orphans` is `None` for a stack file. `present`: the specifications of the stack's services in the Swarm.
 #[must_use]
 pub fn orphan_problems(
     stack: &Stack,
-    orphans: &BTreeSet<String>,
+    orphans: Option<&BTreeSet<String>>,
     present: &BTreeMap<String, Value>,
     plan: &StackPlan,
 ) -> Vec<StackProblem> {
     let short = |name: &str| name_in_file(name, &stack.name).unwrap_or(name).to_owned();
     let writes = |spec: Option<&Value>| {
-        spec.map(|spec| ServiceVolumes::of("", spec).writes)
-            .unwrap_or_default()
+        let spec = spec.unwrap_or(&Value::Null);
+        let service = ServiceVolumes::of("", spec);
+        // `swarmer up` marks a volume as shared by itself, and knows nothing of the orphan then.
+        let volumes = service
+            .writes
+            .iter()
+            .filter(|volume| orphans.is_some() || !service.shared.contains(*volume));
+        let volumes = volumes.map(|volume| format!("volume {volume}"));
+        let paths = host_directories(spec).into_iter().map(str::to_owned);
+        volumes.chain(paths).collect::<BTreeSet<String>>()
     };
     let left = plan
         .services
@@ -298,21 +307,25 @@ pub fn orphan_problems(
         .filter(|service| service.act == Act::Leave);
     let problems = left.filter_map(|planned| {
         let old = ServiceVolumes::of(&planned.name, present.get(&planned.name)?);
+        let written = writes(present.get(&planned.name));
         let is_running = !old.is_job && old.replicas != Some(0);
         let shared = stack.services.iter().find_map(|(name, spec)| {
             let mut added = &writes(Some(spec)) - &writes(present.get(name));
-            added.retain(|volume| is_running && old.writes.contains(volume));
+            added.retain(|volume| is_running && written.contains(volume));
             Some((short(name), added.pop_first()?))
         });
         let name = short(&old.name);
-        match (shared, orphans.contains(&old.name)) {
-            (Some((new, volume)), true) => Some(StackProblem::failure("volume_second_writer", format!(
-                "service {name} is no longer in the project, but would keep writing to volume {volume} beside {new}: add --remove-orphans to remove {name} first"
+        match (shared, orphans.map(|orphans| orphans.contains(&old.name))) {
+            (Some((new, volume)), None) => Some(StackProblem::failure("volume_second_writer", format!(
+                "service {name} is not in the file, but would keep writing to {volume} beside {new}: add --prune to remove {name} first, or label the volume with swarmer.shared"
             ))),
-            (Some((new, volume)), false) => Some(StackProblem::failure("volume_second_writer", format!(
-                "service {name} is in an inactive profile, but would keep writing to volume {volume} beside {new}: activate its profile, or first run `swarmer scale {name}=0`"
+            (Some((new, volume)), Some(true)) => Some(StackProblem::failure("volume_second_writer", format!(
+                "service {name} is no longer in the project, but would keep writing to {volume} beside {new}: add --remove-orphans to remove {name} first"
             ))),
-            (None, is_orphan) => is_orphan.then(|| {
+            (Some((new, volume)), Some(false)) => Some(StackProblem::failure("volume_second_writer", format!(
+                "service {name} is in an inactive profile, but would keep writing to {volume} beside {new}: activate its profile, or first run `swarmer scale {name}=0`"
+            ))),
+            (None, is_orphan) => (is_orphan == Some(true)).then(|| {
                 StackProblem::warning("service_orphaned", format!(
                     "service {name} is no longer in the project: add --remove-orphans to remove it"
                 ))

@@ -11,7 +11,7 @@ use super::label_values::{AuthEndpoint, boolean, list};
 use crate::spec::address;
 use crate::spec::image_copy::COPY_LABEL;
 use crate::spec::job_labels::{self, CRON_LABEL, TIME_ZONE_LABEL, TIMEOUT_LABEL};
-use crate::spec::labels::API_LABEL;
+use crate::spec::labels::{API_LABEL, CACHE_LABEL, SHARED_LABEL};
 use crate::spec::replicas::FAILOVER_LABEL;
 
 const PREFIX: &str = "swarmer.";
@@ -90,7 +90,14 @@ const SYNONYMS: [(&str, &str); 19] = [
 #[must_use]
 pub fn is_ours(key: &str) -> bool {
     key.starts_with(PREFIX)
-        && ![FAILOVER_LABEL, COPY_LABEL, API_LABEL].contains(&key)
+        && ![
+            FAILOVER_LABEL,
+            COPY_LABEL,
+            API_LABEL,
+            CACHE_LABEL,
+            SHARED_LABEL,
+        ]
+        .contains(&key)
         && !job_labels::LABELS.contains(&key)
 }
 

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use crate::deploys::finished::is_finished;
 use crate::operations::start_check::start_command;
+use crate::spec::host_data::bound_path;
 use crate::spec::job_labels::is_template;
 use crate::spec::job_runs::retirement;
 use crate::spec::json::{items, string};
@@ -15,7 +16,7 @@ use crate::spec::pins::ServiceVolumes;
 use crate::spec::slow_stop;
 use crate::spec::stopped::{self, MISSING_DATA_LABEL, NOT_RESTORED};
 use crate::spec::task::{TaskState, TaskView};
-use crate::spec::views::{MountView, SpecView};
+use crate::spec::views::SpecView;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoppedService {
@@ -128,14 +129,6 @@ fn missing_data(
         .filter(|constraint| names_nodes(constraint) && !is_own(constraint))
         .map(|constraint| format!("its constraint `{constraint}` named a former node"));
     volumes.chain(paths).chain(constraints).collect()
-}
-
-/// The host path or device behind a writable volume of the local driver. Network shares are not on the host.
-fn bound_path(mount: MountView<'_>) -> Option<&str> {
-    let device = mount.driver_options()["device"].as_str()?;
-    let is_local = matches!(mount.driver(), "" | "local");
-    let is_path = device.starts_with('/') && !device.starts_with("//");
-    (is_local && is_path && !mount.is_read_only()).then_some(device)
 }
 
 /// Whether the constraint selects particular machines. Node labels are lost with the machines that had them.

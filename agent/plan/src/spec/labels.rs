@@ -9,7 +9,7 @@ pub const IMAGE_LABEL: &str = "com.docker.stack.image";
 /// Marks a volume whose content need not be kept, so that it is neither pinned nor backed up.
 pub const CACHE_LABEL: &str = "swarmer.cache";
 
-/// Marks a volume to which the project gives several writers on purpose.
+/// Marks a volume to which the project gives several writers on purpose, or a host path that is the same on all nodes.
 pub const SHARED_LABEL: &str = "swarmer.shared";
 
 /// The label of a container that a deployer has started. It lists the names and IDs that its specification gives

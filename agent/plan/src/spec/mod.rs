@@ -8,6 +8,7 @@ pub mod credentials;
 pub mod environment;
 pub mod grace;
 pub mod health_output;
+pub mod host_data;
 pub mod image;
 pub mod image_copy;
 pub mod job_labels;

@@ -47,6 +47,12 @@ pub fn pinned_by(constraint: &str) -> Option<&str> {
     (is_pin && is_name(name)).then_some(name)
 }
 
+/// Whether a constraint names one node. The service could then not follow its volume to another node.
+pub(crate) fn names_a_host(constraint: &str) -> bool {
+    let key = constraint.split_once("==").map(|(key, _)| key.trim());
+    matches!(key, Some("node.hostname" | "node.id"))
+}
+
 /// Replaces the constraints that pin a service's specification to the volume with `text`, or removes them.
 pub fn set_pin(spec: &mut Value, volume: &str, text: Option<&str>) {
     let present = SpecView(spec).constraints();

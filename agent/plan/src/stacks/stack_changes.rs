@@ -22,6 +22,9 @@ pub struct StackPlan {
     pub services: Vec<ServiceChanges>,
     /// The networks, configs and secrets that the deploy creates.
     pub made: Vec<String>,
+    /// The volumes that the deploy pins although its file lacks their constraints.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub new_pins: BTreeSet<String>,
     /// The refusals, risks and warnings.
     pub problems: Vec<StackProblem>,
     /// A request that names this ID is refused if it would do something else than this plan.

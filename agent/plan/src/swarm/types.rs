@@ -8,6 +8,7 @@ use serde_json::Value;
 use swarmer_core::model::{Member, NodeId};
 
 use super::failover::FailoverView;
+use crate::spec::host_data::HostData;
 pub use crate::spec::node::Availability;
 use crate::spec::swarm::SwarmService;
 
@@ -103,6 +104,7 @@ pub struct SwarmView {
     pub lacking: Vec<(String, u64, u64)>,
     /// Services of one task that keep data in a volume, and how many nodes may run them.
     pub single: Vec<(String, usize)>,
+    pub host_data: Vec<HostData>,
     pub failover: FailoverView,
     /// Those with published ports, `SERVICE_*` labels or a stop time-out.
     pub services: Vec<SwarmService>,

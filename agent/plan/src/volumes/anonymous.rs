@@ -1,14 +1,17 @@
-//! Finds the anonymous volumes that a deploy would create. Each task gets new, empty ones.
+//! Gives names to the anonymous volumes of a stack file, and finds those that remain. Each task gets new, empty ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use crate::spec::labels::CACHE_LABEL;
+use super::holdings::ImmovableMount;
+use crate::risks::{ANONYMOUS_DATA_LOST, DATA_PER_REPLICA};
+use crate::spec::host_data::is_marked;
+use crate::spec::labels::{CACHE_LABEL, STACK_LABEL};
 use crate::spec::pins::ServiceVolumes;
 use crate::spec::stack::Stack;
 use crate::spec::views::{MountView, SpecView};
-use crate::stacks::stack_changes::{StackProblem, name_in_file};
+use crate::stacks::stack_changes::{Act, StackPlan, StackProblem, name_in_file};
 
 /// The paths of each image's `VOLUME` instructions, by the image's name in a service's specification.
 pub type ImageVolumes = BTreeMap<String, BTreeSet<String>>;
@@ -34,41 +37,172 @@ fn long_running(stack: &Stack) -> impl Iterator<Item = (&String, &Value)> {
     })
 }
 
-/// The images whose `VOLUME` paths [`anonymous_volume_warnings`] needs.
+/// The images whose `VOLUME` paths [`anonymous_volume_problems`] needs.
 #[must_use]
 pub fn images_to_inspect(stack: &Stack) -> BTreeSet<String> {
     let images = long_running(stack).map(|(_, spec)| SpecView(spec).image().to_owned());
     images.collect()
 }
 
-/// Warns of each path at which a service gets an anonymous volume. An image that is not in `images` counts as
-/// having no `VOLUME`.
+fn mount_at<'s>(spec: &'s Value, path: &str) -> Option<MountView<'s>> {
+    let mut mounts = SpecView(spec).mounts();
+    mounts.find(|mount| normalized(mount.target()) == path)
+}
+
+fn is_anonymous(mount: MountView) -> bool {
+    mount.is_volume()
+        && mount.source().is_empty()
+        && !mount.is_read_only()
+        && mount.driver_options()["type"] != "tmpfs"
+}
+
+/// Whether a `VOLUME` at this path would be an anonymous volume with data. Only a mount at exactly the same path
+/// replaces a `VOLUME`. One above or below it does not.
+fn is_unnamed(spec: &Value, path: &str) -> bool {
+    mount_at(spec, path).is_none_or(is_anonymous) && !is_marked(spec, path, CACHE_LABEL)
+}
+
+/// The paths at which a service gets anonymous volumes. An image that is not in `images` counts as having no `VOLUME`.
+fn anonymous_paths(spec: &Value, images: &ImageVolumes) -> BTreeSet<String> {
+    let in_file = SpecView(spec).mounts().filter(|mount| is_anonymous(*mount));
+    let in_file = in_file.map(|mount| normalized(mount.target()));
+    let declared = images.get(SpecView(spec).image()).into_iter().flatten();
+    let paths = in_file.chain(declared.cloned());
+    paths.filter(|path| is_unnamed(spec, path)).collect()
+}
+
+/// The paths at which the service's present tasks have files in anonymous volumes.
+fn paths_with_files(service: &str, with_files: &[ImmovableMount]) -> BTreeSet<String> {
+    let own = with_files.iter().filter(|mount| mount.service == service);
+    own.map(|mount| normalized(&mount.target)).collect()
+}
+
+fn gets_new_tasks(plan: &StackPlan, name: &str) -> bool {
+    plan.services.iter().any(|service| {
+        let restarts = service.act == Act::Update && service.restarts_tasks();
+        service.name == name && (service.act == Act::Create || restarts)
+    })
+}
+
+/// Appends a mount, and removes another one at its path.
+fn set_mount(spec: &mut Value, mount: Value) {
+    let path = normalized(MountView(&mount).target());
+    let others = SpecView(spec).mounts();
+    let others = others.filter(|other| normalized(other.target()) != path);
+    let mounts: Vec<Value> = others.map(|other| other.0.clone()).chain([mount]).collect();
+    spec["TaskTemplate"]["ContainerSpec"]["Mounts"] = mounts.into();
+}
+
+/// The named volumes that replace the anonymous ones of a stack file.
+pub struct GeneratedVolumes {
+    /// Returns the name for a stack, a service's name in the file, and a path in the container.
+    pub name: fn(&str, &str, &str) -> String,
+}
+
+impl GeneratedVolumes {
+    fn name_of(&self, stack: &str, service: &str, path: &str) -> String {
+        (self.name)(stack, name_in_file(service, stack).unwrap_or(service), path)
+    }
+
+    /// Keeps the volumes that earlier deploys have generated, even if the image cannot be inspected now.
+    /// `present`: the specifications of the stack's services in the Swarm.
+    pub fn keep(&self, stack: &mut Stack, present: &BTreeMap<String, Value>) {
+        for (name, spec) in &mut stack.services {
+            let before = present.get(name).into_iter();
+            for mount in before.flat_map(|spec| SpecView(spec).mounts()) {
+                let path = normalized(mount.target());
+                let is_generated = mount.source() == self.name_of(&stack.name, name, &path);
+                if is_generated && is_unnamed(spec, &path) {
+                    set_mount(spec, mount.0.clone());
+                }
+            }
+        }
+    }
+
+    /// The services that need a volume, each with its path. A task that the plan leaves running keeps its anonymous
+    /// volume. Two tasks that run at once must not share one.
+    #[must_use]
+    pub fn missing(
+        &self,
+        stack: &Stack,
+        plan: &StackPlan,
+        images: &ImageVolumes,
+        with_files: &[ImmovableMount],
+    ) -> Vec<(String, String)> {
+        let mut missing = Vec::new();
+        for (name, spec) in long_running(stack) {
+            let service = ServiceVolumes::of(name, spec);
+            let is_single = matches!(service.replicas, Some(0 | 1)) && !service.starts_first;
+            if is_single && gets_new_tasks(plan, name) {
+                let mut paths = paths_with_files(name, with_files);
+                paths.retain(|path| is_unnamed(spec, path));
+                paths.extend(anonymous_paths(spec, images));
+                missing.extend(paths.into_iter().map(|path| (name.clone(), path)));
+            }
+        }
+        missing
+    }
+
+    /// Mounts the [`Self::missing`] volumes.
+    pub fn add(&self, stack: &mut Stack, missing: &[(String, String)]) {
+        for (name, path) in missing {
+            let mount = json!({
+                "Type": "volume",
+                "Source": self.name_of(&stack.name, name, path),
+                "Target": path,
+                "VolumeOptions": { "Labels": { STACK_LABEL: stack.name } },
+            });
+            if let Some(spec) = stack.services.get_mut(name) {
+                set_mount(spec, mount);
+            }
+        }
+    }
+}
+
+/// The risks of replacing tasks that have files in anonymous volumes, and warnings of the other anonymous volumes.
 #[must_use]
-pub fn anonymous_volume_warnings(stack: &Stack, images: &ImageVolumes) -> Vec<StackProblem> {
+pub fn anonymous_volume_problems(
+    stack: &Stack,
+    plan: &StackPlan,
+    images: &ImageVolumes,
+    with_files: &[ImmovableMount],
+) -> Vec<StackProblem> {
     let mut problems = Vec::new();
     for (name, spec) in long_running(stack) {
-        let mounts = || SpecView(spec).mounts();
-        let target = |mount: MountView| normalized(mount.target());
-        let in_file = mounts().filter(|mount| {
-            mount.is_volume()
-                && mount.source().is_empty()
-                && !mount.is_read_only()
-                && mount.driver_options()["type"] != "tmpfs"
-                && mount.label(CACHE_LABEL) != "true"
-        });
-        let in_file = in_file.map(|mount| (target(mount), "the Compose file gives it no name"));
-        // Only a mount at exactly the same path replaces a `VOLUME`. One above or below it does not.
-        let declared = images.get(SpecView(spec).image()).into_iter().flatten();
-        let declared = declared.filter(|path| mounts().all(|mount| target(mount) != **path));
-        let declared = declared.map(|path| (path.clone(), "its image declares that VOLUME"));
-        for (path, reason) in in_file.chain(declared) {
+        let mut lost = paths_with_files(name, with_files);
+        lost.retain(|path| gets_new_tasks(plan, name) && !is_marked(spec, path, CACHE_LABEL));
+        for path in &lost | &anonymous_paths(spec, images) {
             let service = name_in_file(name, &stack.name).unwrap_or(name);
             let volume = format!("{service}-{}", path.rsplit('/').next().unwrap_or_default());
+            let remedy = format!(
+                "add `{volume}:{path}` to the service's `volumes` and `{volume}:` to the top-level `volumes`, or label the service with `{CACHE_LABEL}: {path}` if the data is temporary"
+            );
+            let (code, what) = if !lost.contains(&path) {
+                (
+                    "volume_anonymous",
+                    format!(
+                        "{name} has an anonymous volume at {path}, which is not backed up: {remedy}"
+                    ),
+                )
+            } else if is_unnamed(spec, &path) {
+                (
+                    DATA_PER_REPLICA,
+                    format!(
+                        "Each task of {name} has files in its own anonymous volume at {path}, and every update deletes them. To keep such files, {remedy}."
+                    ),
+                )
+            } else {
+                (
+                    ANONYMOUS_DATA_LOST,
+                    format!(
+                        "{name} has files in an anonymous volume at {path}, which Docker deletes with the task. The new task starts without them, so first save them with `swarmer cp {name}:{path} DIRECTORY`."
+                    ),
+                )
+            };
             problems.push(StackProblem {
                 service: Some(name.clone()),
-                ..StackProblem::warning("volume_anonymous", format!(
-                    "{name} gets an anonymous volume at {path}, because {reason}. Each new task starts without that data, and it is not backed up: add `{volume}:{path}` to the service's `volumes` and `{volume}:` to the top-level `volumes`, or mount a tmpfs there if the data is temporary"
-                ))
+                subject: Some(path),
+                ..StackProblem::warning(code, what)
             });
         }
     }
@@ -77,8 +211,6 @@ pub fn anonymous_volume_warnings(stack: &Stack, images: &ImageVolumes) -> Vec<St
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     fn warnings(image: &str, mode: &str, mounts: &Value) -> Vec<String> {
@@ -92,7 +224,12 @@ mod tests {
             ..Stack::default()
         };
         let declared = declared_volumes(&json!({ "Volumes": { "/srv/db/data/": {} } }));
-        let problems = anonymous_volume_warnings(&stack, &[("postgres".into(), declared)].into());
+        let problems = anonymous_volume_problems(
+            &stack,
+            &StackPlan::default(),
+            &[("postgres".into(), declared)].into(),
+            &[],
+        );
         assert!(problems.iter().all(|problem| !problem.fails));
         problems.into_iter().map(|problem| problem.what).collect()
     }
@@ -101,23 +238,20 @@ mod tests {
     fn a_deploy_names_each_path_that_gets_an_anonymous_volume() {
         let mount =
             |kind, source, target| json!([{ "Type": kind, "Source": source, "Target": target }]);
-        let image = Some("declares that VOLUME");
-        let file = Some("gives it no name");
-        for (name, mounts, reason) in [
-            ("postgres", Value::Null, image),
-            ("postgres", mount("volume", "db", "/srv/db"), image),
-            ("postgres", mount("volume", "db", "/srv/db/data/x"), image),
-            ("postgres", mount("volume", "", "/srv/db/data"), file),
-            ("unknown", mount("volume", "", "/srv/db/data"), file),
-            ("unknown", Value::Null, None),
-            ("postgres", mount("volume", "db", "/srv//db/data/"), None),
-            ("postgres", mount("bind", "/mnt", "/srv/db/data"), None),
-            ("postgres", mount("tmpfs", "", "/srv/db/data"), None),
+        for (name, mounts, count) in [
+            ("postgres", Value::Null, 1),
+            ("postgres", mount("volume", "db", "/srv/db"), 1),
+            ("postgres", mount("volume", "db", "/srv/db/data/x"), 1),
+            ("postgres", mount("volume", "", "/srv/db/data"), 1),
+            ("unknown", mount("volume", "", "/srv/db/data"), 1),
+            ("unknown", Value::Null, 0),
+            ("postgres", mount("volume", "db", "/srv//db/data/"), 0),
+            ("postgres", mount("bind", "/mnt", "/srv/db/data"), 0),
+            ("postgres", mount("tmpfs", "", "/srv/db/data"), 0),
         ] {
             let found = warnings(name, "Replicated", &mounts);
-            assert_eq!(found.len(), usize::from(reason.is_some()), "{mounts}");
-            for (text, reason) in found.iter().zip(reason) {
-                assert!(text.contains(reason), "{text}");
+            assert_eq!(found.len(), count, "{mounts}");
+            for text in found {
                 assert!(text.contains("add `db-data:/srv/db/data`"), "{text}");
             }
         }

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use serde_yaml::Value;
 
-use crate::spec::pins::{ServiceVolumes, constraint, misuse};
+use crate::spec::pins::{ServiceVolumes, constraint, misuse, names_a_host};
 
 const PATH: [&str; 3] = ["deploy", "placement", "constraints"];
 
@@ -18,7 +18,7 @@ pub fn missing_pins(service: &ServiceVolumes) -> Vec<String> {
     missing.map(|volume| constraint(volume)).collect()
 }
 
-/// The warnings of a deploy plan about the stack's named volumes and bind mounts.
+/// The warnings of a deploy plan about the stack's pinned volumes.
 #[must_use]
 pub fn warnings(services: &[ServiceVolumes]) -> Vec<String> {
     let pinned: BTreeSet<&String> = services.iter().flat_map(|service| &service.pins).collect();
@@ -28,20 +28,14 @@ pub fn warnings(services: &[ServiceVolumes]) -> Vec<String> {
     let mut found: Vec<String> = misused.collect();
     for service in services {
         let name = &service.name;
-        found.extend(missing_pins(service).iter().map(|pin| {
-            format!("{name} has a volume that is not pinned, so its data neither moves with the service nor is backed up: `swarmer deploy --pin` adds the constraint `{pin}`")
-        }));
         let is_mounted =
             |pin: &&String| services.iter().any(|service| service.mounts.contains(*pin));
         found.extend(service.pins.iter().filter(|pin| !is_mounted(pin)).map(|pin| {
             format!("{name} is pinned to the volume {pin}, but no service of this stack mounts that volume: volume names begin with the stack's name, as in STACK_VOLUME")
         }));
-        if service.pins.is_empty() {
+        if service.pins.is_empty() || !service.binds.is_empty() {
             continue;
         }
-        found.extend(service.binds.iter().map(|directory| {
-            format!("{name} can move to another node with its pinned volumes, but the bind-mounted host directory {directory} would stay behind")
-        }));
         let host = service
             .constraints
             .iter()
@@ -51,12 +45,6 @@ pub fn warnings(services: &[ServiceVolumes]) -> Vec<String> {
         }));
     }
     found
-}
-
-/// Whether a constraint names one node. The service could then not follow its volume to another node.
-fn names_a_host(constraint: &str) -> bool {
-    let key = constraint.split_once("==").map(|(key, _)| key.trim());
-    matches!(key, Some("node.hostname" | "node.id"))
 }
 
 /// Returns the file with these constraints in place of those that name a node. Returns `None` if the file cannot

@@ -13,9 +13,11 @@ mod backup_state;
 mod backup_verification;
 mod compose;
 mod copied;
+mod default_pins;
 mod directory_check;
 mod enforcement;
 mod holdings;
+mod host_holds;
 mod idle;
 mod import;
 pub mod left_behind;
@@ -37,8 +39,11 @@ mod stacks;
 pub mod start_guard;
 mod summary;
 mod undone_jobs;
+pub mod unmovable;
 mod view;
 
+#[cfg(test)]
+mod data_tests;
 #[cfg(test)]
 mod directory_tests;
 #[cfg(test)]
@@ -52,7 +57,9 @@ mod tests;
 
 pub use adoption::{adopt, adoption_refusal};
 pub use after_pause::{AfterPause, after_pause};
-pub use anonymous::{ImageVolumes, anonymous_volume_warnings, declared_volumes, images_to_inspect};
+pub use anonymous::{
+    GeneratedVolumes, ImageVolumes, anonymous_volume_problems, declared_volumes, images_to_inspect,
+};
 pub use awaited::{AWAITS_RESTORE, AwaitedRestore};
 pub use backup_retention::{
     BackupSize, PRUNE_EVERY, RETENTION, Retention, RetentionSettings, Shrinkage, kept, kept_or_held,
@@ -64,9 +71,11 @@ pub use backup_state::{
 pub use backup_verification::{REPAIR_EVERY, Slice, Verification};
 pub use compose::{missing_pins, warnings, with_pins};
 pub use copied::{COPIED_VOLUMES, CopiedDirectory};
+pub use default_pins::{ambiguous_pins, label_caches};
 pub use directory_check::{Directory, DirectoryCheck, DirectoryRequest, StoppedTask, Verdict};
 pub use enforcement::{Review, review};
 pub use holdings::{Holding, Holdings, ImmovableMount, VOLUMES_ANONYMOUS};
+pub use host_holds::{HostHolds, due_holds, hold_on};
 pub use idle::{IdleRound, RecordIndexes};
 pub use import::{ImportPosition, check_unused, import_target};
 pub use left_behind::{LeftBehind, left_behind};

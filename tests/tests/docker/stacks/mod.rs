@@ -101,10 +101,29 @@ fn look(server: &Node) -> Result<BTreeMap<String, Value>> {
                     files.sort_by_key(|file| file["File"]["Name"].to_string());
                 }
             }
+            remove_pins(&mut spec);
             made.insert(format!("{kind} {}", spec["Name"]), spec);
         }
     }
     Ok(made)
+}
+
+fn is_pin(constraint: &Value) -> bool {
+    let text = constraint.as_str().unwrap_or_default();
+    text.starts_with("node.labels.volume.")
+}
+
+/// Only Swarmer pins volumes.
+fn remove_pins(spec: &mut Value) {
+    let placement = spec.pointer_mut("/TaskTemplate/Placement");
+    if let Some(placement) = placement.and_then(Value::as_object_mut)
+        && let Some(Value::Array(constraints)) = placement.get_mut("Constraints")
+    {
+        constraints.retain(|constraint| !is_pin(constraint));
+        if constraints.is_empty() {
+            placement.remove("Constraints");
+        }
+    }
 }
 
 fn same(found: &BTreeMap<String, Value>, expected: &BTreeMap<String, Value>) -> Result<()> {
@@ -142,7 +161,9 @@ fn make_external(server: &Node, docker: &dyn Fn(&[&str]) -> Result<String>) -> R
 
 /// The images of these files are missing here. Their jobs therefore fail, and a plan may want to run them again.
 fn is_unchanged(service: &Value) -> bool {
-    service["act"] == "keep" || service["act"] == "update" && service["changes"] == json!([])
+    let mut changes = service["changes"].as_array().into_iter().flatten();
+    let only_pins = changes.all(|change| change["from"].is_null() && is_pin(&change["to"]));
+    service["act"] == "keep" || service["act"] == "update" && only_pins
 }
 
 /// Each service that runs, as a Compose file, has nothing to change.
@@ -208,7 +229,7 @@ fn deploys_what_docker_stack_deploy_would() -> Result<()> {
         anyhow::Ok(output)
     };
 
-    phases.phase("docker deploys them, and swarmer sees nothing to change");
+    phases.phase("docker deploys them, and swarmer would only pin their volumes");
     let expected = with_docker()?;
     for plan in with_swarmer(&["--dry-run", "--json"])? {
         let plan: Value = serde_json::from_str(&plan)?;

@@ -1,11 +1,11 @@
 //! A pin belongs to the cluster, whatever a Compose file or a plain Docker command says.
 
 use std::fs;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use harness::phases::Phases;
-use harness::process::{output, printed};
 use harness::{Cluster, wait};
 
 use super::{
@@ -46,19 +46,41 @@ fn has_started(cluster: &Cluster, times: usize) -> Result<()> {
     })
 }
 
+fn deploy_with_docker(cluster: &Cluster, file: &Path, stack: &str) -> Result<()> {
+    let file = file.display();
+    let deploy = format!("stack deploy --resolve-image never -c {file} {stack}");
+    docker(cluster, &deploy).map(drop)
+}
+
 /// Only w1 has the image. Of its three `VOLUME`s, one gets data, one stays empty, and the file replaces one.
-fn names_anonymous_volumes(cluster: &Cluster) -> Result<()> {
+fn keeps_data_outside_named_volumes(cluster: &Cluster) -> Result<()> {
     let commit = "docker commit -c 'VOLUME /rows /empty /data' $(docker create busybox:test true) declares:test";
-    sh(cluster, "w1", commit)?;
-    let compose = COMPOSE.replace("busybox:test", "declares:test");
+    sh(cluster, "w1", &format!("{commit}; mkdir /var/lib/files"))?;
+    let compose = COMPOSE
+        .replace("busybox:test", "declares:test")
+        .replace("/data/rows", "/rows/first")
+        .replace("db:/data", "db:/data, /var/lib/files:/files");
     let file = cluster.folder().join("loose.yml");
-    fs::write(&file, compose.replace("/data/rows", "/rows/first"))?;
-    let deploy = ["deploy", "--detach", &file.display().to_string()];
-    let plan = printed(&output(&mut cluster.node("s1").swarmer_as_root(&deploy)?)?);
-    ensure!(plan.contains("add `db-rows:/rows`"), "{plan}");
-    ensure!(!plan.contains("anonymous volume at /data"), "{plan}");
+    fs::write(&file, &compose)?;
+    deploy_with_docker(cluster, &file, "loose")?;
     let status = status_says(cluster, "loose_db has data in /rows.")?;
     ensure!(!status.contains("/empty"), "{status}");
+    fs::write(&file, compose.replace("86400", "86401"))?;
+    let deploy = format!("deploy {}", file.display());
+    is_refused(cluster, &deploy, "anonymous_data_lost")?;
+    swarmer(cluster, &format!("{deploy} --accept anonymous_data_lost"))?;
+    let spec = docker(
+        cluster,
+        "service inspect loose_db --format {{.Spec.TaskTemplate.Placement}}",
+    )?;
+    for constraint in ["volume.loose_db.rows ==", "node.hostname == w1"] {
+        ensure!(spec.contains(constraint), "{spec}");
+    }
+    let plan = swarmer(cluster, &format!("{deploy} --dry-run"))?;
+    ensure!(
+        !plan.contains("constraints") && !plan.contains("volumes:"),
+        "{plan}"
+    );
     Ok(())
 }
 
@@ -95,11 +117,7 @@ fn survives_a_prune_without_services(cluster: &Cluster) -> Result<()> {
 fn stops_a_renamed_stack(cluster: &Cluster) -> Result<()> {
     let file = cluster.folder().join("renamed.yml");
     fs::write(&file, COMPOSE.replace("node.role == worker", PIN))?;
-    let deploy = format!(
-        "stack deploy --resolve-image never -c {} new",
-        file.display()
-    );
-    docker(cluster, &deploy)?;
+    deploy_with_docker(cluster, &file, "new")?;
     let status = status_says(cluster, "swarmer-volumes/new_db/aside-")?;
     ensure!(status.contains("is not mounted by new_db"), "{status}");
     let running = sh(cluster, "w1", "docker ps --format {{.Names}}")?;
@@ -159,13 +177,20 @@ fn v1_a_pin_survives_files_and_commands_that_lack_it() -> Result<()> {
     let file = cluster.folder().join("app.yml");
     fs::write(&file, COMPOSE)?;
     let deploy = format!("deploy --detach {}", file.display());
-    swarmer(&cluster, &deploy)?;
+    deploy_with_docker(&cluster, &file, "app")?;
     has_started(&cluster, 1)?;
     sh(
         &cluster,
         "s1",
         "docker run --rm -v app_db:/data busybox:test sh -c 'echo old > /data/rows'",
     )?;
+    until(&cluster, "a deploy does not choose between the two", || {
+        is_refused(
+            &cluster,
+            &format!("{deploy} --dry-run"),
+            "also has data on s1",
+        )
+    })?;
     is_refused(&cluster, "volume pin db", "no service mounts")?;
     ensure!(swarmer(&cluster, "volume pin app_db")?.contains("pinned to w1"));
     ensure!(has_pin(&cluster)?);
@@ -185,13 +210,13 @@ fn v1_a_pin_survives_files_and_commands_that_lack_it() -> Result<()> {
     swarmer(&cluster, "volume unpin app_db --yes")?;
     wait_for_placeholder(&cluster, false)?;
     ensure!(!has_pin(&cluster)? && !docker(&cluster, "node inspect w1")?.contains("app_db"));
-    swarmer(&cluster, &format!("{deploy} --pin"))?;
+    swarmer(&cluster, &deploy)?;
     ensure!(has_pin(&cluster)? && swarmer(&cluster, "volume key app_db")? == key);
     has_started(&cluster, 2)?;
 
     phases.phase("its stack is removed, and somebody prunes the node's volumes");
     survives_a_prune_without_services(&cluster)?;
 
-    phases.phase("the first deploy and status name data in an image's VOLUME");
-    names_anonymous_volumes(&cluster)
+    phases.phase("a deploy takes over a service with an image's VOLUME and a host directory");
+    keeps_data_outside_named_volumes(&cluster)
 }

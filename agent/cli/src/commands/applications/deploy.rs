@@ -40,7 +40,7 @@ pub struct Arguments {
     /// Take over a stack that `swarmer up` has made
     #[arg(long)]
     convert: bool,
-    /// Add placement constraints to the file that keep each single-replica service on the node that has its volumes. This also enables backups of those volumes
+    /// Also write the constraints of the pinned volumes into the file, in place of any node.hostname constraint
     #[arg(long)]
     pin: bool,
     /// Do not ask for confirmation. Required with --prune or --convert when there is no terminal
@@ -87,12 +87,15 @@ async fn deploy(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fail
         Ok(read) => read,
         Err(failure) => return Err(suggest_up(failure, &arguments.file, &name, None).await),
     };
-    let may_ask = !(arguments.dry_run || arguments.yes || connect.json());
-    let edited = deploy_pins::offer(&text, &content, arguments.pin, may_ask)?;
+    let edited = if arguments.pin {
+        deploy_pins::add_to_file(&text, &content)?
+    } else {
+        None
+    };
     if let Some(text) = &edited {
         (body, content) = read(&arguments.file, text, &name)?;
     }
-    let pinned = deploy_pins::pinned_volumes(&content);
+    let mut pinned = deploy_pins::pinned_volumes(&content);
     let stack = StackClient::new(connect, content, options)?;
     let flags = [(arguments.prune, "prune"), (arguments.convert, "convert")];
     let query =
@@ -120,6 +123,7 @@ async fn deploy(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fail
         yes: arguments.yes,
     };
     let query = StackClient::confirm(&plan, &arguments.accept, &question, &query)?;
+    pinned.extend(plan.new_pins.iter().cloned());
     // For a deployer, the cluster pins the volumes when it sees the constraints.
     if !pinned.is_empty() && connect.restricted()?.is_none() {
         pins::pin_in_use(&connect.operator()?, &pinned).await?;

@@ -1,7 +1,7 @@
-//! `swarmer deploy` offers to pin services to their volumes, in the Compose file itself.
+//! `swarmer deploy --pin` writes the constraints of volumes into the Compose file.
 
 use std::fs;
-use std::io::{self, IsTerminal as _};
+use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
@@ -13,47 +13,29 @@ use swarmer_plan::volumes::{missing_pins, with_pins};
 use swarmer_runtime::disk;
 
 use crate::failure::Failure;
-use crate::terminal::consent;
 
-/// The file's text with all pins that it lacks, if these are `wanted`, or somebody says so when `asked`.
-pub(crate) fn offer(
-    text: &str,
-    stack: &Stack,
-    wanted: bool,
-    asked: bool,
-) -> Result<Option<String>, Failure> {
+/// The file's text with all pins, if it lacks any.
+pub(crate) fn add_to_file(text: &str, stack: &Stack) -> Result<Option<String>, Failure> {
     let mut changed = text.to_owned();
-    let mut lines = Vec::new();
     for (name, spec) in &stack.services {
         let pins = missing_pins(&ServiceVolumes::of(name, spec));
         let short = name_in_file(name, &stack.name).unwrap_or(name);
-        let shown = pins.join(", ");
         if pins.is_empty() {
             continue;
         }
-        match with_pins(&changed, short, &pins) {
-            Some(with) => {
-                changed = with;
-                lines.push(format!("The constraint {shown} keeps {short} on the node that has its data, and enables backups."));
-            }
-            None if wanted => {
-                return Err(Failure::new(
-                    format!(
-                        "nothing was changed: cannot edit the `deploy` section of {short}, because it uses YAML braces or anchors"
-                    ),
-                    format!(
-                        "Add this to its deploy.placement.constraints, and remove any node.hostname constraint: {shown}"
-                    ),
-                ));
-            }
-            None => {}
-        }
+        changed = with_pins(&changed, short, &pins).ok_or_else(|| {
+            Failure::new(
+                format!(
+                    "nothing was changed: cannot edit the `deploy` section of {short}, because it uses YAML braces or anchors"
+                ),
+                format!(
+                    "Add this to its deploy.placement.constraints, and remove any node.hostname constraint: {}",
+                    pins.join(", ")
+                ),
+            )
+        })?;
     }
-    let agrees = || {
-        let act = "Add these constraints to the file, replacing any node.hostname constraint";
-        asked && io::stdin().is_terminal() && consent::confirm(act, &lines, false, false).is_ok()
-    };
-    Ok((!lines.is_empty() && (wanted || agrees())).then_some(changed))
+    Ok((changed != text).then_some(changed))
 }
 
 /// The volumes that the stack's services mount and are pinned to.

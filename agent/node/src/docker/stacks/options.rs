@@ -82,6 +82,8 @@ pub struct DeployContext {
     pub unedited: BTreeSet<String>,
     /// What the policy has found out about a deployer's stack.
     pub admission: Admission,
+    /// For a deployer: the services that only an operator may change.
+    pub protected: BTreeSet<String>,
     /// For `swarmer up`: the services whose image tags are looked up again. The others keep their digests.
     pub pull: BTreeSet<String>,
     /// In a dry run: the services whose images have not been built yet.

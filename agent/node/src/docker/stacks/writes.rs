@@ -8,6 +8,7 @@ use swarmer_plan::deploys::finished::{has_finished_meanwhile, set_finished};
 use swarmer_plan::deploys::project::Command;
 use swarmer_plan::policy::repository;
 use swarmer_plan::spec::grace;
+use swarmer_plan::spec::host_data::share_host_directory;
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::spec::stack::Stack;
@@ -311,7 +312,8 @@ fn is_in_the_way(obsolete: &Value, stack: &Stack, services: &BTreeSet<String>) -
     written.any(|(name, spec)| {
         let is_shared = |volume: &str| volumes(obsolete).any(|other| other == volume);
         ports(spec).iter().any(|port| held.contains(port))
-            || !jobs.contains(name) && volumes(spec).any(is_shared)
+            || !jobs.contains(name)
+                && (volumes(spec).any(is_shared) || share_host_directory(spec, obsolete))
     })
 }
 

@@ -242,6 +242,7 @@ fn server(api: &Api) -> Result<Server<'_>, Problem> {
         image_config: Box::new(move |image| {
             Box::pin(async move { api.parts().images().ok()?.config(&image).await })
         }),
+        status: Box::new(move || Box::pin(super::cluster_status::cluster_status(api))),
     })
 }
 

@@ -134,8 +134,10 @@ fn a_renamed_service_does_not_start_beside_its_orphan() {
             .into_iter()
             .collect();
         let present = [("shop_old".to_owned(), old)].into();
-        let problems = orphan_problems(&stack, &orphans, &present, &plan);
+        let problems = orphan_problems(&stack, Some(&orphans), &present, &plan);
         assert_eq!(problems.first().map(|one| one.fails), expected, "{mounted}");
+        let of_stack_file = orphan_problems(&stack, None, &present, &plan);
+        assert_eq!(of_stack_file.len(), usize::from(mounted == "shop_data"));
     }
 }
 

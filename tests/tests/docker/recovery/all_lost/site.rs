@@ -56,7 +56,7 @@ services:
     environment: { NODE: "{{.Node.Hostname}}" }
     volumes: [OUT:/out]
     deploy: { mode: global, restart_policy: { delay: 1ms } }
-volumes: { db: {}, cache: {} }
+volumes: { db: {}, cache: { labels: { swarmer.cache: "true" } } }
 secrets: { password: { file: ./password } }
 "#;
 

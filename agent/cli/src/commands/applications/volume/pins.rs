@@ -89,7 +89,7 @@ pub(super) async fn unpin(
         output::json(&done)
     } else {
         output::line(&format!(
-            "{volume} is no longer pinned. Deploying a file that has its constraint pins it again."
+            "{volume} is no longer pinned. The next deploy pins it again, unless it has the label swarmer.cache."
         ))
     }
 }

@@ -1,0 +1,113 @@
+//! Keeps the services of a deploy with their data (safety.md, V10).
+
+use std::collections::BTreeSet;
+
+use swarmer_cluster::peers::inventory;
+use swarmer_compose::anonymous_volume;
+use swarmer_plan::deploys::project::Command;
+use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::stacks::stack_changes::{Act, StackPlan};
+use swarmer_plan::volumes::{
+    GeneratedVolumes, StackPins, VOLUMES_ANONYMOUS, ambiguous_pins, anonymous_volume_problems,
+    due_holds, hold_on, label_caches,
+};
+
+use super::admission::Server;
+use super::{Content, DeployError, Deploys, PresentStack, safeguards};
+use crate::docker::{Edit, EngineError, StackOptions};
+
+impl Server<'_> {
+    /// Like [`Deploys::checked_plan`], but also names the anonymous volumes of a stack file, and adds the problems
+    /// of the data that exists on the nodes.
+    pub(super) async fn plan_with_data(
+        &self,
+        content: &mut Content,
+        present: &PresentStack,
+    ) -> Result<(StackPlan, bool), DeployError> {
+        let is_stack_file = content.options.command == Command::Deploy;
+        let generated = GeneratedVolumes {
+            name: anonymous_volume,
+        };
+        if is_stack_file {
+            generated.keep(&mut content.stack, &present.services);
+        }
+        let mut unplanned = Content {
+            stack: content.stack.clone(),
+            options: content.options.clone(),
+        };
+        let (mut plan, mut is_settled) = Box::pin(self.deploys.checked_plan(content)).await?;
+        let images = Box::pin(safeguards::image_volumes(self, &content.stack)).await;
+        let updates = plan.services.iter().any(|one| one.act == Act::Update);
+        let status = if updates || !plan.new_pins.is_empty() {
+            Some((self.status)().await)
+        } else {
+            None
+        };
+        let members = status.iter().flat_map(|status| &status.members);
+        let with_files: Vec<_> = members
+            .flat_map(|member| member.reported(VOLUMES_ANONYMOUS))
+            .collect();
+        let missing = generated.missing(&content.stack, &plan, &images, &with_files);
+        // The policy for deployers must see the new volumes, so the deploy is planned again.
+        if is_stack_file && !missing.is_empty() {
+            generated.add(&mut unplanned.stack, &missing);
+            *content = unplanned;
+            (plan, is_settled) = Box::pin(self.deploys.checked_plan(content)).await?;
+        }
+        let anonymous = anonymous_volume_problems(&content.stack, &plan, &images, &with_files);
+        plan.problems.extend(anonymous);
+        if let Some(status) = &status {
+            let ambiguous = ambiguous_pins(&plan.new_pins, status);
+            plan.problems.extend(ambiguous);
+        }
+        Ok((plan, is_settled))
+    }
+}
+
+impl Deploys {
+    /// Adds the constraints that a stack file lacks, and returns their volumes. `swarmer up` writes its own.
+    pub(super) async fn pin_by_default(
+        &self,
+        pins: &StackPins<'_>,
+        stack: &mut Stack,
+        options: &StackOptions,
+    ) -> BTreeSet<String> {
+        if options.command != Command::Deploy {
+            return BTreeSet::new();
+        }
+        label_caches(stack);
+        let mut volumes = pins.unpinned_data(stack, &options.context.protected);
+        if options.context.back.is_some() {
+            volumes.retain(|volume| !pins.pins.unpinned.contains_key(volume));
+        }
+        if !volumes.is_empty() {
+            // Only the nodes know whether an external volume is a network share.
+            let inventories = inventory::collect(&self.store, &[]).await.into_values();
+            let existing = inventories.filter_map(|inventory| inventory.volumes);
+            for volume in existing
+                .flatten()
+                .filter(|volume| volume.has_driver_options)
+            {
+                volumes.remove(&volume.name);
+            }
+        }
+        pins.pin_writers(stack, &volumes);
+        volumes
+    }
+
+    /// Constrains the stack's services that have begun to write to a host directory. Their tasks keep running.
+    pub(super) async fn hold_on_hosts(&self, stack: &str) -> Result<(), EngineError> {
+        let present = self.engine.observe_stack(stack).await?;
+        for (service, host) in due_holds(&present) {
+            let edit = self.engine.edit_service(service, |_, spec| {
+                Ok(if hold_on(spec, host) {
+                    Edit::Write
+                } else {
+                    Edit::Skip
+                })
+            });
+            edit.await?;
+        }
+        Ok(())
+    }
+}

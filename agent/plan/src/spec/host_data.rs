@@ -1,0 +1,171 @@
+//! The directories of a node in which a service keeps data, and the labels that exempt a mount from being data.
+
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::labels::{CACHE_LABEL, SHARED_LABEL};
+use super::pins::ServiceVolumes;
+use super::placement::meets;
+use super::views::{MountView, SpecView};
+
+/// These paths, and everything below them, belong to the node. No application expects them to follow it.
+const SYSTEM_PATHS: [&str; 18] = [
+    "/dev",
+    "/etc/group",
+    "/etc/hostname",
+    "/etc/hosts",
+    "/etc/localtime",
+    "/etc/machine-id",
+    "/etc/passwd",
+    "/etc/resolv.conf",
+    "/etc/timezone",
+    "/lib/modules",
+    "/proc",
+    "/run",
+    "/sys",
+    "/tmp",
+    "/var/lib/docker",
+    "/var/log",
+    "/var/run",
+    "/var/tmp",
+];
+/// Only these paths themselves belong to the node.
+const SYSTEM_ROOTS: [&str; 2] = ["/", "/etc"];
+
+/// A service that keeps data in host directories.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HostData {
+    pub service: String,
+    pub paths: Vec<String>,
+    /// The host name that its constraints require. That node has the data even while the service is stopped.
+    pub host: Option<String>,
+    /// A drain would start the service on another node.
+    pub may_move: bool,
+}
+
+impl HostData {
+    /// `nodes`: all nodes of the Swarm.
+    #[must_use]
+    pub fn of(spec: &Value, nodes: &[Value]) -> Option<Self> {
+        let paths = host_directories(spec);
+        if paths.is_empty() {
+            return None;
+        }
+        let service = ServiceVolumes::of(SpecView(spec).name(), spec);
+        let fits = |node: &&Value| service.constraints.iter().all(|text| meets(node, text));
+        Some(Self {
+            paths: paths.into_iter().map(str::to_owned).collect(),
+            host: required_host(spec).map(str::to_owned),
+            may_move: service.replicas.is_some() && nodes.iter().filter(fits).count() > 1,
+            service: service.name,
+        })
+    }
+}
+
+/// The host name that a service's constraints require.
+#[must_use]
+pub fn required_host(spec: &Value) -> Option<&str> {
+    SpecView(spec).constraints().find_map(|constraint| {
+        let (key, value) = constraint.split_once("==")?;
+        (key.trim() == "node.hostname").then(|| value.trim())
+    })
+}
+
+/// Whether the value of a label such as `swarmer.cache` covers a path in the container. It is `true`, or a list of paths.
+#[must_use]
+pub fn covers(value: &str, target: &str) -> bool {
+    let mut words = value.split([' ', ',']);
+    words
+        .any(|word| word == "true" || word.starts_with('/') && Path::new(word) == Path::new(target))
+}
+
+/// Whether the mount at `target` has this label, or the service or its containers have it for that path.
+#[must_use]
+pub fn is_marked(spec: &Value, target: &str, label: &str) -> bool {
+    let spec = SpecView(spec);
+    let is_labelled = |mount: MountView| mount.target() == target && mount.label(label) == "true";
+    covers(spec.label(label), target)
+        || covers(spec.container().label(label), target)
+        || spec.mounts().any(is_labelled)
+}
+
+/// The writable mounts that are marked neither as a cache nor as shared.
+pub(crate) fn unmarked_mounts(spec: &Value) -> impl Iterator<Item = MountView<'_>> {
+    SpecView(spec).mounts().filter(|mount| {
+        let has_label = |label: &&str| is_marked(spec, mount.target(), label);
+        !mount.is_read_only() && ![CACHE_LABEL, SHARED_LABEL].iter().any(has_label)
+    })
+}
+
+/// The host path or device behind a writable volume of the local driver. Network shares are not on the host.
+pub(crate) fn bound_path(mount: MountView<'_>) -> Option<&str> {
+    let device = mount.driver_options()["device"].as_str()?;
+    let is_local = matches!(mount.driver(), "" | "local");
+    let is_path = device.starts_with('/') && !device.starts_with("//");
+    (is_local && is_path && !mount.is_read_only()).then_some(device)
+}
+
+/// The host paths in which the service keeps data.
+#[must_use]
+pub fn host_directories(spec: &Value) -> Vec<&str> {
+    let paths = unmarked_mounts(spec).filter_map(|mount| match mount.kind() {
+        "bind" => Some(mount.source()),
+        _ => bound_path(mount),
+    });
+    paths.filter(|path| !belongs_to_node(path)).collect()
+}
+
+/// Whether both services keep data in one host path.
+#[must_use]
+pub fn share_host_directory(one: &Value, other: &Value) -> bool {
+    let others = host_directories(other);
+    let is_shared = |path: &str| others.iter().any(|own| Path::new(own) == Path::new(path));
+    host_directories(one).into_iter().any(is_shared)
+}
+
+fn belongs_to_node(path: &str) -> bool {
+    let path = Path::new(path);
+    path.extension()
+        .is_some_and(|extension| extension == "sock" || extension == "socket")
+        || SYSTEM_PATHS.iter().any(|system| path.starts_with(system))
+        || SYSTEM_ROOTS.iter().any(|root| path == Path::new(root))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn v10_a_writable_host_path_is_data_unless_it_is_exempt() {
+        let bind = |source: &str| json!({ "Type": "bind", "Source": source, "Target": "/data" });
+        let bound = |device: &str| {
+            let options = json!({ "DriverConfig": { "Options": { "device": device } } });
+            json!({ "Type": "volume", "Source": "db", "Target": "/data", "VolumeOptions": options })
+        };
+        let mut read_only = bind("/srv/db");
+        read_only["ReadOnly"] = json!(true);
+        for (mount, labels, is_data) in [
+            (bind("/srv/db"), json!({}), true),
+            (bind("/etc/letsencrypt"), json!({}), true),
+            (bind("/running"), json!({}), true),
+            (bound("/srv/db"), json!({}), true),
+            (bind("/srv/db"), json!({ CACHE_LABEL: "/other" }), true),
+            (bind("/srv/db"), json!({ CACHE_LABEL: "/a, /data/" }), false),
+            (bind("/srv/db"), json!({ SHARED_LABEL: "true" }), false),
+            (bind("/srv/agent.sock"), json!({}), false),
+            (bind("/var/run/dbus"), json!({}), false),
+            (bind("/"), json!({}), false),
+            (bound(":/export"), json!({}), false),
+            (read_only, json!({}), false),
+        ] {
+            let container = json!({ "Mounts": [mount], "Labels": labels });
+            let spec = json!({ "TaskTemplate": { "ContainerSpec": container } });
+            assert_eq!(!host_directories(&spec).is_empty(), is_data, "{spec}");
+        }
+    }
+}

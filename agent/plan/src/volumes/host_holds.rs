@@ -1,0 +1,196 @@
+//! Keeps a service on the node of the host directory that it writes to (safety.md, V10).
+//!
+//! The path must exist on the node, so Swarm chooses the node of the first task. The service then gets a constraint
+//! on that node's host name, which every later deploy keeps.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use crate::risks::{DATA_PER_REPLICA, HOST_DATA_LEFT_BEHIND};
+use crate::spec::host_data::{
+    host_directories, required_host, share_host_directory, unmarked_mounts,
+};
+use crate::spec::node::NodeView;
+use crate::spec::one_off::is_run;
+use crate::spec::pins::{ServiceVolumes, Tasks, names_a_host};
+use crate::spec::placement::meets;
+use crate::spec::stack::Stack;
+use crate::spec::views::{MountView, ServiceView, SpecView, spec_of};
+use crate::stacks::observation::Observation;
+use crate::stacks::rollback::jobs;
+use crate::stacks::stack_changes::{StackPlan, StackProblem};
+
+pub struct HostHolds<'a> {
+    /// The stack as it runs now.
+    pub present: &'a Observation,
+    /// The services that the deploy may not change. They only keep the constraint that they have.
+    pub protected: &'a BTreeSet<String>,
+}
+
+/// Constrains a service to the node with this host name, unless it names a node already. Returns whether it has changed.
+pub fn hold_on(spec: &mut Value, host: &str) -> bool {
+    if names_a_node(spec) {
+        return false;
+    }
+    let constraints = SpecView(spec).constraints().map(str::to_owned);
+    let constraints: Vec<String> = constraints
+        .chain([format!("node.hostname == {host}")])
+        .collect();
+    SpecView::set_constraints(spec, constraints);
+    true
+}
+
+fn names_a_node(spec: &Value) -> bool {
+    let constraints = ServiceVolumes::of("", spec).constraints;
+    constraints.iter().any(|text| names_a_host(text))
+}
+
+/// The services whose first task has got its node during a deploy, each with that node's host name.
+#[must_use]
+pub fn due_holds(present: &Observation) -> Vec<(&str, &str)> {
+    let due = present.services.iter().filter_map(|service| {
+        let name = ServiceView(service).name();
+        let spec = spec_of(service);
+        let tasks = Tasks::of(service, &present.tasks);
+        // An update would repeat a command that has ended, or disable Docker's own rollback.
+        let is_exempt = is_run(name) || tasks.have_completed || tasks.are_updating;
+        if is_exempt || names_a_node(spec) || host_directories(spec).is_empty() {
+            return None;
+        }
+        Some((name, host_of(present, service)?))
+    });
+    due.collect()
+}
+
+/// The node that a service is bound to, or else the one on which its only replica has run last.
+fn host_of<'o>(present: &'o Observation, service: &'o Value) -> Option<&'o str> {
+    let spec = spec_of(service);
+    required_host(spec).or_else(|| {
+        let volumes = ServiceVolumes::of("", spec);
+        if volumes.is_job || !matches!(volumes.replicas, Some(0 | 1)) {
+            return None;
+        }
+        let tasks = present.tasks_of(service);
+        let started = tasks.filter(|task| !task.container_id().is_empty());
+        let last = started.max_by_key(|task| (task.state().is_started(), task.created()))?;
+        Some(NodeView(last.node).hostname()).filter(|host| !host.is_empty())
+    })
+}
+
+impl HostHolds<'_> {
+    /// Adds the constraints, and returns the risks of the services that cannot stay with their data. An existing job
+    /// gets no new constraint yet, because that alone would run it again.
+    pub fn before_plan(&self, stack: &mut Stack) -> Vec<StackProblem> {
+        let jobs = jobs(stack);
+        let kept: BTreeSet<String> = stack.services.keys().cloned().collect();
+        let mut risks = Vec::new();
+        for (name, spec) in &mut stack.services {
+            let present = self.present.service(name).map(spec_of);
+            let must_not_change = jobs.contains(name) || self.protected.contains(name);
+            if !must_not_change || present.is_none_or(|spec| required_host(spec).is_some()) {
+                risks.extend(self.hold(name, spec, &kept));
+            }
+        }
+        risks
+    }
+
+    /// Constrains the jobs that run again anyway, and adds the risks of replicas that no node holds.
+    pub fn after_plan(&self, stack: &mut Stack, plan: &mut StackPlan) {
+        let jobs = jobs(stack);
+        let kept: BTreeSet<String> = stack.services.keys().cloned().collect();
+        for planned in plan.services.iter().filter(|service| service.is_written()) {
+            let name = &planned.name;
+            let Some(spec) = stack.services.get_mut(name) else {
+                continue;
+            };
+            if !jobs.contains(name) {
+                plan.problems.extend(self.scattered(name, spec));
+            } else if !names_a_node(spec) {
+                // `before_plan` has reported the risk.
+                self.hold(name, spec, &kept);
+            }
+        }
+    }
+
+    /// `kept`: the names of the deploy's services.
+    fn hold(&self, name: &str, spec: &mut Value, kept: &BTreeSet<String>) -> Option<StackProblem> {
+        let (writer, host) = self.writer(name, spec)?;
+        let constraints = ServiceVolumes::of(name, spec).constraints;
+        let mut nodes = self.present.nodes.iter();
+        let why = match nodes.find(|node| NodeView(node).hostname().eq_ignore_ascii_case(host)) {
+            None => "is not in the Swarm".to_owned(),
+            Some(node) => match constraints.iter().find(|text| !meets(node, text)) {
+                Some(unmet) => format!("does not meet its constraint `{unmet}`"),
+                None => {
+                    hold_on(spec, host);
+                    return None;
+                }
+            },
+        };
+        // Two services may use one path on two nodes, and a file may name a node that has not joined yet.
+        if writer != name && kept.contains(writer) || required_host(spec) == Some(host) {
+            return None;
+        }
+        let paths = host_directories(spec).join(", ");
+        let what = format!(
+            "{name} would start on another node without its data in {paths}, because {host} {why}. Copy the data to the new node first."
+        );
+        Some(StackProblem {
+            service: Some(name.to_owned()),
+            ..StackProblem::warning(HOST_DATA_LEFT_BEHIND, what)
+        })
+    }
+
+    /// The present service that has written to one of the host directories of `spec`, and its node. A new service
+    /// or a job follows the other users of the directory, if they are all on one node.
+    fn writer(&self, name: &str, spec: &Value) -> Option<(&str, &str)> {
+        if SpecView(spec).is_global() || SpecView(spec).is_global_job() {
+            return None;
+        }
+        let services = self.present.services.iter();
+        let users = services.filter(|service| share_host_directory(spec, spec_of(service)));
+        let writers: Vec<(&str, &str)> = users
+            .filter_map(|service| {
+                Some((ServiceView(service).name(), host_of(self.present, service)?))
+            })
+            .collect();
+        if let Some(own) = writers.iter().find(|(writer, _)| *writer == name) {
+            return Some(*own);
+        }
+        let volumes = ServiceVolumes::of(name, spec);
+        let is_placed = self.present.service(name).is_some()
+            && !volumes.is_job
+            && volumes.replicas.is_some_and(|replicas| replicas > 1);
+        let first = *writers.first()?;
+        (!is_placed && writers.iter().all(|(_, host)| *host == first.1)).then_some(first)
+    }
+
+    /// The risks of a service whose replicas write to whichever nodes they get.
+    fn scattered(&self, name: &str, spec: &Value) -> Vec<StackProblem> {
+        let volumes = ServiceVolumes::of(name, spec);
+        let is_single = volumes.replicas.is_none_or(|replicas| replicas < 2);
+        if is_single || self.present.nodes.len() < 2 || names_a_node(spec) {
+            return Vec::new();
+        }
+        let unpinned = unmarked_mounts(spec).filter(|mount| {
+            let is_named = mount.is_volume() && !mount.source().is_empty();
+            // A template such as `{{.Task.Slot}}` is no valid name, but is a local volume too.
+            let is_local = volumes.mounts.contains(mount.source())
+                || mount.source().contains("{{") && mount.driver_config().is_null();
+            is_named && is_local && volumes.pins.is_empty()
+        });
+        let sources = unpinned.map(MountView::source);
+        let risks = sources.chain(host_directories(spec)).map(|source| {
+            let what = format!(
+                "Each node has its own {source}, so a replica of {name} that starts on another node lacks its data. Keep the service on one node with a constraint, or label the mount with swarmer.cache or swarmer.shared."
+            );
+            StackProblem {
+                service: Some(name.to_owned()),
+                subject: Some(source.to_owned()),
+                ..StackProblem::warning(DATA_PER_REPLICA, what)
+            }
+        });
+        risks.collect()
+    }
+}
