@@ -14,6 +14,7 @@ use swarmer_plan::swarm::EngineVersion;
 use swarmer_plan::upgrade::drain::{self, Moving, Next};
 use swarmer_plan::upgrade::rolling::{Machine, RollingUpgrade, UpgradeStep};
 use swarmer_plan::volumes::local::LOCAL_VOLUMES;
+use swarmer_plan::volumes::unmovable::host_data_on;
 use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
 
 use crate::client::connect::{self, Connect};
@@ -155,7 +156,12 @@ impl<'a> NodeActions<'a> {
         let moving = if late || here.is_empty() {
             Vec::new()
         } else {
-            moving(member, &here, connect::read(&server, SERVICES).await?)
+            moving(
+                self.status,
+                member,
+                &here,
+                connect::read(&server, SERVICES).await?,
+            )
         };
         let asked = others.iter().flat_map(|other| other.more.keys());
         let asked = asked.map(String::as_str).collect();
@@ -301,12 +307,18 @@ fn running(node: &SwarmNode) -> BTreeMap<String, u64> {
 }
 
 fn moving(
+    status: &ClusterStatus,
     member: &MemberSummary,
     here: &BTreeMap<String, u64>,
     services: Vec<SwarmServiceStatus>,
 ) -> Vec<Moving> {
     let volumes = member.reported(LOCAL_VOLUMES).into_iter();
-    let with_data: BTreeSet<String> = volumes.filter_map(|volume| volume.used_by).collect();
+    let mut with_data: BTreeSet<String> = volumes.filter_map(|volume| volume.used_by).collect();
+    with_data.extend(
+        host_data_on(status, member)
+            .into_iter()
+            .map(|data| data.service),
+    );
     let moving = services.into_iter().filter_map(|service| {
         Some(Moving {
             replicas: service.replicas?.try_into().ok()?,

@@ -58,7 +58,7 @@ pub(crate) struct Place<'a> {
 }
 
 /// A volume with the data of a service that runs one task. Services of several tasks, and global ones,
-/// have a volume on each machine, and no single one is missed.
+/// have a volume on each machine.
 #[derive(Debug)]
 pub(crate) struct InUse<'a> {
     pub(crate) service: String,
@@ -137,7 +137,8 @@ fn was_left(old: &Place<'_>, new: &Place<'_>) -> bool {
         && old.volume.made < new.volume.made
 }
 
-/// The volumes whose data no other member's machine has, and that are not pinned to this one.
+/// The volumes whose data no other member's machine has, and that are not pinned to this one. A volume that is
+/// in use has its own data, even if the same service uses that name on another node.
 pub(crate) fn only_on(status: &ClusterStatus, node: &str) -> Vec<String> {
     let pinned = pinned(status);
     let moves = |name: &str| {
@@ -157,7 +158,7 @@ pub(crate) fn only_on(status: &ClusterStatus, node: &str) -> Vec<String> {
             place.node.name != node
                 && there.name == here.name
                 && there.used_by.is_some()
-                && (here.used_by.is_none() || here.used_by == there.used_by)
+                && here.used_by.is_none()
         })
     };
     let here = places.iter().filter(|place| place.node.name == node);

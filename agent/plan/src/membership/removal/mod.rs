@@ -5,7 +5,7 @@ use swarmer_core::model::{ClusterStatus, Impact, MemberSummary, is_alive, list};
 use crate::facts;
 use crate::spec::swarm::EngineRole;
 use crate::volumes::replication::promotion_cost;
-use crate::volumes::{local, pinned};
+use crate::volumes::{local, pinned, unmovable};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Removal {
@@ -52,6 +52,11 @@ pub fn impact(status: &ClusterStatus, node: &str, only_there: &[&str], how: Remo
             let volumes = list(&volumes);
             costs.push(Cost::small(format!(
                 "No other node has the data in the Docker volumes of {node}: {volumes}."
+            )));
+        }
+        for data in unmovable::lost_with(status, member) {
+            costs.push(Cost::small(format!(
+                "No other node has the data in {data}."
             )));
         }
         if how == Removal::IsRemoved && is_alive(member) {

@@ -185,11 +185,11 @@ fn volumes_whose_data_is_only_there_are_named() {
         "agent=6/agent,moved=6/moved,back=5/back",
     );
     let found = impact(&status, "w1", &[], Removal::Leaves);
-    let text = "No other node has the data in the Docker volumes of w1: db, moved and gone.";
+    let text = "No other node has the data in the Docker volumes of w1: agent, db, moved and gone.";
     assert_eq!(found.costs, [text]);
     let found = impact(&status, "w2", &[], Removal::Leaves);
     assert!(
-        found.costs[0].ends_with("of w2: moved and back."),
+        found.costs[0].ends_with("of w2: agent, moved and back."),
         "{found:?}"
     );
 }

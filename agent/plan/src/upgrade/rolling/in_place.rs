@@ -14,7 +14,7 @@ use swarmer_core::state::Record;
 use super::{RollingUpgrade, UpgradeState, UpgradeStep};
 use crate::facts;
 use crate::spec::swarm::EngineRole;
-use crate::volumes::{Summary, local};
+use crate::volumes::{Summary, local, unmovable};
 
 pub const IN_PLACE: Record<RollingUpgrade> = Record::new("upgrade/in-place");
 /// How long a host may take to begin its shutdown. On Ubuntu, unattended-upgrades delays it by up to 30 s.
@@ -194,6 +194,11 @@ pub(super) fn reason_to_skip(
     let name = &member.name;
     if accepted {
         return None;
+    }
+    if let Some(data) = unmovable::lost_by_drain(status, member).first() {
+        return Some(format!(
+            "a service would start again without its data in {data}. `swarmer up` and `swarmer deploy` keep a service with its host directory; to lose the data, add --accept-loss {name}"
+        ));
     }
     let at_risk = local::left_behind_by_drain(status, member.id);
     let volume = at_risk.first()?;

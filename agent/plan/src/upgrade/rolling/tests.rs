@@ -377,7 +377,10 @@ fn data_that_has_moved_keeps_its_machine_when_its_turn_comes() {
     }
     let w1 = status.members[3].id;
     let w2 = status.members[4].id;
-    assert_eq!(roll.must_stay(&status, w1, &[]), None, "w2 has it, too");
+    assert!(
+        roll.must_stay(&status, w1, &[]).is_some(),
+        "the same name is no copy"
+    );
     let why = roll.must_stay(&status, w2, &[w1]);
     assert!(why.is_some_and(|why| why.contains("db-data")));
 }

@@ -10,7 +10,7 @@ use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, Role, text};
 use super::in_place::{self, HostUpdate};
 use super::{Driver, Machine, RollingUpgrade, UpgradeState, UpgradeStep, known_failures};
 use crate::registry::Digest;
-use crate::volumes::local;
+use crate::volumes::{local, unmovable};
 use crate::{facts, health};
 
 /// The options of a new upgrade.
@@ -171,7 +171,8 @@ fn left_out(status: &ClusterStatus, member: &MemberSummary, accepted: bool) -> O
     }
     let volumes = local::only_on(status, &member.name);
     if volumes.is_empty() {
-        return None;
+        let lost = unmovable::lost_with(status, member);
+        return Some(format!("no other node has the data in {}", lost.first()?));
     }
     let volumes: Vec<&str> = volumes.iter().map(String::as_str).collect();
     Some(format!(
