@@ -110,7 +110,7 @@ fn look(server: &Node) -> Result<BTreeMap<String, Value>> {
 
 fn is_pin(constraint: &Value) -> bool {
     let text = constraint.as_str().unwrap_or_default();
-    text.starts_with("node.labels.volume.")
+    text.contains("node.labels.volume.")
 }
 
 /// Only Swarmer pins volumes.
@@ -162,7 +162,7 @@ fn make_external(server: &Node, docker: &dyn Fn(&[&str]) -> Result<String>) -> R
 /// The images of these files are missing here. Their jobs therefore fail, and a plan may want to run them again.
 fn is_unchanged(service: &Value) -> bool {
     let mut changes = service["changes"].as_array().into_iter().flatten();
-    let only_pins = changes.all(|change| change["from"].is_null() && is_pin(&change["to"]));
+    let only_pins = changes.all(|change| is_pin(&change["to"]));
     service["act"] == "keep" || service["act"] == "update" && only_pins
 }
 
