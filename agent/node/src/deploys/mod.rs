@@ -8,6 +8,7 @@ mod backups;
 mod commands;
 mod confirmation;
 mod content;
+mod data;
 mod executor;
 mod health_output;
 mod image_copies;

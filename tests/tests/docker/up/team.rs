@@ -246,7 +246,10 @@ fn check_slips(cluster: &Cluster) -> Result<()> {
         "up --name slips-2 --env-file staging.env",
         "does not replace `env_file: .env`",
     )?;
-    project.fails("up --strict --dry-run --name slips-2", "may be those of slips")?;
+    project.fails(
+        "up --strict --dry-run --name slips-2",
+        "may be those of slips",
+    )?;
     project.write(".env", "KEY=live")?;
     project.fails("up", "lack them now: MAIL")?;
     git("checkout -q HEAD~")?;
