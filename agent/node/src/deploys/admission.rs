@@ -11,7 +11,7 @@ use swarmer_plan::access::previews::{PREVIEWS, Preview, claimed_by};
 use swarmer_plan::deploys::project::{PROJECTS, orphan_problems};
 use swarmer_plan::deploys::variables::pattern_of;
 use swarmer_plan::deploys::verdict::Verdict;
-use swarmer_plan::proxy::{CaOptionsChange, Setting};
+use swarmer_plan::proxy::{CaOptionsChange, Setting, SettingChange};
 use swarmer_plan::risks::Accepted;
 use swarmer_plan::spec::choices::Choices;
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
@@ -256,10 +256,15 @@ impl Server<'_> {
                 store,
                 authority: self.authority,
             };
+            let change = SettingChange {
+                ca: setting.ca,
+                certificates_only: Some(setting.certificates_only),
+                ..SettingChange::default()
+            };
             commands
                 .enable(
                     Requester::Operator(request.by),
-                    setting,
+                    change,
                     &CaOptionsChange::default(),
                 )
                 .await?;

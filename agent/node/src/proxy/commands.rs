@@ -1,11 +1,12 @@
-//! Carries out `swarmer proxy on`, `swarmer certificate renew` and `swarmer certificate remove`.
+//! Carries out `swarmer proxy on` and `off`, `swarmer certificate renew` and `swarmer certificate remove`.
 
 use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::membership::authority::Authority;
 use swarmer_cluster::store::Store;
 use swarmer_core::model::{Member, Requester};
 use swarmer_plan::proxy::{
-    CaOptionsChange, Removal, Renewal, Setting, is_same_ca, retained_record,
+    CaOptionsChange, FORMER_SETTING, Removal, Renewal, Setting, SettingChange, is_same_ca,
+    retained_record,
 };
 
 use super::acme_account::change_options;
@@ -22,12 +23,17 @@ impl ProxyCommands<'_> {
     pub async fn enable(
         &self,
         by: Requester,
-        setting: Setting,
+        change: SettingChange,
         options: &CaOptionsChange,
     ) -> Result<Setting, ProxyError> {
+        self.store.linearize().await?;
         let state = self.store.state();
+        let before = match records::setting(&state)? {
+            Some(present) => present,
+            None => FORMER_SETTING.read_or_default(&state)?.0,
+        };
         let members: Vec<&Member> = state.members().map(AsRef::as_ref).collect();
-        let setting = setting.admit(&members).map_err(ProxyError::Wrong)?;
+        let setting = change.apply(before, &members).map_err(ProxyError::Wrong)?;
         let mut has_new_options = false;
         if let Some(directory) = setting.directory()
             && !options.is_empty()
@@ -41,6 +47,17 @@ impl ProxyCommands<'_> {
             self.renew_failing().await?;
         }
         Ok(setting)
+    }
+
+    /// Disables the proxy, and keeps its settings.
+    pub async fn disable(&self, by: Requester) -> Result<(), ProxyError> {
+        self.store.linearize().await?;
+        let present = records::setting(&self.store.state())?;
+        if let Some(setting) = present {
+            let keep = FORMER_SETTING.put(Some(&setting), None)?;
+            self.store.write(keep).await?;
+        }
+        records::set(self.store, by, None).await
     }
 
     /// Retries all failed orders at once. Returns their host names.

@@ -27,6 +27,6 @@ pub use draining::DrainLoop;
 pub use leaving::ProxyLeave;
 pub use link::{Link, Source};
 pub use metrics::ProxyMetrics;
-pub use records::{ProxyError, certificates, inventory, preflight, set, setting, sites};
+pub use records::{ProxyError, certificates, inventory, preflight, setting, sites};
 pub use unreachable::unreachable;
 pub use uploaded::put as put_certificate;

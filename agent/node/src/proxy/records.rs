@@ -46,7 +46,7 @@ pub fn setting(state: &State) -> Result<Option<Setting>, RecordError> {
     Ok(SETTING.read(state)?.0)
 }
 
-pub async fn set(
+pub(super) async fn set(
     store: &Store,
     by: Requester,
     setting: Option<&Setting>,

@@ -32,7 +32,9 @@ pub(crate) use labels::misspelled;
 pub use labels::{CREATED, REPLICAS, is_ours};
 pub use preflight::Preflight;
 pub use retained_certificates::{RETAINED, retained_record};
-pub use setting::{CLUSTER, SETTING, Setting, is_public, is_same_ca};
+pub use setting::{
+    CLUSTER, FORMER_SETTING, SETTING, Setting, SettingChange, is_public, is_same_ca,
+};
 pub use sites::{Problem, Sites, auth_service_names, sites};
 pub use swarmer_core::proxy::routes::{Response, Route};
 pub use sync::{Ask, News};

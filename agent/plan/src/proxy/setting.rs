@@ -11,6 +11,8 @@ use super::ca_options::CaOptionsChange;
 
 /// Without this record the proxy is disabled.
 pub const SETTING: Record<Setting> = Record::new("entry/setting");
+/// The setting from before `swarmer proxy off`, with which the proxy is enabled again.
+pub const FORMER_SETTING: Record<Setting> = Record::new("entry/former-setting");
 /// The cluster's own CA, for laptops, tests and closed networks.
 pub const CLUSTER: &str = "cluster";
 
@@ -64,7 +66,20 @@ pub struct Setting {
     pub certificates_only: bool,
 }
 
-impl Setting {
+/// A request to enable the proxy. A setting that is left out stays as it is.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SettingChange {
+    pub ca: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub nodes: Option<Vec<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trusted: Option<Vec<IpNet>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub certificates_only: Option<bool>,
+}
+
+impl SettingChange {
     /// Parses the body of a request. Unknown keys are refused, because they may be misspelt.
     pub fn parse(json: &[u8]) -> Result<(Self, CaOptionsChange), String> {
         let sent: serde_json::Map<String, serde_json::Value> =
@@ -78,27 +93,50 @@ impl Setting {
             ));
         }
         let sent = serde_json::Value::from(sent);
-        let setting = Self::deserialize(&sent).map_err(|error| error.to_string())?;
+        let change = Self::deserialize(&sent).map_err(|error| error.to_string())?;
         let options = CaOptionsChange::deserialize(&sent).map_err(|error| error.to_string())?;
-        setting.check()?;
-        if setting.directory().is_none() && !options.is_empty() {
+        change.check()?;
+        if directory_of(&change.ca).is_none() && !options.is_empty() {
             return Err("a contact, a CA's root and external account binding apply only to an ACME CA: omit them for the cluster's own CA".to_owned());
         }
-        Ok((setting, options))
+        Ok((change, options))
     }
 
     pub fn check(&self) -> Result<(), String> {
-        if self.ca == CLUSTER || self.directory().is_some() {
-            return Ok(());
+        check_ca(&self.ca)
+    }
+
+    /// Workers that the request does not name keep their IDs, so a new machine with such a name gets no keys.
+    pub fn apply(self, before: Setting, members: &[&Member]) -> Result<Setting, String> {
+        let setting = Setting {
+            ca: self.ca,
+            trusted: self.trusted.unwrap_or(before.trusted),
+            certificates_only: self.certificates_only.unwrap_or(before.certificates_only),
+            ..before
+        };
+        match self.nodes {
+            Some(nodes) => Setting { nodes, ..setting }.admit(members),
+            None => Ok(setting),
         }
-        Err(format!(
-            "unknown certificate authority {:?}: use letsencrypt, letsencrypt-staging, cluster, or the https:// address of an ACME directory",
-            self.ca
-        ))
+    }
+}
+
+fn check_ca(ca: &str) -> Result<(), String> {
+    if ca == CLUSTER || directory_of(ca).is_some() {
+        return Ok(());
+    }
+    Err(format!(
+        "unknown certificate authority {ca:?}: use letsencrypt, letsencrypt-staging, cluster, or the https:// address of an ACME directory"
+    ))
+}
+
+impl Setting {
+    pub fn check(&self) -> Result<(), String> {
+        check_ca(&self.ca)
     }
 
     /// Resolves the workers' names to IDs. Refuses unknown workers.
-    pub fn admit(mut self, members: &[&Member]) -> Result<Self, String> {
+    fn admit(mut self, members: &[&Member]) -> Result<Self, String> {
         self.ids.clear();
         for name in &self.nodes {
             let mut workers = members.iter().filter(|member| member.role == Role::Worker);
@@ -161,12 +199,35 @@ mod tests {
     }
 
     #[test]
-    fn a_setting_is_stored_and_read_again_and_misspelt_keys_are_refused() {
-        let (setting, _) = Setting::parse(br#"{"ca": "cluster", "nodes": ["w1"]}"#).unwrap();
-        let record = SETTING.encode(&setting).unwrap();
-        assert_eq!(SETTING.decode(&record).unwrap(), setting);
-        let why = Setting::parse(br#"{"ca": "cluster", "node": ["w1"]}"#).unwrap_err();
+    fn misspelt_keys_are_refused() {
+        let why = SettingChange::parse(br#"{"ca": "cluster", "node": ["w1"]}"#).unwrap_err();
         assert!(why.contains("\"node\""), "{why}");
+    }
+
+    #[test]
+    fn a_change_keeps_what_it_does_not_mention() {
+        let apply = |json: &str, before: &Setting, worker: u128| {
+            let (change, _) = SettingChange::parse(json.as_bytes()).unwrap();
+            let worker = member(worker, "w1", Role::Worker);
+            change.apply(before.clone(), &[&worker]).unwrap()
+        };
+        let all = r#"{"ca": "cluster", "nodes": ["w1"], "trusted": ["10.0.0.0/8"], "certificates_only": true}"#;
+        let before = apply(all, &Setting::default(), 2);
+        let record = SETTING.encode(&before).unwrap();
+        assert_eq!(SETTING.decode(&record).unwrap(), before);
+
+        // Another machine has taken the worker's name.
+        assert_eq!(apply(r#"{"ca": "cluster"}"#, &before, 3), before);
+        let named = apply(r#"{"ca": "cluster", "nodes": ["w1"]}"#, &before, 3);
+        assert_eq!(named.ids["w1"], NodeId::from_u128(3));
+        assert_eq!(named.trusted, before.trusted);
+
+        let none = r#"{"ca": "cluster", "nodes": [], "trusted": [], "certificates_only": false}"#;
+        let cleared = Setting {
+            ca: CLUSTER.to_owned(),
+            ..Setting::default()
+        };
+        assert_eq!(apply(none, &before, 2), cleared);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use ipnet::IpNet;
 use serde_json::{Value, json};
-use swarmer_plan::proxy::{Setting, is_public};
+use swarmer_plan::proxy::{SettingChange, is_public};
 use swarmer_plan::spec::address::network;
 use swarmer_runtime::http_client::{AgentClient, Request};
 
@@ -29,27 +29,32 @@ pub struct Arguments {
 #[derive(Subcommand)]
 enum Act {
     /// Enable the proxy on all servers. It serves HTTPS for every service with the label swarmer.host
+    ///
+    /// A setting that you leave out stays as it is, also after `swarmer proxy off`.
     On {
         /// The certificate authority: letsencrypt, letsencrypt-staging, the https:// URL of another ACME
         /// directory, or `cluster` for the cluster's own CA. By choosing an ACME CA, you accept its terms of service
         #[arg(long)]
         ca: String,
-        /// Also run the proxy on these workers
+        /// Also run the proxy on these workers, or on none with ''
         #[arg(long, value_delimiter = ',', value_name = "NAMES")]
         nodes: Vec<String>,
-        /// Trust the X-Forwarded-For and X-Forwarded-Proto headers in requests from these load balancers (IP addresses or networks)
-        #[arg(long, value_delimiter = ',', value_name = "NETWORKS", value_parser = network)]
-        trusted: Vec<IpNet>,
+        /// Trust the X-Forwarded-For and X-Forwarded-Proto headers in requests from these load balancers (IP addresses or networks), or from none with ''
+        #[arg(long, value_delimiter = ',', value_name = "NETWORKS", value_parser = network_or_none)]
+        trusted: Vec<Option<IpNet>>,
         /// Obtain certificates for Traefik instead of serving HTTPS. The certificates are written to
         /// /run/swarmer/traefik/swarmer.yml on the servers and on the workers in --nodes
         #[arg(long, conflicts_with = "trusted")]
         certificates_only: bool,
+        /// Serve HTTPS again after --certificates-only
+        #[arg(long, conflicts_with = "certificates_only")]
+        no_certificates_only: bool,
         #[command(flatten)]
         ca_options: Box<CaOptions>,
         #[command(flatten)]
         yes: Yes,
     },
-    /// Disable the proxy. Certificates are kept
+    /// Disable the proxy. Its settings and certificates are kept
     Off,
     /// Show or set the public DNS zone, in which the servers list only the addresses that work
     Zone(zone::Arguments),
@@ -60,6 +65,10 @@ enum Act {
         #[arg(long, default_value = swarmer_core::proxy::protocol::SOCKET)]
         socket: PathBuf,
     },
+}
+
+fn network_or_none(text: &str) -> Result<Option<IpNet>, String> {
+    (!text.is_empty()).then(|| network(text)).transpose()
 }
 
 impl Arguments {
@@ -81,27 +90,29 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
             nodes,
             trusted,
             certificates_only,
+            no_certificates_only,
             ca_options,
             yes,
         }) => {
-            let setting = Setting {
+            let workers = nodes.iter().filter(|name| !name.is_empty());
+            let networks = trusted.iter().flatten();
+            let change = SettingChange {
                 ca: ca.clone(),
-                nodes: nodes.clone(),
-                trusted: trusted.clone(),
-                certificates_only: *certificates_only,
-                ..Setting::default()
+                nodes: (!nodes.is_empty()).then(|| workers.cloned().collect()),
+                trusted: (!trusted.is_empty()).then(|| networks.copied().collect()),
+                certificates_only: (*certificates_only || *no_certificates_only)
+                    .then_some(*certificates_only),
             };
-            let mut body = json!(setting);
+            let mut body = json!(change);
             for (key, value) in ca_options.fields()? {
                 body[key] = value;
             }
             let before = connect::read(&operator, PROXY).await?;
             // The server reports an invalid CA.
-            if setting.check().is_ok() {
+            if change.check().is_ok() {
                 confirm_ca(&operator, &before, ca, yes).await?;
             }
             connect::ask(&operator, Request::put(PROXY, body.to_string())).await?;
-            note_dropped_options(&before, &body);
         }
         Some(Act::Zone(arguments)) => return Box::pin(zone::run(arguments, connect)).await,
         Some(Act::Off) => drop(connect::ask(&operator, Request::delete(PROXY)).await?),
@@ -114,19 +125,6 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         output::json(&found)
     } else {
         output::raw(text(&found).as_bytes())
-    }
-}
-
-/// `proxy on` replaces the whole setting, which is easily forgotten when only the CA is changed.
-fn note_dropped_options(proxy: &Value, setting: &Value) {
-    for key in ["trusted", "nodes"] {
-        let before = words(&proxy["Setting"][key]);
-        if !before.is_empty() && setting[key].is_null() {
-            let before = before.replace(' ', ",");
-            output::note(&format!(
-                "The setting `--{key} {before}` was removed. To keep it, run the command again with that option."
-            ));
-        }
     }
 }
 

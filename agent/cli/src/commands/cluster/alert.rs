@@ -42,9 +42,12 @@ pub enum AlertCommand {
         name: String,
         /// The target's URL, or - to read it from standard input. It is stored encrypted, and never shown again
         url: String,
-        /// Also send warnings to this target
+        /// Also send warnings to this target. An existing target keeps this setting
         #[arg(long)]
         warnings: bool,
+        /// Stop sending warnings to an existing target
+        #[arg(long, conflicts_with = "warnings")]
+        no_warnings: bool,
         /// Replace the URL if the target already exists
         #[arg(long)]
         replace: bool,
@@ -101,10 +104,14 @@ pub(crate) async fn run(command: &AlertCommand, connect: &Connect<'_>) -> Result
             name,
             url,
             warnings,
+            no_warnings,
             replace,
         } => {
             let path = target_path("targets", name)?;
-            let body = json!({ "url": read_url(url)?, "warnings": warnings, "replace": replace });
+            let mut body = json!({ "url": read_url(url)?, "replace": replace });
+            if *warnings || *no_warnings {
+                body["warnings"] = json!(warnings);
+            }
             let settings = change(&client, Request::json("PUT", &path, &body)).await?;
             let added = settings.targets.iter().find(|target| target.name == *name);
             let kind = added.map(|target| format!(" ({}, {})", target.format.name(), target.host));

@@ -52,7 +52,7 @@ pub(super) fn reverse_proxy() -> Vec<Endpoint> {
     vec![
         operator("/v1/swarmer/entry")
             .on("GET", proxy::show).viewers().description("Returns the state of the reverse proxy: its host names, their services and their certificates")
-            .on("PUT", proxy::switch_on).description("Enables the reverse proxy, or changes its settings").body(r#"{"ca": "letsencrypt", "nodes": ["worker-1"], "contact": "ops@example.com"}"#)
+            .on("PUT", proxy::switch_on).description("Enables the reverse proxy, or changes its settings. A setting that is left out stays as it is").body(r#"{"ca": "letsencrypt", "nodes": ["worker-1"], "contact": "ops@example.com"}"#)
             .on("DELETE", proxy::switch_off).description("Disables the reverse proxy"),
         operator("/v1/swarmer/certificates/{name}")
             .on("PUT", proxy::put_certificate).description("Uploads your own TLS certificate and key for the reverse proxy").body(r#"{"chain": "PEM", "key": "PEM"}"#)

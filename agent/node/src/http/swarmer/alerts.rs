@@ -23,8 +23,8 @@ const MAX_MUTE_SECONDS: u64 = 7 * 24 * 3600;
 #[serde(deny_unknown_fields)]
 struct NewTarget {
     url: String,
-    #[serde(default)]
-    warnings: bool,
+    /// An existing target keeps its setting if this is left out.
+    warnings: Option<bool>,
     #[serde(default)]
     replace: bool,
 }
@@ -102,9 +102,16 @@ pub(crate) async fn add(api: Api, request: Request) -> Outcome {
     let key = api.parts().authority()?.data_key();
     let name = request.tail();
     let new: NewTarget = body(&request)?;
-    let target = new_target(&key, &new.url, new.warnings).map_err(Problem::bad)?;
+    let target = new_target(&key, &new.url, false).map_err(Problem::bad)?;
     let has_same_url = |old: &Target| decrypt_url(&key, old).as_ref() == Some(&new.url);
-    let add = |all: &mut Targets| all.add(name, target.clone(), new.replace, has_same_url);
+    let add = |all: &mut Targets| {
+        let had_warnings = all.targets.get(name).is_some_and(|old| old.warnings);
+        let target = Target {
+            warnings: new.warnings.unwrap_or(had_warnings),
+            ..target.clone()
+        };
+        all.add(name, target, new.replace, has_same_url)
+    };
     change(
         &api,
         &request,

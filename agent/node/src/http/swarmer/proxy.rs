@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use swarmer_core::model::{Member, Requester, Topic};
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
-use swarmer_plan::proxy::{CA_OPTIONS, CHALLENGES, Inventory, Removal, Setting};
+use swarmer_plan::proxy::{CA_OPTIONS, CHALLENGES, Inventory, Removal, SettingChange};
 
 use crate::http::Api;
 use crate::proxy::{self, ProxyCommands, ProxyError};
@@ -174,15 +174,14 @@ pub(crate) async fn renew_certificates(api: Api, request: Request) -> Outcome {
 pub(crate) async fn switch_on(api: Api, request: Request) -> Outcome {
     let commands = commands(&api)?;
     let wrong = |error| Problem::Bad(format!("invalid proxy settings: {error}"));
-    let (setting, options) = Setting::parse(&request.body).map_err(wrong)?;
+    let (change, options) = SettingChange::parse(&request.body).map_err(wrong)?;
     let by = Requester::Operator(request.caller.operator());
-    let setting = commands.enable(by, setting, &options).await?;
+    let setting = commands.enable(by, change, &options).await?;
     Ok(Reply::json(request.pretty(), &setting))
 }
 
 pub(crate) async fn switch_off(api: Api, request: Request) -> Outcome {
-    api.parts().authority()?;
     let by = Requester::Operator(request.caller.operator());
-    proxy::set(api.store(), by, None).await?;
+    commands(&api)?.disable(by).await?;
     Ok(Reply::empty())
 }

@@ -37,7 +37,7 @@ fn check_cluster(api: &Api, zone: &str) -> Result<(), Problem> {
     } else if state.servers().count() < 2 {
         "a public zone needs at least two servers: for one server, use an A record".to_owned()
     } else if proxy::setting(&state)?.is_none_or(|setting| setting.certificates_only) {
-        "a public zone needs the proxy's health path: first run `swarmer proxy on`, without --certificates-only".to_owned()
+        "a public zone needs the proxy's health path: first run `swarmer proxy on` with --no-certificates-only".to_owned()
     } else if [&own, ".consul"]
         .iter()
         .any(|suffix| zone.ends_with(suffix))
