@@ -11,6 +11,7 @@ pub const NOT_ACCEPTED: &str = "risk_not_accepted";
 /// The code of the refusal of a request whose confirmed plan is no longer the present one.
 pub const PLAN_CHANGED: &str = "plan_changed";
 
+pub const CERTIFICATE_UNTRUSTED: &str = "certificate_untrusted";
 pub const CHECKOUT_OUTDATED: &str = "checkout_outdated";
 pub const DATA_MISSING: &str = "data_missing";
 pub const ENV_FILE_OF_OTHER_STACK: &str = "env_file_of_other_stack";
@@ -40,6 +41,7 @@ pub enum Acceptance {
 /// All kinds of risks. A problem of a deploy's plan is a risk if its code is here.
 #[rustfmt::skip]
 pub const KINDS: &[(&str, Acceptance)] = &[
+    (CERTIFICATE_UNTRUSTED, Acceptance::Once),
     (CHECKOUT_OUTDATED, Acceptance::Once),
     (DATA_MISSING, Acceptance::Yes),
     (ENV_FILE_OF_OTHER_STACK, Acceptance::Remembered),

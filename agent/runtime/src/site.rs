@@ -9,7 +9,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use swarmer_core::config::{ConfigErrors, Problem, Site, decode};
 
-const BEGIN: &str = "-----BEGIN ";
+pub(crate) const BEGIN: &str = "-----BEGIN ";
 const PEM_WIDTH: usize = 64;
 
 /// Parses the document of this `file`, to whose directory the names of certificate files are relative.
@@ -61,7 +61,7 @@ pub fn certificates(document: &Path, entry: &str) -> Result<Vec<String>, String>
     found.map_err(|why| format!("{name}: {why}"))
 }
 
-fn from_pem(text: &str) -> Result<Vec<String>, String> {
+pub(crate) fn from_pem(text: &str) -> Result<Vec<String>, String> {
     let lines: Vec<&str> = text.lines().map(str::trim).collect();
     // `cat` joins the markers of files that lack their last line break.
     let text = lines.join("\n").replace(BEGIN, &format!("\n{BEGIN}")) + "\n";

@@ -9,7 +9,7 @@ use super::{consent, output};
 use crate::failure::Failure;
 
 #[derive(Args, Clone, Default)]
-pub(crate) struct Accept {
+pub struct Accept {
     /// Proceed despite the risks with these codes, which the refusal names. Separate several codes with commas
     #[arg(long = "accept", value_name = "CODE", value_delimiter = ',')]
     codes: Vec<String>,

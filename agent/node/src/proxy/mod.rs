@@ -29,4 +29,3 @@ pub use link::{Link, Source};
 pub use metrics::ProxyMetrics;
 pub use records::{ProxyError, certificates, inventory, preflight, setting, sites};
 pub use unreachable::unreachable;
-pub use uploaded::put as put_certificate;

@@ -18,6 +18,7 @@ use swarmer_plan::proxy::{
     key_context, of_traefik, prefers_wildcard, renewal, retained_record, sites as decide,
     wildcard_of,
 };
+use swarmer_plan::risks::NotAccepted;
 use swarmer_plan::swarm::SERVICES;
 use swarmer_runtime::pki::{PkiError, Validity, open, seal};
 use swarmer_runtime::task::clock;
@@ -30,6 +31,8 @@ pub enum ProxyError {
     Store(#[from] StoreError),
     #[error(transparent)]
     Pki(#[from] PkiError),
+    #[error(transparent)]
+    Risks(#[from] NotAccepted),
     #[error("cannot use the proxy's socket: {0}")]
     Socket(#[from] std::io::Error),
     #[error("{0}")]

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
+pub(crate) use probes::authorities;
 pub use probes::problems;
 use serde_json::{Value, json};
 use swarmer_api::digest::digest_of;

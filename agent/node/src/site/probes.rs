@@ -43,7 +43,7 @@ pub async fn problems(present: &Site, site: &Site) -> Vec<String> {
     proxy.into_iter().chain(others).collect()
 }
 
-fn authorities(site: &Site) -> RootCertStore {
+pub(crate) fn authorities(site: &Site) -> RootCertStore {
     let all = site.ca_certificates.iter();
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(

@@ -17,6 +17,7 @@ pub mod sites;
 mod sync;
 mod tasks;
 mod traefik;
+mod uploads;
 pub mod zone;
 
 pub use ca_options::{CA_OPTIONS, CaOptions, CaOptionsChange, REGISTRATIONS, Registration};

@@ -22,6 +22,7 @@ pub mod seal;
 pub mod tls;
 mod token;
 mod trust;
+pub mod upload;
 mod verify;
 
 #[cfg(test)]

@@ -1,10 +1,11 @@
 //! `swarmer certificate`: lists, uploads, renews and removes the proxy's TLS certificates.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::Subcommand;
 use serde_json::{Value, json};
+use swarmer_core::config::decode;
 use swarmer_plan::proxy::{BY_HAND, is_public, is_same_ca};
 use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
 use swarmer_runtime::task::clock;
@@ -14,6 +15,7 @@ use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
 use crate::terminal::consent::Yes;
 use crate::terminal::output;
+use crate::terminal::risks::Accept;
 use crate::terminal::table::Table;
 use crate::text_file;
 
@@ -26,15 +28,16 @@ pub enum CertificateCommand {
     List,
     /// Upload your own certificate. It is used for all of its names, including wildcards
     Put {
-        /// A PEM file with the certificate and its intermediate certificates
+        /// A PEM file with the certificate and its intermediate certificates, in any order
         #[arg(required_unless_present = "from")]
         chain: Option<PathBuf>,
-        /// A PEM file with the private key
-        #[arg(required_unless_present = "from")]
+        /// A PEM file with the private key (default: the first file)
         key: Option<PathBuf>,
         /// Import all certificates from Traefik's acme.json instead
         #[arg(long, value_name = "ACME.JSON", conflicts_with_all = ["chain", "key"])]
         from: Option<PathBuf>,
+        #[command(flatten)]
+        accept: Accept,
     },
     /// Retry a failed order at once, and wait for the result. The current certificate stays in service
     Renew(certificate_renew::Arguments),
@@ -67,13 +70,23 @@ pub(crate) async fn run(
             let retained = retained(&connect::read(&operator, PROXY).await?);
             output::raw(format!("{list}{retained}").as_bytes())
         }
-        CertificateCommand::Put { chain, key, from } => {
+        CertificateCommand::Put {
+            chain,
+            key,
+            from,
+            accept,
+        } => {
             let names = match (from, chain, key) {
                 (Some(from), _, _) => {
-                    put_all(&operator, of_traefik(&text_file::read(from)?)?).await?
+                    put_all(&operator, of_traefik(&text_file::read(from)?)?, accept).await?
                 }
-                (_, Some(chain), Some(key)) => {
-                    put(&operator, &text_file::read(chain)?, &text_file::read(key)?).await?
+                (_, Some(chain), key) => {
+                    let chain = read_pem(chain, "x509")?;
+                    let key = key
+                        .as_deref()
+                        .map(|key| read_pem(key, "pkey"))
+                        .transpose()?;
+                    put(&operator, &chain, key.as_deref(), accept).await?
                 }
                 _ => Vec::new(),
             };
@@ -159,19 +172,63 @@ pub(super) fn replaced_by<'c>(ca: &str, proxy: &Value, in_service: &'c [Value]) 
         .collect()
 }
 
+/// Reads a PEM file. `tool` is the command of `openssl` that converts the expected content from DER.
+fn read_pem(path: &Path, tool: &str) -> Result<String, Failure> {
+    let name = path.display();
+    let bytes = std::fs::read(path).map_err(|error| Failure::file("read", &name, error))?;
+    if let Some(command) = conversion(&bytes, tool) {
+        return Err(Failure::new(
+            format!("{name} is a binary file (DER or PFX), but an upload must be in PEM"),
+            format!(
+                "Convert it with `openssl {command} -in {name} -out {name}.pem`, and upload that file."
+            ),
+        ));
+    }
+    decode(&bytes).map_err(|why| Failure::file("read", &name, why.into()))
+}
+
+/// The arguments of `openssl` that convert a binary file to PEM. Each such format is an ASN.1 sequence, whose first
+/// element is the version 3 in PFX, and an object identifier in PKCS #7.
+fn conversion(bytes: &[u8], tool: &str) -> Option<String> {
+    let [0x30, length, rest @ ..] = bytes else {
+        return None;
+    };
+    if decode(bytes).is_ok_and(|text| text.contains("-----BEGIN ")) {
+        return None;
+    }
+    let length_bytes = usize::from(length.saturating_sub(0x80));
+    Some(match rest.get(length_bytes..)? {
+        [0x02, 1, 3, ..] => "pkcs12 -nodes".to_owned(),
+        [0x06, ..] => "pkcs7 -inform der -print_certs".to_owned(),
+        _ => format!("{tool} -inform der"),
+    })
+}
+
 /// Stores a certificate, and returns its names.
-async fn put(operator: &AgentClient, chain: &str, key: &str) -> Result<Vec<String>, Failure> {
+async fn put(
+    operator: &AgentClient,
+    chain: &str,
+    key: Option<&str>,
+    accept: &Accept,
+) -> Result<Vec<String>, Failure> {
     let body = json!({ "chain": chain, "key": key }).to_string();
-    let answer = connect::ask(operator, Request::put(CERTIFICATES, body)).await?;
-    connect::parse(&answer)
+    let send = async |query: String| {
+        let path = format!("{CERTIFICATES}?{query}");
+        connect::ask(operator, Request::put(&path, body.clone())).await
+    };
+    connect::parse(&Box::pin(accept.send("Replace the certificate", false, send)).await?)
 }
 
 /// Stores the certificates that the server accepts, and prints a note about the others.
-async fn put_all(operator: &AgentClient, all: Vec<Certificate>) -> Result<Vec<String>, Failure> {
+async fn put_all(
+    operator: &AgentClient,
+    all: Vec<Certificate>,
+    accept: &Accept,
+) -> Result<Vec<String>, Failure> {
     let mut names = Vec::new();
     let mut left_out = Vec::new();
     for Certificate { name, chain, key } in all {
-        match put(operator, &chain, &key).await {
+        match put(operator, &chain, Some(&key), accept).await {
             Ok(stored) => names.extend(stored),
             Err(Failure::Refused { text, .. }) => left_out.push(format!("{name} ({text})")),
             Err(error) => left_out.push(format!("{name} ({error})")),
@@ -235,7 +292,12 @@ pub(crate) fn table(first: &str, all: &[Value]) -> String {
         } else {
             cell("Error")
         };
-        table.row([cell("Name"), cell("By"), time(&one["Ends"]), problem]);
+        let issuer = if one["By"] == BY_HAND {
+            "uploaded".to_owned()
+        } else {
+            cell("By")
+        };
+        table.row([cell("Name"), issuer, time(&one["Ends"]), problem]);
     }
     table.render()
 }
@@ -289,6 +351,23 @@ mod tests {
             let replaced = replaced_by("cluster", &proxy, &all);
             assert_eq!(!replaced.is_empty(), asks_on_change, "{all:?}");
             assert!(replaced_by("letsencrypt", &proxy, &all).is_empty());
+        }
+    }
+
+    #[test]
+    fn a_binary_file_gets_the_command_that_converts_it() {
+        for (bytes, expected) in [
+            (&b"\x30\x82\x09\x51\x02\x01\x03"[..], Some("pkcs12 -nodes")),
+            (b"\x30\x80\x02\x01\x03", Some("pkcs12 -nodes")),
+            (
+                b"\x30\x82\x03\x51\x06\x09",
+                Some("pkcs7 -inform der -print_certs"),
+            ),
+            (b"\x30\x82\x03\x51\x30\x82", Some("x509 -inform der")),
+            (b"0 s:CN=a\n-----BEGIN CERTIFICATE-----", None),
+            (b"", None),
+        ] {
+            assert_eq!(conversion(bytes, "x509").as_deref(), expected);
         }
     }
 

@@ -55,7 +55,7 @@ pub(super) fn reverse_proxy() -> Vec<Endpoint> {
             .on("PUT", proxy::switch_on).description("Enables the reverse proxy, or changes its settings. A setting that is left out stays as it is").body(r#"{"ca": "letsencrypt", "nodes": ["worker-1"], "contact": "ops@example.com"}"#)
             .on("DELETE", proxy::switch_off).description("Disables the reverse proxy"),
         operator("/v1/swarmer/certificates/{name}")
-            .on("PUT", proxy::put_certificate).description("Uploads your own TLS certificate and key for the reverse proxy").body(r#"{"chain": "PEM", "key": "PEM"}"#)
+            .on("PUT", proxy::put_certificate).description("Uploads your own TLS certificate and key for the reverse proxy").query(&[ACCEPT]).body(r#"{"chain": "PEM", "key": "PEM"}"#)
             .on("DELETE", proxy::remove_certificate).description("Removes a TLS certificate of the reverse proxy. A valid public certificate is kept until it is replaced or expires").query(&[("force", "Delete the certificate at once, even if it is valid and in use")])
             .on("GET", proxy::certificates).viewers().description("Lists the TLS certificates of services, without their private keys")
             .lists("Lists the TLS certificates of services, without their private keys"),

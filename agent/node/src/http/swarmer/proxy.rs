@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use swarmer_core::model::{Member, Requester, Topic};
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
 use swarmer_plan::proxy::{CA_OPTIONS, CHALLENGES, Inventory, Removal, SettingChange};
+use swarmer_runtime::pki::upload::Upload;
 
 use crate::http::Api;
 use crate::proxy::{self, ProxyCommands, ProxyError};
@@ -18,6 +19,7 @@ impl From<ProxyError> for Problem {
     fn from(error: ProxyError) -> Self {
         match error {
             ProxyError::Store(error) => Self::Store(error),
+            ProxyError::Risks(refusal) => Self::Risks(refusal),
             ProxyError::Wrong(why) => Self::Bad(why),
             ProxyError::Pki(error) => Self::Bad(error.to_string()),
             other => Self::Failed(other.to_string()),
@@ -122,11 +124,11 @@ fn host_name(text: &str) -> String {
     text.trim_end_matches('.').to_ascii_lowercase()
 }
 
-/// A certificate and its key, both in PEM.
+/// A certificate and its key, both in PEM. Without `key`, the key is in `chain`.
 #[derive(Deserialize)]
 struct Given {
     chain: String,
-    key: String,
+    key: Option<String>,
 }
 
 pub(crate) async fn certificates(api: Api, request: Request) -> Outcome {
@@ -136,12 +138,14 @@ pub(crate) async fn certificates(api: Api, request: Request) -> Outcome {
 }
 
 pub(crate) async fn put_certificate(api: Api, request: Request) -> Outcome {
-    let authority = api.parts().authority()?;
+    let commands = commands(&api)?;
     // The parser's error is not shown, because it may quote the key.
     let wrong = |_| Problem::bad("expected JSON with `chain` and `key`, both in PEM");
     let given: Given = serde_json::from_slice(&request.body).map_err(wrong)?;
-    let put = proxy::put_certificate(api.store(), authority, &given.chain, &given.key);
-    Ok(Reply::json(request.pretty(), &put.await?))
+    let upload = Upload::parse(&given.chain, given.key.as_deref());
+    let upload = upload.map_err(|error| Problem::Bad(error.to_string()))?;
+    let names = commands.upload(&upload, &request.accepted()).await?;
+    Ok(Reply::json(request.pretty(), &names))
 }
 
 /// The response is empty if the certificate was deleted. Otherwise it explains what happens instead.
