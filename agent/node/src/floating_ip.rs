@@ -60,7 +60,7 @@ pub fn own_networks() -> Vec<(String, Ipv4Net)> {
 }
 
 /// Why this host cannot work with the address. `is_new` means that no server of the cluster holds it yet.
-pub(crate) async fn problem(address: Ipv4Addr, is_server: bool, is_new: bool) -> Option<String> {
+pub async fn problem(address: Ipv4Addr, is_server: bool, is_new: bool) -> Option<String> {
     let own = own_networks().into_iter();
     let own: Vec<IpNet> = own.map(|(_, network)| network.into()).collect();
     match refusal(address, &own, is_server) {

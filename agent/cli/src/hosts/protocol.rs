@@ -154,6 +154,9 @@ pub struct BackupSource {
     /// The server token of the new keys, if the operator has chosen it.
     #[serde(default)]
     pub token: Option<String>,
+    /// The command has `--site`, so the backup's site settings are not used.
+    #[serde(default)]
+    pub has_site: bool,
 }
 
 /// What the hosts of a restore must know about the backup beforehand.
@@ -175,6 +178,9 @@ pub struct Backup {
     pub addresses: BTreeSet<IpAddr>,
     /// Confirms the request for new keys. The CLI of 0.7.0 reads this.
     pub replaces_keys: bool,
+    /// The site settings for all hosts, as YAML, unless the command has `--site`. They can contain a password.
+    #[serde(default)]
+    pub site: Option<String>,
     /// Sentences for the operator.
     pub description: Vec<String>,
 }

@@ -46,7 +46,7 @@ pub(super) struct Survey {
     pub(super) candidates: Vec<Candidate>,
     pub(super) addresses: Vec<IpAddr>,
     pub(super) problems: Vec<Problem>,
-    existing: Existing,
+    pub(super) existing: Existing,
 }
 
 impl Survey {

@@ -122,6 +122,15 @@ impl Site {
         }))
     }
 
+    /// Names the keys that are set, as in `the site settings [proxy, time_servers]`.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        let document = self.to_json();
+        let keys = document.as_object().into_iter().flat_map(Map::keys);
+        let keys: Vec<&str> = keys.map(String::as_str).collect();
+        format!("the site settings [{}]", keys.join(", "))
+    }
+
     /// [`Self::to_json`] as the text of `site.yaml`.
     #[must_use]
     pub fn to_yaml(&self) -> String {

@@ -15,6 +15,7 @@ use swarmer_plan::restore::restore_warning;
 use swarmer_plan::spec::views::spec_of;
 use swarmer_plan::swarm::{self, CLUSTER, COPY};
 use swarmer_plan::volumes::VOLUMES;
+use swarmer_runtime::site::of_this_host;
 use swarmer_runtime::task::clock;
 
 use super::cluster_files::{DIRECTORY, Files};
@@ -149,6 +150,13 @@ impl Job<'_> {
         };
         let mut draft = Draft { manifest, gaps };
         let mut files = Files::default();
+        if let Ok(site) = of_this_host() {
+            files.add_site(&site);
+        } else {
+            let why =
+                "The site settings are not included, because those of the leader are invalid.";
+            draft.gaps.push(why.to_owned());
+        }
         self.add_swarm(&state, &mut draft, &mut files)?;
         self.add_deploys(&state, &mut draft, &mut files).await?;
         let images = self.stage_images(&state, &mut draft).await?;

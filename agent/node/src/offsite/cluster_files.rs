@@ -13,10 +13,12 @@ use swarmer_cluster::VERSION;
 use swarmer_cluster::membership::new_cluster::CA_KEY;
 use swarmer_cluster::raft::snapshot;
 use swarmer_cluster::raft::types::SnapshotMeta;
+use swarmer_core::config::Site;
 use swarmer_core::state::State;
 use swarmer_plan::offsite::{FileSum, Manifest};
 use swarmer_runtime::disk;
 use swarmer_runtime::pki::{self, Ca, DataKey};
+use swarmer_runtime::site::parse_without_files;
 use swarmer_runtime::task::Chain;
 
 use crate::swarm::copies::{DEPLOY_FILES, SWARM_FILES};
@@ -27,12 +29,15 @@ pub(super) const DIRECTORY: &str = "cluster";
 pub(super) const MANIFEST: &str = "manifest.json";
 const STATE: &str = "state.bin";
 const SECRETS: &str = "secrets.json";
+const SITE: &str = "site.yaml";
 
 /// A downloaded and validated cluster snapshot.
 pub struct Contents {
     pub manifest: Manifest,
     pub state: State,
     pub secrets: ServerSecrets,
+    /// The settings of the server that made the backup.
+    pub site: Site,
     /// It has `swarm-copies` and `deploys` in the format of the data directory.
     pub directory: PathBuf,
 }
@@ -64,6 +69,12 @@ impl Files {
         self.0
             .insert(format!("{}/{digest}", DEPLOY_FILES.directory), sealed);
         Ok(())
+    }
+
+    pub(super) fn add_site(&mut self, site: &Site) {
+        if !site.is_empty() {
+            self.0.insert(SITE.to_owned(), site.to_yaml().into_bytes());
+        }
     }
 
     pub(super) fn add_state(&mut self, state: &State, secrets: &ServerSecrets) -> Result {
@@ -129,10 +140,16 @@ fn decrypt_all(directory: PathBuf, manifest: Manifest) -> Result<Contents> {
                 .map_err(|error| refused(format!("cannot decrypt {name}: {error}")))?;
         }
     }
+    let site = if manifest.files.contains_key(SITE) {
+        parse_without_files(&String::from_utf8_lossy(&read(SITE)?)).map_err(refused)?
+    } else {
+        Site::default()
+    };
     Ok(Contents {
         manifest,
         state,
         secrets,
+        site,
         directory,
     })
 }

@@ -52,6 +52,9 @@ impl Job<'_> {
             ),
             format!("  {swarm}the cluster's state, its CA and its deploys"),
         ];
+        if !contents.site.is_empty() {
+            lines.push(format!("  {}", contents.site.describe()));
+        }
         let mut blobs = BTreeSet::new();
         if let Some(images) = &manifest.images {
             let found = repository.download_images(images, &staging).await?;

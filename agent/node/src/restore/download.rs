@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use swarmer_api::credentials::ServerSecrets;
 use swarmer_cluster::membership::new_cluster::{JOIN_KEY, founding_tokens};
+use swarmer_core::config::Site;
 use swarmer_core::model::{Role, size};
 use swarmer_core::state::{ClusterInfo, State};
 use swarmer_plan::offsite::{Manifest, OffsiteBackup};
@@ -158,6 +159,11 @@ impl Download {
 
     pub fn manifest(&self) -> &Manifest {
         &self.contents.manifest
+    }
+
+    #[must_use]
+    pub fn site(&self) -> &Site {
+        &self.contents.site
     }
 
     /// The certificate of the cluster's CA, in PEM.

@@ -7,6 +7,7 @@ mod configuration;
 pub mod new_keys;
 pub mod rehearsal;
 mod services;
+mod site;
 mod state;
 mod volume_backups;
 
@@ -16,5 +17,6 @@ mod tests;
 pub use backups::{choose_backup, recorded_groups};
 pub use configuration::NewConfiguration;
 pub use services::{StoppedService, could_start, is_at_rest, prepare_service, restore_warning};
+pub use site::{SiteChoice, choose_site, usable_site};
 pub use state::{NewCluster, StateError};
 pub use volume_backups::{Listing, choose_for_group};

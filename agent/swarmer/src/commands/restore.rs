@@ -14,7 +14,9 @@ use swarmer_plan::restore::NewConfiguration;
 use swarmer_runtime::http_client::{AgentClient, Target};
 
 use crate::host::Preparation;
-use crate::restore::{self, interrupted, parse_config, read_config, report, unchanged};
+use crate::restore::{
+    self, RestoredSite, interrupted, parse_config, read_config, report, unchanged,
+};
 
 fn show_step(step: &str) {
     output::note(step);
@@ -112,8 +114,11 @@ async fn restore_offline(
         consent::confirm(act, &[], options.yes, json)?;
         Preparation::apply_site(&options.site)?;
     }
-    let download = Box::pin(restore::begin(arguments.source()?, work, &show_step)).await?;
+    let source = arguments.source()?;
+    let has_site = source.has_site;
+    let download = Box::pin(restore::begin(source, work, &show_step)).await?;
     arguments.check_original(&download.running_servers().await)?;
+    let site = Box::pin(RestoredSite::choose(&download, has_site)).await?;
     let (config, text) = match existing {
         Some(config) => (config, None),
         None => {
@@ -126,11 +131,18 @@ async fn restore_offline(
     let machine = machine.map_err(unchanged)?;
     arguments.check_addresses(&[machine.address], &download.addresses())?;
     let preparation = if options.config == Path::new(NODE_CONFIG) {
-        Preparation::of(&machine, text.as_deref())?
+        Preparation::of(&machine, text.as_deref(), site.document)?
     } else {
         None
     };
+    if site.is_from_backup && preparation.is_none() {
+        return Err(Failure::new(
+            "the backup has site settings, which this command applies only to a host with Swarmer's package and the usual configuration",
+            "Nothing was restored. On a machine image, put the settings in the user data. To restore without them, add --site with a file that contains `{}`.",
+        ));
+    }
     let mut lines = report::plan(&download, Some(&machine));
+    lines.extend(site.lines);
     lines.extend(preparation.iter().flat_map(Preparation::lines));
     if options.dry_run {
         lines.iter().for_each(|line| output::note(line));

@@ -20,7 +20,11 @@ pub(crate) struct Preparation(Apply);
 impl Preparation {
     /// `config` is the text of the configuration file, if the machine has none yet. Returns `None` for a machine that
     /// is set up in another way: from the image, without the package, or without Docker.
-    pub(crate) fn of(machine: &Machine, config: Option<&str>) -> Result<Option<Self>, Failure> {
+    pub(crate) fn of(
+        machine: &Machine,
+        config: Option<&str>,
+        site: Option<String>,
+    ) -> Result<Option<Self>, Failure> {
         let settings = &machine.config;
         let is_usual = settings.manages_swarm() && settings.dns.port == DNS_PORT;
         if !is_usual || !Path::new("/run/systemd/system").is_dir() || is_machine_image() {
@@ -38,7 +42,7 @@ impl Preparation {
             version,
             data_port: settings.docker.data_port,
             member_networks: Vec::new(),
-            site: facts.site.clone(),
+            site: site.or_else(|| facts.site.clone()),
         };
         let changes = changes::before_restore(&facts, &setup, settings.firewall.enabled);
         Ok(Some(Self(Apply {

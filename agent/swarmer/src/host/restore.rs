@@ -15,7 +15,9 @@ use swarmer_runtime::http_client::{AgentClient, Target};
 use super::inspect::DATA_DIR;
 use super::record::{self, Record};
 use super::{files, report};
-use crate::restore::{self, VolumeResult, interrupted, parse_config, read_config, unchanged};
+use crate::restore::{
+    self, RestoredSite, VolumeResult, interrupted, parse_config, read_config, unchanged,
+};
 
 /// Works in this program's temporary directory, so that the host stays as it is.
 pub(super) async fn describe(source: BackupSource) -> Result<(), Failure> {
@@ -29,6 +31,7 @@ pub(super) async fn describe(source: BackupSource) -> Result<(), Failure> {
     )
     .map_err(unchanged)?;
     let is_named = source.backup.is_some();
+    let has_site = source.has_site;
     let download = Box::pin(restore::begin(source, work, &|_| {})).await?;
     let installed = Installed::load(Path::new(DATA_DIR)).map_err(unchanged)?;
     if installed.is_some_and(|installed| is_named && installed.backup_time != download.backup.time)
@@ -38,6 +41,7 @@ pub(super) async fn describe(source: BackupSource) -> Result<(), Failure> {
             "Run the command without --backup to finish that restore, or use blank hosts.",
         ));
     }
+    let site = Box::pin(RestoredSite::choose(&download, has_site)).await?;
     let state = download.state();
     let cluster = &download.cluster;
     let server = state.servers().next();
@@ -56,7 +60,8 @@ pub(super) async fn describe(source: BackupSource) -> Result<(), Failure> {
         running: download.running_servers().await,
         addresses: download.addresses(),
         replaces_keys: download.replaces_keys(),
-        description: restore::report::plan(&download, None),
+        site: site.document,
+        description: [restore::report::plan(&download, None), site.lines].concat(),
     })
 }
 

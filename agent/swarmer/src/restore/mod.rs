@@ -2,6 +2,7 @@
 
 mod agent;
 pub(crate) mod report;
+mod site;
 
 use std::path::Path;
 
@@ -16,6 +17,7 @@ use swarmer_runtime::http_client::AgentClient;
 use swarmer_runtime::task::Chain;
 
 pub(crate) use self::agent::VolumeResult;
+pub(crate) use self::site::RestoredSite;
 
 const CONTINUE: &str = "Run the same command again to continue the restore.";
 

@@ -86,17 +86,12 @@ fn check(file: &Path, connect: &Connect<'_>) -> Result<(), Failure> {
 }
 
 fn check_site(file: &Path, connect: &Connect<'_>) -> Result<(), Failure> {
-    let site = site_file::read(file)?.to_json();
+    let site = site_file::read(file)?;
     let path = file.display();
     if connect.json() {
         return output::json(&json!({"file": path.to_string(), "warnings": 0}));
     }
-    let keys = site.as_object().into_iter().flat_map(|site| site.keys());
-    let keys: Vec<&str> = keys.map(String::as_str).collect();
-    output::line(&format!(
-        "{path} is valid: it has the site settings [{}]",
-        keys.join(", ")
-    ))
+    output::line(&format!("{path} is valid: it has {}", site.describe()))
 }
 
 /// A pipe can be read only once, so it needs `--servers`.

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use swarmer_core::config::Site;
 use swarmer_plan::offsite::normal_address;
+use swarmer_plan::restore::usable_site;
 
 use super::options::{SetupOptions, SiteOption, odd_number};
 use super::ssh::SshOptions;
@@ -95,12 +96,17 @@ impl Arguments {
             ));
         }
         Ok(LocalOptions {
-            site: self.site.read()?,
+            site: self.given_site()?,
             config: &self.config,
             name: self.setup.own_name(),
             dry_run: self.setup.dry_run,
             yes: self.setup.yes,
         })
+    }
+
+    /// Empty without `--site`.
+    fn given_site(&self) -> Result<Site, Failure> {
+        Ok(usable_site(self.site.read()?, self.rehearse))
     }
 
     /// Refuses to take the repository from a cluster that has these `running` servers.
@@ -162,6 +168,7 @@ impl Arguments {
             backup: self.backup.clone(),
             skips_volume_check: self.skip_volume_check,
             is_rehearsal: self.rehearse,
+            has_site: self.site.site.is_some(),
         })
     }
 }

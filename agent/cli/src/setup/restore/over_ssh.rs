@@ -5,6 +5,7 @@ use swarmer_core::model::Finding;
 use swarmer_plan::codes;
 use swarmer_plan::restore::new_keys::OLD_BACKUPS;
 use swarmer_runtime::pki::Token;
+use swarmer_runtime::site::parse_without_files;
 
 use super::{Arguments, services};
 use crate::failure::Failure;
@@ -48,7 +49,7 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     operator.is_rehearsal = arguments.rehearse;
     let existing = Existing {
         is_restored: true,
-        site: arguments.site.read()?,
+        site: arguments.given_site()?,
         ..Existing::default()
     };
     let survey = Survey::take(&arguments.hosts, &arguments.ssh, &arguments.setup, existing);
@@ -139,7 +140,7 @@ async fn read_backup(
 }
 
 async fn check(
-    survey: Survey,
+    mut survey: Survey,
     mut source: BackupSource,
     backup: &Backup,
     arguments: &Arguments,
@@ -170,6 +171,9 @@ async fn check(
     // Only the hosts of an interrupted restore can be servers of this cluster themselves.
     if !is_resumed {
         arguments.check_original(&backup.running)?;
+    }
+    if let Some(document) = &backup.site {
+        survey.existing.site = parse_without_files(document).map_err(Failure::Config)?;
     }
     let options = Options {
         servers: arguments.servers,
