@@ -122,6 +122,7 @@ pub const VOLUME_ANONYMOUS: &str = "volume_anonymous";
 pub const VOLUME_AWAITS_RESTORE: &str = "volume_awaits_restore";
 pub const VOLUME_BACKUP_FAILED: &str = "volume_backup_failed";
 pub const VOLUME_BACKUP_OVERDUE: &str = "volume_backup_overdue";
+pub const VOLUME_BACKUPS_HELD: &str = "volume_backups_held";
 pub const VOLUME_BACKUPS_THINNED: &str = "volume_backups_thinned";
 pub const VOLUME_BLOCKED: &str = "volume_blocked";
 pub const VOLUME_CLEANUP_FAILED: &str = "volume_cleanup_failed";

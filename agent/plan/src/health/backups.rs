@@ -15,7 +15,9 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
         findings.extend(damage(&name, &health, status.time));
         findings.extend(maintenance(&name, &health, status.time));
         let own = health.held.iter().filter(|held| held.volume == name);
-        findings.extend(own.map(|held| shrinkage(held, status.time)));
+        let (inherited, shrunk): (Vec<_>, Vec<_>) = own.partition(|held| held.is_from_lost_cluster);
+        findings.extend(shrunk.into_iter().map(|held| shrinkage(held, status.time)));
+        findings.extend((!inherited.is_empty()).then(|| held_since_restore(&name)));
     }
     findings
 }
@@ -104,6 +106,12 @@ fn maintenance(name: &str, health: &BackupHealth, now: u64) -> Vec<Finding> {
         findings.push(finding);
     }
     findings
+}
+
+fn held_since_restore(name: &str) -> Finding {
+    Finding::warns(codes::VOLUME_BACKUPS_HELD, format!("volume {name}"), "has held backups from before the cluster was restored")
+        .evidence("The off-site backup does not say which of them the lost cluster had held, so they do not expire.")
+        .next(format!("`swarmer volume ls {name}` marks them. When you have checked the restored data, run `swarmer volume release {name}`."))
 }
 
 fn shrinkage(held: &Shrinkage, now: u64) -> Finding {

@@ -111,6 +111,8 @@ impl NewCluster<'_> {
             if volume.repository.is_own() {
                 volume.backups.clear();
                 backups.remove(name);
+            } else {
+                backups.edit(name, volume, |state| state.keeps_before = Some(self.now));
             }
         }
         for (name, volume) in &mut volumes.volumes {
@@ -125,7 +127,14 @@ impl NewCluster<'_> {
                 .map(|restore| &restore.repository.shown);
             let is_there = source == Some(&volume.repository.shown);
             if is_there && let Some(listing) = self.listings.get(name) {
+                let known = volume.backups.clone();
                 record_backups(volume, listing);
+                // A rehearsal deletes nothing in that repository.
+                if !self.recovery.is_rehearsal() {
+                    backups.edit(name, volume, |state| {
+                        state.hold_unknown(name, volume, &known)
+                    });
+                }
             } else {
                 // Without a recorded backup, no cleanup deletes a snapshot from before the restore.
                 volume.backups.clear();

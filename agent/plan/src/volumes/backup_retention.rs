@@ -108,6 +108,10 @@ pub struct Shrinkage {
     /// The volume has not shrunk, but was rolled back to a state before this backup.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_rollback: bool,
+    /// The volume has not shrunk, but the cluster was restored from a state that does not say whether this backup
+    /// was held.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_from_lost_cluster: bool,
 }
 
 /// Whether a volume became empty, or lost more than half of its bytes or files. Small amounts vary too much to count.
@@ -120,12 +124,16 @@ pub(super) fn has_shrunk(before: BackupSize, after: BackupSize) -> bool {
 }
 
 /// Adds a held backup. At the limit it replaces the newest one, so the earliest ones always stay.
+/// The limit does not apply to the backups of a lost cluster.
 pub(super) fn hold(held: &mut Vec<Shrinkage>, new: &Shrinkage) {
-    held.retain(|old| (old.backup, &old.volume) != (new.backup, &new.volume));
-    let others = held.iter().map(|old| old.backup);
+    held.retain(|old| {
+        old.is_from_lost_cluster || (old.backup, &old.volume) != (new.backup, &new.volume)
+    });
+    let limited = held.iter().filter(|old| !old.is_from_lost_cluster);
+    let others = limited.map(|old| old.backup);
     let others: BTreeSet<u64> = others.filter(|time| *time != new.backup).collect();
     if others.len() >= MOST_HELD {
-        held.retain(|old| Some(&old.backup) != others.last());
+        held.retain(|old| old.is_from_lost_cluster || Some(&old.backup) != others.last());
     }
     held.push(new.clone());
 }
@@ -204,6 +212,7 @@ mod tests {
         for backup in [1, 1, 2, 3, 4, 5, 6, 6] {
             let new = Shrinkage {
                 is_rollback: false,
+                is_from_lost_cluster: false,
                 volume: "db".to_owned(),
                 backup,
                 before: size((1, 1)),

@@ -36,6 +36,10 @@ pub struct BackupState {
     /// Snapshots from this time on are forgotten unless they are recorded. It only advances when `restic forget`
     /// has succeeded.
     pub forget_since: Option<u64>,
+    /// Earlier snapshots are never forgotten, because the volume was unpinned when the cluster was restored, and the
+    /// lost cluster may have added snapshots that are not recorded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keeps_before: Option<u64>,
     /// The host names of the servers on which a job used the repository and did not finish. Their locks are stale.
     pub interrupted: BTreeSet<String>,
     previous_settings: Option<PreviousSettings>,
@@ -151,6 +155,7 @@ impl BackupState {
             before,
             after: now,
             is_rollback: false,
+            is_from_lost_cluster: false,
         })
     }
 
@@ -195,6 +200,37 @@ impl BackupState {
             self.health.thinned = Some(Thinning { time, deleted });
         }
         deleted
+    }
+
+    /// Holds the backups of a restored volume that the lost cluster may have held: those that are not among the
+    /// `known` ones of the restored state, and the newest known one if it has a successor.
+    pub fn hold_unknown(&mut self, name: &str, volume: &Volume, known: &[Backup]) {
+        let could_be_held = |backup: &&Backup| {
+            !known.contains(backup)
+                || known.last() == Some(backup) && volume.backups.last() != Some(backup)
+        };
+        for backup in volume.backups.iter().filter(could_be_held) {
+            let size = BackupSize {
+                time: backup.time,
+                bytes: 0,
+                files: None,
+            };
+            self.health.held.push(Shrinkage {
+                volume: name.to_owned(),
+                backup: backup.time,
+                before: size,
+                after: size,
+                is_rollback: false,
+                is_from_lost_cluster: true,
+            });
+        }
+    }
+
+    /// The time from which a cleanup forgets the snapshots that are not recorded. `now` is that of the new backup.
+    #[must_use]
+    pub fn forgets_from(&self, now: u64) -> u64 {
+        let since = self.forget_since.unwrap_or(now);
+        since.max(self.keeps_before.unwrap_or(0))
     }
 
     /// Call this before the settings of `volume` change. Settings that no backup has confirmed are not remembered.
@@ -289,6 +325,33 @@ mod tests {
         states.edit("db", &volume, |state| state.health.held.clear());
         back_up(&mut states, &mut volume, 0, true);
         assert_eq!(times(&volume), [9]);
+    }
+
+    #[test]
+    fn v3_backups_that_a_restored_cluster_does_not_know_never_expire() {
+        let (mut lost, mut volume) = Default::default();
+        for _ in 0..4 {
+            back_up(&mut lost, &mut volume, 1, false);
+        }
+        let mut states = BackupStates::default();
+        let all = volume.backups.clone();
+        states.edit("db", &volume, |state| {
+            state.hold_unknown("db", &volume, &all)
+        });
+        assert_eq!(states.of("db", &volume).health.held, []);
+
+        states.edit("db", &volume, |state| {
+            state.hold_unknown("db", &volume, &all[..2])
+        });
+        for bytes in [1, 1, 0, 1, 0, 1, 1] {
+            back_up(&mut states, &mut volume, bytes, true);
+        }
+        assert_eq!(times(&volume), [2, 3, 4, 6, 8, 11]);
+
+        let mut state = states.of("db", &volume);
+        assert_eq!(state.forgets_from(11), 1);
+        state.keeps_before = Some(5);
+        assert_eq!(state.forgets_from(11), 5);
     }
 
     #[test]

@@ -57,6 +57,7 @@ impl BackupState {
                 before: size,
                 after: size,
                 is_rollback: true,
+                is_from_lost_cluster: false,
             };
             hold(&mut self.health.held, &held);
         }

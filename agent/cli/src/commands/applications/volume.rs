@@ -81,7 +81,7 @@ pub enum VolumeCommand {
     Restore(RestoreArguments),
     /// Take over the backup repository that a volume had in another cluster, so that its backups can be restored
     Adopt(AdoptArguments),
-    /// Let the backups expire that are held because a volume shrank, and delete its incomplete backups
+    /// Let the held backups of a volume expire, and delete its incomplete backups
     Release {
         /// The name of the volume
         volume: String,
@@ -409,7 +409,7 @@ fn volumes(all: &[Summary]) -> String {
                 .backup_health
                 .held
                 .iter()
-                .any(|held| held.volume == volume.name) =>
+                .any(|held| held.volume == volume.name && !held.is_from_lost_cluster) =>
             {
                 "has shrunk".to_owned()
             }

@@ -223,7 +223,7 @@ impl Work {
                 .iter()
                 .map(|backup| backup.snapshot.clone())
                 .collect(),
-            since: state.forget_since.unwrap_or(attempt.time),
+            since: state.forgets_from(attempt.time),
             prune: is_intact && (prune || health.cleanup_failure.is_some()),
         };
         self.ask_restic::<()>(attempt, order).await?;
