@@ -14,6 +14,7 @@ pub const PLAN_CHANGED: &str = "plan_changed";
 pub const ANONYMOUS_DATA_LOST: &str = "anonymous_data_lost";
 pub const BACKUP_AFTER_LOSS: &str = "backup_after_loss";
 pub const BACKUP_FAILED: &str = "backup_failed";
+pub const CERTIFICATE_UNTRUSTED: &str = "certificate_untrusted";
 pub const CHECKOUT_OUTDATED: &str = "checkout_outdated";
 pub const DATA_IN_SOURCE_MOUNT: &str = "data_in_source_mount";
 pub const DATA_MISSING: &str = "data_missing";
@@ -56,6 +57,7 @@ pub const KINDS: &[(&str, Acceptance)] = &[
     (ANONYMOUS_DATA_LOST, Acceptance::Once),
     (BACKUP_AFTER_LOSS, Acceptance::Once),
     (BACKUP_FAILED, Acceptance::Once),
+    (CERTIFICATE_UNTRUSTED, Acceptance::Once),
     (CHECKOUT_OUTDATED, Acceptance::Once),
     (DATA_IN_SOURCE_MOUNT, Acceptance::Remembered),
     (DATA_MISSING, Acceptance::Yes),
