@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use harness::http::Connection;
 use harness::phases::Phases;
 use harness::process::{output, printed, run};
 use harness::{Cluster, Node};
@@ -101,6 +102,14 @@ fn u2_an_outdated_node_cannot_join_or_lead_or_change_a_record() -> Result<()> {
     wait_failures(cluster, &["members_outdated"])?;
     wait_refusal(cluster, "a token", || create_token(s3))?;
     create_token(s1)?;
+    for route in ["volumes-restore", "volumes-undo", "volumes-copy"] {
+        wait_refusal(cluster, route, || {
+            let socket = s1.settings().data_dir.join("swarmer.sock");
+            let mut agent = Connection::open_socket(&socket, WITHIN)?;
+            let answer = agent.call("PUT", &format!("/v1/swarmer/{route}/db"), b"{}")?;
+            Ok(answer.ok()?.text())
+        })?;
+    }
 
     phases.phase("it wins an election with the longest log, and loses the leadership again");
     s1.terminate()?;

@@ -8,7 +8,7 @@ use swarmer_core::model::Requester;
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
 use swarmer_plan::offsite::{self, OFFSITE, Offsite, Setting, Task, normal_address};
 use swarmer_plan::restore::rehearsal;
-use swarmer_plan::versions::OLDEST_MEMBER;
+use swarmer_plan::versions::{self, OLDEST_MEMBER};
 use swarmer_plan::volumes::{RETENTION, Retention, RetentionSettings};
 use swarmer_runtime::pki::random;
 
@@ -87,6 +87,7 @@ async fn enqueue(api: &Api, request: &Request, task: Task) -> Outcome {
     if store.is_rehearsal() {
         return Err(Problem::bad(rehearsal::READ_ONLY));
     }
+    versions::check_running_servers(&store.state()).map_err(Problem::bad)?;
     // JavaScript and jq read integers of up to 53 bits exactly.
     let id = random::u64() >> 11;
     let add = |record: &mut Offsite| -> Result<(), VolumeError> {

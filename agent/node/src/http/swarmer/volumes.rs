@@ -121,9 +121,14 @@ pub(crate) async fn move_to(api: Api, request: Request) -> Outcome {
     ask(&api, name, &wanted).await
 }
 
-/// Refuses a move while an outdated member runs, and records whether the move may leave other data behind.
+/// Refuses a job that changes a volume's data while an outdated member runs, which could begin it and not finish it.
+fn check_versions(api: &Api) -> Result<(), Problem> {
+    versions::check_running(&api.store().state()).map_err(Problem::bad)
+}
+
+/// Checks that the volumes may move, and records whether the move may leave other data behind.
 async fn prepare_move(api: &Api, request: &Request, names: &[&str]) -> Result<(), Problem> {
-    versions::check_running(&api.store().state()).map_err(Problem::bad)?;
+    check_versions(api)?;
     let query = &request.query;
     let is_forced = query.has("force");
     let is_checked = (query.some("to").is_some() || query.has("check")) && !is_forced;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
+use swarmer_plan::versions;
 use swarmer_plan::volumes::{Volume, VolumeJobKind, VolumeRequest, Volumes, backup_group};
 use swarmer_runtime::task::clock;
 
@@ -89,6 +90,7 @@ async fn group(api: &Api, name: &str) -> Result<BTreeMap<String, Volume>, Proble
 
 /// The interval applies to the whole group. The command and the repository belong to the named volume.
 pub(crate) async fn back_up(api: Api, request: Request) -> Outcome {
+    versions::check_running_servers(&api.store().state()).map_err(Problem::bad)?;
     let (name, before) = named(&api, &request).await?;
     let change = ScheduleChange::of(&request)?;
     let key = api.parts().authority()?.data_key();
@@ -131,6 +133,7 @@ pub(crate) async fn back_up(api: Api, request: Request) -> Outcome {
 
 /// Answers with the names of the stack's volumes.
 pub(crate) async fn back_up_stack(api: Api, request: Request) -> Outcome {
+    versions::check_running_servers(&api.store().state()).map_err(Problem::bad)?;
     let (all, names) = stack_volumes(&api, &request).await?;
     let change = ScheduleChange::of(&request)?;
     if change.before.is_some() || change.to.is_some() || !change.env.is_empty() {

@@ -10,7 +10,7 @@ use swarmer_plan::volumes::{VolumeRequest, Volumes};
 use swarmer_runtime::task::clock;
 
 use super::several::stack_volumes;
-use super::{named, record_event, target};
+use super::{check_versions, named, record_event, target};
 use crate::http::Api;
 use crate::volumes::{record, replication};
 
@@ -36,6 +36,7 @@ async fn ask(
     names: &BTreeSet<String>,
     wanted: &VolumeRequest,
 ) -> Outcome {
+    check_versions(api)?;
     let requests: BTreeMap<_, _> = names
         .iter()
         .map(|name| (name.clone(), wanted.clone()))

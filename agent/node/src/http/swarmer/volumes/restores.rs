@@ -12,7 +12,7 @@ use swarmer_plan::volumes::{
 };
 use swarmer_runtime::task::clock;
 
-use super::{ask, details, named, record_event, target};
+use super::{ask, check_versions, details, named, record_event, target};
 use crate::http::Api;
 use crate::volumes::record;
 
@@ -86,6 +86,7 @@ pub(crate) async fn effects(api: Api, request: Request) -> Outcome {
 }
 
 pub(crate) async fn in_place(api: Api, request: Request) -> Outcome {
+    check_versions(&api)?;
     let (name, volume) = named(&api, &request).await?;
     let time = backup_time(&api, &request, name, &volume)?;
     let lost = is_lost(&api, &volume);
@@ -105,6 +106,7 @@ pub(crate) async fn show_undo(api: Api, request: Request) -> Outcome {
 }
 
 pub(crate) async fn undo(api: Api, request: Request) -> Outcome {
+    check_versions(&api)?;
     let (name, volume) = named(&api, &request).await?;
     let wanted = requested_time(&request)?;
     let point = record::restores(api.store())
@@ -146,6 +148,7 @@ pub(crate) async fn show_separate(api: Api, request: Request) -> Outcome {
 }
 
 pub(crate) async fn separate(api: Api, request: Request) -> Outcome {
+    check_versions(&api)?;
     let (name, volume) = named(&api, &request).await?;
     let new = new_name(&request)?;
     check_separate_name(new, &record::read(api.store()).await?).map_err(Problem::Bad)?;

@@ -10,7 +10,7 @@ use swarmer_plan::volumes::{CompleteBackups, RestoreChoice, Volume, VolumeReques
 use swarmer_runtime::task::clock;
 
 use super::restores::{is_lost, risks};
-use super::{details, prepare_move, record_event, target};
+use super::{check_versions, details, prepare_move, record_event, target};
 use crate::http::Api;
 use crate::volumes::{pinning, record};
 
@@ -195,6 +195,7 @@ async fn start(
     requests: &BTreeMap<String, VolumeRequest>,
     with_stack: bool,
 ) -> Outcome {
+    check_versions(api)?;
     let names = Vec::from_iter(requests.keys().cloned());
     record_event(
         api,
