@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use swarmer_plan::spec::checksum::checksum;
 use swarmer_plan::spec::choices::MountKind;
 use swarmer_plan::spec::json::{items_mut, string};
-use swarmer_plan::spec::labels::{CACHE_LABEL, SHARED_LABEL};
+use swarmer_plan::spec::labels::{CACHE_LABEL, CACHE_PATHS_LABEL, SHARED_LABEL};
 use swarmer_plan::spec::pins::holds_served_files;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::spec::views::{MountView, SpecView};
@@ -364,8 +364,11 @@ fn generated(context: &Context<'_>, name: &str, one: &ServiceMount<'_>) -> Value
 
 /// A bind mount has no labels, so the service's label names its path.
 fn label_cache_path(service: &mut Service<'_>, target: &str) {
-    let paths = format!("{} {target}", SpecView(&service.spec).label(CACHE_LABEL));
-    SpecView::set_label(&mut service.spec, CACHE_LABEL, paths.trim_start());
+    let paths = format!(
+        "{} {target}",
+        SpecView(&service.spec).label(CACHE_PATHS_LABEL)
+    );
+    SpecView::set_label(&mut service.spec, CACHE_PATHS_LABEL, paths.trim_start());
 }
 
 fn label_mounts(service: &mut Service<'_>, volume: &str, label: &str) {

@@ -10,6 +10,7 @@ mod confirmation;
 mod content;
 mod data;
 mod executor;
+mod finisher;
 mod health_output;
 mod image_copies;
 mod job_images;
@@ -39,6 +40,7 @@ use futures_util::future::BoxFuture;
 
 pub use content::{Content, ContentError};
 pub use executor::run;
+pub(crate) use finisher::Finisher;
 pub use image_copies::{CopyResult, StartCopy};
 pub use policy::protected_images;
 pub use projects::PresentStack;

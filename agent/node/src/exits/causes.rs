@@ -100,7 +100,7 @@ async fn follow(
 
 /// Waits for the report of the container's node. An exit that the node does not report counts as a stop, because the
 /// node may be rebooting. `None` if the node's version does not report exits.
-pub(super) async fn cause_of(store: &Store, exit: &Exit) -> Option<ExitCause> {
+pub(crate) async fn cause_of(store: &Store, exit: &Exit) -> Option<ExitCause> {
     let reported = async {
         loop {
             if let Ok(leader) = store.leader()

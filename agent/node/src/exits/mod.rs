@@ -1,7 +1,5 @@
-//! Why a service's container has exited, and whether that finishes a one-off command.
+//! Why a service's container has exited.
 
 mod causes;
-mod finisher;
 mod memory;
-pub(crate) use causes::{report_causes, was_stopped};
-pub(crate) use finisher::Finisher;
+pub(crate) use causes::{cause_of, report_causes, was_stopped};

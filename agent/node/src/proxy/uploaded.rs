@@ -30,7 +30,7 @@ impl ProxyCommands<'_> {
         let Some(first) = names.first() else {
             return Err(ProxyError::Wrong("the certificate has no host name".into()));
         };
-        let seal = |name: &str| {
+        let record_for = |name: &str| {
             records::sealed(
                 self.authority,
                 name,
@@ -39,7 +39,7 @@ impl ProxyCommands<'_> {
                 &upload.key,
             )
         };
-        let record = seal(first)?;
+        let record = record_for(first)?;
         if !record.is_valid(records::now()) {
             return Err(ProxyError::Wrong(format!(
                 "the certificate for {first} has expired"
@@ -55,7 +55,7 @@ impl ProxyCommands<'_> {
         accepted.check(risk)?;
         for name in &names {
             let (current, index) = records::certificate(&self.store.state(), name)?;
-            if !records::replace(self.store, name, &current, &seal(name)?, index).await? {
+            if !records::replace(self.store, name, &current, &record_for(name)?, index).await? {
                 return Err(records::conflict(name));
             }
         }

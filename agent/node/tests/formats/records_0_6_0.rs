@@ -7,7 +7,6 @@ use swarmer_plan::deploys::{variable_history, variables};
 use swarmer_plan::proxy::zone;
 use swarmer_plan::risks;
 use swarmer_plan::spec::{labels, stopped};
-use swarmer_plan::stacks::stack_changes::StackProblem;
 use swarmer_plan::volumes::COPIED_VOLUMES;
 use swarmer_plan::{daemon_json, facts, volumes};
 use swarmer_runtime::http_client::NO_DOCKER_CODE;

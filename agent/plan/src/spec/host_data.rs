@@ -5,7 +5,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::labels::{CACHE_LABEL, SHARED_LABEL};
+use super::labels::{CACHE_LABEL, CACHE_PATHS_LABEL, SHARED_LABEL};
 use super::pins::ServiceVolumes;
 use super::placement::meets;
 use super::views::{MountView, SpecView};
@@ -88,6 +88,7 @@ pub fn is_marked(spec: &Value, target: &str, label: &str) -> bool {
     let spec = SpecView(spec);
     let is_labelled = |mount: MountView| mount.target() == target && mount.label(label) == "true";
     covers(spec.label(label), target)
+        || label == CACHE_LABEL && covers(spec.label(CACHE_PATHS_LABEL), target)
         || covers(spec.container().label(label), target)
         || spec.mounts().any(is_labelled)
 }

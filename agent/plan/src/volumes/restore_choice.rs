@@ -33,8 +33,9 @@ pub struct RestoreChoice {
 /// time of the chosen one.
 pub fn loss_risks<'h>(restored: impl IntoIterator<Item = (&'h [Shrinkage], u64)>) -> Vec<Risk> {
     let losses = restored.into_iter().flat_map(|(held, time)| {
-        held.iter()
-            .filter(move |held| !held.is_rollback && held.backup < time)
+        held.iter().filter(move |held| {
+            !held.is_rollback && !held.is_from_lost_cluster && held.backup < time
+        })
     });
     let shrunk: BTreeSet<&String> = losses.map(|held| &held.volume).collect();
     let risk = |name| {
@@ -178,6 +179,7 @@ mod tests {
             [(4, false, 0), (5, false, 0), (6, false, 1), (6, true, 0)]
         {
             let held = [Shrinkage {
+                is_from_lost_cluster: false,
                 volume: "db".to_owned(),
                 backup: 5,
                 before: size,

@@ -19,9 +19,9 @@ use swarmer_plan::spec::task::{TaskState, TaskView};
 use swarmer_plan::spec::views::{ServiceView, spec_of};
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
-use super::causes::cause_of;
-use crate::deploys::Deploys;
+use super::Deploys;
 use crate::docker::{EngineError, Filter, LocalEngine};
+use crate::exits::cause_of;
 
 /// A deploy watches a new service for at least this long.
 const TICK: Duration = Duration::from_secs(5);
