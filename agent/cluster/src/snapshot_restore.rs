@@ -136,6 +136,7 @@ impl Round for Cleanup {
 mod tests {
     use swarmer_core::model::{KvEntry, Member, Role};
     use swarmer_plan::upgrade::OLDEST_READER;
+    use swarmer_plan::versions::OLDEST_MEMBER;
 
     use super::*;
     use crate::store::test_leader::{Cluster, member};
@@ -182,6 +183,15 @@ mod tests {
         restore(&store, by, snapshot(3)).await.unwrap();
         assert!(cluster.state().index() > before + 3);
         assert_eq!(cluster.state().kv().len(), 3);
+
+        let downgraded = Member {
+            version: OLDEST_MEMBER.to_string(),
+            ..member(1, Role::Server)
+        };
+        cluster.apply(Op::MemberJoin(Box::new(downgraded)));
+        let before = cluster.state().index();
+        restore(&store, by, snapshot(2)).await.unwrap();
+        assert_eq!(cluster.state().index(), before + 1);
     }
 
     #[tokio::test]

@@ -155,8 +155,13 @@ pub async fn require_finished(
     version: &Version,
 ) -> Result<(), UpgradeError> {
     store.linearize().await?;
-    let (readers, _) = READERS.read_or_default(&store.state())?;
+    let state = store.state();
+    let (readers, _) = READERS.read_or_default(&state)?;
     if readers.are_all(version) {
+        // A member may have been downgraded since, and would exit at an entry in a new format.
+        if *version > OLDEST_MEMBER {
+            readers.finish(version, &members(&state))?;
+        }
         return Ok(());
     }
     if readers.would_prevent_rollback(version) {
