@@ -41,9 +41,10 @@ pub(super) fn check_inputs(cluster: &Cluster) -> Result<()> {
     ensure!(mine.inside("db", "echo $PASSWORD")? == "real");
 
     clone.write("prod.env", "PASSWORD=rotated")?;
-    clone.run("up --env-file prod.env")?;
+    // The two repositories have no commit in common.
+    clone.run("up --env-file prod.env --accept checkout_outdated")?;
     ensure!(mine.inside("db", "echo $PASSWORD")? == "rotated");
-    mine.run("up --yes")?;
+    mine.run("up --yes --accept checkout_outdated")?;
     ensure!(mine.inside("db", "echo $PASSWORD")? == "development");
     Ok(())
 }
