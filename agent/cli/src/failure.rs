@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use swarmer_api::join_client::JoinError;
 use swarmer_core::config::{ConfigErrors, EX_CONFIG};
-use swarmer_plan::risks::NotAccepted;
+use swarmer_plan::risks::{Accepted, NotAccepted};
 use swarmer_runtime::http_client::{Answer, ClientError, TargetError};
 use swarmer_runtime::pki::{PkiError, TokenError};
 use swarmer_runtime::task::Chain;
@@ -26,7 +26,7 @@ pub enum Failure {
         status: u16,
         text: String,
     },
-    #[error("{}", crate::terminal::risks::describe(.0))]
+    #[error("{}", describe_risks(.0))]
     Risks(NotAccepted),
     #[error("nothing was changed, because the stack has changed since the plan was shown")]
     PlanChanged,
@@ -164,6 +164,13 @@ impl Failure {
         };
         Some(next.to_owned())
     }
+}
+
+/// Each risk, and the flag that accepts them.
+fn describe_risks(refusal: &NotAccepted) -> String {
+    let risks = Vec::from_iter(refusal.risks.iter().map(ToString::to_string)).join("\n");
+    let codes = Accepted::of(&refusal.risks);
+    format!("nothing was changed\n{risks}\nIf that is intended, add --accept {codes}.")
 }
 
 /// Any server would give the same reason for a bad request, so its address and the status add nothing.

@@ -111,14 +111,6 @@ impl Accept {
     }
 }
 
-/// The text of a refusal: each risk, and the flag that accepts them.
-pub(crate) fn describe(refusal: &NotAccepted) -> String {
-    let risks = refusal.risks.iter();
-    let risks: String = risks.map(|risk| clean(&risk.to_string()) + "\n").collect();
-    let codes = Accepted::of(&refusal.risks);
-    format!("nothing was changed\n{risks}If that is intended, add --accept {codes}.")
-}
-
 #[cfg(test)]
 mod tests {
     use swarmer_plan::risks::{HOST_DROPPED, VOLUME_REPLACED};

@@ -53,15 +53,15 @@ impl StackPlan {
     /// Sets the plan's ID. It has no values, because a deployer could guess a secret from their checksum. It ignores
     /// placement, because pinning a volume and a failover change the constraints by themselves.
     pub fn identify(&mut self, newest_deploy: Option<u64>) {
-        let services = self.services.iter().filter(|service| match service.act {
-            Act::Create | Act::Remove => true,
-            Act::Update => !service.changes.is_empty() && service.restarts_tasks(),
-            Act::Keep | Act::Leave => false,
-        });
-        let services = services.map(|service| {
+        let services = self.services.iter().filter_map(|service| {
             let mut keys = service.keys();
             keys.retain(|key| !key.starts_with("deploy.placement"));
-            json!([service.name, service.act, keys])
+            let has_effect = match service.act {
+                Act::Create | Act::Remove => true,
+                Act::Update => !keys.is_empty(),
+                Act::Keep | Act::Leave => false,
+            };
+            has_effect.then(|| json!([service.name, service.act, keys]))
         });
         let risks = self.problems.iter().filter(|problem| problem.is_risk);
         let risks = risks.map(|risk| json!([risk.code, risk.service, risk.subject]));
