@@ -28,7 +28,10 @@ pub(super) fn check(shop: &User<'_>) -> Result<()> {
     let path = ci.directory.join("operator.yml");
     let web = "networks: [shop_default], environment: {MODE: literal}";
     fs::write(&path, file(&[("agent", AGENT), ("web", web)]))?;
-    let deploy = format!("deploy --name blog {}", path.display());
+    let deploy = format!(
+        "deploy --name blog {} --accept name_ambiguous",
+        path.display()
+    );
     as_operator(cluster, &deploy)?;
     let bound = "docker volume create blog_bound -o type=tmpfs -o device=tmpfs";
     up::sh(cluster.node("w1"), bound)?;
