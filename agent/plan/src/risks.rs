@@ -32,7 +32,7 @@ pub const NAME_AMBIGUOUS: &str = "name_ambiguous";
 pub const PORT_OF_SSH: &str = "port_of_ssh";
 pub const SERVICE_OUTSIDE_PROJECT: &str = "service_outside_project";
 pub const STACK_CONVERTED: &str = "stack_converted";
-pub const VALUE_REVIVED: &str = "value_revived";
+pub const VALUE_REVERTED: &str = "value_reverted";
 pub const VARIABLES_OVERRIDDEN: &str = "variables_overridden";
 pub const VARIABLES_VANISHED: &str = "variables_vanished";
 pub const VOLUME_ABANDONED: &str = "volume_abandoned";
@@ -75,7 +75,7 @@ pub const KINDS: &[(&str, Acceptance)] = &[
     (PORT_OF_SSH, Acceptance::Remembered),
     (SERVICE_OUTSIDE_PROJECT, Acceptance::Yes),
     (STACK_CONVERTED, Acceptance::Yes),
-    (VALUE_REVIVED, Acceptance::Once),
+    (VALUE_REVERTED, Acceptance::Once),
     (VARIABLES_OVERRIDDEN, Acceptance::Once),
     (VARIABLES_VANISHED, Acceptance::Once),
     (VOLUME_ABANDONED, Acceptance::Once),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use swarmer_core::model::list;
-use swarmer_plan::risks::VALUE_REVIVED;
+use swarmer_plan::risks::VALUE_REVERTED;
 use swarmer_plan::spec::environment::{EnvironmentTemplate, Variables};
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::stack::Stack;
@@ -125,7 +125,7 @@ pub fn rollback_problems(stack: &Stack, newest: &Stack, stored: &Variables) -> V
             })
         });
         let affected = Vec::from_iter(affected.map(|(service, _)| service.as_str()));
-        let is_revived = |service: Option<&str>| {
+        let is_reverted = |service: Option<&str>| {
             let spec = service.and_then(|service| stack.services.get(service));
             let tag = spec.and_then(|spec| ImageRef(SpecView(spec).image()).tag());
             deployed_value(stack, service, &name).is_some_and(|earlier| {
@@ -133,8 +133,8 @@ pub fn rollback_problems(stack: &Stack, newest: &Stack, stored: &Variables) -> V
                     && !tag.is_some_and(|tag| !earlier.is_empty() && tag.contains(earlier))
             })
         };
-        let is_risk = affected.iter().any(|service| is_revived(Some(service)))
-            || affected.is_empty() && is_revived(None);
+        let is_risk = affected.iter().any(|service| is_reverted(Some(service)))
+            || affected.is_empty() && is_reverted(None);
         let services = if affected.is_empty() {
             "the stack".to_owned()
         } else {
@@ -145,7 +145,7 @@ pub fn rollback_problems(stack: &Stack, newest: &Stack, stored: &Variables) -> V
              that variable outside `environment`, where only `swarmer up` applies the stored value"
         );
         let code = if is_risk {
-            VALUE_REVIVED
+            VALUE_REVERTED
         } else {
             StackProblem::NOTE
         };

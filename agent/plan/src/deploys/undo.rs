@@ -179,7 +179,7 @@ mod tests {
     use super::super::tests::deploy;
     use super::super::verdict::Verdict;
     use super::*;
-    use crate::risks::VALUE_REVIVED;
+    use crate::risks::VALUE_REVERTED;
     use crate::stacks::stack_changes::StackProblem;
 
     /// The second deploy changes a database, a job and a web service, and creates a cache.
@@ -247,12 +247,12 @@ mod tests {
     fn k1_an_automatic_rollback_accepts_no_risk() {
         let mut plan = StackPlan {
             made: vec!["network shop_default".to_owned()],
-            problems: vec![StackProblem::warning(VALUE_REVIVED, "Why.".to_owned())],
+            problems: vec![StackProblem::warning(VALUE_REVERTED, "Why.".to_owned())],
             ..StackPlan::default()
         };
         plan.mark_risks(false, &BTreeSet::new());
         let why = objection(&plan, 1, None);
-        assert_eq!(why.as_deref(), Some("of the risk value_revived: Why"));
+        assert_eq!(why.as_deref(), Some("of the risk value_reverted: Why"));
         plan.problems.clear();
         assert_eq!(objection(&plan, 1, None), None);
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use swarmer_plan::risks::VALUE_REVIVED;
+use swarmer_plan::risks::VALUE_REVERTED;
 use swarmer_plan::spec::environment::Variables;
 use swarmer_plan::spec::stack::Stack;
 
@@ -271,7 +271,7 @@ services:
 }
 
 #[test]
-fn d6_a_rollback_that_revives_a_replaced_value_is_a_risk() {
+fn d6_a_rollback_that_brings_back_a_replaced_value_is_a_risk() {
     let deployed = |values: &str| {
         let mut case = Case::new("services: {web: {image: 'web:${TAG}', command: 'serve ${KEY}'}}");
         case.stored = Some(variables(values));
@@ -284,7 +284,11 @@ fn d6_a_rollback_that_revives_a_replaced_value_is_a_risk() {
         ("TAG=1.5 KEY=leaked", "TAG=1.5 KEY=leaked", false),
     ] {
         let problems = rollback_problems(&target, &deployed(newest), &variables(stored));
-        let found = Vec::from_iter(problems.iter().map(|problem| problem.code == VALUE_REVIVED));
+        let found = Vec::from_iter(
+            problems
+                .iter()
+                .map(|problem| problem.code == VALUE_REVERTED),
+        );
         assert_eq!(found, [is_risk], "{newest}");
     }
 }
