@@ -227,8 +227,13 @@ impl Cluster {
         Ok(())
     }
 
-    /// The leader according to a majority of the servers.
+    /// The leader. An election can be under way at any time, because a busy machine delays heartbeats.
     pub fn leader(&self) -> Result<&Node> {
+        self.wait_leader(SERVES_WITHIN)
+    }
+
+    /// The leader that a majority of the servers name at this moment.
+    pub fn present_leader(&self) -> Result<&Node> {
         let mut votes: BTreeMap<String, usize> = BTreeMap::new();
         for node in self.servers().filter(|node| node.is_running()) {
             if let Ok(leader) = node.leader_address() {
@@ -260,7 +265,7 @@ impl Cluster {
     /// Restarts the other servers until `name` leads.
     pub fn make_leader(&self, name: &str) -> Result<()> {
         self.wait(&format!("{name} leads"), SERVES_WITHIN, || {
-            let leader = self.leader()?;
+            let leader = self.present_leader()?;
             if leader.name() == name {
                 return Ok(());
             }
@@ -316,7 +321,9 @@ impl Cluster {
     }
 
     pub fn wait_leader(&self, within: Duration) -> Result<&Node> {
-        self.wait("the servers have a leader", within, || self.leader())
+        self.wait("the servers have a leader", within, || {
+            self.present_leader()
+        })
     }
 }
 

@@ -113,7 +113,7 @@ impl Run {
 fn disturb(cluster: &Cluster, hosts: &Hosts<'_>, faults: &mut Faults) -> Result<()> {
     let any = *faults.one_of(&cluster.servers().collect::<Vec<_>>());
     let victim = if faults.chance(50) {
-        cluster.leader().unwrap_or(any)
+        cluster.present_leader().unwrap_or(any)
     } else {
         any
     };
