@@ -52,7 +52,7 @@ pub(super) fn parse(
     // this program from that unit.
     if let [_, command, subcommand, ..] = words.as_mut_slice()
         && command == "entry"
-        && subcommand == "serve"
+        && (subcommand == "serve" || subcommand == "--help")
     {
         *command = "proxy".into();
     }
