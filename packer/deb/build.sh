@@ -36,6 +36,7 @@ put 644 "$here/resolv-conf.conf" lib/systemd/system/swarmer-resolv-conf.service.
 # The number lets an operator's drop-in, or `systemctl set-property`, override this one.
 put 644 "$here/system-slice.conf" lib/systemd/system/system.slice.d/10-swarmer.conf
 put 644 "$here/journald.conf" usr/lib/systemd/journald@swarmer-entry.conf.d/swarmer.conf
+put 644 "$here/unattended-upgrades.conf" etc/apt/apt.conf.d/52swarmer
 put 755 "$here/failure-log" usr/lib/swarmer/failure-log
 put 755 "$here/drbd-handler" usr/lib/swarmer/drbd-handler
 put 755 "$here/install-package" usr/lib/swarmer/install-package

@@ -25,7 +25,7 @@ for applet in $(busybox --list); do [ $applet = busybox ] || ln -s busybox $root
 /// `swarmer`, which first runs with each of the argument lists in `before`.
 ///
 /// Stale PID files are removed, because the engine would wait for their processes. The shell keeps running, because
-/// as PID 1 it reaps containerd's orphaned shims.
+/// as PID 1 it reaps containerd's orphaned shims. The engine starts its own containerd, which inherits the `PATH`.
 #[must_use]
 pub fn engine(before: &[impl AsRef<str>], cgroup: &str) -> String {
     let before: String = before
@@ -34,6 +34,8 @@ pub fn engine(before: &[impl AsRef<str>], cgroup: &str) -> String {
         .collect();
     format!(
         "rm -f /run/docker.pid /run/docker/containerd/containerd.pid; \
+         PATH=/etc/docker/swarmer-path:$PATH; mkdir -p /run/swarmer-containerd; \
+         printenv PATH >/run/swarmer-containerd/path; \
          {before}dockerd --cgroup-parent /{cgroup} & wait $!"
     )
 }

@@ -8,7 +8,8 @@ use std::net::IpAddr;
 use std::ops::Range;
 
 pub use runtime::{
-    MissingGuard, Obstacle, RUNTIME, RUNTIME_WRAPPER, START_GUARD_MISSING, supports_guard,
+    CONTAINERD_PATH, MissingGuard, Obstacle, PATH_WRAPPER, RUNTIME, RUNTIME_WRAPPER,
+    START_GUARD_MISSING, finds_path_wrapper, supports_runtime,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};

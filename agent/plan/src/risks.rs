@@ -32,6 +32,7 @@ pub const NAME_AMBIGUOUS: &str = "name_ambiguous";
 pub const PORT_OF_SSH: &str = "port_of_ssh";
 pub const SERVICE_OUTSIDE_PROJECT: &str = "service_outside_project";
 pub const STACK_CONVERTED: &str = "stack_converted";
+pub const START_GUARD_MISSING: &str = "start_guard_missing";
 pub const VALUE_REVERTED: &str = "value_reverted";
 pub const VARIABLES_OVERRIDDEN: &str = "variables_overridden";
 pub const VARIABLES_VANISHED: &str = "variables_vanished";
@@ -75,6 +76,7 @@ pub const KINDS: &[(&str, Acceptance)] = &[
     (PORT_OF_SSH, Acceptance::Remembered),
     (SERVICE_OUTSIDE_PROJECT, Acceptance::Yes),
     (STACK_CONVERTED, Acceptance::Yes),
+    (START_GUARD_MISSING, Acceptance::Remembered),
     (VALUE_REVERTED, Acceptance::Once),
     (VARIABLES_OVERRIDDEN, Acceptance::Once),
     (VARIABLES_VANISHED, Acceptance::Once),

@@ -45,17 +45,16 @@ interface ChangeCheck {
   risks: string[];
   risk_codes?: string[];
   start_first_risk: string | null;
-  warnings: string[];
 }
 
 /** Asks the server for the risks of a change, as `swarmer scale` and `swarmer restart` do. */
 async function checkChange(name: string, query: string): Promise<Risk[]> {
-  const { refusal, risks, risk_codes, start_first_risk, warnings }: ChangeCheck = await (await ask(`swarmer/swarm/change-check/${encodeURIComponent(name)}?${query}`)).json();
+  const { refusal, risks, risk_codes, start_first_risk }: ChangeCheck = await (await ask(`swarmer/swarm/change-check/${encodeURIComponent(name)}?${query}`)).json();
   if (refusal) throw new Error(`${refusal.problem}. ${refusal.next}`);
   const found = risks.map((what, index) => ({ code: risk_codes?.[index] ?? "", what }));
   const advice = query === "restart" ? ` \`swarmer restart ${name}\` stops the old container first.` : "";
   if (start_first_risk) found.push({ code: "writer_added", what: start_first_risk + advice });
-  return [...found, ...warnings.map((warning) => ({ code: "", what: `Warning: ${warning}.` }))];
+  return found;
 }
 
 /** What can be done to a service: a question, and the change in the words of the API. */

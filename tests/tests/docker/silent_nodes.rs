@@ -104,11 +104,10 @@ fn v7_a_task_that_is_replaced_after_a_pause_waits_for_its_predecessor() -> Resul
         return Ok(());
     }
     let lab = Arc::new(Lab::new()?);
+    // The other test of the guard has the image's engine, which gets the guard in another way.
+    lab.engine("s1", lab::Docker::Host)?;
     let cluster = Cluster::of(1).in_lab(&lab).docker().prepare()?;
     let docker = |line: &str| docker(&cluster, "s1", line);
-    if super::start_guard::is_old_engine(&cluster)? {
-        return Ok(());
-    }
     // The agent keeps an operator's period. With this one, Swarm declares the node down within 5 s.
     let address = cluster.node("s1").address();
     docker(&format!(
@@ -119,7 +118,7 @@ fn v7_a_task_that_is_replaced_after_a_pause_waits_for_its_predecessor() -> Resul
         "Docker starts tasks through the guard",
         SETTLES_WITHIN,
         || {
-            ensure!(docker("info --format {{.DefaultRuntime}}")?.trim() != "runc");
+            super::start_guard::installed_script(&cluster)?;
             cluster.wait_serving()
         },
     )?;

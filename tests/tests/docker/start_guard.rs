@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::lab::{self, Lab};
 use harness::phases::Phases;
-use harness::process::{output, printed};
 use harness::{Cluster, needs};
 
 use super::silent_nodes::{docker, writers};
@@ -21,10 +21,16 @@ const WRITER: &str = "trap 'echo $TASK >>/data/signals; [ -e /data/busy ] || exi
                       while :; do echo $TASK >>/data/writers; sleep 0.1; done";
 const DATA: &str = "/var/lib/docker/volumes/data/_data";
 
-/// Whether the engine is too old for the guard, as Debian 12's is.
-pub(super) fn is_old_engine(cluster: &Cluster) -> Result<bool> {
-    let version = docker(cluster, "s1", "info --format {{.ServerVersion}}")?;
-    Ok(version.as_str() < "25")
+/// The guard's script, once the engine uses it. Before version 25, as on Debian 12, it is in containerd's `PATH`.
+pub(super) fn installed_script(cluster: &Cluster) -> Result<PathBuf> {
+    let machine = Arc::clone(cluster.engine("s1").machine());
+    let runtime = docker(cluster, "s1", "info --format {{.DefaultRuntime}}")?;
+    let script = machine.path(match runtime.trim() {
+        "runc" => "/etc/docker/swarmer-path/runc",
+        _ => "/etc/docker/swarmer-runc",
+    });
+    ensure!(script.exists(), "{} is missing", script.display());
+    Ok(script)
 }
 
 #[test]
@@ -37,10 +43,9 @@ fn v8_docker_starts_again_after_it_died_while_a_task_waited() -> Result<()> {
     let cluster = Cluster::of(1).in_lab(&lab).docker().start()?;
     let docker = |line: &str| docker(&cluster, "s1", line);
     let machine = Arc::clone(cluster.engine("s1").machine());
-    let is_old = is_old_engine(&cluster)?;
-    cluster.wait("the engine is ready", SETTLES_WITHIN, || {
-        ensure!(is_old || docker("info --format {{.DefaultRuntime}}")?.trim() != "runc");
-        docker("node ls")
+    let script = cluster.wait("the engine is ready", SETTLES_WITHIN, || {
+        docker("node ls")?;
+        installed_script(&cluster)
     })?;
     cluster.engine("s1").import_busybox("busybox:test")?;
     let create: Vec<&str> = SERVICE.split_whitespace().chain([WRITER]).collect();
@@ -57,14 +62,6 @@ fn v8_docker_starts_again_after_it_died_while_a_task_waited() -> Result<()> {
         )
     };
     has_had(1)?;
-    if is_old {
-        return cluster.wait("status warns", SETTLES_WITHIN, || {
-            let status = printed(&output(&mut cluster.swarmer("s1", &["status"])?)?);
-            ensure!(status.contains("needs Docker 25"), "{status}");
-            ensure!(docker("info --format {{.DefaultRuntime}}")?.trim() == "runc");
-            Ok(())
-        });
-    }
 
     phases.phase("a container that was restarted by hand gets SIGTERM before its successor starts");
     docker(&format!("restart {}", docker("ps -q")?))?;
@@ -73,7 +70,6 @@ fn v8_docker_starts_again_after_it_died_while_a_task_waited() -> Result<()> {
     ensure!(signals.lines().count() == 2, "{signals}");
 
     phases.phase("the script loses its mode");
-    let script = machine.path("/etc/docker/swarmer-runc");
     std::fs::set_permissions(&script, PermissionsExt::from_mode(0o644))?;
     cluster.wait("the mode is repaired", SETTLES_WITHIN, || {
         ensure!(script.metadata()?.permissions().mode() & 0o777 == 0o755);

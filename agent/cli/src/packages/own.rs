@@ -46,6 +46,7 @@ const PACKAGE_FILES: &[(&str, &str)] = package_files![
     "swarmer.path",
     "swarmer.service",
     "system-slice.conf",
+    "unattended-upgrades.conf",
 ];
 
 /// The same program always gives the same package, so that an interrupted upgrade can be resumed.

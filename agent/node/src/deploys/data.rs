@@ -4,9 +4,12 @@ use std::collections::BTreeSet;
 
 use swarmer_cluster::peers::inventory;
 use swarmer_compose::anonymous_volume;
+use swarmer_core::model::ClusterStatus;
 use swarmer_plan::deploys::project::Command;
 use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::stacks::stack_changes::{Act, StackPlan};
+use swarmer_plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
+use swarmer_plan::swarm::records::NODES;
+use swarmer_plan::volumes::unguarded::{unguarded_nodes, unguarded_problems, written_with_data};
 use swarmer_plan::volumes::{
     GeneratedVolumes, StackPins, VOLUMES_ANONYMOUS, ambiguous_pins, anonymous_volume_problems,
     due_holds, hold_on, label_caches,
@@ -38,7 +41,8 @@ impl Server<'_> {
         let (mut plan, mut is_settled) = Box::pin(self.deploys.checked_plan(content)).await?;
         let images = Box::pin(safeguards::image_volumes(self, &content.stack)).await;
         let updates = plan.services.iter().any(|one| one.act == Act::Update);
-        let status = if updates || !plan.new_pins.is_empty() {
+        let has_data = !written_with_data(&content.stack, &plan).is_empty();
+        let status = if updates || has_data || !plan.new_pins.is_empty() {
             Some((self.status)().await)
         } else {
             None
@@ -59,8 +63,26 @@ impl Server<'_> {
         if let Some(status) = &status {
             let ambiguous = ambiguous_pins(&plan.new_pins, status);
             plan.problems.extend(ambiguous);
+            let unguarded = Box::pin(self.unguarded(&content.stack, &plan, status)).await?;
+            plan.problems.extend(unguarded);
         }
         Ok((plan, is_settled))
+    }
+
+    async fn unguarded(
+        &self,
+        stack: &Stack,
+        plan: &StackPlan,
+        status: &ClusterStatus,
+    ) -> Result<Vec<StackProblem>, DeployError> {
+        let (recorded, _) = NODES.read_or_default(&self.deploys.store.state())?;
+        let unguarded = unguarded_nodes(status, &recorded);
+        if unguarded.is_empty() {
+            return Ok(Vec::new());
+        }
+        let (nodes, _) = self.deploys.engine.nodes_and_swarm().await?;
+        let services = written_with_data(stack, plan);
+        Ok(unguarded_problems(&services, &unguarded, &nodes))
     }
 }
 

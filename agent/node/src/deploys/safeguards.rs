@@ -49,7 +49,6 @@ pub(super) async fn check(
     plan.addresses = preflight.addresses;
     plan.proxy_settings = preflight.settings;
     plan.problems.extend(preflight.problems);
-    plan.warn_of_slow_stops(stack);
     Box::pin(describe_replication(server, stack, plan)).await?;
     let changed = Box::pin(changed_volumes(server, content, plan)).await;
     plan.problems.extend(changed);

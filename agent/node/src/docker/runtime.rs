@@ -1,5 +1,5 @@
-//! Makes a wrapper around runc the engine's default runtime, so that each task passes the start guard, and reports an
-//! engine that lacks it (safety.md, V8).
+//! Makes the engine run a wrapper around runc, so that each task passes the start guard, and reports an engine that
+//! lacks it (safety.md, V8).
 
 use std::convert::Infallible;
 use std::error::Error;
@@ -14,8 +14,8 @@ use serde_json::Value;
 use swarmer_cluster::store::report::Report;
 use swarmer_core::config::{decode, encode_like};
 use swarmer_plan::daemon_json::{
-    self, DaemonJson, MissingGuard, Obstacle, RUNTIME, RUNTIME_WRAPPER, START_GUARD_MISSING,
-    supports_guard,
+    self, CONTAINERD_PATH, DaemonJson, MissingGuard, Obstacle, PATH_WRAPPER, RUNTIME,
+    RUNTIME_WRAPPER, START_GUARD_MISSING, finds_path_wrapper, supports_runtime,
 };
 use swarmer_plan::spec::task::START_CANCELLED;
 use swarmer_plan::spec::views::InfoView;
@@ -99,25 +99,27 @@ impl RuntimeLoop {
         looper.run_cancellable(work).await;
     }
 
-    /// `info` is the engine's response to `docker info`, which alone decides whether the guard is installed.
+    /// `info` is the engine's response to `docker info`.
     async fn install(&self, info: &Value, containers: &ContainerFiles<'_>) -> Result<(), Problem> {
-        // An old engine gets the script too, because its containers or a configuration tool may refer to it.
-        let written = self.write_wrapper(containers.root);
-        if !supports_guard(InfoView(info).version()) {
-            return Err(match self.remove(info, containers).await {
-                Err(Problem { cause, .. }) if is_default(info) => Problem {
+        // An old engine gets this script too, because its containers or a configuration tool may refer to it.
+        let written = self.write_wrapper(RUNTIME_WRAPPER, containers.root);
+        if !supports_runtime(InfoView(info).version()) {
+            let installed = self.install_in_path(containers.root);
+            return match self.remove(info, containers).await {
+                Err(Problem { cause, .. }) if is_default(info) => Err(Problem {
                     obstacle: Obstacle::NotRemoved,
                     cause,
-                },
-                _ => Obstacle::OldEngine.into(),
-            });
+                }),
+                _ => installed,
+            };
         }
+        remove_path_wrapper();
         let (pid, command) = self
             .dockerd()
             .await
             .map_err(Problem::of(Obstacle::NotReloaded))?;
         if let Err(cause) = written {
-            if is_guarded(info) && check_executable().is_err() {
+            if is_guarded(info) && check_executable(RUNTIME_WRAPPER).is_err() {
                 // No container would start. Without the entry, the runtime's name means runc again.
                 edit_settings(|file| Ok(file.without_runtime_entry()))?;
                 self.reload(pid, |info| !is_guarded(info)).await?;
@@ -136,7 +138,21 @@ impl RuntimeLoop {
         Ok(())
     }
 
-    /// Takes the guard that 0.6.0 has installed from an engine that it could crash.
+    fn install_in_path(&self, docker_root: &Path) -> Result<(), Problem> {
+        if let Err(cause) = self.write_wrapper(PATH_WRAPPER, docker_root) {
+            // containerd would start no container with a script that it cannot run.
+            remove_path_wrapper();
+            return Err(Problem::of(Obstacle::ScriptUnusable)(cause));
+        }
+        let path = fs::read_to_string(CONTAINERD_PATH).map_err(Problem::of(Obstacle::OldEngine))?;
+        if finds_path_wrapper(&path) {
+            Ok(())
+        } else {
+            Err(Obstacle::OldEngine.into())
+        }
+    }
+
+    /// Takes the runtime that 0.6.0 has installed from an engine that it could crash.
     async fn remove(&self, info: &Value, containers: &ContainerFiles<'_>) -> Result<(), Problem> {
         edit_settings(|file| Ok(file.without_default_runtime()))?;
         // A reload can drop the runtime, and the containers that were created with it then do not start.
@@ -184,7 +200,7 @@ impl RuntimeLoop {
         applied.map_err(|_| Obstacle::NotReloaded.into())
     }
 
-    fn write_wrapper(&self, docker_root: &Path) -> Result<(), Cause> {
+    fn write_wrapper(&self, wrapper: &str, docker_root: &Path) -> Result<(), Cause> {
         let program = std::env::current_exe()?;
         let mut script = SCRIPT
             .replace("@CANCELLED@", START_CANCELLED)
@@ -194,19 +210,21 @@ impl RuntimeLoop {
             ("@SWARMER@", &program),
             ("@DOCKER@", &self.engine.socket),
             ("@AGENT@", &self.agent_socket),
+            ("@PATH_WRAPPER@", Path::new(PATH_WRAPPER)),
         ] {
             let path = std::path::absolute(path)?.display().to_string();
             // The kernel adds this suffix when an upgrade has replaced the program.
             let quoted = path.trim_end_matches(" (deleted)").replace('\'', r"'\''");
             script = script.replace(placeholder, &format!("'{quoted}'"));
         }
-        let path = Path::new(RUNTIME_WRAPPER);
+        let path = Path::new(wrapper);
         let is_own = fs::symlink_metadata(path)
             .is_ok_and(|file| file.is_file() && file.uid() == getuid().as_raw());
         if !is_own || disk::read(path)?.as_deref() != Some(script.as_bytes()) {
+            path.parent().map(fs::create_dir_all).transpose()?;
             disk::replace(path, script.as_bytes(), SCRIPT_MODE)?;
         }
-        Ok(check_executable()?)
+        Ok(check_executable(wrapper)?)
     }
 
     fn publish(&mut self, problem: Option<Problem>, containers: &ContainerFiles<'_>) {
@@ -259,8 +277,13 @@ fn has_run_script(info: &Value) -> bool {
 }
 
 /// This fails on a file system that is mounted with `noexec`.
-fn check_executable() -> rustix::io::Result<()> {
-    rustix::fs::access(RUNTIME_WRAPPER, rustix::fs::Access::EXEC_OK)
+fn check_executable(wrapper: &str) -> rustix::io::Result<()> {
+    rustix::fs::access(wrapper, rustix::fs::Access::EXEC_OK)
+}
+
+/// containerd looks runc up for each call, so running containers continue without the wrapper.
+fn remove_path_wrapper() {
+    let _ = fs::remove_file(PATH_WRAPPER);
 }
 
 /// Replaces the text of daemon.json, keeps its encoding, and returns the new text.
@@ -282,12 +305,10 @@ fn edit_settings(
 }
 
 /// This needs no answer from the engine, so it also happens before Docker starts at a boot.
-fn repair_mode() -> std::io::Result<()> {
-    if fs::metadata(RUNTIME_WRAPPER)?.permissions().mode() & 0o7777 != SCRIPT_MODE {
-        fs::set_permissions(RUNTIME_WRAPPER, fs::Permissions::from_mode(SCRIPT_MODE))?;
-        tracing::warn!(
-            "restored the mode of {RUNTIME_WRAPPER}, which Docker runs for each container"
-        );
+fn repair_mode(wrapper: &str) -> std::io::Result<()> {
+    if fs::metadata(wrapper)?.permissions().mode() & 0o7777 != SCRIPT_MODE {
+        fs::set_permissions(wrapper, fs::Permissions::from_mode(SCRIPT_MODE))?;
+        tracing::warn!("restored the mode of {wrapper}, which Docker runs for each container");
     }
     Ok(())
 }
@@ -297,9 +318,10 @@ impl Round for RuntimeLoop {
 
     async fn round(&mut self) -> Result<Next, Infallible> {
         // The next check of the engine reports a script that cannot be repaired.
-        let _ = repair_mode();
+        let _ = repair_mode(RUNTIME_WRAPPER);
+        let _ = repair_mode(PATH_WRAPPER);
         if let Some(root) = &self.docker_root {
-            let _ = self.write_wrapper(root);
+            let _ = self.write_wrapper(RUNTIME_WRAPPER, root);
         }
         let settings = fs::read(daemon_json::PATH).ok();
         if clock::now() < self.next_engine_check && settings == self.checked_settings {
@@ -354,8 +376,14 @@ mod tests {
                 if guard.contains("sleep") { "0.2" } else { "60" },
             )
             .replace("@SWARMER@", "sh guard")
-            .replace("exec runc", "exec echo");
+            .replace("@PATH_WRAPPER@", "wrapper/runc");
+        // If the script called the wrapper, which is first in the PATH, it would call itself.
+        for (directory, program) in [("wrapper", "/bin/false"), ("real", "/bin/echo")] {
+            fs::create_dir(root.join(directory)).unwrap();
+            std::os::unix::fs::symlink(program, root.join(directory).join("runc")).unwrap();
+        }
         let mut command = Command::new("sh");
+        command.env("PATH", "wrapper:real:/usr/bin:/bin");
         command.args(["-c", &script, "runc", "create", "c1"]);
         let output = command.current_dir(root).output().unwrap();
         assert_eq!(output.status.success(), !root.join("log.json").exists());

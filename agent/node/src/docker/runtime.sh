@@ -29,4 +29,10 @@ case " $* " in
     fi
     ;;
 esac
-exec runc "$@"
+# On an engine before Docker 25, a copy of this script is the first runc in containerd's PATH.
+IFS=:
+for directory in $PATH; do
+    if [ -x "$directory/runc" ] && ! [ "$directory/runc" -ef @PATH_WRAPPER@ ]; then exec "$directory/runc" "$@"; fi
+done
+echo "runc is not in the PATH $PATH" >&2
+exit 127

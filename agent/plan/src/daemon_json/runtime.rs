@@ -1,6 +1,7 @@
 //! The settings that make Docker start containers through the start guard's script.
 
 use std::ops::Range;
+use std::path::Path;
 use swarmer_core::model::Fact;
 
 use serde::{Deserialize, Serialize};
@@ -13,12 +14,17 @@ use crate::node_checks::{config_file, options};
 /// in, so those containers still start after the setting has been removed.
 pub const RUNTIME: &str = "io.containerd.runc.v2";
 pub const RUNTIME_WRAPPER: &str = "/etc/docker/swarmer-runc";
+/// An engine before Docker 25 cannot have the runtime, so this copy of the wrapper precedes runc in containerd's `PATH`.
+pub const PATH_WRAPPER: &str = "/etc/docker/swarmer-path/runc";
+/// containerd's unit records its `PATH` here, because the agent may not read the environment of that process.
+pub const CONTAINERD_PATH: &str = "/run/swarmer-containerd/path";
 const DEFAULT_RUNTIME: &str = "default-runtime";
 
 /// Why an engine has no start guard. A node reports no free text, because the remedies are commands for root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Obstacle {
+    /// The engine is older than Docker 25, and its containerd does not find [`PATH_WRAPPER`].
     OldEngine,
     /// An old engine still has the default runtime that 0.6.0 has set, which can crash it.
     NotRemoved,
@@ -69,9 +75,16 @@ pub struct MissingGuard {
 /// Before version 25, Docker crashes after a reload that drops the default runtime's entry but sets no other default.
 /// A version without a number is a recent build from source.
 #[must_use]
-pub fn supports_guard(version: &str) -> bool {
+pub fn supports_runtime(version: &str) -> bool {
     let major = version.split('.').next().unwrap_or_default();
     major.parse().ok().is_none_or(|major: u32| major >= 25)
+}
+
+/// Whether a containerd with this `PATH` runs [`PATH_WRAPPER`] in place of runc.
+#[must_use]
+pub fn finds_path_wrapper(path: &str) -> bool {
+    let first = std::env::split_paths(path.trim_end()).next();
+    first.as_deref() == Path::new(PATH_WRAPPER).parent()
 }
 
 impl DaemonJson {
@@ -247,6 +260,19 @@ mod tests {
     }
 
     #[test]
+    fn v8_the_wrapper_must_be_first_in_the_path_of_containerd() {
+        for (path, expected) in [
+            ("/etc/docker/swarmer-path:/usr/sbin\n", true),
+            ("/etc/docker/swarmer-path/:/usr/sbin", true),
+            ("/usr/sbin:/etc/docker/swarmer-path", false),
+            ("/etc/docker/swarmer-path2:/usr/sbin", false),
+            ("", false),
+        ] {
+            assert_eq!(finds_path_wrapper(path), expected, "{path}");
+        }
+    }
+
+    #[test]
     fn a_reload_can_take_the_entry_of_a_script_that_cannot_run() {
         let guarded = parsed(&parsed("").with_runtime(&[]).unwrap());
         let settings = parsed(&guarded.without_runtime_entry()).settings;
@@ -264,7 +290,7 @@ mod tests {
             ("25.0.0", true),
             ("dev", true),
         ] {
-            assert_eq!(supports_guard(version), expected, "{version}");
+            assert_eq!(supports_runtime(version), expected, "{version}");
         }
         let guarded = parsed(&parsed(r#"{"mtu": 1400}"#).with_runtime(&[]).unwrap());
         let unguarded = parsed(&guarded.without_default_runtime());

@@ -38,9 +38,9 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
 
 fn cause(obstacle: Obstacle) -> String {
     match obstacle {
-        Obstacle::OldEngine => "The guard needs Docker 25 or later.".to_owned(),
+        Obstacle::OldEngine => "Before Docker 25, the guard needs the PATH that Swarmer's package gives containerd.service. The running containerd has another one.".to_owned(),
         Obstacle::NotRemoved => format!(
-            "The guard needs Docker 25 or later. Its default runtime can crash this Docker at a reload, and the agent cannot remove it, because {PATH} is read-only or invalid."
+            "The guard's default runtime can crash a Docker before version 25 at a reload, and the agent cannot remove it, because {PATH} is read-only or invalid."
         ),
         Obstacle::Flag => {
             "dockerd runs with --default-runtime, --add-runtime or another --config-file."
@@ -68,7 +68,7 @@ fn cause(obstacle: Obstacle) -> String {
 fn remedy(obstacle: Obstacle) -> String {
     match obstacle {
         Obstacle::OldEngine => {
-            "Upgrade Docker on one node at a time. Debian 13 and Docker's own repository have newer versions.".to_owned()
+            "Upgrade Swarmer on the node, and remove any other PATH from `systemctl cat containerd`.\nRun `systemctl daemon-reload` and `systemctl restart --job-mode=ignore-dependencies containerd`, which restarts no container.".to_owned()
         }
         Obstacle::NotRemoved => {
             "Correct that file, set `\"default-runtime\": \"runc\"` in it, and run `systemctl reload docker`.".to_owned()

@@ -18,7 +18,6 @@ use crate::spec::node::NodeView;
 use crate::spec::one_off::{is_run, is_run_of};
 use crate::spec::pins::ServiceVolumes;
 use crate::spec::replicas::Replicas;
-use crate::spec::slow_stop;
 use crate::spec::stopped::is_stopped;
 use crate::spec::views::{ServiceView, SpecView, spec_of};
 
@@ -49,13 +48,6 @@ impl ServiceChange {
             _ => None,
         }
     }
-
-    /// See [`slow_stop::warning`].
-    #[must_use]
-    pub fn warnings(&self, spec: &Value) -> Vec<String> {
-        let replaces_tasks = matches!(self, Self::Image(_) | Self::Restart | Self::RollBack);
-        Vec::from_iter(slow_stop::warning(spec).filter(|_| replaces_tasks))
-    }
 }
 
 /// What an operator must know before a [`ServiceChange`].
@@ -70,7 +62,7 @@ pub struct ChangeCheck {
     pub risk_codes: Vec<String>,
     /// One more risk, with the code `writer_added`, unless the client sets the update order to `stop-first` while the change lasts.
     pub start_first_risk: Option<String>,
-    /// Risks that need no confirmation. The CLI of 0.7.0 needs the list even if it is empty.
+    /// Always empty. The released API has this list.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warnings: Option<Vec<String>>,
 }

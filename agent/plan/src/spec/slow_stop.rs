@@ -70,22 +70,6 @@ pub fn stop_time(container: &Value) -> Option<Duration> {
     (grace > SLOW && exclusive_data(container).next().is_some()).then_some(grace)
 }
 
-/// Why replacing this service's tasks could give its data two writers.
-#[must_use]
-pub fn warning(spec: &Value) -> Option<String> {
-    stop_time(container_spec(spec))?;
-    let has_own_data = exclusive_data(container_spec(spec)).any(|source| source.contains("{{"));
-    let condition = match SpecView(spec).replicas_or_one() {
-        Some(2..) if has_own_data => "because the service has several replicas",
-        None if SpecView(spec).is_global() => "if it runs on several nodes",
-        _ => return None,
-    };
-    Some(format!(
-        "two containers of {0} can write to its data if the old one needs more than a minute to stop, {condition}. `swarmer stop {0}` before the change prevents that",
-        SpecView(spec).name()
-    ))
-}
-
 /// Whether [`Writers::protect`] makes the task of a stopped service wait for its previous container when it starts.
 #[must_use]
 pub fn start_waits(spec: &Value) -> bool {

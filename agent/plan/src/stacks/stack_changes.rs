@@ -13,8 +13,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::spec::json::string;
-use crate::spec::slow_stop;
-use crate::spec::stack::Stack;
 use crate::spec::views::SpecView;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,18 +99,6 @@ impl StackPlan {
                 problem.service.clone()
             })
             .collect()
-    }
-
-    /// See [`slow_stop::warning`].
-    pub fn warn_of_slow_stops(&mut self, stack: &Stack) {
-        let replaced = self
-            .services
-            .iter()
-            .filter(|service| service.act == Act::Update && service.restarts_tasks());
-        let warnings =
-            replaced.filter_map(|service| slow_stop::warning(stack.services.get(&service.name)?));
-        self.problems
-            .extend(warnings.map(|what| StackProblem::warning("slow_stop", what)));
     }
 
     #[must_use]

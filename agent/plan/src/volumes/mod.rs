@@ -39,6 +39,7 @@ mod stacks;
 pub mod start_guard;
 mod summary;
 mod undone_jobs;
+pub mod unguarded;
 pub mod unmovable;
 mod view;
 

@@ -216,7 +216,12 @@ pub(super) fn add_settings(wanted: Additions, record: &mut Record) -> Result<(),
 
 /// Removes the agent's runtime wrapper from daemon.json. The script stays, because the engine keeps using it until its
 /// next start, and a configuration tool may restore the settings.
+/// The copy in containerd's `PATH` is deleted, because containerd then finds runc.
 pub(super) fn remove_runtime() -> Result<(), Failure> {
+    files::remove(daemon_json::PATH_WRAPPER)?;
+    let _ = Path::new(daemon_json::PATH_WRAPPER)
+        .parent()
+        .map(std::fs::remove_dir);
     let file = settings()?;
     file.without_runtime()
         .map_or(Ok(()), |text| write_settings(Some(&text)))

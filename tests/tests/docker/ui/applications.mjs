@@ -236,7 +236,7 @@ async function showsTheServersResult(ui) {
 /** A stack whose plan changes after it was first shown. */
 async function confirmsThePlanOnTheScreen(ui) {
   const risk = (code) => ({ code, fails: false, risk: true, what: `the risk ${code}` });
-  const warning = { code: "slow_stop", fails: false, what: "only a warning" };
+  const warning = { code: "job_running", fails: false, what: "only a warning" };
   const plans = [{ id: "old", problems: [risk("a"), risk("b"), warning] }, { id: "new", problems: [risk("a"), risk("c")] }];
   const deployFile = async () => {
     await ui.page.getByLabel("Choose files").setInputFiles({ name: "shop.yml", mimeType: "text/yaml", buffer: Buffer.from("services: {}") });

@@ -116,8 +116,7 @@ pub(crate) async fn check(api: Api, request: Request) -> Outcome {
     let name = name(&request)?;
     let change = change(&request)?;
     let mut check = check_change(&api, name, &change).await?;
-    let service = api.parts().manager()?.inspect_service(name).await?;
-    check.warnings = Some(change.warnings(spec_of(&service)));
+    check.warnings = Some(Vec::new());
     Ok(Reply::json(request.pretty(), &check))
 }
 

@@ -94,7 +94,7 @@ mod tests {
             (false, None, BTreeSet::new(), "data_missing,host_dropped"),
             (false, Some(3), BTreeSet::new(), "data_missing"),
         ] {
-            let codes = [DATA_MISSING, HOST_DROPPED, PORT_OF_SSH, "slow_stop"];
+            let codes = [DATA_MISSING, HOST_DROPPED, PORT_OF_SSH, "job_running"];
             let mut plan = StackPlan {
                 problems: codes.map(|code| problem(code, "git")).into(),
                 back_to,

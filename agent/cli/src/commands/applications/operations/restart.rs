@@ -218,9 +218,6 @@ pub(super) async fn check(
 ) -> Result<ChangeCheck, Failure> {
     let path = format!("{CHANGE_CHECK}{}?{query}", escape_path(name));
     let check: ChangeCheck = connect::read(&services.engines.agent, &path).await?;
-    for warning in check.warnings.iter().flatten() {
-        output::note(&format!("warning: {warning}."));
-    }
     match check.refusal {
         Some(obstacle) => Err(obstacle.into()),
         None => Ok(check),
