@@ -41,7 +41,7 @@ module "cluster" {
 
   file            = var.file
   cluster         = var.cluster
-  server_token    = var.server_token
+  server_token    = local.server_token
   worker_token    = var.worker_token
   join            = local.has_own_join ? null : [local.own_join]
   settings        = var.settings

@@ -4,7 +4,7 @@
 locals {
   # The name of a parameter is not secret.
   kept = {
-    server = try(nonsensitive(regex("^(?:ssm|secretsmanager):.+$", var.server_token)), "")
+    server = try(nonsensitive(regex("^(?:ssm|secretsmanager):.+$", local.server_token)), "")
     worker = try(nonsensitive(regex("^(?:ssm|secretsmanager):.+$", var.worker_token)), "")
   }
   here = "${local.region}:${local.account}"

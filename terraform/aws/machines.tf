@@ -40,7 +40,7 @@ resource "terraform_data" "way_out" {
   input = local.name
 
   depends_on = [
-    aws_iam_role_policy.node,
+    aws_iam_role_policy.node, aws_ssm_parameter.server_token,
     aws_route.nodes, aws_route_table_association.nodes, aws_route.public, aws_route_table_association.public,
     aws_security_group_rule.among_nodes, aws_security_group_rule.to_nodes, aws_security_group_rule.out,
   ]

@@ -13,7 +13,7 @@ variable "cluster" {
 variable "server_token" {
   type        = string
   sensitive   = true
-  description = "The token with which servers join the cluster, from `swarmer token new`. To keep the token out of the user data and Terraform's state, store it in AWS, and set this variable to `ssm:NAME` (a SecureString parameter) or `secretsmanager:NAME`. The module then lets only the servers' IAM role read it."
+  description = "The token with which servers join the cluster, from `swarmer token new`. The module stores it in Parameter Store, where only the servers' IAM role may read it. To keep it out of Terraform's state too, store it yourself, and set this variable to `ssm:NAME` (a SecureString parameter) or `secretsmanager:NAME`."
 }
 
 variable "worker_token" {

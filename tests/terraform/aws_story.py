@@ -59,7 +59,7 @@ def machines(look, tokens, tag, names, workers):
     templates = look.templates()
     for name in names:
         data = templates[f"{tag}-{name}"]
-        own = check(data["UserData"], "server", tokens.server, name)
+        own = check(data["UserData"], "server", f"ssm:/swarmer/{tag}/server-token", name)
         expect(f"tag_value={tag}" in own and "bucket" in own, own)
         checks.launch(data, name)
     if workers:

@@ -9,7 +9,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::Role;
-use swarmer_core::model::grant::RestrictedRole;
+use swarmer_core::model::grant::{Grant, RestrictedRole};
 use swarmer_plan::alerts::DeliveryStatus;
 use swarmer_plan::alerts::targets::Format;
 use swarmer_plan::deploys::DeploySummary;
@@ -191,9 +191,9 @@ impl VolumeDetails {
 /// Who the caller of a request is, and in which cluster.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Identity {
-    /// `operator`, `viewer`, `deployer`, `server`, `worker`, or `client` on plain HTTP.
+    /// `operator`, `maintainer`, `deployer`, `viewer`, `server`, `worker`, or `client` on plain HTTP.
     pub role: String,
-    /// A deployer's stack.
+    /// The stacks to which the token is limited, separated by commas.
     pub stack: Option<String>,
     /// The ID of the caller's token.
     pub token: Option<String>,
@@ -214,6 +214,22 @@ pub enum TokenRole {
     Restricted(RestrictedRole),
 }
 
+impl TokenRole {
+    /// Checks that a token of this role can have these stacks, and can expire if it `expires`.
+    pub fn check(self, stacks: &[impl AsRef<str>], expires: bool) -> Result<(), String> {
+        match self {
+            Self::Restricted(role) => Grant::new(role, stacks).map(drop),
+            Self::Join(_) if !stacks.is_empty() => {
+                Err("only viewer, deployer and maintainer tokens have stacks".to_owned())
+            }
+            Self::Join(role) if expires && role != Role::Operator => {
+                Err(format!("a {role} token cannot expire"))
+            }
+            Self::Join(_) => Ok(()),
+        }
+    }
+}
+
 impl FromStr for TokenRole {
     type Err = String;
     fn from_str(text: &str) -> Result<Self, String> {
@@ -222,7 +238,7 @@ impl FromStr for TokenRole {
             .map(Self::Join)
             .or_else(restricted)
             .map_err(|_| {
-                format!("{text:?} is not a role: use server, worker, operator, viewer or deployer")
+                format!("{text:?} is not a role: use server, worker, operator, maintainer, deployer or viewer")
             })
     }
 }
@@ -252,7 +268,7 @@ pub struct TokenSummary {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub created_at: Option<u64>,
 
-    /// A deployer's stack.
+    /// The stacks to which the token is limited, separated by commas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stack: Option<String>,
     /// In Unix milliseconds.

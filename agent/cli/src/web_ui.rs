@@ -25,6 +25,8 @@ use crate::client::cluster_status;
 use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
 use crate::terminal::output;
+use swarmer_api::responses::Identity;
+use swarmer_core::model::grant::RestrictedRole;
 use swarmer_runtime::http_client::{self, AgentClient};
 use swarmer_runtime::pki::random;
 
@@ -97,7 +99,10 @@ async fn access(agent: &AgentClient, connect: &Connect<'_>) -> Result<(String, S
     };
     if let Some(token) = connect.restricted()? {
         let role = token.role().to_string();
-        return Ok((format!("?{role}"), has(&role)));
+        let identity: Identity = connect::read(agent, "/v1/swarmer/whoami").await?;
+        let is_limited = token.role() == RestrictedRole::Viewer && identity.stack.is_some();
+        let prefix = if is_limited { "stack-" } else { "" };
+        return Ok((format!("?{prefix}{role}"), has(&role)));
     }
     let answer = agent.send(http_client::Request::get(OPERATORS_ONLY));
     if answer.await?.status == StatusCode::FORBIDDEN.as_u16() {

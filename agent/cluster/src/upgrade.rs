@@ -147,6 +147,12 @@ async fn admit_only(
     }
 }
 
+/// Whether every member has at least this version now. The upgrade may still be rolled back.
+#[must_use]
+pub fn all_members_run(state: &State, version: &Version) -> bool {
+    Readers::default().finish(version, &members(state)).is_ok()
+}
+
 /// The one check for an operation that nodes before `version` must not meet. It fails while the cluster admits such
 /// nodes, unless it can stop admitting them without preventing a rollback.
 pub async fn require_finished(

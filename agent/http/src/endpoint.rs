@@ -13,6 +13,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Map, ready};
 use swarmer_cluster::store::HttpCall;
 use swarmer_core::config::ContainerAccess;
+use swarmer_core::model::grant::RestrictedRole::{Deployer, Maintainer, Viewer};
 use swarmer_core::model::grant::{Grant, RestrictedRole};
 use swarmer_plan::access::TokenRefusal;
 use tower_service::Service;
@@ -53,6 +54,8 @@ pub struct Act {
     pub body: &'static str,
     /// The restricted roles that may use it, in addition to the endpoint's `access`.
     pub roles: &'static [RestrictedRole],
+    /// The response covers all stacks, so a token that is limited to some is refused.
+    pub is_cluster_wide: bool,
 }
 
 pub struct Endpoint {
@@ -78,6 +81,15 @@ pub fn api(path: &'static str) -> Endpoint {
         relay: Relay::Never,
         limit: JSON_LIMIT,
         answers: Vec::new(),
+    }
+}
+
+/// Like [`api`], for an endpoint that returns values which programs have stored.
+pub(crate) fn keys(path: &'static str) -> Endpoint {
+    let access = Access::Keys;
+    Endpoint {
+        access,
+        ..api(path)
     }
 }
 
@@ -142,6 +154,7 @@ impl Endpoint {
                 query: &[],
                 body: "",
                 roles: &[],
+                is_cluster_wide: false,
             });
         }
         self
@@ -177,29 +190,40 @@ impl Endpoint {
         self.last(|act| act.body = body)
     }
 
-    /// Opens the last method to viewers.
+    /// Opens the last method to the viewers of the whole cluster.
     pub fn viewers(self) -> Self {
-        self.last(|act| act.roles = &[RestrictedRole::Viewer])
+        self.last(|act| {
+            act.roles = &[Viewer];
+            act.is_cluster_wide = true;
+        })
     }
 
-    /// Opens the last method to deployers. Its handler must limit a deployer to its own stack.
+    /// Opens the last method to these roles. Its handler must limit each caller to its own stacks.
+    pub fn roles(self, roles: &'static [RestrictedRole]) -> Self {
+        self.last(|act| act.roles = roles)
+    }
+
+    /// Like [`Self::roles`], for the roles that can deploy.
     pub fn deployers(self) -> Self {
-        self.last(|act| act.roles = &[RestrictedRole::Deployer])
+        self.roles(&[Deployer, Maintainer])
     }
 
-    /// Opens the last method to viewers and deployers. Its handler must limit a deployer to its own stack.
+    /// Like [`Self::roles`], for all of them.
     pub fn restricted(self) -> Self {
-        self.last(|act| act.roles = &[RestrictedRole::Viewer, RestrictedRole::Deployer])
+        self.roles(&[Viewer, Deployer, Maintainer])
     }
 
     /// Whether the caller may use this method. A restricted caller has no role, so `may` gives it only what is
     /// open to everybody.
     fn admits(&self, caller: &Caller, method: &str) -> bool {
-        let is_listed = |grant: Grant| {
-            let mut acts = self.acts.iter();
-            acts.any(|act| act.method == method && act.roles.contains(&grant.role()))
+        let is_listed = |grant: &Grant| {
+            self.acts.iter().any(|act| {
+                act.method == method
+                    && act.roles.contains(&grant.role())
+                    && !(act.is_cluster_wide && grant.stacks().is_some())
+            })
         };
-        caller.may(self.access, method) || caller.grant.is_some_and(is_listed)
+        caller.may(self.access, method) || caller.grant.as_ref().is_some_and(is_listed)
     }
 
     pub fn lists(mut self, what: &'static str) -> Self {
@@ -324,7 +348,7 @@ impl Inner {
             return Err(refusal(&request.caller));
         }
         request.tail_at = endpoint.begin().len().min(request.path.len());
-        if let Some(grant) = request.caller.grant
+        if let Some(grant) = request.caller.grant.clone()
             && request.method == "GET"
         {
             restricted::check_query(request)?;
@@ -390,9 +414,17 @@ fn refusal(caller: &Caller) -> Problem {
         Some(why) => return Problem::Denied(format!("Permission denied: {why}")),
         None => {}
     }
+    if let Some(grant) = &caller.grant {
+        let stacks = grant.describe_stacks();
+        return Problem::Denied(match grant.role() {
+            Viewer if grant.stacks().is_none() => "Permission denied: this request requires operator access; a viewer token can only read the status, services, history and logs".into(),
+            Viewer => format!("Permission denied: this viewer token can only read the status, services, volumes, history and logs of {stacks}"),
+            Deployer => format!("Permission denied: a deployer token cannot make this request; it can only deploy, roll back and read {stacks}"),
+            Maintainer => format!("Permission denied: this request requires operator access; a maintainer token can only deploy, roll back, restart, stop, start, scale, back up and read {stacks}"),
+        });
+    }
     let why = match (caller.via, caller.role) {
-        _ if caller.grant == Some(Grant::Viewer) => "this request requires operator access; a viewer token can only read the status, services, history and logs".into(),
-        _ if caller.grant.is_some() => format!("a deployer token cannot make this request; it can only deploy, roll back and read the stack {}", caller.deployer_stack().unwrap_or_default()),
+        (Via::Container(ContainerAccess::Catalog), _) => "this container can only read the catalog, because a token has deployed it; to let it read keys, an operator must deploy its service with the label `swarmer.api: read`".into(),
         (Via::Container(ContainerAccess::Off), _) => "this container may not use the API; to allow reads, give its service the label `swarmer.api: read`, or set `http: {containers: read}` for all of this node's containers. While any service has that label, a container that the agent cannot identify is refused too".into(),
         (Via::Container(ContainerAccess::Read), _) => "this container has read-only access; to let it register services and write keys, give its service the label `swarmer.api: full`, or set `http: {containers: full}` for all of this node's containers".into(),
         (Via::Elsewhere, _) => "this port only serves this host and its containers; use the TLS port from other machines".into(),

@@ -10,7 +10,7 @@ use swarmer_core::model::{ClusterStatus, EventSummary};
 
 use crate::alerts::timeline;
 use crate::spec::health_output::failed_checks;
-use crate::spec::mask::HIDDEN;
+use crate::spec::mask::{HIDDEN, mask_passwords};
 use crate::spec::views::ContainerView;
 
 /// The fields of Docker's `/info`. Others have proxy URLs, labels and the options of runtimes.
@@ -64,7 +64,7 @@ pub fn mask(text: &str) -> String {
     for pattern in patterns {
         text = pattern.replace_all(&text, &replacement).into_owned();
     }
-    text
+    mask_passwords(&text)
 }
 
 /// Applies [`mask`] to each string.

@@ -21,6 +21,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use swarmer_core::model::NodeId;
 use swarmer_core::proxy::protocol::{PORT, Peer, Trouble};
+use swarmer_core::proxy::site::UI_SITE;
 use swarmer_runtime::pki::proxy::PeerTls;
 use swarmer_runtime::task::{AbortOnDrop, Backoff, clock, spawn};
 use tokio::io::BufReader;
@@ -330,7 +331,11 @@ async fn receive_tasks(
             return Err(PeerError::Invalid);
         }
         while let Some(end) = line.iter().position(|byte| *byte == b'\n') {
-            let tasks = parse(&line[..end]).ok_or(PeerError::Invalid)?;
+            let mut tasks = parse(&line[..end]).ok_or(PeerError::Invalid)?;
+            // A node that may not have the sites' private keys must not get the tokens of the web UI either.
+            if !shared.now().peers.get(&id).is_some_and(|peer| peer.web) {
+                tasks.remove(UI_SITE);
+            }
             line.drain(..=end);
             shared.change(|view| {
                 Arc::make_mut(&mut view.elsewhere).insert(id, tasks);

@@ -92,34 +92,43 @@ const key = sessionStorage.getItem("key");
 const token = sessionStorage.getItem("token");
 
 /** A client has no credentials. The role only decides what the web UI offers: the agent checks every request. */
-export type Role = "operator" | "viewer" | "deployer" | "client";
+export type Role = "operator" | "maintainer" | "deployer" | "viewer" | "stack-viewer" | "client";
 
 /** The queries with which `swarmer ui` says that it has no operator's credentials. */
-const QUERY_ROLES: Record<string, Role> = { "?view": "client", "?viewer": "viewer", "?deployer": "deployer" };
-
-export function restrictedRole(text: string): Role | undefined {
-  return (["viewer", "deployer"] as const).find((word) => text.startsWith(`swarmer-${word}-`));
-}
+const QUERY_ROLES: Record<string, Role> = { "?view": "client", "?viewer": "viewer", "?stack-viewer": "stack-viewer", "?deployer": "deployer", "?maintainer": "maintainer" };
 
 function findRole(): Role {
-  if (token !== null) return restrictedRole(token) ?? "operator";
+  if (token !== null) return QUERY_ROLES[`?${sessionStorage.getItem("role")}`] ?? "operator";
   return key === null ? "client" : (QUERY_ROLES[location.search] ?? "operator");
 }
 
 export const role = findRole();
 export const operator = role === "operator";
-export const restricted = role === "viewer" || role === "deployer";
-/** Whether this role may read stacks, the Swarm's services and jobs. A deployer gets only those of its stack. */
+export const restricted = !operator && role !== "client";
+/** Whether this role may restart and scale services, run jobs and back up volumes. */
+export const maintains = operator || role === "maintainer";
+/** Whether this role may read stacks, the Swarm's services and jobs. A token that names stacks gets only those. */
 export const seesSwarm = role !== "client";
-/** Whether this role may also read images, volumes, the proxy and the Swarm's nodes. */
+/** Whether this role may also read the catalog, images, the proxy and the Swarm's nodes. */
 export const seesCluster = operator || role === "viewer";
+export const seesVolumes = seesSwarm && role !== "deployer";
+export const hasOwnStacks = restricted && !seesCluster;
 export const hasToken = token !== null;
 
 /** Reloads the page with another token, or with none. The token is kept until the tab is closed. */
-export function switchToken(next: string | null): void {
+export function switchToken(next: string | null, nextRole = "operator"): void {
+  sessionStorage.setItem("role", nextRole);
   if (next === null) sessionStorage.removeItem("token");
   else sessionStorage.setItem("token", next);
   location.reload();
+}
+
+/** Logs in if the agent accepts the token, and throws its refusal otherwise. */
+export async function logInWith(next: string): Promise<void> {
+  const answer = await fetch("../v1/swarmer/whoami", { headers: { "X-Consul-Token": next } });
+  if (!answer.ok) throw await refusal(answer);
+  const identity: { role: string; stack: string | null } = await answer.json();
+  switchToken(next, identity.role === "viewer" && identity.stack ? "stack-viewer" : identity.role);
 }
 
 /** Why this page may not even read. */
@@ -214,8 +223,7 @@ export async function visible() {
 export function start() {
   if (CODE) return void logIn(CODE);
   setInterval(() => (now.value = Date.now()), 1000);
-  // A deployer may not read the catalog.
-  if (role === "deployer") catalogLoaded.value = true;
+  if (hasOwnStacks) catalogLoaded.value = true;
   else void follow();
   void (async () => {
     for (;;) {

@@ -1,21 +1,29 @@
-// The page for a browser that the agent has refused. On the TLS port, it accepts a viewer's or a deployer's token.
+// The page for a browser that the agent has refused. Over HTTPS, it accepts a token.
 import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
-import { denied, restrictedRole, switchToken } from "./api";
+import { denied, hasToken, logInWith } from "./api";
 import { Copy, Empty, Problem } from "./parts";
+
+/** A server's own port has a certificate that the browser usually cannot verify. The proxy has the default port. */
+const IS_BEHIND_PROXY = location.port === "";
+
+function findProblem(token: string): string {
+  if (!/^swarmer-(operator|maintainer|deployer|viewer)-[\w-]+$/.test(token)) return "This is not a token for the web UI. An operator creates one with: swarmer token create viewer";
+  const isRoot = token.startsWith("swarmer-operator-");
+  return isRoot && !IS_BEHIND_PROXY ? "An operator token is accepted only at the address of `swarmer proxy ui`." : "";
+}
 
 function TokenForm(): JSX.Element {
   const [text, refused] = [useSignal(""), useSignal("")];
   const submit = (event: Event): void => {
     event.preventDefault();
     const token = text.value.trim();
-    // The browser usually cannot verify the cluster's certificate, so it must not send a token that is root on the nodes.
-    if (restrictedRole(token) && /^[\w-]+$/.test(token)) switchToken(token);
-    else refused.value = "This is not a viewer or deployer token. An operator creates one with: swarmer token create viewer";
+    refused.value = findProblem(token);
+    if (!refused.value) logInWith(token).catch((error: Error) => (refused.value = error.message));
   };
   return (
     <form class="begin void" onSubmit={submit}>
-      <input type="password" aria-label="Viewer or deployer token" placeholder="Viewer or deployer token" value={text.value} onInput={(event) => (text.value = event.currentTarget.value)} />
+      <input type="password" aria-label="Token" placeholder="Token" value={text.value} onInput={(event) => (text.value = event.currentTarget.value)} />
       <button class="btn main">Log in</button>
       <Problem>{refused.value}</Problem>
     </form>
@@ -23,12 +31,15 @@ function TokenForm(): JSX.Element {
 }
 
 export function Login(): JSX.Element {
+  const hasForm = location.protocol === "https:";
   return (
     <main>
       <Empty title="The web UI requires a login">
-        For operator access, run <Copy text="sudo swarmer ui --code" /> on a node and open the URL that it prints. {denied.value}
+        {hasForm && IS_BEHIND_PROXY
+          ? <>Paste the token that an operator has given you. {hasToken && denied.value}</>
+          : <>For operator access, run <Copy text="sudo swarmer ui --code" /> on a node and open the URL that it prints. {denied.value}</>}
       </Empty>
-      {location.protocol === "https:" && <TokenForm />}
+      {hasForm && <TokenForm />}
     </main>
   );
 }

@@ -1,6 +1,6 @@
 import { effect, signal } from "@preact/signals";
 import { render } from "preact";
-import { type Role, age, ago, denied, hasToken, heard, restricted, role, seesSwarm, stale, start, status, switchToken } from "./api";
+import { type Role, age, ago, denied, hasToken, heard, maintains, restricted, role, seesSwarm, stale, start, status, switchToken } from "./api";
 import { Deploy } from "./deploy";
 import { Events } from "./events";
 import { Images } from "./images";
@@ -23,10 +23,15 @@ import "./tokens.css";
 import "./page.css";
 
 /** The pages whose data the agent refuses to a restricted token. */
+const FOR_OPERATORS = ["keys", "deploy", "run", "upgrade"];
+const OF_CLUSTER = [...FOR_OPERATORS, "nodes", "images", "proxy"];
 const CLOSED: Partial<Record<Role, string[]>> = {
-  viewer: ["keys", "deploy", "run", "upgrade"],
-  deployer: ["keys", "deploy", "run", "upgrade", "nodes", "images", "events", "volumes", "proxy"],
+  viewer: FOR_OPERATORS,
+  "stack-viewer": OF_CLUSTER,
+  maintainer: OF_CLUSTER,
+  deployer: [...OF_CLUSTER, "events", "volumes"],
 };
+const ROLE_NAME = role.replace("stack-", "");
 const isOpen = (page: string): boolean => !CLOSED[role]?.includes(page);
 
 /** The address, the title and the keyboard shortcut. */
@@ -103,13 +108,13 @@ function Page() {
             <a key={path} href={`#/${path}`} aria-current={path === (PARTS[page] ?? page) ? "page" : undefined}>{title}</a>
           ))}
           {!restricted && <a class="only-narrow" href="#/deploy">Deploy</a>}
-          {restricted && hasToken && <a href="#/" onClick={() => switchToken(null)}>Log out</a>}
+          {hasToken && <a href="#/" onClick={() => switchToken(null)}>Log out</a>}
         </nav>
         <Live />
         <button class="find" onClick={() => (searching.value = true)}><span>Search</span><kbd>/</kbd></button>
-        {restricted ? <span class="tag only-wide">{role}, read-only</span> : <a class="btn" href="#/deploy">Deploy</a>}
+        {restricted ? <span class="tag only-wide">{ROLE_NAME}{!maintains && ", read-only"}</span> : <a class="btn" href="#/deploy">Deploy</a>}
       </header>
-      <main>{isOpen(page) ? (shown?.() ?? <Overview />) : <Empty title={`A ${role} token cannot open this page`}><a href="#/">Overview</a></Empty>}</main>
+      <main>{isOpen(page) ? (shown?.() ?? <Overview />) : <Empty title={`A ${ROLE_NAME} token cannot open this page`}><a href="#/">Overview</a></Empty>}</main>
       <Confirm />
       {searching.value && <Search pages={ALL} />}
       {said.value && <div class="toast" role="status">{said.value}</div>}

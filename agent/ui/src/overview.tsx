@@ -1,4 +1,4 @@
-import { type Finding, type Member, isSilent, leaderless, operator, role, stale, stateOf, status, useAnswer } from "./api";
+import { type Finding, type Member, hasOwnStacks, isSilent, leaderless, operator, role, stale, stateOf, status, useAnswer } from "./api";
 import { type Event, Happened } from "./events";
 import { Empty, Found } from "./parts";
 import { ServiceLink } from "./service-cells";
@@ -145,7 +145,7 @@ export function Overview() {
           </section>
         )}
       </div>
-      {role !== "deployer" && <aside class="stack"><Facts /><WhatChanged /></aside>}
+      {role !== "deployer" && <aside class="stack">{!hasOwnStacks && <Facts />}<WhatChanged /></aside>}
     </div>
   );
 }

@@ -1,6 +1,6 @@
 import { useSignal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
-import { ask, operator, restricted, seesCluster, seesSwarm, services, stale, stateOn, status, useAnswer } from "./api";
+import { ask, maintains, operator, restricted, seesCluster, seesSwarm, services, stale, stateOn, status, useAnswer } from "./api";
 import type { DeployEntry } from "./deploy-result";
 import { Graphs } from "./graphs";
 import { JobRuns } from "./jobs";
@@ -98,7 +98,7 @@ export function ServicePage({ name }: { name: string }) {
             </p>
           )}
         </div>
-        {runs && operator && <Acts service={runs} />}
+        {runs && maintains && <Acts service={runs} />}
       </header>
       {runs && (runs.schedule ? <JobRuns key={runs.name} name={runs.name} /> : <Tasks key={runs.name} service={runs} />)}
       {row.catalogNames.map((name) => <Registered key={name} name={name} titled={!!runs} />)}

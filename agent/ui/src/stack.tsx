@@ -1,6 +1,6 @@
 // One application: its URLs, services, volumes and jobs, its graphs and deploys, and its logs.
 import type { JSX } from "preact";
-import { type Finding, ago, now, operator, seesCluster, seesSwarm, stale, status, useAnswer } from "./api";
+import { type Finding, ago, maintains, now, seesSwarm, seesVolumes, stale, status, useAnswer } from "./api";
 import { BackUpButton, JobState, type Volume, useVolumeJob } from "./backups";
 import { type DeployEntry, LastDeploy, PollFailure } from "./deploy-result";
 import { Graphs } from "./graphs";
@@ -47,7 +47,7 @@ function VolumeTable({ stack, volumes }: { stack: string; volumes: Volume[] }): 
   const job = useVolumeJob();
   return (
     <section aria-label="Volumes">
-      <div class="head"><h2>Volumes</h2>{operator && volumes.some((one) => one.stack === stack) && <BackUpButton job={job} name={stack} isStack />}</div>
+      <div class="head"><h2>Volumes</h2>{maintains && volumes.some((one) => one.stack === stack) && <BackUpButton job={job} name={stack} isStack />}</div>
       <JobState job={job} />
       <table class="folds">
         <tbody>
@@ -98,7 +98,7 @@ function Variables({ stack }: { stack: string }): JSX.Element | null {
 export function StackPage({ name }: { name: string }): JSX.Element {
   const encoded = encodeURIComponent(name);
   const { answer, refused } = useAnswer<DeployEntry[]>(seesSwarm ? `swarmer/stacks/${encoded}` : "");
-  const { answer: allVolumes } = useAnswer<Volume[]>(seesCluster ? "swarmer/volumes/" : "");
+  const { answer: allVolumes } = useAnswer<Volume[]>(seesVolumes ? "swarmer/volumes/" : "");
   const list = useServiceList();
   const [period, showLogs] = usePeriod();
   if (!seesSwarm) return <ForOperators what="Stacks" />;

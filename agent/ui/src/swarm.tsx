@@ -1,7 +1,7 @@
-// The Swarm's services, and the changes that operators can make to them.
+// The Swarm's services, and the changes that operators and maintainers can make to them.
 import { useSignal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
-import { type Risk, accepting, ask, seesSwarm, stale, status, useAnswer } from "./api";
+import { type Risk, accepting, ask, operator, seesSwarm, stale, status, useAnswer } from "./api";
 import { Copy, type Question, confirm, say } from "./parts";
 
 export type Health = "healthy" | "starting" | "failing" | "completed" | "stopped" | "scheduled";
@@ -94,8 +94,9 @@ function acts({ name, image, replicas, nodes, stack, schedule }: SwarmService, c
     button: `Run ${name}`,
     act: () => ask(`swarmer/jobs/${encodeURIComponent(name)}`, { method: "PUT" }).then(() => say(`Started a run of ${name}`)),
   };
-  if (schedule) return [["Run now…", run], ["Remove…", remove]] satisfies [string, Question][];
-  const all: [string, Question][] = [["Scale…", scale], ["Restart…", restart], ["Remove…", remove]];
+  const removal: [string, Question][] = operator ? [["Remove…", remove]] : [];
+  if (schedule) return [["Run now…", run], ...removal] satisfies [string, Question][];
+  const all: [string, Question][] = [["Scale…", scale], ["Restart…", restart], ...removal];
   return replicas === null ? all.slice(1) : all;
 }
 

@@ -1,4 +1,4 @@
-import { type State, ago, now, operator, seesCluster, stale, status, useAnswer } from "./api";
+import { type State, ago, hasOwnStacks, maintains, now, operator, seesVolumes, stale, status, useAnswer } from "./api";
 import { BackUpButton, JobState, RestoreButtons, type Volume, useVolumeJob } from "./backups";
 import { PollFailure } from "./deploy-result";
 import { size } from "./images";
@@ -26,11 +26,13 @@ function Protection({ replication }: Pick<Volume, "replication">) {
 
 export function Volumes() {
   const seen = status.value;
+  const { answer: own, refused } = useAnswer<Volume[]>(hasOwnStacks ? "swarmer/volumes/" : "");
   const leader = seen?.members.find((member) => member.leader);
   if (!seen || !leader) return <Empty title="Cannot load the volumes">The cluster has no leader.</Empty>;
-  const volumes: Volume[] = JSON.parse(leader.report.volumes_pinned ?? "[]");
+  if (hasOwnStacks && !own.value) return <p class="dim">{refused.value || "Loading…"}</p>;
+  const volumes: Volume[] = own.value ?? JSON.parse(leader.report.volumes_pinned ?? "[]");
   if (!volumes.length) {
-    return <Empty title="No pinned volumes">Run <Copy text="swarmer deploy --pin FILE" /> to keep a stack's services on the same node as their volumes and to back up those volumes.</Empty>;
+    return <Empty title="No pinned volumes">A deploy pins the volumes in which its services keep data.</Empty>;
   }
   const findings = seen.findings.filter(({ subject }) => subject.startsWith("volume "));
   return (
@@ -75,9 +77,9 @@ function stateOf({ backup_health: health }: VolumeDetails, time: number): [State
 
 /** The backups of one volume, newest first. */
 export function VolumePage({ name }: { name: string }) {
-  const { answer, refused } = useAnswer<VolumeDetails>(seesCluster ? `swarmer/volumes/${encodeURIComponent(name)}` : "");
+  const { answer, refused } = useAnswer<VolumeDetails>(seesVolumes ? `swarmer/volumes/${encodeURIComponent(name)}` : "");
   const [details, job] = [answer.value, useVolumeJob()];
-  if (!seesCluster) return <ForOperators what="Backups" />;
+  if (!seesVolumes) return <ForOperators what="Backups" />;
   if (refused.value && !details) return <Empty title={`Cannot load the backups of ${name}`}>{refused.value}</Empty>;
   if (!details) return <p class="dim">Loading {name}…</p>;
   const backups = [...details.copies].reverse();
@@ -90,7 +92,7 @@ export function VolumePage({ name }: { name: string }) {
           <p class="dim">Repository: {details.repository || "cluster"}</p>
           <PollFailure error={refused.value} />
         </div>
-        <div class="acts"><Copy dim text={`swarmer volume ls ${name}`} />{operator && <BackUpButton job={job} name={name} />}</div>
+        <div class="acts"><Copy dim text={`swarmer volume ls ${name}`} />{maintains && <BackUpButton job={job} name={name} />}</div>
       </header>
       <JobState job={job} />
       {findings.length > 0 && <ul class="findings">{findings.map((finding) => <Found key={finding.subject + finding.problem} finding={finding} />)}</ul>}

@@ -161,6 +161,18 @@ run "own_tags_are_not_ours" {
   expect_failures = [var.tags]
 }
 
+run "the_server_token_is_not_in_the_user_data" {
+  command = plan
+  assert {
+    condition     = aws_ssm_parameter.server_token[0].type == "SecureString" && endswith(local.roles.server.resource, ":parameter/swarmer/shop-prod/server-token") && local.roles.worker == null
+    error_message = "Only the servers may read the stored token."
+  }
+  assert {
+    condition     = alltrue([for template in aws_launch_template.node : !strcontains(base64decode(template.user_data), "swarmer-server-")])
+    error_message = "The user data has the server token."
+  }
+}
+
 run "a_token_that_aws_keeps" {
   command = plan
   variables {

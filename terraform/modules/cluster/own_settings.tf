@@ -36,7 +36,7 @@ locals {
   }
   known_in = {
     agent        = ["data_dir", "dns", "http", "firewall", "docker", "registry", "log", "meta", "listen", "timing"]
-    site         = ["proxy", "ca_certificates", "time_servers", "registry_mirrors", "floating_ip"]
+    site         = ["proxy", "ca_certificates", "time_servers", "registry_mirrors", "floating_ip", "address_pool"]
     "site.proxy" = ["url", "user", "password", "except"]
   }
   keys_in = {

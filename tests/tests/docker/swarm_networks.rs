@@ -34,7 +34,7 @@ fn the_swarm_s_networks_hide_no_real_ones() -> Result<()> {
         let ingress = swarm::ask(server, "/networks/ingress")?;
         let subnet = &ingress["IPAM"]["Config"][0]["Subnet"];
         // The lab is in 10.77.0.0/24.
-        ensure!(subnet == "10.128.0.0/24", "{subnet}");
+        ensure!(subnet == "10.228.0.0/24", "{subnet}");
         Ok(())
     })?;
 

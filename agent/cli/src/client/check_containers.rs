@@ -54,6 +54,7 @@ impl CheckEngine {
     pub fn local(socket: &Path) -> Self {
         Self::new(Engine {
             name: "this host".to_owned(),
+            is_server: false,
             client: AgentClient::new(Target::Socket(socket.to_owned())),
         })
     }

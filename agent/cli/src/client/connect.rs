@@ -324,7 +324,7 @@ impl<'c> Connect<'c> {
         let servers = https_addresses(at)?;
         let Some(path) = &self.common.ca_file else {
             return Err(Failure::usage(
-                "an https:// address requires a viewer or deployer token in SWARMER_TOKEN, or --ca-file with the cluster's CA certificate",
+                "an https:// address requires a viewer, deployer or maintainer token in SWARMER_TOKEN, or --ca-file with the cluster's CA certificate",
                 "In CI, check that the job receives the secret. Otherwise use `swarmer login ADDRESS`, or run `swarmer ca show` on a node to print the certificate.",
             ));
         };

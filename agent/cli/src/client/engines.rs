@@ -11,6 +11,7 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use rustls::ClientConfig;
 use serde_json::Value;
+use swarmer_core::model::grant::RestrictedRole;
 use swarmer_core::model::{ClusterStatus, MemberStatus, MemberSummary};
 use swarmer_plan::facts;
 use swarmer_plan::spec::json::string;
@@ -29,6 +30,7 @@ const LOG_IN: &str = "Run this command as root on a server, or log in with `swar
 #[derive(Clone)]
 pub(crate) struct Engine {
     pub(crate) name: String,
+    pub(crate) is_server: bool,
     pub(crate) client: AgentClient,
 }
 
@@ -97,7 +99,8 @@ impl Engine {
 pub(crate) struct Engines {
     /// For the agents' own API.
     pub(crate) agent: AgentClient,
-    tls: Arc<ClientConfig>,
+    /// `None` for a maintainer, who reads the Swarm through the agent.
+    tls: Option<Arc<ClientConfig>>,
     status: Mutex<ClusterStatus>,
     /// The name of the manager that has answered last.
     manager: Mutex<String>,
@@ -125,10 +128,38 @@ impl Engines {
         Ok(Self {
             // The status has put the reachable servers first in the operator's files.
             agent: connect.operator()?,
-            tls,
+            tls: Some(tls),
             status: Mutex::new(status),
             manager: Mutex::default(),
         })
+    }
+
+    /// Like [`Self::connect`], but also for a maintainer, who can then only list services, tasks and nodes.
+    pub(crate) async fn connect_to_maintain(connect: &Connect<'_>) -> Result<Self, Failure> {
+        match connect.restricted()?.map(|token| token.role()) {
+            None => Self::connect(connect).await,
+            Some(RestrictedRole::Maintainer) => Ok(Self {
+                status: Mutex::new(cluster_status::fetch(connect).await?.1),
+                agent: connect.operator()?,
+                tls: None,
+                manager: Mutex::default(),
+            }),
+            Some(role) => Err(Failure::new(
+                format!(
+                    "this command requires operator access or a maintainer token, but you use a {role} token"
+                ),
+                "Ask an operator for a maintainer token.",
+            )),
+        }
+    }
+
+    pub(crate) fn is_operator(&self) -> bool {
+        self.tls.is_some()
+    }
+
+    /// Whether the cluster knows the Swarm node with this ID as reachable.
+    pub(crate) fn is_reachable(&self, id: &str) -> bool {
+        member(&self.status.lock(), id).is_some_and(is_reachable)
     }
 
     /// Reads again which nodes exist and are reachable.
@@ -150,10 +181,11 @@ impl Engines {
     fn engine(&self, member: &MemberSummary) -> Option<Engine> {
         let target = Target::Tls {
             servers: vec![member.address_of(|ports| ports.docker)?.to_string()],
-            config: Arc::clone(&self.tls),
+            config: Arc::clone(self.tls.as_ref()?),
         };
         Some(Engine {
             name: member.name.clone(),
+            is_server: member.is_server(),
             client: AgentClient::new(target).with_timeout(TIMEOUT),
         })
     }
@@ -162,9 +194,7 @@ impl Engines {
     pub(crate) fn node(&self, id: &str) -> Result<Engine, Failure> {
         let status = self.status.lock();
         let member = member(&status, id);
-        let reachable = member.filter(|member| {
-            member.status == MemberStatus::Alive || member.status == MemberStatus::Leaving
-        });
+        let reachable = member.filter(|member| is_reachable(member));
         reachable
             .and_then(|member| self.engine(member))
             .ok_or_else(|| {
@@ -195,6 +225,14 @@ impl Engines {
 
     /// Sends the request to a Swarm manager. A write goes to the next manager only if it was never sent.
     pub(crate) async fn manager(&self, request: Request<'_>) -> Result<Value, Failure> {
+        if !self.is_operator() {
+            let path = format!("/v1/swarmer/swarm/objects{}", request.path);
+            let request = Request {
+                path: &path,
+                ..request
+            };
+            return connect::parse(&connect::ask(&self.agent, request).await?);
+        }
         let status = self.status.lock().clone();
         let servers = by_preference(&status)
             .into_iter()
@@ -223,6 +261,10 @@ impl Engines {
             )
         }))
     }
+}
+
+fn is_reachable(member: &MemberSummary) -> bool {
+    member.status == MemberStatus::Alive || member.status == MemberStatus::Leaving
 }
 
 fn member<'s>(status: &'s ClusterStatus, swarm_id: &str) -> Option<&'s MemberSummary> {

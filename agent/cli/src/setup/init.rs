@@ -1,6 +1,7 @@
 //! `swarmer init`.
 
 use clap::Args;
+use swarmer_core::config::Site;
 use swarmer_core::model::{Name, Role};
 use swarmer_runtime::pki::Token;
 
@@ -48,7 +49,11 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     let (plan, encryption) = Box::pin(check(arguments, &operator))
         .await
         .map_err(report::unchanged)?;
-    plan.show(&[plan.firewall_text(), encryption.text()])?;
+    plan.show(&[
+        plan.firewall_text(),
+        encryption.text(),
+        site_text(&plan.survey.existing.site),
+    ])?;
     let options = &arguments.setup;
     if options.dry_run {
         return output::line("This was a dry run. Nothing was changed.");
@@ -60,6 +65,14 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     Box::pin(finish(&plan, &encryption, &operator))
         .await
         .map_err(report::unfinished)
+}
+
+fn site_text(site: &Site) -> String {
+    let mut lines = site.summary();
+    if site.address_pool.is_none() {
+        lines.push("address_pool: 10.228.0.0/14, or the nearest network that no route of the first server uses".to_owned());
+    }
+    format!("Site settings:\n  {}", lines.join("\n  "))
 }
 
 async fn check(arguments: &Arguments, operator: &Operator) -> Result<(Plan, Encryption), Failure> {
@@ -123,9 +136,11 @@ async fn finish(plan: &Plan, encryption: &Encryption, operator: &Operator) -> Re
         .host;
     plan.apply().await?;
     wait::joined(plan, server).await?;
-    if matches!(encryption, Encryption::TurnOn) {
-        server.swarmer("swarm encryption on").await?;
-    }
+    // A cluster of public addresses has turned the encryption on by itself.
+    let setting = if encryption.is_on() { "on" } else { "off" };
+    server
+        .swarmer(&format!("swarm encryption {setting}"))
+        .await?;
     wait::healthy(plan, server, |_| true).await?;
     // The login comes first, so that the operator can look into a cluster that fails the checks.
     let login = Box::pin(operator.log_in(plan, server)).await?;

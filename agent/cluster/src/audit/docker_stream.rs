@@ -6,11 +6,15 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use swarmer_plan::audit::Interface;
+use swarmer_plan::audit::docker_names::{Kind, with_names};
 use swarmer_plan::audit::docker_requests::{Exchange, Observer};
 use swarmer_runtime::task::clock;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::recorder::{Client, Recorder};
+
+/// The name of the container or service with an ID.
+pub type NameOf = Arc<dyn Fn(Kind, &str) -> Option<String> + Send + Sync>;
 
 /// Wraps the client's side of the connection.
 pub struct AuditedStream<S> {
@@ -18,22 +22,24 @@ pub struct AuditedStream<S> {
     observer: Observer,
     recorder: Arc<Recorder>,
     client: Client,
+    name_of: NameOf,
 }
 
 impl<S> AuditedStream<S> {
-    pub fn new(stream: S, recorder: Arc<Recorder>, client: Client) -> Self {
+    pub fn new(stream: S, recorder: Arc<Recorder>, client: Client, name_of: NameOf) -> Self {
         Self {
             stream,
             observer: Observer::default(),
             recorder,
             client,
+            name_of,
         }
     }
 
     fn record(&self, exchanges: Vec<Exchange>) {
         for exchange in exchanges {
             let method = &exchange.method;
-            let target = &exchange.target;
+            let target = &with_names(&exchange.target, &*self.name_of);
             let mut recording =
                 (self.recorder).begin(Interface::Docker, method, target, || self.client);
             recording.arrived_at(exchange.time);

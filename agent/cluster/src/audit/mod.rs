@@ -5,6 +5,6 @@ mod docker_stream;
 mod recorder;
 
 pub use delivery::{Delivery, store_for_worker};
-pub use docker_stream::AuditedStream;
+pub use docker_stream::{AuditedStream, NameOf};
 pub use recorder::Recorder;
 pub use recorder::{Client, Recording, certificate_holder};

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -16,12 +16,13 @@ use swarmer_core::model::{
 };
 use swarmer_core::state::RecordError;
 use swarmer_core::state::epoch::Epoch;
-use swarmer_plan::access::join_tokens::{TOKEN_DATES, TokenDate};
+use swarmer_plan::access::join_tokens::{TOKEN_DATES, TokenDate, expires_at, has_expired};
 use swarmer_plan::membership::bootstrap::{BootstrapState, Proposal, ServerInfo};
 use swarmer_plan::membership::returning::Readmission;
 use swarmer_runtime::pki::{
     Ca, Csr, DataKey, JoinKey, Lifetime, PkiError, ProofKey, Subject, Token, open, proof, random,
 };
+use swarmer_runtime::site::of_this_host;
 use swarmer_runtime::task::{self, clock};
 
 use super::join_server::{Host, Joiner};
@@ -124,6 +125,7 @@ impl Authority {
         by: Operator,
         role: Role,
         description: &str,
+        expires: Option<u64>,
     ) -> Result<Token, AuthorityError> {
         let seed = open(&self.data_key(), JOIN_KEY, &self.ca_row().sealed_join_key)?;
         let join_key = JoinKey::from_seed(&seed)?;
@@ -134,6 +136,7 @@ impl Authority {
         let date = TOKEN_DATES.named(&row.id.to_string()).put(
             Some(&TokenDate {
                 created: clock::unix_millis(),
+                expires,
             }),
             None,
         )?;
@@ -256,7 +259,7 @@ impl Authority {
         )
     }
 
-    /// Returns an operator's certificate and the CA's, both in PEM. Revoking `token` invalidates the operator's.
+    /// Returns an operator's certificate and the CA's, both in PEM. The operator's ends with `token`.
     pub fn sign_operator(&self, csr: &Csr, token: TokenId) -> Result<(String, String), PkiError> {
         let subject = Subject {
             cluster: self.cluster,
@@ -268,7 +271,10 @@ impl Authority {
             address: None,
             token: Some(token),
         };
-        let lifetime = Lifetime(self.node.certificate);
+        let left = expires_at(&self.store.state(), token).map_or(Duration::MAX, |expires| {
+            Duration::from_millis(expires.saturating_sub(clock::unix_millis()))
+        });
+        let lifetime = Lifetime(self.node.certificate.min(left));
         let certificate = self.ca()?.sign(csr, &subject, clock::wall(), lifetime)?;
         Ok((certificate, self.ca_row().cert_pem))
     }
@@ -316,6 +322,9 @@ impl Authority {
                 "token {id} does not belong to this cluster; `swarmer token list` shows the cluster's tokens"
             )),
             Some(_) if state.is_revoked(id) => Err(format!("token {id} was revoked")),
+            Some(_) if has_expired(&state, id, clock::unix_millis()) => {
+                Err(format!("token {id} has expired"))
+            }
             Some(row) if row.role != role => Err(format!(
                 "token {id} is a {} token, not a {role} token",
                 row.role
@@ -344,7 +353,15 @@ pub fn sign_with(
         address: Some(member.address),
         token: None,
     };
-    ca.sign(csr, &subject, now, Lifetime(signer.certificate))
+    let floating = floating_ip().filter(|_| member.role == Role::Server);
+    let lifetime = Lifetime(signer.certificate);
+    ca.sign_with_address(csr, &subject, floating, now, lifetime)
+}
+
+/// The floating IP address of this host's site. Each server may come to hold it, so their certificates name it.
+#[must_use]
+pub fn floating_ip() -> Option<IpAddr> {
+    Some(of_this_host().ok()?.floating_ip?.into())
 }
 
 /// Signs this server's own certificate with its copy of the CA (T5).

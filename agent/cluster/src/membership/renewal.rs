@@ -99,8 +99,10 @@ impl Renewal {
         let state = self.store.state();
         let address = self.node.address;
         let row = state.member(self.node.id);
-        if row.is_some_and(|row| row.address == address)
-            && !addresses_of_pem(&self.credentials.certificate)?.contains(&address)
+        let named = addresses_of_pem(&self.credentials.certificate)?;
+        let floating = authority::floating_ip().filter(|_| self.credentials.server.is_some());
+        if row.is_some_and(|row| row.address == address) && !named.contains(&address)
+            || floating.is_some_and(|floating| !named.contains(&floating))
         {
             return Ok(None);
         }

@@ -1,4 +1,4 @@
-//! Creates, checks and revokes viewer and deployer tokens. Only servers have their records.
+//! Creates, checks and revokes viewer, deployer and maintainer tokens. Only servers have their records.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use swarmer_plan::access::{
     RESTRICTED_TOKENS, RestrictedTokenRow, TokenRefusal, restricted_token, restricted_tokens,
     tokens_to_delete,
 };
-use swarmer_plan::versions::OLDEST_MEMBER;
+use swarmer_plan::versions::{OLDEST_MEMBER, TEAM_FEATURES_SINCE};
 use swarmer_runtime::pki::RestrictedToken;
 use swarmer_runtime::task::clock;
 
@@ -59,7 +59,12 @@ pub async fn create(
             "its description must be one line of at most {MAX_DESCRIPTION} bytes"
         )));
     }
-    let finished = upgrade::require_finished(store, Requester::Operator(by), &OLDEST_MEMBER).await;
+    let since = if grant.is_known_to_0_7() {
+        OLDEST_MEMBER
+    } else {
+        TEAM_FEATURES_SINCE
+    };
+    let finished = upgrade::require_finished(store, Requester::Operator(by), &since).await;
     finished.map_err(|error| match error {
         UpgradeError::Store(error) => error.into(),
         other => refused(other.to_string()),
@@ -81,7 +86,7 @@ pub async fn create(
         verifier: token.verifier(),
     };
     put(store, token.id(), Some(&row)).await?;
-    add_event(store, by, token.id(), grant, "created").await;
+    add_event(store, by, token.id(), &row.grant, "created").await;
     Ok((token, row))
 }
 
@@ -98,7 +103,7 @@ pub async fn revoke(
     if !row.revoked {
         row.revoked = true;
         put(store, id, Some(&row)).await?;
-        add_event(store, by, id, row.grant, "revoked").await;
+        add_event(store, by, id, &row.grant, "revoked").await;
     }
     Ok(Some(row))
 }
@@ -113,7 +118,7 @@ async fn put(
     Ok(())
 }
 
-async fn add_event(store: &Store, by: Operator, id: TokenId, grant: Grant, what: &str) {
+async fn add_event(store: &Store, by: Operator, id: TokenId, grant: &Grant, what: &str) {
     let what = format!("token {id} ({grant}) was {what}");
     let event = NewEvent::new(Subject::Cluster, what, "");
     store.add_event(Requester::Operator(by), event).await;

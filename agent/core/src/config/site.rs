@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use ipnet::IpNet;
+use ipnet::{IpNet, Ipv4Net};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde_json::{Map, Value, json};
 
@@ -12,6 +12,7 @@ use super::field::Field;
 use super::key::{Key, list, section, text};
 use super::secret::Secret;
 use super::section::{Section as _, file_schema, parse_file, section};
+use super::swarmer_yaml::values::address_pool;
 use super::yaml;
 
 /// The characters that a URL, systemd's environment files and apt's configuration all read literally.
@@ -33,6 +34,8 @@ section! {
         pub registry_mirrors: Vec<String> = one_or_more(mirror),
         /// An unused IPv4 address in the servers' network, which a healthy server always holds.
         pub floating_ip: Option<Ipv4Addr> = floating_ip().optional(),
+        /// The network from which a new cluster takes the addresses of its overlay networks, like `10.228.0.0/14`.
+        pub address_pool: Option<Ipv4Net> = address_pool().optional(),
     }
 }
 
@@ -119,6 +122,7 @@ impl Site {
             "time_servers": self.time_servers,
             "registry_mirrors": self.registry_mirrors,
             "floating_ip": self.floating_ip,
+            "address_pool": self.address_pool,
         }))
     }
 
@@ -129,6 +133,31 @@ impl Site {
         let keys = document.as_object().into_iter().flat_map(Map::keys);
         let keys: Vec<&str> = keys.map(String::as_str).collect();
         format!("the site settings [{}]", keys.join(", "))
+    }
+
+    /// One line for each setting, with its value. The proxy's password is left out.
+    #[must_use]
+    pub fn summary(&self) -> Vec<String> {
+        let count = self.ca_certificates.len();
+        let listed = |values: &[String]| (!values.is_empty()).then(|| values.join(", "));
+        let values = [
+            ("proxy", self.proxy.as_ref().map(|proxy| proxy.url.clone())),
+            ("ca_certificates", (count > 0).then(|| count.to_string())),
+            ("time_servers", listed(&self.time_servers)),
+            ("registry_mirrors", listed(&self.registry_mirrors)),
+            (
+                "floating_ip",
+                self.floating_ip.map(|address| address.to_string()),
+            ),
+            (
+                "address_pool",
+                self.address_pool.map(|pool| pool.to_string()),
+            ),
+        ];
+        let lines = values.into_iter();
+        lines
+            .filter_map(|(key, value)| Some(format!("{key}: {}", value?)))
+            .collect()
     }
 
     /// [`Self::to_json`] as the text of `site.yaml`.

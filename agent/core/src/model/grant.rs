@@ -2,82 +2,154 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 /// Docker refuses longer service names, and a service's name begins with the name of its stack.
 const MAX_STACK_NAME: usize = 63;
+const MAX_STACKS: usize = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum RestrictedRole {
+    /// Reads the status, services, history and logs.
     Viewer,
+    /// Deploys and reads its stacks, or the previews of a pattern such as `shop-pr-*`.
     Deployer,
+    /// A deployer who also restarts, stops, starts and scales services, and backs up volumes.
+    Maintainer,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "Stored", into = "Stored")]
+pub struct Grant {
+    role: RestrictedRole,
+    /// Empty for a viewer of the whole cluster.
+    stacks: Arc<[String]>,
+}
+
+/// Version 0.7.0 cannot read `Stacks`, so such a token grants nothing there.
+#[derive(Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Grant {
-    /// Reads the status, services, history and logs of the whole cluster.
+enum Stored {
     Viewer,
-    /// Deploys and reads one stack, or the previews of a pattern such as `shop-pr-*`.
-    Deployer(StackName),
+    Deployer(String),
+    Stacks(RestrictedRole, Vec<String>),
 }
-
-/// The name of a deployer's stack. It is stored inline, so that the type that identifies a caller can be `Copy`.
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
-pub struct StackName([u8; MAX_STACK_NAME]);
 
 impl Grant {
-    /// A deployer requires a stack, and a viewer must have none.
-    pub fn new(role: RestrictedRole, stack: Option<&str>) -> Result<Self, String> {
-        match (role, stack) {
-            (RestrictedRole::Viewer, None) => Ok(Self::Viewer),
-            (RestrictedRole::Deployer, Some(stack)) => stack.parse().map(Self::Deployer),
-            (RestrictedRole::Viewer, Some(_)) => {
-                Err("a viewer token cannot be limited to a stack: it sees all stacks".to_owned())
-            }
-            (RestrictedRole::Deployer, None) => {
-                Err("a deployer token requires a stack: add --stack NAME".to_owned())
-            }
+    /// Only a viewer may have no stacks, and then sees all.
+    pub fn new(role: RestrictedRole, stacks: &[impl AsRef<str>]) -> Result<Self, String> {
+        let mut stacks: Vec<String> = stacks.iter().map(|name| name.as_ref().into()).collect();
+        stacks.sort();
+        stacks.dedup();
+        stacks.iter().try_for_each(|name| check_stack_name(name))?;
+        let may_have_pattern = role == RestrictedRole::Deployer && stacks.len() == 1;
+        if stacks.is_empty() && role != RestrictedRole::Viewer {
+            Err(format!("a {role} token requires a stack: add --stack NAME"))
+        } else if stacks.len() > MAX_STACKS {
+            Err(format!("a token can have at most {MAX_STACKS} stacks"))
+        } else if stacks.iter().any(|name| name.ends_with('*')) && !may_have_pattern {
+            Err("only a deployer token can have a pattern, and it then has no other stack".into())
+        } else {
+            let stacks = stacks.into();
+            Ok(Self { role, stacks })
         }
     }
 
     #[must_use]
     pub fn role(&self) -> RestrictedRole {
-        match self {
-            Self::Viewer => RestrictedRole::Viewer,
-            Self::Deployer(_) => RestrictedRole::Deployer,
+        self.role
+    }
+
+    /// The stacks to which the token is limited, or `None` if it sees the whole cluster.
+    #[must_use]
+    pub fn stacks(&self) -> Option<&[String]> {
+        (!self.stacks.is_empty()).then_some(&self.stacks)
+    }
+
+    /// The stacks as the API lists them.
+    #[must_use]
+    pub fn stack_list(&self) -> Option<String> {
+        self.stacks().map(|stacks| stacks.join(","))
+    }
+
+    /// Names the stacks in a sentence, as in `the stack shop`.
+    #[must_use]
+    pub fn describe_stacks(&self) -> String {
+        match &*self.stacks {
+            [] => "all stacks".to_owned(),
+            [only] => format!("the stack {only}"),
+            several => format!("the stacks {}", several.join(", ")),
         }
     }
 
     #[must_use]
-    pub fn stack(&self) -> Option<&str> {
-        match self {
-            Self::Viewer => None,
-            Self::Deployer(stack) => Some(stack.as_str()),
-        }
+    pub fn may_deploy(&self) -> bool {
+        self.role != RestrictedRole::Viewer
     }
 
     #[must_use]
     pub fn pattern(&self) -> Option<&str> {
-        self.stack().filter(|name| name.ends_with('*'))
+        let first = self.stacks.first().map(String::as_str);
+        first.filter(|name| name.ends_with('*'))
     }
 
     /// Whether the holder may see an object of this stack. `None` is an object outside all stacks. This function does
     /// not match a pattern against its preview stacks.
     #[must_use]
     pub fn sees_stack(&self, stack: Option<&str>) -> bool {
-        self.stack().is_none_or(|own| stack == Some(own))
+        self.stacks.is_empty() || self.stacks.iter().any(|own| stack == Some(own))
+    }
+
+    /// Whether version 0.7.0 knows this kind of token.
+    #[must_use]
+    pub fn is_known_to_0_7(&self) -> bool {
+        !matches!(self.clone().into(), Stored::Stacks(..))
+    }
+}
+
+/// Accepts the name of a stack, or a pattern.
+pub fn check_stack_name(text: &str) -> Result<(), String> {
+    let name = text.strip_suffix("-*").unwrap_or(text);
+    let is_valid = text.len() <= MAX_STACK_NAME
+        && name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_');
+    is_valid.then_some(()).ok_or_else(|| format!(
+        "{text:?} is not a valid stack name: use up to {MAX_STACK_NAME} letters, digits, '-' and '_', and begin with a letter or digit. A pattern ends in -*"
+    ))
+}
+
+impl TryFrom<Stored> for Grant {
+    type Error = String;
+    fn try_from(stored: Stored) -> Result<Self, String> {
+        let (role, stacks) = match stored {
+            Stored::Viewer => (RestrictedRole::Viewer, Vec::new()),
+            Stored::Deployer(stack) => (RestrictedRole::Deployer, vec![stack]),
+            Stored::Stacks(role, stacks) => (role, stacks),
+        };
+        Self::new(role, &stacks)
+    }
+}
+
+impl From<Grant> for Stored {
+    fn from(grant: Grant) -> Self {
+        match (grant.role, &*grant.stacks) {
+            (RestrictedRole::Viewer, []) => Self::Viewer,
+            (RestrictedRole::Deployer, [only]) => Self::Deployer(only.clone()),
+            (role, stacks) => Self::Stacks(role, stacks.to_vec()),
+        }
     }
 }
 
 impl fmt::Display for Grant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Viewer => f.write_str("viewer"),
-            Self::Deployer(stack) => write!(f, "deployer of {stack}"),
+        match self.stack_list() {
+            Some(stacks) => write!(f, "{} of {stacks}", self.role),
+            None => self.role.fmt(f),
         }
     }
 }
@@ -88,6 +160,7 @@ impl RestrictedRole {
         match self {
             Self::Viewer => "viewer",
             Self::Deployer => "deployer",
+            Self::Maintainer => "maintainer",
         }
     }
 }
@@ -104,90 +177,58 @@ impl FromStr for RestrictedRole {
         match text {
             "viewer" => Ok(Self::Viewer),
             "deployer" => Ok(Self::Deployer),
+            "maintainer" => Ok(Self::Maintainer),
             _ => Err(format!(
-                "unknown role {text:?}: expected viewer or deployer"
+                "unknown role {text:?}: expected viewer, deployer or maintainer"
             )),
         }
     }
 }
 
-impl StackName {
-    #[must_use]
-    pub fn as_str(&self) -> &str {
-        let name = self.0.split(|byte| *byte == 0).next().unwrap_or_default();
-        std::str::from_utf8(name).unwrap_or_default()
-    }
-}
-
-impl FromStr for StackName {
-    type Err = String;
-    fn from_str(text: &str) -> Result<Self, String> {
-        let is_valid = text.starts_with(|c: char| c.is_ascii_alphanumeric())
-            && text
-                .strip_suffix("-*")
-                .unwrap_or(text)
-                .chars()
-                .all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_');
-        let mut name = [0; MAX_STACK_NAME];
-        match name.get_mut(..text.len()).filter(|_| is_valid) {
-            Some(start) => start.copy_from_slice(text.as_bytes()),
-            None => {
-                return Err(format!(
-                    "{text:?} is not a valid stack name: use up to {MAX_STACK_NAME} letters, digits, '-' and '_', and begin with a letter or digit. A pattern ends in -*"
-                ));
-            }
-        }
-        Ok(Self(name))
-    }
-}
-
-impl TryFrom<String> for StackName {
-    type Error = String;
-    fn try_from(text: String) -> Result<Self, String> {
-        text.parse()
-    }
-}
-
-impl From<StackName> for String {
-    fn from(name: StackName) -> Self {
-        name.as_str().to_owned()
-    }
-}
-
-impl fmt::Display for StackName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
-    }
-}
-
-impl fmt::Debug for StackName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(self.as_str(), f)
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use super::RestrictedRole::{Deployer, Maintainer, Viewer};
     use super::*;
 
     #[test]
-    fn a_deployer_sees_only_the_stack_with_exactly_its_name() {
-        let deployer = Grant::new(RestrictedRole::Deployer, Some("shop")).unwrap();
-        assert!(deployer.sees_stack(Some("shop")));
-        for other in [Some("shop_eu"), Some("sho"), Some("Shop"), Some(""), None] {
-            assert!(!deployer.sees_stack(other), "{other:?}");
-            assert!(Grant::Viewer.sees_stack(other), "{other:?}");
+    fn a_token_sees_only_the_stacks_with_exactly_its_names() {
+        let everything = Grant::new(Viewer, &[""; 0]).unwrap();
+        for role in [Viewer, Deployer, Maintainer] {
+            let grant = Grant::new(role, &["wiki", "shop"]).unwrap();
+            assert!(grant.sees_stack(Some("shop")) && grant.sees_stack(Some("wiki")));
+            for other in [Some("shop_eu"), Some("sho"), Some("Shop"), Some(""), None] {
+                assert!(!grant.sees_stack(other), "{other:?}");
+                assert!(everything.sees_stack(other), "{other:?}");
+            }
         }
     }
 
     #[test]
-    fn only_a_deployer_has_a_stack_and_its_name_is_checked() {
-        assert!(Grant::new(RestrictedRole::Viewer, Some("shop")).is_err());
-        assert!(Grant::new(RestrictedRole::Deployer, None).is_err());
-        for name in ["", "*", "shop/", "a b", "_a", "lab:prod", &"a".repeat(64)] {
-            assert!(name.parse::<StackName>().is_err(), "{name}");
+    fn the_names_of_a_token_are_checked() {
+        for name in ["", "*", "-*", "shop/", "a b", "_a", "a:b", &"a".repeat(64)] {
+            assert!(Grant::new(Deployer, &[name]).is_err(), "{name}");
         }
-        let longest = "a".repeat(63);
-        assert_eq!(longest.parse::<StackName>().unwrap().as_str(), longest);
+        assert!(Grant::new(Deployer, &["a".repeat(63)]).is_ok());
+        assert!(Grant::new(Maintainer, &[""; 0]).is_err());
+        assert!(Grant::new(Maintainer, &["shop-pr-*"]).is_err());
+        assert!(Grant::new(Deployer, &["shop", "shop-pr-*"]).is_err());
+    }
+
+    #[test]
+    fn only_new_kinds_of_tokens_are_stored_in_the_new_form() {
+        for (role, stacks, stored) in [
+            (Viewer, &[][..], r#""viewer""#),
+            (Deployer, &["shop"], r#"{"deployer":"shop"}"#),
+            (Viewer, &["shop"], r#"{"stacks":["viewer",["shop"]]}"#),
+            (
+                Maintainer,
+                &["a", "b"],
+                r#"{"stacks":["maintainer",["a","b"]]}"#,
+            ),
+        ] {
+            let grant = Grant::new(role, stacks).unwrap();
+            assert_eq!(serde_json::to_string(&grant).unwrap(), stored);
+            assert_eq!(serde_json::from_str::<Grant>(stored).unwrap(), grant);
+        }
     }
 }

@@ -14,6 +14,9 @@ use crate::model::duration;
 /// interrupts all sites during an upgrade.
 pub const FORMAT: Version = Version::new(0, 4, 0);
 
+/// The ID and the name of the web UI's site. Its tasks are the agents of the servers.
+pub const UI_SITE: &str = "swarmer-ui";
+
 /// One port of a service. A service whose host names lead to several ports has one site for each port.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, remote = "Self")]

@@ -31,7 +31,7 @@ impl Via {
 }
 
 /// Who sent a request. The listener decides that, never the request's content.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
     /// The role that a certificate or a token proved.
     pub role: Option<Role>,
@@ -39,7 +39,7 @@ pub struct Caller {
     pub node: Option<NodeId>,
     /// The token that the caller has sent, or with which an operator has logged in.
     pub token: Option<TokenId>,
-    /// What a viewer's or deployer's token grants. Such a caller has no `role`.
+    /// What a restricted token grants. Such a caller has no `role`.
     pub grant: Option<Grant>,
     /// Why the caller's token was not accepted.
     pub refused: Option<TokenRefusal>,
@@ -98,7 +98,7 @@ impl Caller {
         }
     }
 
-    /// A TLS client with a valid viewer or deployer token.
+    /// A TLS client with a valid restricted token.
     #[must_use]
     pub fn restricted(grant: Grant, token: TokenId) -> Self {
         Self {
@@ -108,9 +108,16 @@ impl Caller {
         }
     }
 
+    /// The stacks to which the caller's token is limited.
     #[must_use]
-    pub fn deployer_stack(&self) -> Option<&str> {
-        self.grant.as_ref()?.stack()
+    pub fn stacks(&self) -> Option<&[String]> {
+        self.grant.as_ref()?.stacks()
+    }
+
+    /// Whether the rules for deployers apply to the caller's deploys, as they do to a maintainer's.
+    #[must_use]
+    pub fn is_deployer(&self) -> bool {
+        self.grant.as_ref().is_some_and(Grant::may_deploy)
     }
 
     /// The pattern of stack names, if the caller has a deployer token for previews.
@@ -125,11 +132,17 @@ impl Caller {
         match (access, self.via) {
             (Access::Anyone, _) => true,
             (_, Via::Elsewhere | Via::Container(ContainerAccess::Off)) => false,
-            (_, Via::Container(ContainerAccess::Read)) if !matches!(method, "GET" | "HEAD") => {
+            (_, Via::Container(ContainerAccess::Read | ContainerAccess::Catalog))
+                if !matches!(method, "GET" | "HEAD") =>
+            {
                 false
             }
-            (Access::Api, Via::Host | Via::Container(_) | Via::Socket | Via::Rpc) => true,
-            (Access::Api, Via::Tls) => self.role.is_some(),
+            (Access::Keys, Via::Container(ContainerAccess::Catalog)) => false,
+            (
+                Access::Api | Access::Keys,
+                Via::Host | Via::Container(_) | Via::Socket | Via::Rpc,
+            ) => true,
+            (Access::Api | Access::Keys, Via::Tls) => self.role.is_some(),
             // Never on plain HTTP and never for another node, whatever its role.
             (Access::Operator, Via::Host | Via::Container(_) | Via::Rpc) => false,
             (Access::Operator, Via::Tls | Via::Socket) => self.role == Some(Role::Operator),
@@ -167,6 +180,8 @@ pub enum Access {
     Anyone,
     /// Programs on this host, containers as configured, members and operators.
     Api,
+    /// Like [`Self::Api`], but without the containers that may read only the catalog.
+    Keys,
     /// Programs on this host, containers as configured, and operators.
     ThisAgent,
     /// Operators: their certificate or token on the TLS port, or root on this host.

@@ -10,6 +10,7 @@ use ring::digest::{SHA256, digest};
 
 use swarmer_core::model::TokenId;
 use swarmer_core::state::State;
+use swarmer_plan::access::join_tokens::has_expired;
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::clock;
 
@@ -68,10 +69,11 @@ impl Logins {
     }
 
     /// Returns the operator who requested this login token, with `Some(None)` for root. Returns `None` if the login
-    /// token is unknown or expired, or the operator's own token was revoked.
+    /// token is unknown or expired, or the operator's own token has ended.
     pub(crate) fn operator(&self, token: &str, state: &State) -> Option<Option<TokenId>> {
         let by = self.find(Kind::Token, token)?;
-        by.is_none_or(|id| !state.is_revoked(id)).then_some(by)
+        let has_ended = |id| state.is_revoked(id) || has_expired(state, id, clock::unix_millis());
+        (!by.is_some_and(has_ended)).then_some(by)
     }
 }
 

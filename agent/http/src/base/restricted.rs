@@ -1,4 +1,4 @@
-//! Limits what viewers and deployers read: every JSON response to their GET requests is masked here.
+//! Limits what the holders of restricted tokens read: every JSON response to their GET requests is masked here.
 
 use axum::body::to_bytes;
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
@@ -19,7 +19,7 @@ pub(crate) fn check_query(request: &Request) -> Result<(), Problem> {
     let mut names = REVEALING_PARAMETERS.iter();
     match names.find(|name| request.query.has(name)) {
         Some(name) => Err(Problem::Denied(format!(
-            "Permission denied: viewer and deployer tokens cannot use the parameter {name}"
+            "Permission denied: this token cannot use the parameter {name}"
         ))),
         None => Ok(()),
     }

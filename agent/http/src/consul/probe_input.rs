@@ -126,7 +126,7 @@ mod tests {
         let operator = Caller::tls(Some((Role::Operator, None)));
         let node = NodeId::from_u128(1);
         for body in COMMANDS {
-            for caller in [Caller::socket(), operator] {
+            for caller in [Caller::socket(), operator.clone()] {
                 assert!(parse(body, &caller).is_ok(), "{body}");
             }
             for caller in [

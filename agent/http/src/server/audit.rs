@@ -27,7 +27,7 @@ pub(super) fn begin(
 }
 
 fn role(caller: &Caller) -> ActorRole {
-    match (caller.via, caller.role, caller.grant) {
+    match (caller.via, caller.role, &caller.grant) {
         (Via::Socket, ..) => ActorRole::Root,
         (_, _, Some(grant)) => grant.role().into(),
         (_, Some(role), _) => role.into(),

@@ -21,8 +21,9 @@ use rustls::pki_types::CertificateDer;
 use swarmer_cluster::membership::restricted_tokens;
 use swarmer_core::model::{NodeId, Role, TokenId};
 use swarmer_plan::access::TokenRefusal;
+use swarmer_plan::access::join_tokens::has_expired;
 use swarmer_runtime::pki::{PeerIdentity, RestrictedToken, Token};
-use swarmer_runtime::task::{ConnectionLimits, Place, Shutdown};
+use swarmer_runtime::task::{ConnectionLimits, ListenerSet, Place, Shutdown, clock};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::task::JoinSet;
@@ -107,18 +108,19 @@ pub fn serve_plain(
                 drop::<Place>(place);
             }
         };
-        run(listener, shutdown, admit, serve).await;
+        run(ListenerSet::from(listener), shutdown, admit, serve).await;
     })
 }
 
 /// HTTP over TLS, for members, operators, and clients with a token.
 #[must_use]
 pub fn serve_tls(
-    listener: TcpListener,
+    listener: impl Into<ListenerSet>,
     tls: Tls,
     server: Arc<Server>,
     shutdown: Shutdown,
 ) -> BoxFuture<'static, ()> {
+    let listener = listener.into();
     Box::pin(async move {
         let limits = ConnectionLimits::new(KNOWN, (UNKNOWN, UNKNOWN_PER_ADDRESS));
         let stop = shutdown.clone();
@@ -163,6 +165,7 @@ async fn tls_connection(
     });
     let caller = |request: &Request<Incoming>| {
         let token = token(request.headers()).map(str::to_owned);
+        let known = known.clone();
         async move {
             match (known, token) {
                 (Some(known), _) => known,
@@ -226,11 +229,18 @@ async fn with_token(token: String, tls: &Tls, api: &Api) -> Caller {
     }
 }
 
-/// A caller without a role. If the token that it presented or logged in with was revoked, its errors report that.
+/// A caller without a role. If the token that it presented or logged in with has ended, its errors report that.
 fn stranger(token: Option<TokenId>, api: &Api) -> Caller {
-    let revoked = token.filter(|id| api.store().state().is_revoked(*id));
+    let state = api.store().state();
+    let refusal = |id| {
+        if state.is_revoked(id) {
+            Some(TokenRefusal::Revoked)
+        } else {
+            has_expired(&state, id, clock::unix_millis()).then_some(TokenRefusal::Expired)
+        }
+    };
     Caller {
-        refused: revoked.map(|_| TokenRefusal::Revoked),
+        refused: token.and_then(refusal),
         ..Caller::tls(None)
     }
 }
@@ -289,7 +299,7 @@ trait Accept: Send + Sync {
     fn next(&self) -> impl Future<Output = io::Result<(Self::Stream, IpAddr)>> + Send;
 }
 
-impl Accept for TcpListener {
+impl Accept for ListenerSet {
     type Stream = TcpStream;
     async fn next(&self) -> io::Result<(TcpStream, IpAddr)> {
         let (stream, client) = self.accept().await?;

@@ -21,7 +21,7 @@ use swarmer_http::server::origin::ContainerPolicy;
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::pki::{ALPN_JOIN, ALPN_RPC, CertStore, PkiError, tls};
 use swarmer_runtime::rpc::{self, PickConfig};
-use swarmer_runtime::task::{Shutdown, Tasks};
+use swarmer_runtime::task::{ListenerSet, Shutdown, Tasks};
 use tokio::net::TcpListener;
 
 use super::dns_config::dns_config;
@@ -74,13 +74,14 @@ pub(super) struct Agent {
 impl Agent {
     /// Starts everything that works without a cluster. What is returned beside the agent is served
     /// once the node is a member.
-    pub(super) async fn start(config: Config) -> Result<(Self, MemberListeners), AgentError> {
+    pub(super) async fn start(mut config: Config) -> Result<(Self, MemberListeners), AgentError> {
         let token = join_token::from_config(&config)?;
         let systemd = Manager::from_environment();
         let network = &config.admin_network;
         systemd.status(&format!("waiting for an IP address in {network}"));
         let address = address::wait_for(network).await?;
         let disk = DataDir::open(config.data_dir.clone())?;
+        super::firewall_setup::choose(&mut config, address).await;
         let node = Arc::new(local_node::load(&config, &disk, address)?);
         let sources = join::sources(&config)?;
         tracing::info!(
@@ -157,7 +158,7 @@ impl Agent {
         Ok((agent, listeners.member))
     }
 
-    fn serve_rpc(&self, listener: TcpListener) -> Result<(), AgentError> {
+    fn serve_rpc(&self, listener: ListenerSet) -> Result<(), AgentError> {
         let shutdown = self.tasks.shutdown().clone();
         let serving = rpc::serve(
             listener,

@@ -18,6 +18,7 @@ use swarmer_plan::proxy::Task;
 use swarmer_plan::spec::swarm::EngineRole;
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::pki::{Validity, tls};
+use swarmer_runtime::site::of_this_host;
 use swarmer_runtime::task::clock;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -29,7 +30,7 @@ use super::registry_setup::registry_names;
 use super::volume_setup;
 use crate::deploys::{self, Deploys, Finisher};
 use crate::docker::services::UsageReader;
-use crate::docker::{Admit, Containers, EngineProxy, LocalEngine, trust};
+use crate::docker::{Admit, Containers, EngineProxy, LocalEngine, audit_names, trust};
 use crate::exits::report_causes;
 use crate::jobs::{Runner, Scheduler};
 use crate::machine::systemd::machine_is_stopping;
@@ -39,6 +40,7 @@ use crate::rpc_server::inventory::InventoryServer;
 use crate::service_health::FailureReporter;
 use crate::services::checks;
 use crate::services::registrator::{RegistratorLoop, Tasks};
+use crate::site::container_ca;
 use crate::swarm::activity::SwarmActivity;
 use crate::swarm::copies::{CopyLoop, transfer};
 use crate::swarm::{
@@ -112,6 +114,10 @@ pub(super) fn swarm(joined: &Joined<'_>) -> Option<watch::Receiver<SwarmStatus>>
             },
         }
     });
+    let certificates = of_this_host().map(|site| site.ca_certificates);
+    if let Err(error) = container_ca::write(&certificates.unwrap_or_default()) {
+        tracing::warn!(%error, "cannot write the site's CA certificates for containers");
+    }
     let (swarm, status) = SwarmLoop::new(
         &agent.node,
         Arc::clone(&agent.store),
@@ -341,6 +347,11 @@ pub(super) fn engine_proxy(joined: &Joined<'_>, listener: TcpListener) -> Result
         agent.config.docker.socket.clone(),
         Arc::clone(&agent.engine.additions),
         Arc::clone(agent.api.audit()),
+        audit_names(
+            Arc::clone(&agent.engine),
+            Arc::clone(&agent.store),
+            &agent.tasks,
+        ),
     );
     let serving = proxy.run(listener, agent.tasks.shutdown().clone());
     agent.tasks.critical("engine proxy", serving);

@@ -1,9 +1,9 @@
 //! Starts the members-only firewall, or removes it if the configuration has turned it off.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use swarmer_core::config::Config;
-use swarmer_plan::facts;
 use swarmer_plan::network::firewall::Rules;
 use swarmer_plan::node_checks::public_address;
 use swarmer_runtime::task::Chain;
@@ -13,14 +13,25 @@ use crate::firewall::{self, Firewall};
 
 /// Runs before the agent listens on any port, and before it waits for its address.
 pub(super) async fn prepare(config: &Config) {
-    let prepared = if config.firewall.enabled {
-        firewall::load_saved(&config.data_dir).await
-    } else if firewall::was_enabled(&config.data_dir) {
-        firewall::remove(&config.data_dir).await
-    } else {
-        Ok(())
-    };
-    if let Err(error) = prepared {
+    if !config.firewall.is_declined
+        && let Err(error) = firewall::load_saved(&config.data_dir).await
+    {
+        tracing::warn!("firewall: {}", Chain(&error));
+    }
+}
+
+/// Turns the firewall on for a node with a public address, unless its configuration declines it.
+pub(super) async fn choose(config: &mut Config, own: IpAddr) {
+    let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
+    let addresses = interfaces
+        .iter()
+        .map(|interface| (interface.name.as_str(), interface.ip()));
+    let settings = &mut config.firewall;
+    settings.enabled |= !settings.is_declined && public_address(own, addresses).is_some();
+    if !settings.enabled
+        && firewall::was_enabled(&config.data_dir)
+        && let Err(error) = firewall::remove(&config.data_dir).await
+    {
         tracing::warn!("firewall: {}", Chain(&error));
     }
 }
@@ -35,7 +46,6 @@ pub(super) fn start(agent: &Agent) {
     }
     let _ = agent.api.parts().firewall.set(config.firewall.clone());
     if !config.firewall.enabled {
-        report_unprotected_address(agent);
         return;
     }
     let rules = Rules {
@@ -57,16 +67,4 @@ pub(super) fn start(agent: &Agent) {
     };
     let running = firewall.run(agent.tasks.shutdown());
     agent.tasks.critical("firewall", running);
-}
-
-fn report_unprotected_address(agent: &Agent) {
-    let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
-    let addresses = interfaces
-        .iter()
-        .map(|interface| (interface.name.as_str(), interface.ip()));
-    if !agent.config.firewall.is_declined
-        && let Some(address) = public_address(agent.node.address, addresses)
-    {
-        (agent.report).set(facts::UNPROTECTED_ADDRESS, address.to_string());
-    }
 }

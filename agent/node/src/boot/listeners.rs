@@ -6,12 +6,15 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use socket2::SockRef;
 use swarmer_cluster::local_node::LocalNode;
 use swarmer_core::config::Config;
+use swarmer_core::model::Role;
+use swarmer_runtime::site::of_this_host;
+use swarmer_runtime::task::ListenerSet;
 use tokio::net::{TcpListener, TcpSocket};
 
 use super::error::AgentError;
 
 pub(super) struct Listeners {
-    pub(super) rpc: TcpListener,
+    pub(super) rpc: ListenerSet,
     /// Plain HTTP.
     pub(super) http: Vec<TcpListener>,
     pub(super) member: MemberListeners,
@@ -19,8 +22,8 @@ pub(super) struct Listeners {
 
 /// These ports are bound from the start, but served only once the node is a member.
 pub(super) struct MemberListeners {
-    pub(super) https: TcpListener,
-    pub(super) registry: Option<TcpListener>,
+    pub(super) https: ListenerSet,
+    pub(super) registry: Option<ListenerSet>,
     pub(super) docker: Option<TcpListener>,
 }
 
@@ -41,6 +44,19 @@ pub(super) async fn bind(
     };
     let address = node.address;
     let ports = node.ports;
+    let floating = of_this_host().ok().and_then(|site| site.floating_ip);
+    let floating = floating.filter(|_| node.role == Role::Server);
+    // The CLI and CI reach these ports through the floating address too.
+    let listen_for_clients = async |what: &'static str, port: u16| {
+        let mut listeners = vec![listen(what, address, port).await?];
+        match floating.map(|floating| bind_in_advance((floating, port).into())) {
+            Some(Err(error)) => {
+                tracing::warn!(%error, "cannot serve {what} on the floating IP address")
+            }
+            bound => listeners.extend(bound.and_then(Result::ok)),
+        }
+        Ok::<_, AgentError>(ListenerSet(listeners))
+    };
     let mut http = Vec::new();
     // Plain HTTP stays on the host: it uses loopback, or the admin address if that is a loopback address.
     let plain = if address.is_loopback() {
@@ -58,7 +74,7 @@ pub(super) async fn bind(
         })?);
     }
     let registry = if config.registry.enabled {
-        Some(listen("the registry", address, ports.registry).await?)
+        Some(listen_for_clients("the registry", ports.registry).await?)
     } else {
         None
     };
@@ -68,10 +84,10 @@ pub(super) async fn bind(
         None
     };
     Ok(Listeners {
-        rpc: listen("RPC", address, ports.rpc).await?,
+        rpc: listen_for_clients("RPC", ports.rpc).await?,
         http,
         member: MemberListeners {
-            https: listen("HTTPS", address, ports.https).await?,
+            https: listen_for_clients("HTTPS", ports.https).await?,
             registry,
             docker,
         },

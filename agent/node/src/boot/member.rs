@@ -18,8 +18,8 @@ use swarmer_plan::facts;
 use swarmer_plan::site::SITE_REPORT;
 use swarmer_runtime::pki::{FrontCertificate, tls};
 use swarmer_runtime::site::of_this_host;
+use swarmer_runtime::task::ListenerSet;
 use swarmer_runtime::task::clock;
-use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use super::agent::Agent;
@@ -278,7 +278,7 @@ fn watch_floating_ip(agent: &Agent) {
     agent.tasks.spawn("floating IP", watcher.run(shutdown));
 }
 
-fn serve_https(joined: &Joined<'_>, listener: TcpListener) -> Result<(), AgentError> {
+fn serve_https(joined: &Joined<'_>, listener: ListenerSet) -> Result<(), AgentError> {
     let agent = joined.agent;
     let certificates = joined.certificates();
     let certificate = Arc::new(move |chain: &[CertificateDer<'_>]| {

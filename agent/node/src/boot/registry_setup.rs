@@ -9,7 +9,7 @@ use swarmer_core::config::Storage;
 use swarmer_core::model::Role;
 use swarmer_runtime::disk::read_secret;
 use swarmer_runtime::pki::{FrontCertificate, PkiError, RestrictedToken, tls};
-use tokio::net::TcpListener;
+use swarmer_runtime::task::ListenerSet;
 
 use super::docker_setup::manager;
 use super::error::AgentError;
@@ -21,7 +21,7 @@ use crate::registry::{
 };
 
 /// Serves the registry's port: a server stores images, a worker asks the servers.
-pub(super) fn start(joined: &Joined<'_>, listener: TcpListener) -> Result<(), AgentError> {
+pub(super) fn start(joined: &Joined<'_>, listener: ListenerSet) -> Result<(), AgentError> {
     let agent = joined.agent;
     let shutdown = joined.agent.tasks.shutdown();
     let certificates = &agent.certificates;

@@ -3,6 +3,7 @@
 //! Invariants: before anything is written to the Swarm, two servers have the deploy's content on their disks; and
 //! before each service is written or removed, this server is still the executor of the newest deploy (D1).
 
+mod additions;
 pub mod admission;
 mod backups;
 mod commands;
@@ -14,6 +15,7 @@ mod finisher;
 mod health_output;
 mod image_copies;
 mod job_images;
+mod known_secrets;
 mod logins;
 mod one_off;
 mod overlay;
@@ -149,6 +151,7 @@ pub struct Deploys {
     stored: StoredCopies,
     fetch: Fetch,
     start_copy: OnceLock<StartCopy>,
+    known_secrets: known_secrets::KnownSecrets,
 }
 
 impl Deploys {
@@ -167,6 +170,7 @@ impl Deploys {
             stored,
             fetch,
             start_copy: OnceLock::new(),
+            known_secrets: known_secrets::KnownSecrets::default(),
         })
     }
 

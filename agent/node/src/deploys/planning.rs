@@ -36,6 +36,7 @@ impl Deploys {
         self.store.linearize().await?;
         let Content { stack, options } = content;
         let observation = self.observe(&stack.name).await?;
+        let access_problems = Box::pin(self.add_access(stack, options, &observation)).await;
         let now = clock::unix_millis();
         let (volumes, _) = VOLUMES.read_or_default(&self.store.state())?;
         let (pins, _) = PINS.read_or_default(&self.store.state())?;
@@ -77,6 +78,7 @@ impl Deploys {
         let mut plan = Box::pin(self.engine.plan_stack(stack, options)).await?;
         plan.new_pins = new_pins;
         plan.problems.extend(job_problems);
+        plan.problems.extend(access_problems);
         plan.problems.extend(left_behind);
         plan.problems.extend(image_copies::label_problems(stack));
         jobs::describe(stack, &mut plan, now);

@@ -9,9 +9,11 @@ use swarmer_cluster::store::Store;
 use swarmer_core::state::{RecordError, State};
 use swarmer_plan::access::containers::drop_raw_sockets;
 use swarmer_plan::access::previews::PREVIEWS;
+use swarmer_plan::access::visibility::stack_of;
 use swarmer_plan::deploys::logins::Access;
 use swarmer_plan::deploys::project::PROJECTS;
 use swarmer_plan::membership::returning::is_overdue;
+use swarmer_plan::operations::change_check::ServiceChange;
 use swarmer_plan::policy::{Cluster, ImageCheck, Kind, OWNERS, Object, Owners, Policy, Resource};
 use swarmer_plan::spec::views::SpecView;
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
@@ -82,6 +84,17 @@ impl Deploys {
     ) -> Result<Option<String>, DeployError> {
         let cluster = Box::pin(survey(&self.store, &self.engine)).await?;
         Ok(Policy::new(stack, &cluster).refusal_to_run(service))
+    }
+
+    /// Why a maintainer of its stack may not make this change to the service with this specification.
+    pub async fn refusal_to_maintain(
+        &self,
+        spec: &Value,
+        change: &ServiceChange,
+    ) -> Result<Option<String>, DeployError> {
+        let cluster = Box::pin(survey_swarm(&self.store, &self.engine)).await?;
+        let policy = Policy::new(stack_of(spec).unwrap_or_default(), &cluster);
+        Ok(policy.refusal_to_maintain(SpecView(spec).name(), change))
     }
 
     /// Why the stack's deployer may not inspect this image.

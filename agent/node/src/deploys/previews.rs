@@ -45,9 +45,10 @@ pub async fn check(
             .internal_under(&format!("{PREFIX}{stack}/"))
             .next()
             .is_none()
-        && restricted_tokens(&state)
-            .iter()
-            .all(|(_, row)| row.revoked || row.grant.stack() != Some(stack));
+        && restricted_tokens(&state).iter().all(|(_, row)| {
+            let own = row.grant.stacks().unwrap_or_default();
+            row.revoked || !own.iter().any(|name| name == stack)
+        });
     // Another request of the same push may have claimed the name meanwhile.
     if is_unused || is_own() {
         Ok(())

@@ -5,6 +5,8 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::Value;
+use swarmer_plan::spec::json::{items, string};
+use swarmer_plan::spec::mask::Secrets;
 use swarmer_plan::volumes::start_guard::TaskContainer;
 
 pub(crate) struct ContainerFiles<'a> {
@@ -30,6 +32,13 @@ impl ContainerFiles<'_> {
             .any(|id| self.host_config(&id)["Runtime"] == name)
     }
 
+    /// The name of the container with this ID, or with an ID that begins so.
+    pub(super) fn name(&self, id: &str) -> Option<String> {
+        let id = self.ids().find(|whole| whole.starts_with(id))?;
+        let config = self.read(&id, "config.v2.json");
+        Some(config["Name"].as_str()?.trim_start_matches('/').to_owned())
+    }
+
     fn ids(&self) -> impl Iterator<Item = String> {
         entry_names(&self.root.join("containers"))
     }
@@ -43,6 +52,20 @@ impl ContainerFiles<'_> {
         let bytes = fs::read(self.root.join("containers").join(id).join(name));
         serde_json::from_slice(&bytes.unwrap_or_default()).unwrap_or_default()
     }
+}
+
+/// The secrets of a running container, including its Docker secrets. `inspect` is the output of `docker inspect`.
+pub(super) fn secrets_of(inspect: &Value) -> Secrets {
+    let directory = Path::new(string(&inspect["HostnamePath"])).parent();
+    let config = directory.and_then(|directory| fs::read(directory.join("config.v2.json")).ok());
+    let config: Value = serde_json::from_slice(&config.unwrap_or_default()).unwrap_or_default();
+    let files: Option<Vec<Vec<u8>>> = items(&config["SecretReferences"])
+        .map(|secret| {
+            let mounted = directory?.join("mounts/secrets");
+            fs::read(mounted.join(string(&secret["SecretID"]))).ok()
+        })
+        .collect();
+    Secrets::of_container(inspect, files.as_deref())
 }
 
 /// A directory that cannot be read counts as empty.

@@ -16,11 +16,11 @@ use swarmer_plan::services::checks::Tail;
 use swarmer_plan::services::registrator::signal_number;
 use swarmer_plan::spec::container::Container;
 use swarmer_plan::spec::latency::Latency;
-use swarmer_plan::spec::mask::Secrets;
 use swarmer_plan::spec::swarm::SwarmService;
 use swarmer_runtime::http_client::{Request, escape_path};
 use swarmer_runtime::task::clock;
 
+use super::container_files::secrets_of;
 use super::error::EngineError;
 use super::local::{LocalEngine, bounded};
 use super::read;
@@ -187,7 +187,7 @@ impl Containers for LocalEngine {
     ) -> BoxFuture<'a, Result<Ended, EngineError>> {
         Box::pin(async move {
             let act = "exec";
-            let secrets = Secrets::of_container(
+            let secrets = secrets_of(
                 &self
                     .get(act, &format!("/containers/{}/json", escape_path(container)))
                     .await?,

@@ -4,6 +4,7 @@
 //! To keep: every call has a timeout; no error and no log line contains a Swarm join token; the engine
 //! itself opens no port.
 
+mod audit_names;
 pub mod availability;
 pub(crate) mod container_files;
 mod containers;
@@ -48,6 +49,7 @@ pub mod trust;
 mod updates;
 mod volumes;
 
+pub use audit_names::audit_names;
 pub use containers::{Containers, Ended, Event, Events};
 pub use edit::Edit;
 pub use engine::{Engine, NodeChange};

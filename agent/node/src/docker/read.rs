@@ -15,7 +15,6 @@ use swarmer_plan::spec::container::{Binding, Container, Health, HealthStatus, Po
 use swarmer_plan::spec::host_data::HostData;
 use swarmer_plan::spec::json::{entries, string};
 use swarmer_plan::spec::labels::{API_LABEL, STACK_LABEL};
-use swarmer_plan::spec::mask::Secrets;
 use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::stopped::is_stopped;
 use swarmer_plan::spec::swarm::{SwarmPort, SwarmService};
@@ -214,7 +213,7 @@ fn ingress(port: PortView) -> Option<SwarmPort> {
 /// A container that runs; `None`: it does not.
 pub(super) fn container(answer: ContainerInspectResponse) -> Option<Container> {
     let inspect = serde_json::to_value(&answer).unwrap_or_default();
-    let secrets = Secrets::of_container(&inspect);
+    let secrets = super::container_files::secrets_of(&inspect);
     let state = answer.state.unwrap_or_default();
     let runs = state.running == Some(true) && state.restarting != Some(true);
     if !runs {

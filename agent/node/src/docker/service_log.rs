@@ -7,6 +7,7 @@ use futures_util::{StreamExt as _, stream};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use swarmer_api::swarm::{LogLine, MAX_LOG_LINES, MAX_PERIOD_LINES, ServiceLog};
+use swarmer_plan::spec::mask::Secrets;
 use swarmer_plan::spec::node::{NodeView, find_node};
 use swarmer_plan::spec::task::{TaskState, TaskView};
 use swarmer_runtime::task::clock;
@@ -28,6 +29,8 @@ pub struct LogQuery {
     pub since: u64,
     /// With an end, the first lines are wanted instead of the last.
     pub until: Option<u64>,
+    /// Each line loses the secrets in its own task's specification.
+    pub is_masked: bool,
 }
 
 impl LogQuery {
@@ -36,6 +39,7 @@ impl LogQuery {
             lines,
             since: 0,
             until: None,
+            is_masked: false,
         }
     }
 
@@ -97,8 +101,14 @@ impl LocalEngine {
             let slot = task.slot();
             let node = names.get(task.node_id()).copied().unwrap_or_default();
             let service = services.get(task.service_id()).copied();
+            let secrets = query.is_masked.then(|| Secrets::of_task(&json));
             async move {
-                let read = self.read_task_log(&id, node, query).await;
+                let mut read = self.read_task_log(&id, node, query).await;
+                if let (Some(secrets), Ok(lines)) = (secrets, &mut read) {
+                    for line in lines {
+                        line.text = secrets.mask_values(&line.text);
+                    }
+                }
                 (node, slot, service.unwrap_or_default(), read)
             }
         });

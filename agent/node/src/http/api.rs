@@ -6,15 +6,21 @@ use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
 use axum::http::request;
+use serde::Serialize;
+use serde_json::{Value, json};
 use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::local_services::LocalServices;
 use swarmer_cluster::store::Store;
 use swarmer_http::base::metrics::MetricsSource;
 use swarmer_http::base::restricted::check_name;
-use swarmer_http::base::{self, Problem, Request};
+use swarmer_http::base::{self, Problem, Reply, Request};
 use swarmer_http::server::Server;
+use swarmer_plan::access::own_objects::OwnObjects;
 use swarmer_plan::access::previews;
-use swarmer_plan::access::visibility::stack_of;
+use swarmer_plan::access::visibility::{mask_output, stack_of};
+use swarmer_plan::spec::json::items;
+use swarmer_plan::spec::views::{ServiceView, spec_of};
+use swarmer_plan::volumes::VOLUMES;
 use tokio::sync::watch;
 
 use super::parts::Parts;
@@ -52,17 +58,32 @@ impl Api {
         &self.parts
     }
 
-    /// Returns false only for a deployer and an object outside its stacks.
+    /// Returns false only for a token that is limited to stacks, and an object outside them.
     pub(crate) fn sees_stack(&self, request: &Request, stack: Option<&str>) -> bool {
-        request
-            .caller
-            .grant
-            .is_none_or(|grant| previews::sees_stack(&self.store().state(), &grant, stack))
+        let grant = request.caller.grant.as_ref();
+        grant.is_none_or(|grant| previews::sees_stack(&self.store().state(), grant, stack))
     }
 
-    /// Refuses a deployer of another stack. A pattern also admits the names that it could claim.
+    /// The objects that the caller sees, if its token is limited to stacks.
+    pub(crate) async fn own_objects(&self, request: &Request) -> Option<OwnObjects> {
+        let stacks = request.caller.stacks()?;
+        let mut own = OwnObjects::of(stacks, &*self.features().swarm_services().await);
+        let (pinned, _) = VOLUMES
+            .read_or_default(&self.store().state())
+            .unwrap_or_default();
+        own.volumes = stacks
+            .iter()
+            .flat_map(|stack| pinned.of_stack(stack))
+            .collect();
+        Some(own)
+    }
+
+    /// Refuses a token for other stacks. A pattern also admits the names that it could claim.
     pub(crate) async fn check_stack(&self, request: &Request, stack: &str) -> Result<(), Problem> {
-        match request.caller.deployer_stack() {
+        let Some(grant) = &request.caller.grant else {
+            return Ok(());
+        };
+        match grant.pattern() {
             Some(own) if previews::matches(own, stack) => {
                 if previews::claimed_by(&self.store().state(), stack).is_none() {
                     self.features().check_docker().await?;
@@ -76,17 +97,20 @@ impl Api {
                 ))
                 .await?)
             }
-            Some(own) if own != stack => Err(Problem::Denied(format!(
-                "Permission denied: this deployer token is for the stack {own}, not for {stack}"
+            _ if !grant.sees_stack(Some(stack)) => Err(Problem::Denied(format!(
+                "Permission denied: this {} token is for {}, not for {stack}",
+                grant.role(),
+                grant.describe_stacks()
             ))),
             _ => Ok(()),
         }
     }
 
-    /// Refuses a deployer's request for a Swarm service that does not belong to its stack.
+    /// Refuses a request for a Swarm service that does not belong to the token's stacks.
     pub(crate) async fn check_service(&self, request: &Request, name: &str) -> Result<(), Problem> {
         check_name(request, name)?;
-        let Some(own) = request.caller.deployer_stack() else {
+        let grant = request.caller.grant.as_ref();
+        let Some(grant) = grant.filter(|grant| grant.stacks().is_some()) else {
             return Ok(());
         };
         let spec = Box::pin(self.parts.manager()?.inspect_service_spec(name)).await?;
@@ -94,9 +118,39 @@ impl Api {
             Ok(())
         } else {
             Err(Problem::Denied(format!(
-                "Permission denied: this deployer token is for the stack {own}, and the service {name} does not belong to that stack"
+                "Permission denied: this {} token is for {}, to which the service {name} does not belong",
+                grant.role(),
+                grant.describe_stacks()
             )))
         }
+    }
+
+    /// A response with output of this stack. The gate masks the secrets of the present services for a restricted
+    /// caller, and this masks those of the stack's history.
+    pub(crate) async fn output(
+        &self,
+        request: &Request,
+        stack: Option<&str>,
+        output: &(impl Serialize + Sync),
+    ) -> Reply {
+        let deploys = self.parts.deploys.get();
+        let (Some(stack), Some(deploys), Some(_)) = (stack, deploys, &request.caller.grant) else {
+            return Reply::json(request.pretty(), output);
+        };
+        let mut output = json!(output);
+        mask_output(&*Box::pin(deploys.secrets(stack)).await, &mut output);
+        Reply::json(request.pretty(), &output)
+    }
+
+    /// The stack of the service with this name or ID, if a restricted caller asks.
+    pub(crate) async fn stack_to_mask(&self, request: &Request, name: &str) -> Option<String> {
+        request.caller.grant.as_ref()?;
+        let services = self.features().swarm_services().await;
+        let is_named = |service: &&Value| {
+            ServiceView(service).name() == name || ServiceView(service).id().starts_with(name)
+        };
+        let service = items(&services).find(is_named)?;
+        stack_of(spec_of(service)).map(str::to_owned)
     }
 }
 

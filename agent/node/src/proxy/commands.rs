@@ -4,9 +4,10 @@ use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::membership::authority::Authority;
 use swarmer_cluster::store::Store;
 use swarmer_core::model::{Member, Requester};
+use swarmer_core::proxy::names::Zones;
 use swarmer_plan::proxy::{
-    CaOptionsChange, FORMER_SETTING, Removal, Renewal, Setting, SettingChange, is_same_ca,
-    retained_record,
+    CaOptionsChange, FORMER_SETTING, Removal, Renewal, Setting, SettingChange, UiAddress,
+    is_same_ca, retained_record,
 };
 
 use super::acme_account::change_options;
@@ -47,6 +48,28 @@ impl ProxyCommands<'_> {
             self.renew_failing().await?;
         }
         Ok(setting)
+    }
+
+    /// Serves the web UI at this address, or at none.
+    pub async fn set_ui(&self, by: Requester, wanted: Option<UiAddress>) -> Result<(), ProxyError> {
+        self.store.linearize().await?;
+        let state = self.store.state();
+        let serving = records::setting(&state)?
+            .filter(|setting| !setting.certificates_only || wanted.is_none());
+        let Some(setting) = serving else {
+            return Err(ProxyError::Wrong(
+                "the proxy does not serve HTTPS: first enable it with `swarmer proxy on`"
+                    .to_owned(),
+            ));
+        };
+        let sites = records::sites(&state, &setting, self.node)?.sites;
+        let zones = Zones::new(self.node.stack.as_str(), self.node.dc.as_str());
+        let ui = wanted.map(|ui| ui.checked(&sites, &zones)).transpose();
+        let setting = Setting {
+            ui: ui.map_err(ProxyError::Wrong)?,
+            ..setting
+        };
+        records::set(self.store, by, Some(&setting)).await
     }
 
     /// Disables the proxy, and keeps its settings.

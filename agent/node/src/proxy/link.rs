@@ -8,8 +8,9 @@ use std::time::{Duration, SystemTime};
 use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::store::report::Report;
 use swarmer_cluster::store::{Answer, Question, Store, StoreError};
+use swarmer_core::model::Role;
 use swarmer_core::proxy::protocol::{AgentMessage, Credentials, Keys, ProxyMessage, Trouble};
-use swarmer_core::proxy::site::Site;
+use swarmer_core::proxy::site::{Site, UI_SITE};
 use swarmer_core::proxy::traffic::TrafficBySite;
 use swarmer_plan::facts;
 use swarmer_plan::proxy::zone::{NOTICE, ZONE};
@@ -409,7 +410,11 @@ impl Known {
             "challenges",
             AgentMessage::Challenges(news.challenges.clone()),
         );
-        if let Some(instances) = instances {
+        if let Some(mut instances) = instances {
+            if node.role == Role::Server && news.sites.iter().any(|site| site.id == UI_SITE) {
+                let own = (node.address, node.ports.https).into();
+                instances.addresses.insert(UI_SITE.to_owned(), vec![own]);
+            }
             add("overlay", AgentMessage::Overlay(instances.overlay));
             add("instances", AgentMessage::Instances(instances.addresses));
         }

@@ -14,12 +14,12 @@ pub enum Credential<'a> {
     Token(&'a str),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Admission {
     Granted(Role),
-    /// A viewer or deployer token.
+    /// A restricted token.
     Restricted(Grant, TokenId),
-    /// A viewer or deployer token that is not valid now.
+    /// A restricted token that is not valid now.
     InvalidToken(TokenRefusal),
     Refused,
     /// This node is a worker and can't check tokens; servers can.

@@ -10,7 +10,7 @@ use swarmer_plan::registry::{Digest, Target, check_worker_request, is_repository
 use swarmer_runtime::http_client::unescape;
 
 use super::answer::{API_VERSION, Answer, Body, CONTENT_DIGEST, Refusal, full, head};
-use super::deployers::Deployer;
+use super::deployers::Limits;
 use super::images::Images;
 
 pub(super) type Query = HashMap<String, String>;
@@ -44,33 +44,31 @@ impl Images {
     pub(super) async fn answer(
         &self,
         request: Request<Incoming>,
-        deployer: Option<&Deployer>,
+        limits: Limits,
     ) -> Response<Body> {
-        let answer = self.route(request, deployer).await;
+        let answer = self.route(request, limits).await;
         let mut answer = answer.unwrap_or_else(Refusal::answer);
         let version = HeaderValue::from_static("registry/2.0");
         answer.headers_mut().insert(API_VERSION, version);
         answer
     }
 
-    async fn route(&self, request: Request<Incoming>, deployer: Option<&Deployer>) -> Answer {
+    async fn route(&self, request: Request<Incoming>, mut limits: Limits) -> Answer {
         let path = path(request.uri()).ok_or_else(|| Refusal::name(request.uri().path()))?;
         let target = Target::parse(&path);
         let target = target.ok_or_else(|| Refusal::no_such("UNSUPPORTED", &path))?;
-        let mut preview = None;
-        if let Some(deployer) = deployer {
+        if let Limits::Deployer(deployer) = &mut limits {
             let method = request.method().clone();
-            preview = deployer
-                .of_preview(self.peers.store(), method.as_str(), target)
+            let store = self.peers.store();
+            deployer
+                .choose_stack(store, method.as_str(), target)
                 .await?;
-            self.admit(
-                preview.as_ref().unwrap_or(deployer),
-                method.as_str(),
-                target,
-            )
-            .await?;
+            self.admit(deployer, method.as_str(), target).await?;
         }
-        let deployer = preview.as_ref().or(deployer);
+        let deployer = match &limits {
+            Limits::Deployer(deployer) => Some(deployer),
+            _ => None,
+        };
         if matches!(*request.method(), Method::POST | Method::PUT) {
             self.peers.wait_for_servers().await;
         }
@@ -88,7 +86,12 @@ impl Images {
             Target::Catalog => {
                 self.index.refresh().await;
                 let repositories = match deployer {
-                    Some(deployer) => self.index.repositories_below(deployer.stack.as_str()),
+                    Some(deployer) => {
+                        let stacks = deployer.stacks.iter();
+                        stacks
+                            .flat_map(|stack| self.index.repositories_below(stack))
+                            .collect()
+                    }
                     None => self.index.repositories(),
                 };
                 let names = repositories.into_keys().collect();
@@ -109,7 +112,7 @@ impl Images {
                 repository,
                 reference,
             } => {
-                self.manifest(named(repository)?, reference, deployer, request)
+                self.manifest(named(repository)?, reference, &limits, request)
                     .await
             }
             Target::Referrers { repository, digest } => {

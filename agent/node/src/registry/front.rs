@@ -14,18 +14,17 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls::ServerConfig;
 use swarmer_cluster::audit::{Client, Recorder, Recording, certificate_holder};
 use swarmer_core::model::Role;
-use swarmer_core::model::grant::Grant;
 use swarmer_plan::access::TokenRefusal;
 use swarmer_plan::audit::{ActorRole, Interface};
 use swarmer_runtime::pki::Token;
-use swarmer_runtime::task::{AcceptLoop, Chain, Place, Shutdown};
-use tokio::net::{TcpListener, TcpStream};
+use swarmer_runtime::task::{AcceptLoop, Chain, ListenerSet, Place, Shutdown};
+use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
 use super::access::{Admission, Authorizer, Credential};
 use super::answer::{Body, Refusal};
 use super::api::admit_worker;
-use super::deployers::Deployer;
+use super::deployers::{Deployer, Limits};
 use super::images::Images;
 use super::peers::Peers;
 use crate::docker::LocalEngine;
@@ -89,7 +88,7 @@ impl Front {
         }
     }
 
-    pub async fn run(self, listener: TcpListener, shutdown: Shutdown) {
+    pub async fn run(self, listener: impl Into<ListenerSet>, shutdown: Shutdown) {
         let serve = |stream, peer, place| {
             let front = self.clone();
             let shutdown = shutdown.clone();
@@ -170,8 +169,8 @@ impl Front {
         let client = || {
             let certified = self.certified(certificate);
             let headers = request.headers();
-            let (role, token) = match admission(&self.authorize, certified, headers) {
-                Admission::Granted(_) if counts_for_client(certified, headers) => {
+            let (role, token) = match admission(&self.authorize, &certified, headers) {
+                Admission::Granted(_) if counts_for_client(&certified, headers) => {
                     return certificate_holder(certificate, peer.ip());
                 }
                 Admission::Granted(role) => {
@@ -198,17 +197,24 @@ impl Front {
         credential.map_or(Admission::Refused, |shown| (self.authorize)(shown))
     }
 
-    /// Refuses a client that may not use the registry, and returns the limits of a deployer.
-    fn deployer(&self, admission: Admission) -> Result<Option<Deployer>, Refusal> {
+    /// Refuses a client that may not use the registry, and returns the limits of the others.
+    fn limits(&self, admission: &Admission) -> Result<Limits, Refusal> {
+        let engine = self.engine.clone();
         match admission {
-            Admission::Granted(_) | Admission::AskServer => Ok(None),
-            Admission::Restricted(Grant::Deployer(stack), _) => Ok(Some(Deployer {
-                stack,
-                engine: self.engine.clone(),
-            })),
-            Admission::Restricted(Grant::Viewer, _) => Err(Refusal::denied(
-                "a viewer token cannot use the registry, because images may contain secrets",
-            )),
+            Admission::Granted(Role::Worker) => Ok(Limits::Worker(engine)),
+            Admission::Granted(_) | Admission::AskServer => Ok(Limits::None),
+            Admission::Restricted(grant, _) => match grant.stacks() {
+                Some(stacks @ [first, ..]) if grant.may_deploy() => {
+                    Ok(Limits::Deployer(Deployer {
+                        stack: first.clone(),
+                        stacks: stacks.to_vec(),
+                        engine,
+                    }))
+                }
+                _ => Err(Refusal::denied(
+                    "a viewer token cannot use the registry, because images may contain secrets",
+                )),
+            },
             Admission::InvalidToken(refusal @ TokenRefusal::NoLeader) => {
                 Err(Refusal::unavailable(refusal))
             }
@@ -227,9 +233,9 @@ impl Front {
     ) -> Response<Body> {
         // Asked for each request: its node may have been removed since the last one.
         let certified = self.certified(certificate);
-        let admission = admission(&self.authorize, certified, request.headers());
-        let deployer = match self.deployer(admission) {
-            Ok(deployer) => deployer,
+        let admission = admission(&self.authorize, &certified, request.headers());
+        let limits = match self.limits(&admission) {
+            Ok(limits) => limits,
             Err(refusal) => return refusal.answer(),
         };
         let path = request.uri().path();
@@ -257,7 +263,7 @@ impl Front {
                 let what = "this is a registry: its API is under /v2/";
                 Refusal::no_such("UNSUPPORTED", what).answer()
             }
-            (Serves::Images(images), _) => images.answer(request, deployer.as_ref()).await,
+            (Serves::Images(images), _) => images.answer(request, limits).await,
             (Serves::Servers(servers), _) => servers.forward(request, admission).await,
         }
     }
@@ -265,16 +271,16 @@ impl Front {
 
 /// Authenticates by certificate, or else by token. The certificate of a worker that passes a request on
 /// counts for its client only if the worker has authenticated that.
-fn admission(authorize: &Authorizer, certified: Admission, headers: &HeaderMap) -> Admission {
+fn admission(authorize: &Authorizer, certified: &Admission, headers: &HeaderMap) -> Admission {
     if counts_for_client(certified, headers) {
-        return certified;
+        return certified.clone();
     }
     token(headers).map_or(Admission::Refused, |token| {
         authorize(Credential::Token(token.trim()))
     })
 }
 
-fn counts_for_client(certified: Admission, headers: &HeaderMap) -> bool {
+fn counts_for_client(certified: &Admission, headers: &HeaderMap) -> bool {
     let is_node = matches!(certified, Admission::Granted(Role::Server | Role::Worker));
     let passed = headers.get(&PASSED).filter(|_| is_node);
     let is_own = passed.is_none_or(|passed| passed == AUTHENTICATED);
@@ -319,16 +325,16 @@ mod tests {
             (Admission::Refused, None, good.clone(), true),
             // Anybody can send the header.
             (Admission::Refused, Some(AUTHENTICATED), None, false),
-            (worker, None, None, true),
-            (worker, Some(AUTHENTICATED), None, true),
-            (worker, Some(UNAUTHENTICATED), None, false),
-            (worker, Some(UNAUTHENTICATED), good, true),
+            (worker.clone(), None, None, true),
+            (worker.clone(), Some(AUTHENTICATED), None, true),
+            (worker.clone(), Some(UNAUTHENTICATED), None, false),
+            (worker.clone(), Some(UNAUTHENTICATED), good, true),
             (operator, Some(UNAUTHENTICATED), None, true),
         ] {
             let mut headers = HeaderMap::new();
             headers.extend(passed.map(|passed| (PASSED, passed.parse().unwrap())));
             headers.extend(token.map(|token| (AUTHORIZATION, token.parse().unwrap())));
-            let found = admission(&authorize, certified, &headers);
+            let found = admission(&authorize, &certified, &headers);
             assert_eq!(
                 found != Admission::Refused,
                 admitted,

@@ -11,7 +11,7 @@ use swarmer_runtime::task::clock;
 
 use super::answer::{Answer, CONTENT_DIGEST, Refusal, full, head};
 use super::api::Query;
-use super::deployers::Deployer;
+use super::deployers::Limits;
 use super::images::Images;
 use super::uploads::created;
 
@@ -26,13 +26,13 @@ impl Images {
         &self,
         repository: &str,
         reference: &str,
-        deployer: Option<&Deployer>,
+        limits: &Limits,
         request: Request<Incoming>,
     ) -> Answer {
         match *request.method() {
             Method::GET | Method::HEAD => self.get_manifest(repository, reference).await,
             Method::PUT => {
-                self.put_manifest(repository, reference, deployer, request)
+                self.put_manifest(repository, reference, limits, request)
                     .await
             }
             Method::DELETE => self.delete_manifest(repository, reference).await,
@@ -57,7 +57,7 @@ impl Images {
         &self,
         repository: &str,
         reference: &str,
-        deployer: Option<&Deployer>,
+        limits: &Limits,
         request: Request<Incoming>,
     ) -> Answer {
         let (parts, body) = request.into_parts();
@@ -87,10 +87,8 @@ impl Images {
         };
         let manifest = Manifest::parse(&bytes, declared.unwrap_or_default());
         let manifest = manifest.map_err(Refusal::manifest)?;
-        if let Some(deployer) = deployer {
-            let name = (repository, tags.first().map(String::as_str));
-            Box::pin(self.admit_manifest(deployer, name, &digest, &bytes)).await?;
-        }
+        let name = (repository, tags.first().map(String::as_str));
+        Box::pin(self.admit_manifest(limits, name, &digest, &bytes)).await?;
         self.copy(&manifest.needs).await?;
         let record = ManifestRecord::new(manifest, bytes.len(), clock::unix_millis() / 1000);
         self.store(&digest, bytes).await?;

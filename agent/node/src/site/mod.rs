@@ -1,6 +1,7 @@
 //! This node's site settings. The agent reports and tests them, but its sandbox cannot change the host. It leaves new
 //! settings in a file, for which `swarmer-site-change.path` waits.
 
+pub(crate) mod container_ca;
 mod probes;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -11,6 +11,7 @@ use swarmer_cluster::store::report::Report;
 use swarmer_core::config::{AdminNetwork, Docker};
 use swarmer_plan::facts;
 use swarmer_plan::swarm::{Networks, free_pool, hiding};
+use swarmer_runtime::site::of_this_host;
 use swarmer_runtime::task::Shutdown;
 
 use crate::docker::LocalEngine;
@@ -28,8 +29,12 @@ pub fn networks(docker: &Docker, admin: &AdminNetwork, members: &[IpAddr]) -> Ne
         IpAddr::V4(address) => Some(Ipv4Net::from(*address)),
         IpAddr::V6(_) => None,
     }));
+    let of_site = of_this_host().ok().and_then(|site| site.address_pool);
     Networks {
-        pool: docker.address_pool.or_else(|| free_pool(&in_use)),
+        pool: docker
+            .address_pool
+            .or(of_site)
+            .or_else(|| free_pool(&in_use)),
         data_port: docker.data_port,
     }
 }

@@ -1,8 +1,10 @@
 //! Carries out the steps of the Swarm's plan.
 
 use swarmer_core::model::Op;
+use swarmer_core::model::is_public;
 use swarmer_core::state::Record;
 use swarmer_core::state::epoch::first_index;
+use swarmer_plan::network::encryption::{ENCRYPTION, Encryption};
 use swarmer_plan::swarm::{
     CHANGING, CLUSTER, COPY, FAILOVERS, FailoverReason, INTENT, Indexed, Intent, LocalRecord,
     MANAGERS, NODES, PAUSED, RECOVERY, Records, SERVICES, STOPPING, Source, SwarmStep, TOKENS,
@@ -78,7 +80,10 @@ impl SwarmLoop {
             SwarmStep::SaveRecord(record) => self.remember(Some(record)).await?,
             SwarmStep::DeleteRecord => self.remember(None).await?,
             SwarmStep::Init(intent) if !self.may_init(&intent).await? => return Ok(false),
-            SwarmStep::Init(_) => self.init(0, false).await?,
+            SwarmStep::Init(_) => {
+                self.encrypt_by_default().await?;
+                self.init(0, false).await?;
+            }
             SwarmStep::Join(_) if !self.isolate_rehearsal().await? => return Ok(false),
             SwarmStep::Join(offer) => engine.join(&offer, self.advertise).await?,
             SwarmStep::Leave { force } => {
@@ -185,6 +190,20 @@ impl SwarmLoop {
         self.firewall.open().await?;
         // Another node may have recovered the Swarm since the last read.
         Ok(self.store.linearize().await?)
+    }
+
+    /// A new cluster whose nodes talk through public addresses encrypts its overlays, unless an operator has decided.
+    async fn encrypt_by_default(&self) -> Result<(), WorkError> {
+        if self
+            .store
+            .state()
+            .members()
+            .any(|member| is_public(member.address))
+        {
+            self.write(ENCRYPTION, &Encryption { enabled: true }, 0)
+                .await?;
+        }
+        Ok(())
     }
 
     /// Only servers create and recover the Swarm.

@@ -2,7 +2,7 @@
 //!
 //! The label is read from the Swarm's service, and never from a container, which inherits the labels of its image.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use jiff::Timestamp;
@@ -10,12 +10,14 @@ use serde_json::{Value, json};
 use swarmer_core::config::ContainerAccess;
 
 use crate::spec::container::Container;
-use crate::spec::labels::API_LABEL;
+use crate::spec::labels::{API_LABEL, IMAGE_LABEL};
+use crate::spec::stack::Stack;
 use crate::spec::swarm::SwarmService;
-use crate::spec::views::SpecView;
+use crate::spec::views::{SpecView, find_service, spec_of};
 
 /// After this many milliseconds, the leader's record and the registrator have the label of a new service.
 const RECORD_LAG: u64 = 10_000;
+const CATALOG: &str = "catalog";
 
 /// `None`: the value is invalid. YAML 1.1 turns an unquoted `off` into `false`.
 #[must_use]
@@ -23,6 +25,7 @@ pub fn parse_access(value: &str) -> Option<ContainerAccess> {
     match value.trim().to_ascii_lowercase().as_str() {
         "full" => Some(ContainerAccess::Full),
         "read" => Some(ContainerAccess::Read),
+        CATALOG => Some(ContainerAccess::Catalog),
         "off" | "false" => Some(ContainerAccess::Off),
         _ => None,
     }
@@ -32,6 +35,38 @@ pub fn parse_access(value: &str) -> Option<ContainerAccess> {
 #[must_use]
 pub fn has_full_access(spec: &Value) -> bool {
     SpecView(spec).find_label(API_LABEL).and_then(parse_access) == Some(ContainerAccess::Full)
+}
+
+/// Whether this value of the label gives no more than a deployer's containers have without it.
+pub(crate) fn is_restriction(value: &str) -> bool {
+    matches!(
+        parse_access(value),
+        Some(ContainerAccess::Catalog | ContainerAccess::Off)
+    )
+}
+
+/// Keeps the services without the label from reading keys, if a token has supplied their code. In an operator's deploy,
+/// that holds while a service keeps its image. Returns the running services that lose their access.
+pub fn hide_keys(
+    stack: &mut Stack,
+    present: &[Value],
+    is_from_token: bool,
+    protected: &BTreeSet<String>,
+) -> Vec<String> {
+    let mut losing = Vec::new();
+    for (name, spec) in &mut stack.services {
+        let before = find_service(present, name).map(|service| SpecView(spec_of(service)));
+        let was_hidden = before.is_some_and(|before| before.label(API_LABEL) == CATALOG);
+        let image = SpecView(spec).label(IMAGE_LABEL);
+        let stays_hidden =
+            was_hidden && before.is_some_and(|before| before.label(IMAGE_LABEL) == image);
+        let is_hidden = stays_hidden || is_from_token && !protected.contains(name);
+        if is_hidden && !SpecView(spec).has_label(API_LABEL) {
+            SpecView::set_label(spec, API_LABEL, CATALOG);
+            losing.extend((before.is_some() && !was_hidden).then(|| name.clone()));
+        }
+    }
+    losing
 }
 
 /// Keeps a service's containers from sending packets with a neighbour's address.
@@ -148,7 +183,7 @@ impl ContainerAddresses {
         };
         let known = client.label.as_ref().filter(|_| !is_current);
         match known.or(labels.get(service)) {
-            Some(label) => Some(access_of(label)),
+            Some(label) => Some(access_of(label, default)),
             None => (is_current || now >= client.started + RECORD_LAG).then_some(default),
         }
     }
@@ -158,7 +193,10 @@ impl Client {
     /// Whether the registrator's label gives this access, so that the registrator will notice when it changes.
     #[must_use]
     pub fn has_access(&self, access: ContainerAccess, default: ContainerAccess) -> bool {
-        self.label.as_deref().map_or(default, access_of) == access
+        self.label
+            .as_deref()
+            .map_or(default, |label| access_of(label, default))
+            == access
     }
 
     #[must_use]
@@ -167,9 +205,14 @@ impl Client {
     }
 }
 
-/// An invalid value may be meant to restrict the service.
-fn access_of(label: &str) -> ContainerAccess {
-    parse_access(label).unwrap_or(ContainerAccess::Off)
+/// An invalid value may be meant to restrict the service. A deployer may write `catalog`, so that never gives more
+/// than the node's setting.
+fn access_of(label: &str, default: ContainerAccess) -> ContainerAccess {
+    let access = parse_access(label).unwrap_or(ContainerAccess::Off);
+    match (access, default) {
+        (ContainerAccess::Catalog, ContainerAccess::Off) => default,
+        _ => access,
+    }
 }
 
 #[cfg(test)]
@@ -251,5 +294,56 @@ mod tests {
             let found = (access(0), access(RECORD_LAG));
             assert_eq!(found, (young, Some(old)), "{known} and {recorded:?}");
         }
+    }
+
+    #[test]
+    fn t6_code_from_a_token_reads_no_keys_until_an_operator_allows_it() {
+        let spec = |image: &str, access: Option<&str>| {
+            let mut spec = json!({ "Name": "shop_web", "Labels": { IMAGE_LABEL: image } });
+            if let Some(access) = access {
+                SpecView::set_label(&mut spec, API_LABEL, access);
+            }
+            spec
+        };
+        let hidden = Some(CATALOG);
+        for (before, wanted, is_from_token, expected, loses) in [
+            (None, spec("a", None), true, hidden, false),
+            (Some(spec("a", None)), spec("a", None), true, hidden, true),
+            (
+                Some(spec("a", hidden)),
+                spec("b", None),
+                true,
+                hidden,
+                false,
+            ),
+            (
+                Some(spec("a", hidden)),
+                spec("a", None),
+                false,
+                hidden,
+                false,
+            ),
+            (Some(spec("a", hidden)), spec("b", None), false, None, false),
+            (
+                Some(spec("a", hidden)),
+                spec("a", Some("read")),
+                false,
+                Some("read"),
+                false,
+            ),
+            (None, spec("a", None), false, None, false),
+        ] {
+            let present = Vec::from_iter(before.map(|spec| json!({ "Spec": spec })));
+            let mut stack = Stack::default();
+            stack.services.insert("shop_web".to_owned(), wanted);
+            let losing = hide_keys(&mut stack, &present, is_from_token, &BTreeSet::new());
+            let label = SpecView(&stack.services["shop_web"]).find_label(API_LABEL);
+            assert_eq!(
+                (label, !losing.is_empty()),
+                (expected, loses),
+                "{present:?}"
+            );
+        }
+        assert_eq!(access_of(CATALOG, Off), Off);
     }
 }

@@ -1,4 +1,4 @@
-//! When server, worker and operator tokens were created, and which of them are derived from another.
+//! When server, worker and operator tokens were created, when they expire, and which of them are derived from another.
 
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::{Change, Role, TokenId};
@@ -11,6 +11,24 @@ pub const TOKEN_DATES: Record<TokenDate> = Record::new("access/token-dates/");
 pub struct TokenDate {
     /// In Unix milliseconds.
     pub created: u64,
+    /// Only an operator token can expire.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires: Option<u64>,
+}
+
+#[must_use]
+pub fn expires_at(state: &State, id: TokenId) -> Option<u64> {
+    TOKEN_DATES
+        .named(&id.to_string())
+        .read(state)
+        .ok()?
+        .0?
+        .expires
+}
+
+#[must_use]
+pub fn has_expired(state: &State, id: TokenId, now: u64) -> bool {
+    expires_at(state, id).is_some_and(|expires| expires <= now)
 }
 
 /// The date of a token from an earlier version is known only while its event is kept.

@@ -5,6 +5,7 @@
 
 pub mod containers;
 pub mod join_tokens;
+pub mod own_objects;
 pub mod previews;
 mod tokens;
 pub mod visibility;

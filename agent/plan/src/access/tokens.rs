@@ -34,7 +34,7 @@ pub enum TokenRefusal {
     Expired,
     #[error("the token was revoked; ask an operator for a new token")]
     Revoked,
-    #[error("only servers accept viewer and deployer tokens; send the request to a server")]
+    #[error("only servers accept this token; send the request to a server")]
     NotAServer,
     #[error(
         "this server cannot check the token, because it has no leader; try again, or use another server"
@@ -49,7 +49,7 @@ impl RestrictedTokenRow {
         if self.verifier != verifier {
             return Err(TokenRefusal::Unknown);
         }
-        self.ended(now).map_or(Ok(self.grant), Err)
+        self.ended(now).map_or_else(|| Ok(self.grant.clone()), Err)
     }
 
     fn ended(&self, now: u64) -> Option<TokenRefusal> {
@@ -67,11 +67,11 @@ pub fn restricted_token(state: &State, id: TokenId) -> Option<RestrictedTokenRow
     RESTRICTED_TOKENS.named(&id.to_string()).read(state).ok()?.0
 }
 
-/// Whether a deployer token is valid at `now`.
+/// Whether a token that can deploy is valid at `now`.
 #[must_use]
 pub fn has_deployer_token(state: &State, now: u64) -> bool {
     let mut rows = restricted_tokens(state).into_iter().map(|(_, row)| row);
-    rows.any(|row| matches!(row.grant, Grant::Deployer(_)) && row.ended(now).is_none())
+    rows.any(|row| row.grant.may_deploy() && row.ended(now).is_none())
 }
 
 /// All restricted tokens, the oldest first.
@@ -99,18 +99,20 @@ pub fn tokens_to_delete(
         Ok(ended)
     } else {
         Err(format!(
-            "the cluster already has {MAX_TOKENS} valid viewer and deployer tokens; revoke unused ones with `swarmer token revoke`"
+            "the cluster already has {MAX_TOKENS} valid viewer, deployer and maintainer tokens; revoke unused ones with `swarmer token revoke`"
         ))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use swarmer_core::model::grant::RestrictedRole;
+
     use super::*;
 
     fn row(expires: Option<u64>, revoked: bool) -> RestrictedTokenRow {
         RestrictedTokenRow {
-            grant: Grant::Deployer("shop".parse().unwrap()),
+            grant: Grant::new(RestrictedRole::Deployer, &["shop"]).unwrap(),
             description: "CI".to_owned(),
             created: 1,
             expires,
@@ -123,7 +125,7 @@ mod tests {
     fn t10_a_token_is_valid_until_it_expires_or_is_revoked() {
         let grant = Ok(row(None, false).grant);
         for (row, verifier, now, expected) in [
-            (row(None, false), "right", u64::MAX, grant),
+            (row(None, false), "right", u64::MAX, grant.clone()),
             (row(Some(10), false), "right", 9, grant),
             (
                 row(Some(10), false),

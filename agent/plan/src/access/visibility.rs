@@ -1,15 +1,12 @@
-//! What viewers and deployers see of responses, service specifications and the cluster's status (T11).
+//! What the holders of restricted tokens see of responses and service specifications (T11).
 
-use std::collections::BTreeSet;
+use serde_json::{Value, json};
 
-use serde_json::Value;
-use swarmer_core::model::ClusterStatus;
-
-use crate::facts;
 use crate::spec::credentials::is_credential;
-use crate::spec::json::{container_spec, items, items_mut, string};
-use crate::spec::mask::{HIDDEN, PUBLIC_LABELS, Secrets, mask_urls, variables};
+use crate::spec::json::{container_spec, entries, items, items_mut, string};
+use crate::spec::mask::{HIDDEN, PUBLIC_LABELS, Secrets, mask_urls};
 use crate::spec::one_off::RUN_STACK_LABEL;
+use crate::spec::task::masked_error;
 use crate::spec::views::{SpecView, both_specs, spec_of};
 
 /// Fields of responses whose text comes from containers, checks or Docker, and may quote a secret.
@@ -26,15 +23,6 @@ const HIDDEN_IN_SPEC: [&str; 4] = [
     "/ContainerSpec/Args",
     "/ContainerSpec/Healthcheck/Test",
     "/LogDriver/Options",
-];
-/// What a deployer sees of a node's report. The other facts name services and volumes of other stacks.
-const DEPLOYER_FACTS: [&str; 6] = [
-    facts::CERTIFICATE_EXPIRES.key,
-    facts::ENGINE_NAME.key,
-    facts::ENGINE_ROLE.key,
-    facts::IPVS.key,
-    facts::SWARM.key,
-    facts::SWARM_NODE.key,
 ];
 
 /// The stack of a service or of a run, from its labels.
@@ -103,6 +91,23 @@ impl Mask {
             }
             _ => self.field("", fact),
         }
+    }
+}
+
+/// Masks further secrets in the fields of a response that have an application's output.
+pub fn mask_output(secrets: &Secrets, response: &mut Value) {
+    match response {
+        Value::Array(list) => list.iter_mut().for_each(|item| mask_output(secrets, item)),
+        Value::Object(fields) => {
+            for (name, value) in fields {
+                if OUTPUT_FIELDS.split(' ').any(|field| field == name) {
+                    each_string(value, &|text| *text = secrets.mask_values(text));
+                } else {
+                    mask_output(secrets, value);
+                }
+            }
+        }
+        _ => {}
     }
 }
 
@@ -178,36 +183,28 @@ pub fn mask_spec(spec: &mut Value) {
     }
 }
 
-/// Removes from the status what is about other stacks. The findings about nodes and the cluster stay, because they
-/// explain why a deploy fails. `services` is Docker's list of services.
-pub fn limit_status(status: &mut ClusterStatus, stack: &str, services: &Value) {
-    let specs = items(services).map(spec_of);
-    let mut own = BTreeSet::new();
-    for spec in specs.filter(|spec| stack_of(spec) == Some(stack)) {
-        let registered = variables(container_spec(spec))
-            .filter(|(name, _)| name.starts_with("SERVICE_") && name.ends_with("_NAME"));
-        own.extend(registered.map(|(_, name)| name));
-        own.insert(SpecView(spec).name());
+/// A service of Docker's list with a masked specification. It keeps the labels with which Swarmer records its state.
+#[must_use]
+pub fn masked_service(service: &Value) -> Value {
+    let mut spec = spec_of(service).clone();
+    mask_spec(&mut spec);
+    for (name, value) in entries(SpecView(spec_of(service)).labels()) {
+        if name.starts_with("swarmer:") {
+            SpecView::set_label(&mut spec, name, value.clone());
+        }
     }
-    status
-        .failing
-        .retain(|service| own.contains(service.name.as_str()));
-    status.findings.retain(|finding| {
-        let subject = finding.subject.as_str();
-        own.contains(subject.strip_prefix("job ").unwrap_or(subject))
-            || subject.strip_prefix("stack ") == Some(stack)
-            || matches!(subject, "the cluster" | "the leader" | "the Swarm")
-            || status.members.iter().any(|member| member.name == subject)
-    });
-    let shown: BTreeSet<String> = status.findings.iter().map(ToString::to_string).collect();
-    for finding in &mut status.findings {
-        finding.cause.take_if(|cause| !shown.contains(cause));
+    json!({ "ID": service["ID"], "Version": service["Version"], "Spec": spec })
+}
+
+/// A task of Docker's list without its specification.
+#[must_use]
+pub fn masked_task(task: &Value) -> Value {
+    let fields = "ID CreatedAt ServiceID Slot NodeID Status DesiredState".split(' ');
+    let mut masked: Value = fields.map(|name| (name, task[name].clone())).collect();
+    if task["Status"]["Err"].is_string() {
+        masked["Status"]["Err"] = masked_error(task).into();
     }
-    for member in &mut status.members {
-        member
-            .report
-            .retain(|key, _| DEPLOYER_FACTS.contains(&key.as_str()));
-    }
+    masked
 }
 
 #[cfg(test)]

@@ -93,6 +93,7 @@ impl Class {
         let role = entry.by.role;
         let path = entry.path.as_str();
         let is_operator = matches!(role, ActorRole::Root | ActorRole::Operator);
+        let may_deploy = matches!(role, ActorRole::Deployer | ActorRole::Maintainer);
         let succeeded = entry.status.is_some_and(|status| status < 400);
         let is_refused = match entry.api {
             _ if matches!(entry.status, Some(401 | 403..=405 | 413)) => true,
@@ -117,7 +118,7 @@ impl Class {
             Interface::Http if succeeded && path.starts_with("/v1/agent/maintenance") => {
                 Self::Deployers
             }
-            Interface::Http if role != ActorRole::Deployer || is_frequent => Self::Keys,
+            Interface::Http if !may_deploy || is_frequent => Self::Keys,
             _ => Self::Deployers,
         })
     }

@@ -38,6 +38,7 @@ pub enum ActorRole {
     /// Root on the node's Unix socket.
     Root,
     Operator,
+    Maintainer,
     Deployer,
     Viewer,
     Server,
@@ -61,7 +62,7 @@ pub struct Actor {
     /// The token's description, or the node's name.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
-    /// A deployer's stack.
+    /// The stacks to which the token is limited.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub stack: String,
 }
@@ -108,7 +109,7 @@ impl Actor {
         } else if let Some(row) = restricted_token(state, id) {
             self.name = cut(&row.description, MAX_NAME);
             self.role = row.grant.role().into();
-            self.stack = row.grant.stack().unwrap_or_default().to_owned();
+            self.stack = row.grant.stack_list().unwrap_or_default();
         } else if self.role == ActorRole::Operator {
             // Only the temporary certificate that root gets on a server's socket has an ID without a token.
             self.name = "root on a server".to_owned();
@@ -248,6 +249,7 @@ impl From<RestrictedRole> for ActorRole {
         match role {
             RestrictedRole::Viewer => Self::Viewer,
             RestrictedRole::Deployer => Self::Deployer,
+            RestrictedRole::Maintainer => Self::Maintainer,
         }
     }
 }
@@ -258,6 +260,7 @@ impl fmt::Display for Actor {
         f.write_str(match self.role {
             ActorRole::Root => "root",
             ActorRole::Operator => "operator",
+            ActorRole::Maintainer => "maintainer",
             ActorRole::Deployer => "deployer",
             ActorRole::Viewer => "viewer",
             ActorRole::Server => "server",

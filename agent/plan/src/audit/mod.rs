@@ -5,6 +5,7 @@
 
 mod backlog;
 mod class;
+pub mod docker_names;
 pub mod docker_requests;
 mod entry;
 pub mod storage;

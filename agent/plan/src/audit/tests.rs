@@ -1,4 +1,4 @@
-use swarmer_core::model::grant::Grant;
+use swarmer_core::model::grant::{Grant, RestrictedRole};
 use swarmer_core::model::{ClusterTime, Command, NodeId, Op, Operator, Reply, TokenId};
 use swarmer_core::state::{State, test_harness};
 
@@ -230,7 +230,7 @@ fn the_log_and_a_stacks_history_name_a_deployer() {
     let mut state = cluster();
     let id = TokenId([1; 8]);
     let row = RestrictedTokenRow {
-        grant: Grant::Deployer("shop".parse().unwrap()),
+        grant: Grant::new(RestrictedRole::Deployer, &["shop"]).unwrap(),
         description: "CI".to_owned(),
         created: 0,
         expires: None,

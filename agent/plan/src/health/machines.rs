@@ -86,6 +86,7 @@ fn firewall(member: &MemberSummary) -> Option<Finding> {
     })
 }
 
+/// Only a node of 0.7.0 reports this. Later versions turn the firewall on.
 fn missing_firewall(member: &MemberSummary) -> Option<Finding> {
     let address = member.reported(facts::UNPROTECTED_ADDRESS);
     (!address.is_empty()).then(|| {

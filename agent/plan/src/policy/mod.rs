@@ -8,6 +8,7 @@
 mod choices;
 mod cluster;
 mod images;
+mod maintainers;
 mod owners;
 pub mod resources;
 mod service_names;

@@ -8,12 +8,13 @@ use serde_json::Value;
 
 use super::images;
 use super::specs::{has_driver_options, is_empty, is_reserved_label};
+use crate::access::containers::is_restriction;
 use crate::proxy::{auth_service_names, misspelled, of_traefik, sites};
 use crate::services::registrator::{given_names, given_routes};
 use crate::spec::json::{container_spec, entries, items, string};
 use crate::spec::labels::{
     ALLOWED_NAMES, ALLOWED_ROUTES, API_LABEL, CACHE_LABEL, IMAGE_LABEL, REPLICATE_LABEL,
-    SHARED_LABEL, STACK_LABEL,
+    SHARED_LABEL, SITE_CA_LABEL, STACK_LABEL,
 };
 use crate::spec::pins::pinned_by;
 use crate::spec::stack::Stack;
@@ -30,7 +31,8 @@ pub(super) const FILE_REFERENCES: [(Kind, &str, &str, &str); 2] = [
 ];
 /// The reserved labels that only affect their own service, or whose values are checked as resources. Each also
 /// stands for the labels below it, such as `swarmer.cron.timeout`.
-const OWN_LABELS: [&str; 26] = [
+const OWN_LABELS: [&str; 27] = [
+    SITE_CA_LABEL,
     STACK_LABEL,
     IMAGE_LABEL,
     CACHE_LABEL,
@@ -284,7 +286,7 @@ fn settings(spec: &Value) -> Vec<String> {
                 .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
         };
         if key == API_LABEL {
-            found.push(format!("the label {key}={value}"));
+            found.extend((!is_restriction(value)).then(|| format!("the label {key}={value}")));
         } else if is_reserved_label(key) && !OWN_LABELS.iter().any(is_below) {
             let meant = misspelled(key).filter(|meant| *meant != key);
             let hint = meant.map_or_else(String::new, |meant| format!(" (did you mean {meant}?)"));

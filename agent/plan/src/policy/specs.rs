@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use crate::spec::json::{container_spec, entries, items, string};
 use crate::spec::labels::STACK_LABEL;
+use crate::spec::site_ca;
 use crate::spec::views::{AttachmentView, MountView, SpecView};
 
 /// The keys of each object in a service's specification, by the object's path. Lists do not count in a path. The
@@ -44,6 +45,8 @@ const SYSCTLS: [&str; 5] = [
     "kernel.sem",
     "fs.mqueue.",
 ];
+/// The host paths that any service may read.
+const PUBLIC_PATHS: [&str; 3] = ["/etc/localtime", "/etc/timezone", site_ca::HOST_DIRECTORY];
 /// The networks that each node has. The bridge network is shared with all plain containers.
 const NODE_NETWORKS: [&str; 2] = ["host", "bridge"];
 
@@ -85,9 +88,7 @@ fn mount_problem(mount: MountView) -> Option<String> {
             "mounts the volume {source} with a driver or driver options"
         )),
         "volume" | "tmpfs" => None,
-        "bind" if mount.is_read_only() && ["/etc/localtime", "/etc/timezone"].contains(&source) => {
-            None
-        }
+        "bind" if mount.is_read_only() && PUBLIC_PATHS.contains(&source) => None,
         _ if source.ends_with("docker.sock") => Some(format!("mounts the Docker socket {source}")),
         _ => Some(format!("mounts the host path {source}")),
     }

@@ -11,7 +11,7 @@ use super::label_values::{AuthEndpoint, boolean, list};
 use crate::spec::address;
 use crate::spec::image_copy::COPY_LABEL;
 use crate::spec::job_labels::{self, CRON_LABEL, TIME_ZONE_LABEL, TIMEOUT_LABEL};
-use crate::spec::labels::{API_LABEL, CACHE_LABEL, SHARED_LABEL};
+use crate::spec::labels::{API_LABEL, CACHE_LABEL, SHARED_LABEL, SITE_CA_LABEL};
 use crate::spec::replicas::FAILOVER_LABEL;
 
 const PREFIX: &str = "swarmer.";
@@ -39,7 +39,7 @@ const HEADERS: &str = "swarmer.headers.NAME";
 const HEADER_PREFIX: &str = "swarmer.headers.";
 
 /// Every `swarmer.` label of a service, also those of other features.
-const LABELS: [&str; 21] = [
+const LABELS: [&str; 22] = [
     HOST,
     PORT,
     REDIRECT,
@@ -61,6 +61,7 @@ const LABELS: [&str; 21] = [
     TIME_ZONE_LABEL,
     TIMEOUT_LABEL,
     API_LABEL,
+    SITE_CA_LABEL,
 ];
 
 /// Words from the configuration of Traefik and nginx, each with the label that does the same.
@@ -96,6 +97,7 @@ pub fn is_ours(key: &str) -> bool {
             API_LABEL,
             CACHE_LABEL,
             SHARED_LABEL,
+            SITE_CA_LABEL,
         ]
         .contains(&key)
         && !job_labels::LABELS.contains(&key)

@@ -17,6 +17,7 @@ pub mod sites;
 mod sync;
 mod tasks;
 mod traefik;
+mod ui;
 mod uploads;
 pub mod zone;
 
@@ -41,3 +42,4 @@ pub use swarmer_core::proxy::routes::{Response, Route};
 pub use sync::{Ask, News};
 pub use tasks::{Inspection, Inspections, Instances, Probe, Task, site_tasks};
 pub use traefik::{file as traefik_file, is_rule, of_traefik};
+pub use ui::UiAddress;

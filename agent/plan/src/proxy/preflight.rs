@@ -53,7 +53,10 @@ impl Preflight {
             .iter()
             .map(|(name, spec)| service(name, spec, present));
         let all: Vec<SwarmService> = others.chain(own).collect();
-        let found = sites(&all, zones);
+        let mut found = sites(&all, zones);
+        if let Some(ui) = setting.and_then(|setting| setting.ui.as_ref()) {
+            ui.add_to(&mut found);
+        }
         for problem in found.problems {
             if let Some(spec) = wanted.get(&problem.service) {
                 // A label such as `swarmer.team` does no harm to a service that does not use the proxy.
@@ -75,8 +78,9 @@ impl Preflight {
             preflight.check_ignored_labels(name, spec, is_traefik);
             let access = SpecView(spec).find_label(API_LABEL);
             if let Some(value) = access.filter(|value| parse_access(value).is_none()) {
-                let what =
-                    format!("{name}: {API_LABEL}: expected full, read or off, found {value:?}");
+                let what = format!(
+                    "{name}: {API_LABEL}: expected full, read, catalog or off, found {value:?}"
+                );
                 preflight
                     .problems
                     .push(stack_problem("api_label_invalid", name, what, true));

@@ -8,6 +8,7 @@ use swarmer_core::model::{Member, NodeId, Role};
 use swarmer_core::state::Record;
 
 use super::ca_options::CaOptionsChange;
+use super::ui::UiAddress;
 
 /// Without this record the proxy is disabled.
 pub const SETTING: Record<Setting> = Record::new("entry/setting");
@@ -64,6 +65,8 @@ pub struct Setting {
     /// Traefik serves HTTPS instead of the proxy, and reads the certificates from a file.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub certificates_only: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ui: Option<UiAddress>,
 }
 
 /// A request to enable the proxy. A setting that is left out stays as it is.

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use swarmer_core::state::Record;
 
 use super::digest::Digest;
+use super::is_build_tag;
 use super::names::{ImageName, belongs_to_stack};
 use super::records::Repository;
 use super::target::Target;
@@ -172,6 +173,25 @@ pub fn check_push(
     }
 }
 
+/// Checks that a worker, which gives `tag` another image, cannot change what runs on other nodes. `swarmer up` reuses
+/// an image that already has the tag of its build, so a service with host access protects such tags too.
+pub fn check_worker_push(
+    repository: &str,
+    tag: &str,
+    services: &[ProtectedService],
+) -> Result<(), String> {
+    let mut users = services.iter().filter(|service| {
+        service.image.repository == repository
+            && (service.image.tag() == Some(tag) || service.has_host_access && is_build_tag(tag))
+    });
+    users.next().map_or(Ok(()), |service| {
+        Err(format!(
+            "a worker cannot replace {repository}:{tag}, because service {} would run it: push another tag, or push from a server or with an operator's token",
+            service.name
+        ))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -288,6 +308,28 @@ mod tests {
         ] {
             let checked = check_push(repository, moved, &services);
             assert_eq!(checked.is_ok(), allowed, "{repository} {moved:?}");
+        }
+    }
+
+    #[test]
+    fn t20_a_worker_cannot_replace_an_image_in_use() {
+        const BUILD_TAG: &str = "0123456789abcdef0123";
+        let service = |image: &str, has_host_access| ProtectedService {
+            name: "user".to_owned(),
+            image: ImageName::parse(&format!("registry:5000/{image}")).unwrap(),
+            has_host_access,
+        };
+        let services = [service("web:1", false), service("monitor:1", true)];
+        for (repository, tag, is_allowed) in [
+            ("web", "1", false),
+            ("web", "2", true),
+            ("web", BUILD_TAG, true),
+            ("monitor", "2", true),
+            ("monitor", BUILD_TAG, false),
+            ("other", "1", true),
+        ] {
+            let checked = check_worker_push(repository, tag, &services);
+            assert_eq!(checked.is_ok(), is_allowed, "{repository}:{tag}");
         }
     }
 }

@@ -16,7 +16,7 @@ mod target;
 pub use built::{BUILD_TAG_LENGTH, CHANGED_SUFFIX, expired_builds, expiry_time, is_build_tag};
 pub use deployers::{
     ProtectedService, StackContent, UPLOADED_BLOBS, UploadedBlobs, check_push, check_request,
-    check_worker_request,
+    check_worker_push, check_worker_request,
 };
 pub use digest::{Algorithm, Digest};
 pub use distribution::{OldFile, blob_path};

@@ -59,15 +59,16 @@ pub(crate) fn is_credential(name: &str, value: &str) -> bool {
 
 /// A stricter test, for values that are left out instead of masked: only the name or a password in a URL counts.
 pub(crate) fn is_evident_credential(name: &str, value: &str) -> bool {
-    // `https://host:8443/@me` has no password, but a password in Base64 may have a slash.
-    let is_port = |text: &str| {
-        text.split_once('/')
-            .is_some_and(|(port, _)| port.parse::<u16>().is_ok())
-    };
     let has_token = value.contains("://") && query(value).any(|(name, _)| is_credential_name(name));
     is_named_credential(name, value)
         || has_token
-        || url_password(value).is_some_and(|password| !is_port(password))
+        || url_password(value).is_some_and(|password| !begins_with_port(password))
+}
+
+/// `https://host:8443/@me` has no password, but a password in Base64 may have a slash.
+pub(super) fn begins_with_port(password: &str) -> bool {
+    let parts = password.split_once('/');
+    parts.is_some_and(|(port, _)| port.parse::<u16>().is_ok())
 }
 
 pub(super) fn url_password(value: &str) -> Option<&str> {

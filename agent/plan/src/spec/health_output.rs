@@ -43,22 +43,23 @@ pub fn failed_checks(container: &Value) -> impl Iterator<Item = &Value> {
         .filter(move |check| !has_ended_healthy && check["ExitCode"] != 0 && is_in_time(check))
 }
 
-/// The masked output of the last of the [`failed_checks`].
+/// The masked output of the last of the [`failed_checks`]. The container may have ended, and its secret files are
+/// gone then, so a server must mask the output again.
 #[must_use]
 pub fn last_failure(container: &Value) -> String {
     let outputs = failed_checks(container).map(|check| string(&check["Output"]).trim());
     let last = outputs.filter(|output| !output.is_empty()).last();
-    Secrets::of_container(container).mask(last.unwrap_or_default())
+    Secrets::of_container(container, Some(&[])).mask(last.unwrap_or_default())
 }
 
 /// Masks the content of the stack's secrets, which a container reads from files.
 #[must_use]
 pub fn without_secret_files(output: &str, stack: &Stack) -> String {
-    let contents = stack
-        .secrets
-        .values()
-        .filter_map(|file| str::from_utf8(&file.content).ok());
-    Secrets::of_values(contents).mask(output)
+    let mut secrets = Secrets::default();
+    for file in stack.secrets.values() {
+        secrets.add_file(&file.content);
+    }
+    secrets.mask(output)
 }
 
 /// The lines that are stored of an output whose secrets are masked.

@@ -11,8 +11,9 @@ use super::placement::meets;
 use super::views::{MountView, SpecView};
 
 /// These paths, and everything below them, belong to the node. No application expects them to follow it.
-const SYSTEM_PATHS: [&str; 18] = [
+const SYSTEM_PATHS: [&str; 19] = [
     "/dev",
+    super::site_ca::HOST_DIRECTORY,
     "/etc/group",
     "/etc/hostname",
     "/etc/hosts",

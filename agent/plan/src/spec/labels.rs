@@ -27,6 +27,9 @@ pub const ALLOWED_ROUTES: &str = "swarmer:route-tags";
 /// What a service's containers may do with the plain HTTP API, instead of the node's `http.containers`.
 pub const API_LABEL: &str = "swarmer.api";
 
+/// Gives a service's containers the CA certificates of the site settings.
+pub const SITE_CA_LABEL: &str = "swarmer.site-ca";
+
 /// Marks a one-off command or a job that has run, and that Swarm must not repeat.
 pub const FINISHED_LABEL: &str = "swarmer:finished";
 

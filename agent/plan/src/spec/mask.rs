@@ -5,13 +5,16 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::LazyLock;
 
-use regex::Regex;
+use percent_encoding::percent_decode_str;
+use regex::{Captures, Regex};
 use serde_json::Value;
 use swarmer_core::model::CheckDefinition;
 
-use super::credentials::{is_credential, query, url_password};
-use super::json::string;
+use super::credentials::{begins_with_port, is_credential, query, url_password};
+use super::json::{container_spec, entries, string};
 use super::labels::{IMAGE_LABEL, STACK_LABEL};
+use super::stack::Stack;
+use super::task::TaskView;
 use super::views::ContainerSpecView;
 
 /// Replaces a masked value.
@@ -32,11 +35,29 @@ pub(crate) const PUBLIC_LABELS: [&str; 7] = [
     "swarmer.cron.timeout",
 ];
 
-/// Matches the user and password of a URL.
-static URL_USER: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(r#"://[^\s"/]+@"#).ok());
-/// Matches a URL with its query.
-static URL_QUERY: LazyLock<Option<Regex>> =
-    LazyLock::new(|| Regex::new(r#"(://[^\s"?]+)\?[^\s"]*[^\s":,.)]"#).ok());
+/// The forms in which any text can have a secret.
+struct Patterns {
+    /// The user and password of a URL.
+    url_user: Regex,
+    /// The same for a password with a slash. A port and a path with `@` look alike.
+    url_user_with_slash: Regex,
+    url_query: Regex,
+    /// Docker's error for a failed mount quotes all of its options.
+    mount_options: Regex,
+    /// `PASSWORD: value` and `password=value`, but not the end of a path.
+    password: Regex,
+}
+
+static PATTERNS: LazyLock<Option<Patterns>> = LazyLock::new(|| {
+    let password = r#"(?i)((?:^|[\s"'{,;(\[])(?:[\w.-]*(?:passw(?:or)?d|passphrase)\d*\\?["']? ?[:=][ \t]*|pass\d*=))("[^"\n]*"|\S+)"#;
+    Some(Patterns {
+        url_user: Regex::new(r#"://[^\s"/]+@"#).ok()?,
+        url_user_with_slash: Regex::new(r#"://[^\s"/:@]*:([^\s"@]*/[^\s"@]*)@"#).ok()?,
+        url_query: Regex::new(r#"(://[^\s"?]+)\?[^\s"]*[^\s":,.)]"#).ok()?,
+        mount_options: Regex::new(r#"(mount [^\n"]*?, data: )[^\n"]*: "#).ok()?,
+        password: Regex::new(password).ok()?,
+    })
+});
 
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Secrets {
@@ -44,6 +65,8 @@ pub struct Secrets {
     assignments: BTreeSet<String>,
     /// The values that look like credentials. The longest comes first, because a URL may contain a password.
     values: BTreeSet<(Reverse<usize>, String)>,
+    /// Some secrets could not be read, so any text may contain one.
+    is_incomplete: bool,
 }
 
 impl fmt::Debug for Secrets {
@@ -58,12 +81,56 @@ pub(crate) fn variables(container: &Value) -> impl Iterator<Item = (&str, &str)>
 }
 
 impl Secrets {
-    /// `inspect` is the output of `docker inspect`.
+    /// `inspect` is the output of `docker inspect`. `files` are the contents of the container's Docker secrets, or
+    /// `None` if they cannot be read.
     #[must_use]
-    pub fn of_container(inspect: &Value) -> Self {
-        let mut secrets = Self::default();
+    pub fn of_container(inspect: &Value, files: Option<&[Vec<u8>]>) -> Self {
+        let mut secrets = Self {
+            is_incomplete: files.is_none(),
+            ..Self::default()
+        };
         secrets.add(inspect, &inspect["Config"]);
+        secrets.add_mounts(&inspect["HostConfig"]);
+        for content in files.unwrap_or_default() {
+            secrets.add_file(content);
+        }
         secrets
+    }
+
+    /// The secrets in a task's own specification, which its service may have replaced long ago.
+    #[must_use]
+    pub fn of_task(task: &Value) -> Self {
+        let mut secrets = Self::default();
+        secrets.add(task, TaskView::of(task).container().0);
+        secrets
+    }
+
+    /// Adds the secrets in a stack's services, and the contents of its Docker secrets.
+    pub fn add_stack(&mut self, stack: &Stack) {
+        for spec in stack.services.values() {
+            self.add(spec, container_spec(spec));
+        }
+        for file in stack.secrets.values() {
+            self.add_file(&file.content);
+        }
+    }
+
+    /// Adds each line of a secret file, and the credentials in lines such as `password: value`.
+    pub fn add_file(&mut self, content: &[u8]) {
+        for line in String::from_utf8_lossy(content).lines().map(str::trim) {
+            let setting = line.split_once(['=', ':']);
+            let setting = setting.filter(|(name, value)| is_credential(name, value));
+            let value = setting.map(|(_, value)| value.trim_matches([' ', '"', '\'', ',']));
+            self.extend([line].into_iter().chain(value).chain(url_password(line)));
+        }
+    }
+
+    /// Adds the password in a URL, as it is written there and as a server gets it.
+    pub fn add_url(&mut self, url: &str) {
+        if let Some(password) = url_password(url) {
+            let decoded = percent_decode_str(password).decode_utf8_lossy();
+            self.extend([password, &decoded].into_iter());
+        }
     }
 
     /// Values that are known to be secret. Each line counts by itself.
@@ -96,6 +163,23 @@ impl Secrets {
         // Masking a part of the service's name or image would reveal the value.
         let public = [string(&owner["Name"]), ContainerSpecView(container).image()];
         self.extend(parts.filter(|part| !public.iter().any(|name| name.contains(part))));
+        self.add_mounts(container);
+    }
+
+    /// Adds the credentials among the options of volume drivers. The option `o` is itself a list of options.
+    fn add_mounts(&mut self, container: &Value) {
+        for mount in ContainerSpecView(container).mounts() {
+            let options = entries(&mount.driver_config()["Options"]);
+            let options = options.map(|(name, value)| (name, string(value)));
+            let options = options.flat_map(|(name, value)| {
+                let listed = value.split(',').filter_map(|option| option.split_once('='));
+                listed.chain((name != "o").then_some((name, value)))
+            });
+            for (name, value) in options.filter(|(name, value)| is_credential(name, value)) {
+                self.assignments.insert(format!("{name}={value}"));
+                self.extend([value].into_iter().chain(url_password(value)));
+            }
+        }
     }
 
     /// Adds the values in a check's query, which its response may repeat.
@@ -135,21 +219,31 @@ impl Secrets {
         }
     }
 
+    /// Masks only the known values, for a reader who may see everything else.
     #[must_use]
-    pub fn mask(&self, text: &str) -> String {
+    pub fn mask_values(&self, text: &str) -> String {
+        if self.is_incomplete && !text.is_empty() {
+            return HIDDEN.to_owned();
+        }
         let mut text = text.to_owned();
         for (_, secret) in &self.values {
             if text.contains(secret) {
                 text = text.replace(secret, HIDDEN);
             }
         }
+        text
+    }
+
+    #[must_use]
+    pub fn mask(&self, text: &str) -> String {
+        let mut text = self.mask_values(text);
         if text.contains('=') {
             // Of two values that begin alike, the longer one comes first.
             for assignment in self.assignments.iter().rev() {
                 mask_assignment(&mut text, assignment);
             }
         }
-        mask_urls(&text)
+        mask_urls(&mask_passwords(&text))
     }
 }
 
@@ -166,15 +260,111 @@ fn mask_assignment(text: &mut String, assignment: &str) {
     }
 }
 
+/// Masks the passwords that a text announces as such, although nobody has told the cluster about them.
+pub(crate) fn mask_passwords(text: &str) -> String {
+    let Some(patterns) = PATTERNS.as_ref() else {
+        return HIDDEN.to_owned();
+    };
+    let text = patterns
+        .mount_options
+        .replace_all(text, format!("${{1}}{HIDDEN}: "));
+    let masked = patterns
+        .password
+        .replace_all(&text, |found: &Captures<'_>| {
+            let value = &found[2];
+            // MySQL's error says only whether a password was sent.
+            let is_harmless = value.trim_start_matches(['\\', '"']).starts_with(HIDDEN)
+                || value.starts_with("YES)")
+                || value.starts_with("NO)");
+            format!("{}{}", &found[1], if is_harmless { value } else { HIDDEN })
+        });
+    masked.into_owned()
+}
+
 pub(crate) fn mask_urls(text: &str) -> String {
     if !text.contains("://") {
         return text.to_owned();
     }
-    let (Some(user), Some(query)) = (URL_USER.as_ref(), URL_QUERY.as_ref()) else {
+    let Some(patterns) = PATTERNS.as_ref() else {
         return HIDDEN.to_owned();
     };
-    let text = user.replace_all(text, format!("://{HIDDEN}@"));
+    let hidden_user = format!("://{HIDDEN}@");
+    let text = patterns.url_user.replace_all(text, &hidden_user);
+    let text = patterns
+        .url_user_with_slash
+        .replace_all(&text, |found: &Captures<'_>| {
+            if begins_with_port(&found[1]) {
+                found[0].to_owned()
+            } else {
+                hidden_user.clone()
+            }
+        });
     // The parenthesis of a value that is masked already would be left behind.
-    let text = query.replace_all(&text, format!("${{1}}?{HIDDEN}"));
+    let text = patterns
+        .url_query
+        .replace_all(&text, format!("${{1}}?{HIDDEN}"));
     text.replace(&format!("?{HIDDEN})"), &format!("?{HIDDEN}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn t16_announced_passwords_are_masked_without_knowing_them() {
+        for (text, expected) in [
+            (
+                "GENERATED ROOT PASSWORD: a,b'c ok",
+                "GENERATED ROOT PASSWORD: (hidden) ok",
+            ),
+            (
+                r#"{"db_password": "a b", "n": 1}"#,
+                r#"{"db_password": (hidden), "n": 1}"#,
+            ),
+            ("user=a,pass=b", "user=a,pass=(hidden)"),
+            ("redis://app:a/b+c@db:6379/0", "redis://(hidden)@db:6379/0"),
+            (
+                "mount //nas/a:/var/lib/x, data: user=a,password2=b c,vers=3.0: no such device",
+                "mount //nas/a:/var/lib/x, data: (hidden): no such device",
+            ),
+        ] {
+            assert_eq!(Secrets::default().mask(text), expected);
+            assert_eq!(Secrets::default().mask(expected), expected);
+        }
+        for harmless in [
+            "open /run/secrets/db_password: no such file",
+            "Access denied for user 'a' (using password: YES)",
+            "https://registry:5000/shop/web@sha256:0a",
+            "password authentication failed",
+        ] {
+            assert_eq!(Secrets::default().mask(harmless), harmless);
+        }
+    }
+
+    #[test]
+    fn t16_a_container_s_output_loses_everything_secret_that_it_was_given() {
+        let options = json!({ "o": "username=scanner,pass=Sesame4711", "device": "//nas/scans" });
+        let mount = json!({ "VolumeOptions": { "DriverConfig": { "Options": options } } });
+        let inspect = json!({ "HostConfig": { "Mounts": [mount] } });
+        let files = [
+            b"whole-line\r\n".to_vec(),
+            b"API_KEY='in-a-setting'".to_vec(),
+        ];
+        let secrets = Secrets::of_container(&inspect, Some(&files));
+        assert_eq!(
+            secrets.mask("scanner Sesame4711 whole-line in-a-setting //nas/scans"),
+            "scanner (hidden) (hidden) (hidden) //nas/scans"
+        );
+        assert_eq!(Secrets::of_container(&inspect, None).mask("ok"), HIDDEN);
+    }
+
+    #[test]
+    fn the_password_of_a_proxy_is_masked_in_both_spellings() {
+        let mut secrets = Secrets::default();
+        secrets.add_url("http://svc:open%20sesame@proxy:3128");
+        let masked = secrets.mask_values("svc:open%20sesame@proxy, open sesame");
+        assert_eq!(masked, "svc:(hidden)@proxy, (hidden)");
+    }
 }

@@ -23,6 +23,7 @@ pub mod one_off;
 pub mod pins;
 pub mod placement;
 pub mod replicas;
+pub mod site_ca;
 pub mod slow_stop;
 pub mod stack;
 pub mod stopped;

@@ -248,9 +248,9 @@ pub fn qualifies(node: &Value, service: &Value) -> bool {
 #[must_use]
 pub fn masked_error(task: &Value) -> String {
     let error = TaskView::of(task).error();
-    let mut secrets = Secrets::default();
     if error.contains(['"', '=']) {
-        secrets.add(task, TaskView::of(task).container().0);
+        Secrets::of_task(task).mask(error)
+    } else {
+        Secrets::default().mask(error)
     }
-    secrets.mask(error)
 }

@@ -1,12 +1,19 @@
 //! The addresses of the Swarm's own networks. Containers reach no real host whose address one of their
 //! networks has, and Docker, which takes 10.0.0.0/8, does not look for that.
 
+use std::net::Ipv4Addr;
+
 use ipnet::Ipv4Net;
 
-/// Docker's default pool, then one that only providers use between their routers and customers.
-const POOLS: [([u8; 4], u8); 2] = [([10, 0, 0, 0], 8), ([100, 64, 0, 0], 10)];
-/// The smallest pool: 256 networks of 254 addresses each.
-const SMALLEST: u8 = 16;
+/// The pool is a part of the first network that has a free one. Only providers use the second one.
+const RANGES: [(Ipv4Addr, u8); 2] = [
+    (Ipv4Addr::new(10, 0, 0, 0), 8),
+    (Ipv4Addr::new(100, 64, 0, 0), 10),
+];
+/// Sites prefer low, high and round numbers, and Kubernetes uses those from 10.232.0.0 up.
+const PREFERRED: Ipv4Addr = Ipv4Addr::new(10, 228, 0, 0);
+/// The prefix of a pool with 1,024 networks of 254 addresses each.
+const POOL_PREFIX: u8 = 14;
 
 /// What can be said about the Swarm's networks only when it is created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,36 +24,19 @@ pub struct Networks {
     pub data_port: u16,
 }
 
-/// The largest pool that overlaps none of the networks `in_use`; `None`: Docker's default is free, or there is
-/// no other.
+/// A pool that overlaps none of the networks `in_use`, if there is one.
 #[must_use]
 pub fn free_pool(in_use: &[Ipv4Net]) -> Option<Ipv4Net> {
-    // A host's route often names only a part of its site's network.
-    let around = |network: &Ipv4Net| {
-        let prefix = network.prefix_len().min(SMALLEST);
-        Ipv4Net::new(network.network(), prefix).map_or(*network, |site| site.trunc())
-    };
-    let in_use: Vec<Ipv4Net> = in_use.iter().map(around).collect();
-    let is_free = |pool: &Ipv4Net| !in_use.iter().any(|network| overlap(pool, network));
-    let pools = POOLS.iter().enumerate();
-    let pools = pools.filter_map(|(at, (first, prefix))| {
-        Some((at, Ipv4Net::new((*first).into(), *prefix).ok()?))
-    });
-    for (at, pool) in pools {
-        if is_free(&pool) {
-            return (at > 0).then_some(pool);
-        }
-        // The highest addresses are the least used.
-        let parts = (pool.prefix_len() + 1..=SMALLEST).filter_map(|prefix| {
-            let mut parts: Vec<Ipv4Net> = pool.subnets(prefix).ok()?.collect();
-            parts.reverse();
-            parts.into_iter().find(is_free)
-        });
-        if let Some(part) = parts.into_iter().next() {
-            return Some(part);
-        }
-    }
-    None
+    let ranges = RANGES.map(|(first, prefix)| Ipv4Net::new_assert(first, prefix));
+    let mut pools: Vec<Ipv4Net> = ranges
+        .iter()
+        .flat_map(|range| range.subnets(POOL_PREFIX))
+        .flatten()
+        .collect();
+    pools.sort_by_key(|pool| pool.network().to_bits().abs_diff(PREFERRED.to_bits()));
+    pools
+        .into_iter()
+        .find(|pool| !in_use.iter().any(|network| overlap(pool, network)))
 }
 
 /// The networks of the Swarm that have addresses of a network in use outside of it.
@@ -75,11 +65,13 @@ mod tests {
     #[test]
     fn the_pool_overlaps_nothing_that_is_in_use() {
         for (in_use, pool) in [
-            (&["192.168.101.0/24", "172.17.0.0/16"][..], None),
-            (&["10.0.1.0/24"], Some("10.128.0.0/9")),
-            (&["10.0.0.0/16", "10.200.3.0/24"], Some("10.128.0.0/10")),
-            (&["10.0.0.0/9", "10.255.0.0/16"], Some("10.128.0.0/10")),
-            (&["10.0.0.0/8"], Some("100.64.0.0/10")),
+            (
+                &["192.168.101.0/24", "10.0.1.0/24"][..],
+                Some("10.228.0.0/14"),
+            ),
+            (&["10.230.3.0/24"], Some("10.224.0.0/14")),
+            (&["10.128.0.0/9"], Some("10.124.0.0/14")),
+            (&["10.0.0.0/8"], Some("100.64.0.0/14")),
             (&["10.0.0.0/8", "100.64.0.0/10"], None),
         ] {
             let pool = pool.map(|pool| pool.parse().unwrap());

@@ -159,6 +159,18 @@ impl Ca {
         now: SystemTime,
         lifetime: Lifetime,
     ) -> Result<String, PkiError> {
+        self.sign_with_address(csr, subject, None, now, lifetime)
+    }
+
+    /// Like [`Self::sign`], but the certificate is also valid for a further address.
+    pub fn sign_with_address(
+        &self,
+        csr: &Csr,
+        subject: &Subject,
+        address: Option<IpAddr>,
+        now: SystemTime,
+        lifetime: Lifetime,
+    ) -> Result<String, PkiError> {
         if subject.cluster != self.cluster {
             return Err(CaError::OtherCluster {
                 ours: self.cluster,
@@ -179,6 +191,9 @@ impl Ca {
         params.use_authority_key_identifier_extension = true;
         params.extended_key_usages = usages(subject.role);
         params.subject_alt_names = names(subject)?;
+        params
+            .subject_alt_names
+            .extend(address.map(SanType::IpAddress));
         let key = SubjectPublicKeyInfo::from_der(csr.spki()).map_err(refuse)?;
         let signed = params.signed_by(&key, &self.issuer).map_err(refuse)?;
         Ok(signed.pem())

@@ -9,7 +9,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::server::ClientHello;
 use rustls::{ConnectionCommon, ServerConfig};
 use tokio::io::{ReadHalf, WriteHalf};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio_rustls::LazyConfigAcceptor;
 
 use super::calls::answer_calls;
@@ -17,7 +17,7 @@ use super::frame::{Frame, FrameReader, Kind};
 use super::peer_limits::PeerLimits;
 use super::send_timeout::{self, SendTimeout};
 use super::stream::{Duplex, FrameStream};
-use crate::task::{AcceptLoop, Place, Shutdown};
+use crate::task::{AcceptLoop, ListenerSet, Place, Shutdown};
 
 /// New nodes connect without a certificate, so one client must not be able to take all such connections.
 const ACCEPT_LOOP: AcceptLoop = AcceptLoop {
@@ -108,16 +108,16 @@ impl Incoming {
 
 /// Accepts connections until `shutdown` begins.
 pub fn serve(
-    listener: TcpListener,
+    listener: impl Into<ListenerSet>,
     pick: PickConfig,
     handler: Arc<dyn Handler>,
     shutdown: Shutdown,
 ) -> BoxFuture<'static, ()> {
-    Box::pin(accept(listener, pick, handler, shutdown))
+    Box::pin(accept(listener.into(), pick, handler, shutdown))
 }
 
 async fn accept(
-    listener: TcpListener,
+    listener: ListenerSet,
     pick: PickConfig,
     handler: Arc<dyn Handler>,
     shutdown: Shutdown,

@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 
 use super::connection_limits::{ConnectionLimits, Place};
 use super::latch::Shutdown;
-use super::spawn;
+use super::{ListenerSet, spawn};
 
 /// The pause after a failed accept, for example because of too many open files.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
@@ -30,12 +30,13 @@ impl AcceptLoop {
     /// shutdown begins, without closing the connections that are still open.
     pub async fn run<S>(
         self,
-        listener: TcpListener,
+        listener: impl Into<ListenerSet>,
         shutdown: &Shutdown,
         serve: impl Fn(TcpStream, SocketAddr, Place) -> S,
     ) where
         S: Future<Output = ()> + Send + 'static,
     {
+        let listener = listener.into();
         let limits = ConnectionLimits::new(self.authenticated, self.unauthenticated);
         loop {
             let accepted = tokio::select! {

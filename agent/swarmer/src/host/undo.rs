@@ -12,6 +12,7 @@ use swarmer_core::config::Config;
 use swarmer_node::firewall::isolation;
 use swarmer_node::restore::Installed;
 use swarmer_plan::network::firewall::ALL_TABLES;
+use swarmer_plan::spec::site_ca;
 use swarmer_runtime::task::{self, Chain};
 use tokio::runtime::Runtime;
 
@@ -182,13 +183,18 @@ fn remove_agent(runtime: &Runtime, record: &Record) -> Result<(), Failure> {
     files::remove(NODE_CONFIG)
 }
 
-/// Removes the node's private key and the cluster's CA from Docker's `certs.d`.
+/// Removes the node's private key and the certificates that the agent has written for Docker.
 fn remove_registry_credentials(config: &Config) -> Result<(), Failure> {
     let stack = &config.stack;
     let dc = &config.dc;
     let port = config.listen.registry;
-    for zone in [format!("{dc}.{stack}"), stack.to_string(), dc.to_string()] {
-        let directory = Path::new(CERTS).join(format!("registry.service.{zone}:{port}"));
+    let zones = [format!("{dc}.{stack}"), stack.to_string(), dc.to_string()];
+    let registries =
+        zones.map(|zone| Path::new(CERTS).join(format!("registry.service.{zone}:{port}")));
+    for directory in registries
+        .into_iter()
+        .chain([site_ca::HOST_DIRECTORY.into()])
+    {
         if directory.exists() {
             let removed = std::fs::remove_dir_all(&directory);
             removed.map_err(|error| Failure::file("remove", directory.display(), error))?;

@@ -46,7 +46,7 @@ impl Arguments {
 /// Loads the members-only firewall before the engine listens, even if the agent has failed to start.
 async fn load_firewall(config: &Result<Option<Config>, Failure>) {
     let data_dir = match config {
-        Ok(Some(config)) if config.firewall.enabled => config.data_dir.as_path(),
+        Ok(Some(config)) if !config.firewall.is_declined => config.data_dir.as_path(),
         Ok(_) => return,
         // A typo in the configuration must not open the ports.
         Err(_) => Path::new(connect::DATA_DIR),

@@ -12,7 +12,7 @@ use harness::phases::Phases;
 use harness::process::{self, Process};
 use harness::{Cluster, Node, binary};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/docker/ui/page.mjs");
+pub(crate) const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/docker/ui/page.mjs");
 const PLAYWRIGHT: &str = "playwright/node_modules/playwright-core";
 pub(crate) const NEEDS: &[Need] = &[
     Need::Program("node"),

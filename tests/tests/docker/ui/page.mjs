@@ -8,9 +8,11 @@ const [, , playwright, act, url, argument, folder] = process.argv;
 const { chromium } = createRequire(`${playwright}/`)("playwright-core");
 // Pictures have the fonts that the design was made with.
 const env = act === "pictures" ? { ...process.env, FONTCONFIG_FILE: `${folder}/fonts.conf` } : process.env;
-const browser = await chromium.launch({ executablePath: "/usr/bin/chromium", args: ["--no-sandbox"], env });
+// The last argument of this act is the address of a proxy.
+const hostRules = act === "maintainer" ? [`--host-resolver-rules=MAP ${new URL(url).host} ${folder}`] : [];
+const browser = await chromium.launch({ executablePath: "/usr/bin/chromium", args: ["--no-sandbox", ...hostRules], env });
 // A phone does not know the cluster's CA.
-const page = await browser.newPage({ ignoreHTTPSErrors: act === "phone" || act === "token", timezoneId: act === "release" ? "Asia/Kolkata" : undefined });
+const page = await browser.newPage({ ignoreHTTPSErrors: ["phone", "token", "maintainer"].includes(act), timezoneId: act === "release" ? "Asia/Kolkata" : undefined });
 page.setDefaultTimeout(60_000);
 const failed = [];
 page.on("pageerror", (error) => failed.push(`an error in the page: ${error.message}`));
@@ -350,15 +352,33 @@ const acts = {
   // A viewer pastes a token on the TLS port.
   async token() {
     const logIn = async (token) => {
-      await page.getByLabel("Viewer or deployer token").fill(token);
+      await page.getByLabel("Token").fill(token);
       await page.getByRole("button", { name: "Log in" }).click();
     };
     await page.goto(`${url}/ui/`);
     await logIn("swarmer-operator-abc");
-    await page.getByText("This is not a viewer or deployer token").waitFor();
+    await page.getByText("An operator token is accepted only at").waitFor();
     await logIn(` ${argument} `);
     await page.getByRole("link", { name: "Images", exact: true }).click();
     await page.getByRole("heading", { name: /images? in 1 repository|No images yet/ }).waitFor();
+    await page.getByRole("link", { name: "Log out" }).click();
+    await page.getByRole("heading", { name: "The web UI requires a login" }).waitFor();
+  },
+  // A maintainer of the stack wiki works at the proxy's address. The stack payroll is somebody else's.
+  async maintainer() {
+    await page.goto(url);
+    await page.getByLabel("Token").fill(argument);
+    await page.getByRole("button", { name: "Log in" }).click();
+    for (const name of ["Overview", "Stacks", "Volumes", "Events", "Services"]) {
+      await page.getByRole("navigation").getByRole("link", { name, exact: true }).click();
+      await page.getByRole("main").getByText(/wiki/).first().waitFor();
+      if ((await page.locator("body").innerText()).includes("payroll")) failed.push(`the page ${name} shows another stack`);
+    }
+    await page.goto(`${url}/ui/#/services/wiki_web`);
+    await page.getByRole("button", { name: "Restart…" }).click();
+    if (await page.getByRole("button", { name: "Remove…" }).count()) failed.push("a maintainer is offered a removal");
+    await page.getByRole("button", { name: "Restart wiki_web" }).click();
+    await page.getByText("Restarting wiki_web").waitFor();
     await page.getByRole("link", { name: "Log out" }).click();
     await page.getByRole("heading", { name: "The web UI requires a login" }).waitFor();
   },

@@ -3,6 +3,7 @@
 
 mod builds;
 mod changes;
+mod colleague;
 pub(crate) mod commands;
 mod crashes;
 mod data;

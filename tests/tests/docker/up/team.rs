@@ -35,7 +35,7 @@ volumes: {data: {}}
 
 #[test]
 fn d6_t15_a_team_shares_production_staging_and_previews() -> Result<()> {
-    if !is_possible(&[Need::Program("git")]) {
+    if !is_possible(&[&[Need::Program("git")], crate::docker::ui::NEEDS].concat()) {
         return Ok(());
     }
     let cluster = &start(0)?;
@@ -44,6 +44,7 @@ fn d6_t15_a_team_shares_production_staging_and_previews() -> Result<()> {
     let checks: &[(&str, Check)] = &[
         ("a rotated key", check_rotation),
         ("previews", check_previews),
+        ("a colleague", super::colleague::check_t19),
         ("slips", check_slips),
         ("bad releases", check_bad_releases),
         ("a wrong value", variables::check_undo),

@@ -19,6 +19,8 @@ use crate::terminal::consent::Yes;
 use crate::terminal::output;
 use crate::terminal::table::Table;
 
+const UI: &str = "/v1/swarmer/entry-ui";
+
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub struct Arguments {
@@ -56,6 +58,18 @@ enum Act {
     },
     /// Disable the proxy. Its settings and certificates are kept
     Off,
+    /// Serve the web UI at a host name. It always asks for a token
+    Ui {
+        /// The host name, such as cluster.example.com
+        #[arg(required_unless_present = "off")]
+        host: Option<String>,
+        /// Accept only these clients (IP addresses or networks). Without it, the present list stays; '' accepts all
+        #[arg(long, value_delimiter = ',', value_name = "NETWORKS", value_parser = network_or_none)]
+        allow: Vec<Option<IpNet>>,
+        /// Stop serving the web UI through the proxy
+        #[arg(long, conflicts_with_all = ["host", "allow"])]
+        off: bool,
+    },
     /// Show or set the public DNS zone, in which the servers list only the addresses that work
     Zone(zone::Arguments),
     /// Run the proxy process, as swarmer-entry.service does
@@ -113,6 +127,22 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
                 confirm_ca(&operator, &before, ca, yes).await?;
             }
             connect::ask(&operator, Request::put(PROXY, body.to_string())).await?;
+        }
+        Some(Act::Ui {
+            host: Some(host),
+            allow,
+            ..
+        }) => {
+            let before: Value = connect::read(&operator, PROXY).await?;
+            let allow = match before["Setting"]["ui"].get("allow") {
+                Some(present) if allow.is_empty() => present.clone(),
+                _ => json!(Vec::from_iter(allow.iter().flatten())),
+            };
+            let body = json!({ "host": host, "allow": allow });
+            connect::ask(&operator, Request::put(UI, body.to_string())).await?;
+        }
+        Some(Act::Ui { host: None, .. }) => {
+            drop(connect::ask(&operator, Request::delete(UI)).await?)
         }
         Some(Act::Zone(arguments)) => return Box::pin(zone::run(arguments, connect)).await,
         Some(Act::Off) => drop(connect::ask(&operator, Request::delete(PROXY)).await?),

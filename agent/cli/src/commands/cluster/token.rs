@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::Subcommand;
 use serde_json::{Value, json};
 use swarmer_api::responses::{CreatedToken, TokenRole, TokenSummary};
-use swarmer_core::model::grant::Grant;
+use swarmer_core::model::grant::RestrictedRole;
 use swarmer_core::model::{Role, duration};
 use swarmer_plan::health::deployer_can_write;
 use swarmer_runtime::http_client::Request;
@@ -26,7 +26,7 @@ use crate::terminal::table::Table;
 use crate::text_file;
 
 const TOKENS: &str = "/v1/swarmer/tokens";
-/// Also lists viewer and deployer tokens.
+/// Also lists restricted tokens.
 const ALL_TOKENS: &str = "/v1/swarmer/tokens?all";
 
 /// Create, list and revoke tokens.
@@ -44,14 +44,15 @@ pub enum TokenCommand {
     /// Create an additional token for a role.
     ///
     /// An operator is root on every node. A viewer can read the status, services, history and logs. A deployer can
-    /// deploy one stack. The token is printed only once. Requires operator access.
+    /// deploy its stacks. A maintainer can also restart, stop, start and scale their services, and back up their
+    /// volumes. The token is printed only once. Requires operator access.
     Create {
-        /// Role of the new token: server, worker, operator, viewer or deployer
+        /// Role of the new token: server, worker, operator, maintainer, deployer or viewer
         role: TokenRole,
-        /// Stack that a deployer may deploy, or a pattern for previews, such as 'shop-pr-*'
-        #[arg(long, value_name = "NAME")]
-        stack: Option<String>,
-        /// Time after which a viewer or deployer token expires, such as 12h or 90d (default: never)
+        /// Stacks to which a maintainer, deployer or viewer is limited, separated by commas. A deployer can instead have a pattern for previews, such as 'shop-pr-*'
+        #[arg(long, value_name = "NAME", value_delimiter = ',')]
+        stack: Vec<String>,
+        /// Time after which a person's or a pipeline's token expires, such as 12h or 90d (default: never)
         #[arg(long, value_name = "DURATION", value_parser = lifetime)]
         expires: Option<Duration>,
         /// Description to show in `swarmer token list`
@@ -94,17 +95,17 @@ pub(crate) async fn run(command: &TokenCommand, connect: &Connect<'_>) -> Result
             expires,
             description,
         } => {
-            check_options(*role, stack.as_deref(), *expires)?;
+            role.check(stack, expires.is_some())
+                .map_err(|problem| Failure::usage(problem, ""))?;
             let mut body = json!({"Role": role, "Description": description});
-            if let Some(stack) = stack {
-                body["Stack"] = json!(stack);
+            if !stack.is_empty() {
+                body["Stack"] = json!(stack.join(","));
             }
             if let Some(lifetime) = expires {
                 body["Lifetime"] = json!(duration::format(*lifetime));
             }
             make(&format!("{TOKENS}/create"), &body, connect).await?;
-            // Only a deployer has a stack.
-            if stack.is_some()
+            if matches!(role, TokenRole::Restricted(role) if *role != RestrictedRole::Viewer)
                 && let Ok((_, status)) = cluster_status::fetch(connect).await
                 && let Some(finding) = deployer_can_write(&status)
             {
@@ -163,23 +164,6 @@ fn lifetime(text: &str) -> Result<Duration, String> {
     })
 }
 
-fn check_options(
-    role: TokenRole,
-    stack: Option<&str>,
-    expires: Option<Duration>,
-) -> Result<(), Failure> {
-    let problem = match role {
-        TokenRole::Restricted(role) => Grant::new(role, stack).err(),
-        TokenRole::Join(_) if stack.is_some() => {
-            Some("only deployer tokens have a stack".to_owned())
-        }
-        TokenRole::Join(_) => {
-            expires.map(|_| "only viewer and deployer tokens can expire".to_owned())
-        }
-    };
-    problem.map_or(Ok(()), |problem| Err(Failure::usage(problem, "")))
-}
-
 async fn list(connect: &Connect<'_>) -> Result<(), Failure> {
     let answer = connect::ask(&connect.operator()?, Request::get(ALL_TOKENS)).await?;
     if connect.json() {
@@ -189,7 +173,7 @@ async fn list(connect: &Connect<'_>) -> Result<(), Failure> {
     // Scripts that read the table of join tokens find the released columns in their places.
     let has_restricted = rows
         .iter()
-        .any(|row| matches!(row.role, TokenRole::Restricted(_)));
+        .any(|row| matches!(row.role, TokenRole::Restricted(_)) || row.expires.is_some());
     let mut table = if has_restricted {
         Table::new(&[
             "ID",

@@ -1,7 +1,7 @@
 //! `swarmer.yaml`: every key with its description, its default and what is valid.
 
 mod checks;
-mod values;
+pub(super) mod values;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -130,7 +130,8 @@ section! {
     struct FirewallKeys {
         /// Whether the Swarm's ports, the proxy's port 8303 and DNS accept only the cluster's members.
         /// The agent adds its own nftables table for this, and changes no other rules.
-        enabled: Option<bool> = flag().default(false).optional(),
+        /// By default, it is on if the node has a public address.
+        enabled: Option<bool> = flag().optional(),
         /// Further addresses and networks that may reach those ports, such as an operator's machine.
         allow: Vec<IpNet> = list(allowed_network()),
     }

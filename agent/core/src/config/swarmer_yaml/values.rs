@@ -49,6 +49,8 @@ pub enum ContainerAccess {
     Full,
     /// Containers have read-only access.
     Read,
+    /// Containers can read everything but keys. Only a service's label gives this access.
+    Catalog,
     Off,
 }
 
@@ -119,7 +121,7 @@ pub(super) fn allowed_network() -> Key<IpNet> {
 }
 
 /// The pool from which the Swarm allocates its networks, each with room for 254 containers.
-pub(super) fn address_pool() -> Key<Ipv4Net> {
+pub(in crate::config) fn address_pool() -> Key<Ipv4Net> {
     let expected = "a private IPv4 network like 10.128.0.0/9, with a prefix from /8 to /20";
     let schema = json!({ "type": "string", "pattern": "^[0-9.]+/[0-9]+$" });
     Key::new(expected, schema, Ipv4Net::default(), |field| {

@@ -26,7 +26,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
 use socket2::{SockRef, TcpKeepalive};
-use swarmer_cluster::audit::{AuditedStream, Recorder, certificate_holder};
+use swarmer_cluster::audit::{AuditedStream, NameOf, Recorder, certificate_holder};
 use swarmer_plan::disks::BUILD_REQUEST;
 use swarmer_runtime::task::{AcceptLoop, Chain, PeerLog, Place, Shutdown};
 use tokio::io::{
@@ -71,6 +71,7 @@ pub struct EngineProxy {
     additions: Arc<Additions>,
     refusals: Arc<PeerLog>,
     audit: Arc<Recorder>,
+    name_of: NameOf,
 }
 
 impl EngineProxy {
@@ -83,6 +84,7 @@ impl EngineProxy {
         socket: PathBuf,
         additions: Arc<Additions>,
         audit: Arc<Recorder>,
+        name_of: NameOf,
     ) -> Self {
         Self {
             tls,
@@ -91,6 +93,7 @@ impl EngineProxy {
             additions,
             refusals: Arc::default(),
             audit,
+            name_of,
         }
     }
 
@@ -124,7 +127,12 @@ impl EngineProxy {
         let shown = shown.and_then(<[_]>::first);
         let holder = certificate_holder(shown.map(|der| &der[..]), peer.ip());
         let admitted = (self.admit)(shown);
-        let client = AuditedStream::new(client, Arc::clone(&self.audit), holder);
+        let client = AuditedStream::new(
+            client,
+            Arc::clone(&self.audit),
+            holder,
+            Arc::clone(&self.name_of),
+        );
         let ended = match admitted {
             Ok(ended) => ended,
             Err(why) => {

@@ -48,7 +48,14 @@ fn node(admit: impl Fn() -> Result<Duration, String> + Send + Sync + 'static) ->
     });
     let audit = Recorder::new(NAME.to_owned(), Store::new(true));
     Node {
-        proxy: EngineProxy::new(tls, admit, socket.clone(), Arc::default(), audit),
+        proxy: EngineProxy::new(
+            tls,
+            admit,
+            socket.clone(),
+            Arc::default(),
+            audit,
+            Arc::new(|_, _| None),
+        ),
         client: Arc::new(client.with_no_client_auth()),
         socket,
         _directory: directory,

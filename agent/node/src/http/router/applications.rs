@@ -1,11 +1,13 @@
 //! The routes for applications: the reverse proxy, the Swarm, stacks and images.
 
+use swarmer_core::model::grant::RestrictedRole::Maintainer;
 use swarmer_http::base::limits::STACK_LIMIT;
 use swarmer_http::endpoint::{Endpoint, api, operator, servers};
 
 use crate::http::swarmer::stacks::{self, previews, projects, variables};
 use crate::http::swarmer::{
-    images, logs, members, network, proxy, snapshots, stats, swarm_services, swarm_tasks, zone,
+    images, logs, members, network, proxy, snapshots, stats, swarm_objects, swarm_services,
+    swarm_tasks, zone,
 };
 
 /// The parameters of an undo. A plain change has all but the first.
@@ -56,6 +58,9 @@ pub(super) fn reverse_proxy() -> Vec<Endpoint> {
             .on("GET", proxy::show).viewers().description("Returns the state of the reverse proxy: its host names, their services and their certificates")
             .on("PUT", proxy::switch_on).description("Enables the reverse proxy, or changes its settings. A setting that is left out stays as it is").body(r#"{"ca": "letsencrypt", "nodes": ["worker-1"], "contact": "ops@example.com"}"#)
             .on("DELETE", proxy::switch_off).description("Disables the reverse proxy"),
+        operator("/v1/swarmer/entry-ui")
+            .on("PUT", proxy::set_ui).description("Serves the web UI and the API through the reverse proxy, at this host name").body(r#"{"host": "cluster.example.com", "allow": ["10.8.0.0/24"]}"#)
+            .on("DELETE", proxy::remove_ui).description("Stops serving the web UI through the reverse proxy"),
         operator("/v1/swarmer/certificates/{name}")
             .on("PUT", proxy::put_certificate).description("Uploads your own TLS certificate and key for the reverse proxy").query(&[ACCEPT]).body(r#"{"chain": "PEM", "key": "PEM"}"#)
             .on("DELETE", proxy::remove_certificate).description("Removes a TLS certificate of the reverse proxy. A valid public certificate is kept until it is replaced or expires").query(&[("force", "Delete the certificate at once, even if it is valid and in use")])
@@ -80,11 +85,13 @@ pub(super) fn swarm_and_images() -> Vec<Endpoint> {
                 ("replicas", "Number of replicas (default: 1)"),
                 ("port", "Container port to publish; each node publishes it on a free host port"),
             ])
-            .on("PUT", swarm_services::update).needs_docker().description("Updates a Swarm service; give one of the query parameters, and `accept` if the change has risks").query(SERVICE_CHANGES)
+            .on("PUT", swarm_services::update).needs_docker().roles(&[Maintainer]).description("Updates a Swarm service; give one of the query parameters, and `accept` if the change has risks").query(SERVICE_CHANGES)
             .on("DELETE", swarm_services::remove).needs_docker().description("Removes a Swarm service")
             .lists("Lists the Swarm's services with their stack, URLs, nodes, restarts and health, and the reason why a service is not healthy"),
         operator("/v1/swarmer/swarm/change-check/{name}")
-            .on("GET", swarm_services::check).needs_docker().description("Returns the risks that an update of a Swarm service has for its data, or why it would be refused; give one of the query parameters").query(&SERVICE_CHANGES[1..]),
+            .on("GET", swarm_services::check).needs_docker().roles(&[Maintainer]).description("Returns the risks that an update of a Swarm service has for its data, or why it would be refused; give one of the query parameters").query(&SERVICE_CHANGES[1..]),
+        operator("/v1/swarmer/swarm/objects/{kind}")
+            .on("GET", swarm_objects::list).needs_docker().roles(&[Maintainer]).description("Lists the Swarm's services, tasks or nodes in Docker's format, without their secrets").query(&[("filters", "For tasks: Docker's filter with the names of their services")]),
         operator("/v1/swarmer/swarm/runs/{name}")
             .on("POST", swarm_services::create_run).needs_docker().description("Creates the temporary service of `swarmer run`, with the registry login of its stack").body(r#"{"stack": {"name": "shop", "services": {}}, "login": null}"#),
         operator("/v1/swarmer/swarm/log/{name}")

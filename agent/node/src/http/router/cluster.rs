@@ -1,5 +1,6 @@
 //! The routes for the cluster itself: status, tokens, members and upgrades.
 
+use swarmer_core::model::grant::RestrictedRole::{Maintainer, Viewer};
 use swarmer_http::base::limits::{SNAPSHOT_LIMIT, VALUE_LIMIT};
 use swarmer_http::endpoint::{Endpoint, STALE, api, nodes, open, operator};
 
@@ -31,7 +32,7 @@ pub(super) fn swarmers() -> Vec<Endpoint> {
                 ("wait", "Maximum time to block, such as 20s"),
             ]),
         api("/v1/swarmer/events").relayed()
-            .on("GET", cluster_status::events).viewers().description("Lists cluster events and their causes, newest first").query(&[
+            .on("GET", cluster_status::events).roles(&[Viewer, Maintainer]).description("Lists cluster events and their causes, newest first").query(&[
                 ("subject", "Return only the events of this node or service, and the events that caused them"),
                 ("limit", "Maximum number of events (default: 200)"),
             ]),
@@ -40,7 +41,7 @@ pub(super) fn swarmers() -> Vec<Endpoint> {
         open("/v1/swarmer/token-ca")
             .on("GET", identity::token_ca).description("Returns the certificate of the cluster's certificate authority as plain text; a client compares it with the fingerprint in its viewer or deployer token"),
         api("/v1/swarmer/whoami")
-            .on("GET", identity::whoami).restricted().description("Returns the caller's role, a deployer's stack, and when the caller's token expires"),
+            .on("GET", identity::whoami).restricted().description("Returns the caller's role, its token's stacks, and when the caller's token expires"),
         api("/v1/swarmer/openapi.json")
             .on("GET", openapi::serve).restricted().description("Returns this OpenAPI document"),
         operator("/v1/swarmer/page/code")

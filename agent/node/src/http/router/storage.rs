@@ -1,5 +1,6 @@
 //! The routes for pinned volumes and the off-site backup.
 
+use swarmer_core::model::grant::RestrictedRole::{Maintainer, Viewer};
 use swarmer_http::endpoint::{Endpoint, STALE, operator};
 
 use super::applications::ACCEPT;
@@ -10,7 +11,7 @@ use crate::http::swarmer::{losses, offsite};
 pub(super) fn pinned_volumes() -> Vec<Endpoint> {
     vec![
         operator("/v1/swarmer/volumes/{name}")
-            .on("GET", volumes::show).viewers().description("Returns a pinned volume and its backups").query(STALE)
+            .on("GET", volumes::show).roles(&[Viewer, Maintainer]).description("Returns a pinned volume and its backups").query(STALE)
             .on("DELETE", volumes::forget).description("Removes an unused or lost volume from the cluster's records, and deletes its backups that are stored in the cluster")
             .lists("Lists the pinned volumes"),
         operator("/v1/swarmer/volumes-pin/{name}")
@@ -27,7 +28,7 @@ pub(super) fn pinned_volumes() -> Vec<Endpoint> {
                 ("force", "Move even if a service leaves such data behind"),
             ]),
         operator("/v1/swarmer/volumes-copy/{name}")
-            .on("PUT", backups::back_up).description("Starts a backup of a volume, and updates its backup schedule and destination")
+            .on("PUT", backups::back_up).roles(&[Maintainer]).description("Starts a backup of a volume, and updates its backup schedule and destination")
             .body(r#"{"every": 900000, "before": "", "to": "cluster", "env": {}}"#),
         operator("/v1/swarmer/volumes-restore/{name}")
             .on("GET", restores::effects).description("Returns sentences about the volumes and services that a restore would affect").query(&[
@@ -90,7 +91,7 @@ pub(super) fn several_volumes() -> Vec<Endpoint> {
     const TIMES: &str = r#"{"shop_db": 1798285745974}"#;
     vec![
         operator("/v1/swarmer/volumes-copy-stack/{name}")
-            .on("PUT", backups::back_up_stack).description("Starts a backup of a stack's volumes at one moment, updates their interval, and returns their names")
+            .on("PUT", backups::back_up_stack).roles(&[Maintainer]).description("Starts a backup of a stack's volumes at one moment, updates their interval, and returns their names")
             .body(r#"{"every": 900000}"#),
         operator("/v1/swarmer/volumes-move-stack/{name}")
             .on("PUT", several::move_stack).description("Starts moving a stack's volumes to one node, and returns the names of those that move").query(&[

@@ -13,7 +13,6 @@ use swarmer_core::model::{
 use swarmer_core::state::State;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint, read};
 use swarmer_http::consul::status::lease_check;
-use swarmer_plan::access::visibility::limit_status;
 use swarmer_plan::access::{has_deployer_token, join_tokens};
 use swarmer_plan::deploys::DEPLOYS;
 use swarmer_plan::deploys::variable_history::stack_of_change;
@@ -35,10 +34,10 @@ const PATIENCE: Duration = Duration::from_secs(3);
 
 pub(crate) async fn status(api: Api, request: Request) -> Outcome {
     let mut status = current_status(&api).await;
-    if let Some(stack) = request.caller.deployer_stack() {
-        // What a dead node means for the volumes and URLs of other stacks is not for a deployer.
+    if let Some(own) = api.own_objects(&request).await {
+        // The usual finding about a dead node names the volumes and URLs of all stacks.
         status.findings = health::findings(&status);
-        limit_status(&mut status, stack, &*api.features().swarm_services().await);
+        own.limit_status(&mut status);
     }
     Ok(Reply::json(request.pretty(), &status))
 }
@@ -171,11 +170,15 @@ const EVENTS: u64 = 200;
 pub(crate) async fn events(api: Api, request: Request) -> Outcome {
     let limit = request.query.some("limit").map(parse_uint).transpose()?;
     let limit = usize::try_from(limit.unwrap_or(EVENTS)).unwrap_or(usize::MAX);
+    let own = Box::pin(api.own_objects(&request)).await;
     let render = |state: &State| {
-        let events = match request.query.some("subject") {
+        let mut events = match request.query.some("subject") {
             Some(name) => events_about(state, name),
             None => state.events().iter().collect(),
         };
+        if let Some(own) = &own {
+            events.retain(|event| own.shows_event(event, stack_of_change(event)));
+        }
         let newest = events.iter().rev().take(limit);
         let newest: Vec<_> = newest.map(|event| event.summary()).collect();
         Ok(Reply::json(request.pretty(), &newest))

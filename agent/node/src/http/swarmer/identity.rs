@@ -3,7 +3,9 @@
 use std::net::SocketAddr;
 
 use swarmer_api::responses::Identity;
+use swarmer_core::model::grant::Grant;
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
+use swarmer_plan::access::join_tokens::expires_at;
 use swarmer_plan::access::{TokenRefusal, restricted_token};
 
 use crate::http::Api;
@@ -19,10 +21,10 @@ pub(crate) async fn token_ca(api: Api) -> Outcome {
 }
 
 pub(crate) async fn whoami(api: Api, request: Request) -> Outcome {
-    let caller = request.caller;
+    let caller = &request.caller;
     let node = api.node();
     let state = api.store().state();
-    let role = match (caller.grant, caller.role) {
+    let role = match (&caller.grant, caller.role) {
         (Some(grant), _) => grant.role().as_str(),
         (None, Some(role)) => role.as_str(),
         (None, None) => "client",
@@ -34,9 +36,9 @@ pub(crate) async fn whoami(api: Api, request: Request) -> Outcome {
     let dc = &node.dc;
     let identity = Identity {
         role: role.to_owned(),
-        stack: caller.deployer_stack().map(str::to_owned),
+        stack: caller.grant.as_ref().and_then(Grant::stack_list),
         token: caller.token.map(|id| id.to_string()),
-        expires: row.and_then(|row| row.expires),
+        expires: row.map_or_else(|| expires_at(&state, caller.token?), |row| row.expires),
         cluster: format!("{stack}:{dc}"),
         registry: format!("registry.service.{dc}.{stack}:{}", node.ports.registry),
         servers: servers.collect(),

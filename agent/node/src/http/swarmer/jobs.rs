@@ -42,7 +42,7 @@ impl From<RequestError> for Problem {
     }
 }
 
-/// The job that ends the path. For a deployer, the jobs of other stacks do not exist.
+/// The job that ends the path. For a token that is limited to stacks, the jobs of other stacks do not exist.
 fn named<'r>(api: &Api, request: &'r Request) -> Result<(&'r str, Job), Problem> {
     let name = request.argument("Missing job name")?;
     let (job, _) = JOBS
@@ -59,7 +59,8 @@ async fn controlled<'r>(api: &Api, request: &'r Request) -> Result<(&'r str, Job
     let deploys = api.parts().deploys()?;
     api.store().linearize().await?;
     let (name, job) = named(api, request)?;
-    if let Some(stack) = request.caller.deployer_stack().and(job.stack.as_deref())
+    if request.caller.is_deployer()
+        && let Some(stack) = &job.stack
         && let Some(refusal) = Box::pin(deploys.refusal_to_run(stack, name)).await?
     {
         return Err(Problem::Denied(refusal));
@@ -248,7 +249,7 @@ pub(crate) async fn log(api: Api, request: Request) -> Outcome {
     } else {
         Box::pin(read_live_output(&api, &mut found)).await?;
     }
-    let reply = Reply::json(request.pretty(), &found);
+    let reply = api.output(&request, job.stack.as_deref(), &found).await;
     Ok(stamp_contact(&api, mode, reply))
 }
 

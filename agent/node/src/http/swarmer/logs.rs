@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use swarmer_http::base::api::Features as _;
-use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
+use swarmer_http::base::{Outcome, Problem, Request, parse_uint};
 use swarmer_plan::access::visibility::stack_of;
 use swarmer_plan::spec::json::items;
 use swarmer_plan::spec::views::{ServiceView, spec_of};
@@ -14,22 +14,29 @@ use crate::http::Api;
 
 const LINES: u64 = 200;
 
-async fn read(api: &Api, request: &Request, services: &BTreeMap<&str, &str>) -> Outcome {
+async fn read(
+    api: &Api,
+    request: &Request,
+    stack: Option<&str>,
+    services: &BTreeMap<&str, &str>,
+) -> Outcome {
     let number = |name| request.query.some(name).map(parse_uint).transpose();
     let query = LogQuery {
         lines: number("lines")?.unwrap_or(LINES),
         since: number("since")?.unwrap_or(0),
         until: number("until")?,
+        is_masked: request.caller.grant.is_some(),
     };
     let members = cluster_nodes(&api.store().state());
     let log = api.parts().manager()?.log_of(services, query, &members);
-    Ok(Reply::json(request.pretty(), &Box::pin(log).await?))
+    Ok(api.output(request, stack, &Box::pin(log).await?).await)
 }
 
 pub(crate) async fn of_service(api: Api, request: Request) -> Outcome {
     let name = super::swarm_services::name(&request)?;
     api.check_service(&request, name).await?;
-    read(&api, &request, &[(name, name)].into()).await
+    let stack = api.stack_to_mask(&request, name).await;
+    read(&api, &request, stack.as_deref(), &[(name, name)].into()).await
 }
 
 pub(crate) async fn of_stack(api: Api, request: Request) -> Outcome {
@@ -46,6 +53,6 @@ pub(crate) async fn of_stack(api: Api, request: Request) -> Outcome {
             "the Swarm lists no service of the stack {stack:?}"
         )))
     } else {
-        read(&api, &request, &services).await
+        read(&api, &request, Some(stack), &services).await
     }
 }

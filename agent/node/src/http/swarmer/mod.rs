@@ -23,6 +23,7 @@ pub(super) mod site;
 pub(super) mod snapshots;
 pub(crate) mod stacks;
 pub(crate) mod stats;
+pub(crate) mod swarm_objects;
 pub(crate) mod swarm_services;
 pub(crate) mod swarm_tasks;
 pub(crate) mod this_agent;

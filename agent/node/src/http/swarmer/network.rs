@@ -64,9 +64,10 @@ pub(crate) async fn set_encryption(api: Api, request: Request) -> Outcome {
     api.store().linearize().await?;
     let state = api.store().state();
     let (before, _) = ENCRYPTION.read_or_default(&state).map_err(unreadable)?;
+    // An explicit `off` is stored too, so that it wins over the default of a Swarm that is still to be created.
+    let put = ENCRYPTION.put(Some(&Encryption { enabled }), None);
+    api.act(&request, put.map_err(unreadable)?).await?;
     if before.enabled != enabled {
-        let put = ENCRYPTION.put(Some(&Encryption { enabled }), None);
-        api.act(&request, put.map_err(unreadable)?).await?;
         let what = format!("encryption of new overlay networks was turned {setting}");
         record_event(&api, &request, what).await;
     }

@@ -37,6 +37,7 @@ fn document() -> Value {
                 query: &[],
                 body: "",
                 roles: &[],
+                is_cluster_wide: false,
             };
             let list = json!({ "get": operation(one, &list, one.begin()) });
             paths.insert(one.begin().to_owned(), list);

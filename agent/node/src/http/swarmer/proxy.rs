@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
+use swarmer_cluster::upgrade::require_finished;
 use swarmer_core::model::{Member, Requester, Topic};
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
 use swarmer_plan::proxy::{CA_OPTIONS, CHALLENGES, Inventory, Removal, SettingChange};
+use swarmer_plan::versions::TEAM_FEATURES_SINCE;
 use swarmer_runtime::pki::upload::Upload;
 
 use crate::http::Api;
@@ -182,6 +184,21 @@ pub(crate) async fn switch_on(api: Api, request: Request) -> Outcome {
     let by = Requester::Operator(request.caller.operator());
     let setting = commands.enable(by, change, &options).await?;
     Ok(Reply::json(request.pretty(), &setting))
+}
+
+pub(crate) async fn set_ui(api: Api, request: Request) -> Outcome {
+    let wrong = |error| Problem::Bad(format!("invalid address of the web UI: {error}"));
+    let address = serde_json::from_slice(&request.body).map_err(wrong)?;
+    let by = Requester::Operator(request.caller.operator());
+    require_finished(api.store(), by, &TEAM_FEATURES_SINCE).await?;
+    commands(&api)?.set_ui(by, Some(address)).await?;
+    Ok(Reply::empty())
+}
+
+pub(crate) async fn remove_ui(api: Api, request: Request) -> Outcome {
+    let by = Requester::Operator(request.caller.operator());
+    commands(&api)?.set_ui(by, None).await?;
+    Ok(Reply::empty())
 }
 
 pub(crate) async fn switch_off(api: Api, request: Request) -> Outcome {

@@ -48,7 +48,11 @@ pub(crate) async fn check(api: Api, request: Request) -> Outcome {
         }
         None => false,
     };
-    let mut problems = site::problems(&present.unwrap_or_default(), &wanted).await;
+    let present = present.unwrap_or_default();
+    let mut problems = site::problems(&present, &wanted).await;
+    if wanted.address_pool.is_some() && wanted.address_pool != present.address_pool {
+        problems.push("`address_pool` cannot change, because Docker sets a Swarm's pool when it creates the Swarm".to_owned());
+    }
     if let Some(address) = wanted.floating_ip {
         let is_server = api.node().role == Role::Server;
         let is_new = request.query.has("new_floating_ip");

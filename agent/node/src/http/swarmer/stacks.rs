@@ -119,9 +119,10 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
 pub(crate) async fn history(api: Api, request: Request) -> Outcome {
     let deploys = api.parts().deploys()?;
     api.store().linearize().await?;
-    let (history, _) = deploys.history(name(&api, &request).await?)?;
+    let name = name(&api, &request).await?;
+    let (history, _) = deploys.history(name)?;
     let all: Vec<DeploySummary> = deploys.summaries(&history).collect();
-    Ok(Reply::json(request.pretty(), &all))
+    Ok(api.output(&request, Some(name), &all).await)
 }
 
 pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
@@ -209,7 +210,7 @@ async fn submit(
     let name = content.stack.name.clone();
     content.options.prune =
         query.has("prune") && matches!(source, Source::File | Source::Rollback(_));
-    content.options.by_deployer = request.caller.deployer_stack().is_some();
+    content.options.by_deployer = request.caller.is_deployer();
     // The plan then lists missing data as a risk. An automatic rollback is refused instead.
     content.options.context.accepts_missing_data = true;
     let mut accepted = request.accepted();

@@ -29,11 +29,11 @@ enum Scope<'r> {
 }
 
 impl<'r> Scope<'r> {
-    /// A deployer gets only the services of its stack. Samples have only a service's name, which another stack may
+    /// A token gets only the services of its stacks. Samples have only a service's name, which another stack may
     /// have used before.
     async fn of(api: &Api, request: &'r Request) -> Result<Self, Problem> {
         let mut scope = Self::requested(api, request).await?;
-        if let (Self::Services(names), Some(_)) = (&mut scope, request.caller.deployer_stack()) {
+        if let (Self::Services(names), Some(_)) = (&mut scope, request.caller.stacks()) {
             let state = api.store().state();
             let others =
                 histories(&state).filter(|(stack, _)| !api.sees_stack(request, Some(stack)));
@@ -46,22 +46,29 @@ impl<'r> Scope<'r> {
 
     async fn requested(api: &Api, request: &'r Request) -> Result<Self, Problem> {
         api.parts().authority()?;
-        let own = request.caller.deployer_stack();
+        let own = request.caller.stacks();
         match ["service", "node", "stack"].map(|name| request.query.some(name)) {
             [Some(service), None, None] => {
                 api.check_service(request, service).await?;
                 Ok(Self::Services([service.to_owned()].into()))
             }
             [None, Some(_), None] if own.is_some() => Err(Problem::Denied(
-                "Permission denied: a deployer token cannot read the usage of a node".to_owned(),
+                "Permission denied: a token that is limited to stacks cannot read the usage of a node".to_owned(),
             )),
             [None, Some(node), None] => {
                 super::members::member_named(api, node).map(|_| Self::Node(node))
             }
-            [None, None, stack] => {
-                let Some(stack) = stack.or(own) else {
+            [None, None, None] => {
+                let Some(stacks) = own else {
                     return Ok(Self::Cluster);
                 };
+                let mut names = BTreeSet::new();
+                for stack in stacks {
+                    names.extend(services_of(api, stack).await.unwrap_or_default());
+                }
+                Ok(Self::Services(names))
+            }
+            [None, None, Some(stack)] => {
                 api.check_stack(request, stack).await?;
                 Ok(Self::Services(services_of(api, stack).await?))
             }

@@ -5,7 +5,6 @@ use swarmer_cluster::upgrade;
 use swarmer_compose::builds::platform;
 use swarmer_core::model::{NewEvent, Requester, Subject};
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint, restricted};
-use swarmer_plan::access::previews;
 use swarmer_plan::deploys::project::{PROJECTS, ProjectRecord, own_volumes};
 use swarmer_plan::health::crashes::CRASHES;
 use swarmer_plan::operations::change_check::{ChangeCheck, ServiceChange};
@@ -115,9 +114,29 @@ fn replicas(request: &Request) -> Result<Option<i64>, Problem> {
 pub(crate) async fn check(api: Api, request: Request) -> Outcome {
     let name = name(&request)?;
     let change = change(&request)?;
+    Box::pin(check_maintainer(&api, &request, name, &change)).await?;
     let mut check = check_change(&api, name, &change).await?;
     check.warnings = Some(Vec::new());
     Ok(Reply::json(request.pretty(), &check))
+}
+
+/// Refuses a maintainer's change of another stack, and one that only an operator may make.
+async fn check_maintainer(
+    api: &Api,
+    request: &Request,
+    name: &str,
+    change: &ServiceChange,
+) -> Result<(), Problem> {
+    if request.caller.grant.is_none() {
+        return Ok(());
+    }
+    api.check_service(request, name).await?;
+    let spec = api.parts().manager()?.inspect_service_spec(name).await?;
+    let deploys = api.parts().deploys()?;
+    match Box::pin(deploys.refusal_to_maintain(&spec, change)).await? {
+        Some(why) => Err(Problem::Denied(format!("Permission denied: {why}"))),
+        None => Ok(()),
+    }
 }
 
 async fn check_change(
@@ -186,6 +205,7 @@ pub(crate) async fn create_run(api: Api, request: Request) -> Outcome {
 pub(crate) async fn update(api: Api, request: Request) -> Outcome {
     let name = name(&request)?;
     let change = change(&request)?;
+    Box::pin(check_maintainer(&api, &request, name, &change)).await?;
     Box::pin(admit(&api, &request, name, &change)).await?;
     let what = match &change {
         ServiceChange::Replicas(number) => format!("was scaled to {number} replicas"),
@@ -232,7 +252,7 @@ pub(crate) async fn crashes(api: Api, request: Request) -> Outcome {
     let name = name(&request)?;
     api.check_service(&request, name).await?;
     let (mut crashes, _) = CRASHES.named(name).read_or_default(&api.store().state())?;
-    let is_deployer = request.caller.deployer_stack().is_some();
+    let is_limited = request.caller.stacks().is_some();
     for series in &mut crashes.series {
         series.log = (api.parts().deploys()?)
             .open_value(&std::mem::take(&mut series.sealed_log))
@@ -242,12 +262,15 @@ pub(crate) async fn crashes(api: Api, request: Request) -> Outcome {
             .unwrap_or_default();
         // The largest container may belong to another stack.
         if let Some(kill) = series.memory_kill.as_mut()
-            && is_deployer
+            && is_limited
         {
             kill.largest = None;
         }
     }
-    Ok(Reply::json(request.pretty(), &crashes.series))
+    let stack = api.stack_to_mask(&request, name).await;
+    Ok(api
+        .output(&request, stack.as_deref(), &crashes.series)
+        .await)
 }
 
 /// The name that the Swarm has for the node that ends the path.
@@ -273,10 +296,7 @@ pub(crate) async fn platforms(api: Api, request: Request) -> Outcome {
             .volumes
             .get(name)
             .and_then(|volume| volume.stack.as_deref());
-        request
-            .caller
-            .grant
-            .is_none_or(|grant| previews::sees_stack(&state, &grant, stack))
+        api.sees_stack(&request, stack)
     };
     Ok(Reply::json(
         request.pretty(),

@@ -4,12 +4,15 @@ use std::time::Duration;
 
 use swarmer_api::responses::{CreatedToken, TokenRole, TokenSummary};
 use swarmer_cluster::membership::restricted_tokens;
+use swarmer_cluster::upgrade::require_finished;
 use swarmer_core::model::grant::Grant;
-use swarmer_core::model::{Role, TokenId, TokenRow, duration};
+use swarmer_core::model::{Requester, Role, TokenId, TokenRow, duration};
 use swarmer_core::state::State;
 use swarmer_http::base::{Object, Outcome, Problem, Reply, Request};
 use swarmer_plan::access::{self, RestrictedTokenRow, join_tokens};
+use swarmer_plan::versions::TEAM_FEATURES_SINCE;
 use swarmer_runtime::pki::Token;
+use swarmer_runtime::task::clock;
 
 use crate::http::Api;
 
@@ -21,7 +24,7 @@ fn restricted_view(id: TokenId, row: RestrictedTokenRow) -> TokenSummary {
         created: row.created,
         revoked: row.revoked,
         created_at: Some(row.created),
-        stack: row.grant.stack().map(str::to_owned),
+        stack: row.grant.stack_list(),
         expires: row.expires,
     }
 }
@@ -35,7 +38,7 @@ fn view(row: &TokenRow, state: &State) -> TokenSummary {
         revoked: state.is_revoked(row.id),
         created_at: join_tokens::created_at(state, row.id),
         stack: None,
-        expires: None,
+        expires: join_tokens::expires_at(state, row.id),
     }
 }
 
@@ -60,10 +63,22 @@ fn role(input: &Object) -> Result<Role, Problem> {
     input.text("Role")?.parse().map_err(Problem::Bad)
 }
 
-async fn make(api: &Api, request: &Request, role: Role, description: &str) -> Outcome {
+async fn make(
+    api: &Api,
+    request: &Request,
+    role: Role,
+    description: &str,
+    lifetime: Option<Duration>,
+) -> Outcome {
     let authority = api.parts().authority()?;
     let by = request.caller.operator();
-    let token = authority.create_token(by, role, description).await?;
+    if lifetime.is_some() {
+        require_finished(api.store(), Requester::Operator(by), &TEAM_FEATURES_SINCE).await?;
+    }
+    let expires = lifetime.map(|span| clock::unix_millis().saturating_add(duration::millis(span)));
+    let token = authority
+        .create_token(by, role, description, expires)
+        .await?;
     let missing = "the token was created, but has not been replicated to this node yet";
     let created = CreatedToken {
         summary: view_of(api, token.id()).ok_or(Problem::Failed(missing.into()))?,
@@ -75,19 +90,15 @@ async fn make(api: &Api, request: &Request, role: Role, description: &str) -> Ou
 pub(crate) async fn create(api: Api, request: Request) -> Outcome {
     let input = Object::parse(&request.body)?;
     let description = input.text("Description")?;
-    let stack = input.text("Stack")?;
-    let stack = Some(stack.as_str()).filter(|stack| !stack.is_empty());
+    let stacks = input.text("Stack")?;
+    let stacks: Vec<&str> = stacks.split_terminator(',').map(str::trim).collect();
     let lifetime = lifetime(&input.text("Lifetime")?)?;
-    let grant = match input.text("Role")?.parse().map_err(Problem::Bad)? {
-        TokenRole::Restricted(role) => Grant::new(role, stack).map_err(Problem::Bad)?,
-        TokenRole::Join(role) if stack.is_none() && lifetime.is_none() => {
-            return make(&api, &request, role, &description).await;
-        }
-        TokenRole::Join(_) => {
-            return Err(Problem::bad(
-                "only viewer and deployer tokens can expire, and only deployer tokens have a stack",
-            ));
-        }
+    let role: TokenRole = input.text("Role")?.parse().map_err(Problem::Bad)?;
+    role.check(&stacks, lifetime.is_some())
+        .map_err(Problem::Bad)?;
+    let grant = match role {
+        TokenRole::Restricted(role) => Grant::new(role, &stacks).map_err(Problem::Bad)?,
+        TokenRole::Join(role) => return make(&api, &request, role, &description, lifetime).await,
     };
     api.parts().authority()?;
     let by = request.caller.operator();
@@ -118,7 +129,7 @@ pub(crate) async fn rotate(api: Api, request: Request) -> Outcome {
     let old = state.tokens().filter(|row| row.role == role);
     let old = old.filter(|row| !state.is_revoked(row.id));
     let old: Vec<TokenId> = old.map(|row| row.id).collect();
-    let made = make(&api, &request, role, "").await?;
+    let made = make(&api, &request, role, "", None).await?;
     let authority = api.parts().authority()?;
     let by = request.caller.operator();
     for id in old {

@@ -41,7 +41,16 @@ pub(super) async fn named<'r>(
     api.parts().authority()?;
     let name = request.argument("Missing volume name")?;
     let mut all = record::read(api.store()).await?;
+    check_visible(api, request, name).await?;
     Ok((name, record::find(&mut all, name)?.clone()))
+}
+
+/// For a token that is limited to stacks, the volumes of others do not exist.
+async fn check_visible(api: &Api, request: &Request, name: &str) -> Result<(), VolumeError> {
+    match Box::pin(api.own_objects(request)).await {
+        Some(own) if !own.volumes.contains(name) => Err(VolumeError::Unknown(name.to_owned())),
+        _ => Ok(()),
+    }
 }
 
 /// Finds a pinned volume, or an unpinned one whose key and backups are kept.
@@ -97,8 +106,17 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
     let mode = prepare_read(&api, &request).await?;
     let state = api.store().state();
     let reply = match request.tail() {
-        "" => Reply::json(request.pretty(), &summaries(&state)?),
-        name => Reply::json(request.pretty(), &details(&state, name)?),
+        "" => {
+            let mut all = summaries(&state)?;
+            if let Some(own) = api.own_objects(&request).await {
+                all.retain(|volume| own.volumes.contains(&volume.name));
+            }
+            Reply::json(request.pretty(), &all)
+        }
+        name => {
+            check_visible(&api, &request, name).await?;
+            Reply::json(request.pretty(), &details(&state, name)?)
+        }
     };
     Ok(stamp_contact(&api, mode, reply))
 }

@@ -169,7 +169,7 @@ proptest! {
                     (&worker, Caller::plain(Via::Host)),
                     (&agent, Caller::socket()),
                 ] {
-                    let asking = agent.ask_as(caller, method, &uri, &body);
+                    let asking = agent.ask_as(caller.clone(), method, &uri, &body);
                     let seen = tokio::time::timeout(Duration::from_secs(20), asking).await.unwrap();
                     prop_assert!((200..=503).contains(&seen.status), "{seen:?}");
                     if seen.header("content-type") == "application/json" {

@@ -3,8 +3,7 @@
 use axum::http::StatusCode;
 use serde_json::json;
 use swarmer_cluster::membership::restricted_tokens::check;
-use swarmer_core::model::TokenId;
-use swarmer_core::model::grant::Grant;
+use swarmer_core::model::grant::RestrictedRole;
 use swarmer_plan::access::{RESTRICTED_TOKENS, TokenRefusal, restricted_token};
 use swarmer_runtime::pki::RestrictedToken;
 
@@ -55,7 +54,7 @@ async fn a_token_works_until_it_expires_or_is_revoked() {
     let created = create(&agent, body).await.json();
     let text = created["Token"].as_str().unwrap();
     let (grant, id) = check(&agent.store, text).unwrap();
-    assert_eq!(grant.stack(), Some("shop"));
+    assert_eq!(grant.stack_list().as_deref(), Some("shop"));
     assert_eq!(agent.api.parts().authority().unwrap().granted(text), None);
 
     let ca = agent
@@ -158,7 +157,7 @@ async fn t11_no_route_shows_a_secret_to_a_viewer() {
         .is(200, "true");
     agent.put("/v1/kv/shop_web", CANARY).await.is(200, "true");
 
-    let viewer = Caller::restricted(Grant::Viewer, TokenId([1; 8]));
+    let viewer = roles::restricted(RestrictedRole::Viewer, &[]);
     let mut masked = 0;
     for ((method, path), roles) in roles::expected() {
         if method != "GET" || !roles.contains("viewer") || roles.contains("stranger") {
@@ -167,7 +166,7 @@ async fn t11_no_route_shows_a_secret_to_a_viewer() {
         let begin = path.split('{').next().unwrap();
         for argument in ["", "shop_web", "any"] {
             let uri = format!("{begin}{argument}");
-            let seen = agent.ask_as(viewer, "GET", &uri, "").await;
+            let seen = agent.ask_as(viewer.clone(), "GET", &uri, "").await;
             assert!(!seen.body.contains(CANARY), "{uri}: {}", seen.body);
             let complete = agent.ask_as(Caller::socket(), "GET", &uri, "").await;
             assert_eq!(seen.status, complete.status, "{uri}: {}", seen.body);
@@ -177,18 +176,38 @@ async fn t11_no_route_shows_a_secret_to_a_viewer() {
     assert!(masked >= 8, "only {masked} responses had a secret to mask");
     for query in ["filter=Output+contains+a", "node-meta=a:b"] {
         let uri = format!("/v1/health/state/any?{query}");
-        assert_eq!(agent.ask_as(viewer, "GET", &uri, "").await.status, 403);
+        assert_eq!(
+            agent.ask_as(viewer.clone(), "GET", &uri, "").await.status,
+            403
+        );
     }
 }
 
 #[tokio::test]
-async fn t11_a_deployer_reads_only_the_services_of_its_stack() {
+async fn t11_a_limited_token_reads_only_the_services_of_its_stacks() {
     let agent = TestAgent::new();
     test_engine::serve(&agent.socket, swarm);
-    let deployer = Caller::restricted(Grant::Deployer("shop".parse().unwrap()), TokenId([1; 8]));
+    for role in [
+        RestrictedRole::Viewer,
+        RestrictedRole::Deployer,
+        RestrictedRole::Maintainer,
+    ] {
+        reads_only_shop(&agent, roles::restricted(role, &["blog", "shop"])).await;
+    }
+    let maintainer = roles::restricted(RestrictedRole::Maintainer, &["shop"]);
+    let uri = "/v1/swarmer/swarm/objects/services";
+    let seen = agent.ask_as(maintainer.clone(), "GET", uri, "").await;
+    assert!(!seen.body.contains(CANARY), "{}", seen.body);
+    assert_eq!(seen.json()[0]["Spec"]["Name"], "shop_web");
+    assert_eq!(seen.json()[1], Value::Null);
+    let uri = "/v1/swarmer/swarm/services/shop_eu_web?restart";
+    assert_eq!(agent.ask_as(maintainer, "PUT", uri, "").await.status, 403);
+}
+
+async fn reads_only_shop(agent: &TestAgent, caller: Caller) {
     let get = async |path: String| {
         let uri = format!("/v1/swarmer/swarm/{path}");
-        agent.ask_as(deployer, "GET", &uri, "").await
+        agent.ask_as(caller.clone(), "GET", &uri, "").await
     };
     for route in ["services", "tasks", "log"] {
         for (name, status) in [

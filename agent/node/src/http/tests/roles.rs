@@ -6,15 +6,19 @@ use axum::Router;
 use axum::http::HeaderMap;
 use swarmer_core::config::ContainerAccess;
 use swarmer_core::model::TokenId;
-use swarmer_core::model::grant::Grant;
+use swarmer_core::model::grant::RestrictedRole::{Deployer, Maintainer, Viewer};
+use swarmer_core::model::grant::{Grant, RestrictedRole};
 use swarmer_http::base::Request;
 use swarmer_plan::access::TokenRefusal;
 use tower_service::Service as _;
 
 use super::*;
 
-fn callers() -> [(&'static str, Caller); 9] {
-    let restricted = |grant| Caller::restricted(grant, TokenId([1; 8]));
+pub(super) fn restricted(role: RestrictedRole, stacks: &[&str]) -> Caller {
+    Caller::restricted(Grant::new(role, stacks).unwrap(), TokenId([1; 8]))
+}
+
+fn callers() -> [(&'static str, Caller); 13] {
     let expired = Caller {
         refused: Some(TokenRefusal::Expired),
         ..Caller::tls(None)
@@ -30,11 +34,15 @@ fn callers() -> [(&'static str, Caller); 9] {
         ("worker", Caller::tls(Some((Role::Worker, Some(WORKER))))),
         ("server", Caller::tls(Some((Role::Server, Some(NODE))))),
         ("operator", Caller::tls(Some((Role::Operator, None)))),
-        ("viewer", restricted(Grant::Viewer)),
         (
-            "deployer",
-            restricted(Grant::Deployer("shop".parse().unwrap())),
+            "catalog",
+            Caller::plain(Via::Container(ContainerAccess::Catalog)),
         ),
+        ("viewer", restricted(Viewer, &[])),
+        ("stack-viewer", restricted(Viewer, &["shop", "wiki"])),
+        ("deployer", restricted(Deployer, &["shop"])),
+        ("deployer", restricted(Deployer, &["shop", "wiki"])),
+        ("maintainer", restricted(Maintainer, &["shop", "wiki"])),
     ]
 }
 
@@ -92,7 +100,8 @@ async fn t6_every_route_admits_exactly_the_listed_roles() {
 fn t11_a_viewer_can_change_nothing() {
     for ((method, path), roles) in expected() {
         let is_read = matches!(method, "GET" | "HEAD");
-        let is_viewers = roles.contains("viewer") && !roles.contains("stranger");
+        let is_viewers = (roles.contains("viewer") || roles.contains("stack-viewer"))
+            && !roles.contains("stranger");
         assert!(is_read || !is_viewers, "{method} {path}");
     }
 }

@@ -98,16 +98,21 @@ async fn t6_a_worker_changes_rows_of_hosts_without_an_agent_only_at_another_node
     };
     for (node, status) in [("w1", 403), ("external", 200), ("n1", 403)] {
         let done = server
-            .ask_as(caller, "PUT", "/v1/catalog/register", body(node))
+            .ask_as(caller.clone(), "PUT", "/v1/catalog/register", body(node))
             .await;
         assert_eq!(done.status, status, "{node}: {}", done.body);
         let done = server
-            .ask_as(caller, "PUT", "/v1/catalog/deregister", body(node))
+            .ask_as(caller.clone(), "PUT", "/v1/catalog/deregister", body(node))
             .await;
         assert_eq!(done.status, status, "{node}: {}", done.body);
     }
     let own = server
-        .ask_as(caller, "PUT", "/v1/agent/service/register", body("w1"))
+        .ask_as(
+            caller.clone(),
+            "PUT",
+            "/v1/agent/service/register",
+            body("w1"),
+        )
         .await;
     assert_eq!(
         own.status, 403,
@@ -149,7 +154,7 @@ async fn t6_operators_endpoints_are_refused_on_plain_http_and_for_nodes() {
             Caller::tls(None),
             Caller::tls(Some((Role::Worker, Some(WORKER)))),
         ] {
-            let seen = agent.ask_as(caller, method, uri, "{}").await;
+            let seen = agent.ask_as(caller.clone(), method, uri, "{}").await;
             assert_eq!(seen.status, 403, "{method} {uri} {caller:?}: {}", seen.body);
             assert!(
                 seen.body.starts_with("Permission denied: "),
@@ -166,14 +171,32 @@ async fn t6_operators_endpoints_are_refused_on_plain_http_and_for_nodes() {
                 "/v1/snapshot" => archive::pack(&state.saved(), index, 0).unwrap(),
                 _ => br#"{"Role":"worker"}"#.to_vec(),
             };
-            let seen = agent.ask_as(caller, method, uri, body).await;
+            let seen = agent.ask_as(caller.clone(), method, uri, body).await;
             assert_eq!(seen.status, 200, "{method} {uri} {caller:?}: {}", seen.body);
         }
     }
     let tls = Caller::tls(None);
-    assert_eq!(agent.ask_as(tls, "GET", "/v1/kv/a", "").await.status, 403);
-    assert_eq!(agent.ask_as(tls, "GET", "/metrics", "").await.status, 403);
-    assert_eq!(agent.ask_as(tls, "GET", "/healthz", "").await.status, 200);
+    assert_eq!(
+        agent
+            .ask_as(tls.clone(), "GET", "/v1/kv/a", "")
+            .await
+            .status,
+        403
+    );
+    assert_eq!(
+        agent
+            .ask_as(tls.clone(), "GET", "/metrics", "")
+            .await
+            .status,
+        403
+    );
+    assert_eq!(
+        agent
+            .ask_as(tls.clone(), "GET", "/healthz", "")
+            .await
+            .status,
+        200
+    );
 }
 
 #[tokio::test]
@@ -188,7 +211,7 @@ async fn t6_only_servers_and_operators_may_read_task_usage_and_deploys() {
         (Caller::socket(), false),
     ] {
         for uri in ["/v1/swarmer/task-usage/w", "/v1/swarmer/deploys/shop"] {
-            let seen = agent.ask_as(caller, "GET", uri, "").await;
+            let seen = agent.ask_as(caller.clone(), "GET", uri, "").await;
             assert_eq!(seen.status == 403, is_refused, "{caller:?}: {}", seen.body);
         }
     }
@@ -200,7 +223,7 @@ async fn operators_endpoints_work_for_operators() {
     let operator = Caller::socket();
     let made = agent
         .ask_as(
-            operator,
+            operator.clone(),
             "PUT",
             "/v1/swarmer/tokens/create",
             r#"{"Role":"worker","Description":"d"}"#,
@@ -210,12 +233,15 @@ async fn operators_endpoints_work_for_operators() {
     let token: Token = made["Token"].as_str().unwrap().parse().unwrap();
     assert_eq!(made["ID"], token.id().to_string());
     let revoke = format!("/v1/swarmer/tokens/revoke/{}", token.id());
-    let revoked = agent.ask_as(operator, "PUT", &revoke, "").await.json();
+    let revoked = agent
+        .ask_as(operator.clone(), "PUT", &revoke, "")
+        .await
+        .json();
     assert_eq!(revoked["Revoked"], true);
     assert!(revoked.get("Token").is_none(), "it is shown only once");
     let wrong = agent
         .ask_as(
-            operator,
+            operator.clone(),
             "PUT",
             "/v1/swarmer/tokens/create",
             r#"{"Role":"x"}"#,
@@ -223,20 +249,27 @@ async fn operators_endpoints_work_for_operators() {
         .await;
     wrong.is(
         400,
-        "\"x\" is not a role: use server, worker, operator, viewer or deployer",
+        "\"x\" is not a role: use server, worker, operator, maintainer, deployer or viewer",
     );
     let revoke = agent
-        .ask_as(operator, "PUT", "/v1/swarmer/tokens/revoke/zz", "")
+        .ask_as(operator.clone(), "PUT", "/v1/swarmer/tokens/revoke/zz", "")
         .await;
     revoke.is(
         400,
         "\"zz\" is not a token id: expected 16 hexadecimal digits",
     );
     let gone = agent
-        .ask_as(operator, "PUT", "/v1/swarmer/members/remove/none", "")
+        .ask_as(
+            operator.clone(),
+            "PUT",
+            "/v1/swarmer/members/remove/none",
+            "",
+        )
         .await;
     gone.is(404, "the cluster has no node \"none\"");
-    let snapshot = agent.ask_as(operator, "GET", "/v1/snapshot", "").await;
+    let snapshot = agent
+        .ask_as(operator.clone(), "GET", "/v1/snapshot", "")
+        .await;
     assert_eq!(snapshot.header("content-type"), "application/x-gzip");
     assert_eq!(snapshot.index(), agent.store.state().index());
 }
@@ -254,24 +287,24 @@ async fn r11_what_loses_the_cluster_is_refused_unless_the_request_names_it() {
         let _worker = TestAgent::worker_of(&server);
         for query in ["", "?force", "?force=quorum"] {
             let uri = format!("{path}{query}");
-            let seen = server.ask_as(operator, "PUT", &uri, "").await;
+            let seen = server.ask_as(operator.clone(), "PUT", &uri, "").await;
             assert_eq!(seen.status, 400, "{uri}");
             let why = "n1 is the cluster's only server";
             assert!(seen.body.contains(why), "{}", seen.body);
             assert!(seen.body.ends_with("?force=cluster"), "{}", seen.body);
         }
         let uri = format!("{path}?force=cluster");
-        let seen = server.ask_as(operator, "PUT", &uri, "").await;
+        let seen = server.ask_as(operator.clone(), "PUT", &uri, "").await;
         seen.is(200, "");
     }
     let server = TestAgent::new();
     let worker = TestAgent::worker_of(&server);
     let impact = server
-        .ask_as(operator, "GET", "/v1/swarmer/leave", "")
+        .ask_as(operator.clone(), "GET", "/v1/swarmer/leave", "")
         .await;
     assert_eq!(impact.json()["loses"], "cluster");
     let small = worker
-        .ask_as(operator, "PUT", "/v1/swarmer/leave", "")
+        .ask_as(operator.clone(), "PUT", "/v1/swarmer/leave", "")
         .await;
     small.is(200, "");
 }

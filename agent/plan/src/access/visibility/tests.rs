@@ -1,8 +1,11 @@
 use serde_json::json;
-use swarmer_core::model::grant::Grant;
+use swarmer_core::model::ClusterStatus;
+use swarmer_core::model::grant::{Grant, RestrictedRole};
 use swarmer_core::model::{FailingService, Finding, MemberSummary};
 
 use super::*;
+use crate::access::own_objects::OwnObjects;
+use crate::facts;
 use crate::spec::labels::STACK_LABEL;
 
 fn spec(stack: &str, name: &str, variables: &[&str]) -> Value {
@@ -31,6 +34,10 @@ fn services() -> Value {
     ])
 }
 
+fn viewer() -> Grant {
+    Grant::new(RestrictedRole::Viewer, &[""; 0]).unwrap()
+}
+
 fn masked(grant: Grant, mut response: Value) -> Value {
     Mask::of_stacks(|stack| grant.sees_stack(stack), &services()).response(&mut response);
     response
@@ -54,14 +61,14 @@ fn t11_logs_and_errors_do_not_quote_environment_values() {
         ("https://a/b by ann@a", "https://a/b by ann@a"),
     ] {
         let response = |text| json!({ "lines": [{ "text": text }], "log": [text], "Output": text });
-        assert_eq!(masked(Grant::Viewer, response(text)), response(expected));
+        assert_eq!(masked(viewer(), response(text)), response(expected));
     }
 }
 
 #[test]
 fn output_is_hidden_while_the_secrets_are_unknown() {
     let mut response = json!({ "problem": "is down", "evidence": "hunter2x" });
-    Mask::of_stacks(|stack| Grant::Viewer.sees_stack(stack), &Value::Null).response(&mut response);
+    Mask::of_stacks(|stack| viewer().sees_stack(stack), &Value::Null).response(&mut response);
     assert_eq!(
         response,
         json!({ "problem": "is down", "evidence": HIDDEN })
@@ -71,10 +78,10 @@ fn output_is_hidden_while_the_secrets_are_unknown() {
 #[test]
 fn a_deployer_cannot_test_guesses_of_another_stacks_secrets() {
     let response = json!({ "text": "other-stack hunter2x" });
-    let deployer = Grant::Deployer("shop".parse().unwrap());
+    let deployer = Grant::new(RestrictedRole::Deployer, &["shop"]).unwrap();
     let seen = masked(deployer, response.clone());
     assert_eq!(seen["text"], "other-stack (hidden)");
-    assert_eq!(masked(Grant::Viewer, response)["text"], "(hidden) (hidden)");
+    assert_eq!(masked(viewer(), response)["text"], "(hidden) (hidden)");
 }
 
 #[test]
@@ -97,7 +104,7 @@ fn t11_check_definitions_metadata_hooks_and_reports_are_masked() {
         "image": "shop/web:1@sha256:00",
         "report": { "ipvs": "yes", "volumes": r#"[{"why":"(hidden)"}]"# },
     });
-    assert_eq!(masked(Grant::Viewer, response), expected);
+    assert_eq!(masked(viewer(), response), expected);
 }
 
 #[test]
@@ -124,7 +131,7 @@ fn a_deployers_status_has_no_other_stack() {
         ],
         ..ClusterStatus::default()
     };
-    limit_status(&mut status, "shop", &services());
+    OwnObjects::of(&["shop".to_owned()], &services()).limit_status(&mut status);
     let expected = [
         Finding::fails("", "w1", "is unreachable"),
         Finding::fails("", "shop_web", "is down"),

@@ -57,7 +57,7 @@ mod tests {
         let mut tail = Tail::new(10);
         tail.push(b"login 0123456789 bad");
         assert!(
-            tail.text(&Secrets::of_container(&container))
+            tail.text(&Secrets::of_container(&container, Some(&[])))
                 .ends_with("\nidden) bad")
         );
     }

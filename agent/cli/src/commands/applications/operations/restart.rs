@@ -120,7 +120,7 @@ pub(crate) async fn restart(
     connect: &Connect<'_>,
 ) -> Result<(), Failure> {
     let options = &arguments.options;
-    let services = Services::load(&options.project, connect).await?;
+    let services = Services::load_to_maintain(&options.project, connect).await?;
     let mut changes = Vec::new();
     let mut risks = Vec::new();
     if arguments.grace.is_some() {
@@ -153,7 +153,14 @@ pub(crate) async fn restart(
         }
         let query = "restart".to_owned();
         let check = Box::pin(check(&services, name, &query)).await?;
-        risks.extend(check.coded_risks());
+        // A maintainer cannot change the update order, and must accept its risk instead.
+        let is_operator = services.engines.is_operator();
+        let changes_order = is_operator && check.start_first_risk.is_some();
+        if is_operator {
+            risks.extend(check.coded_risks());
+        } else {
+            risks.extend(check.all_risks());
+        }
         if !is_named {
             risks.extend(services.outside_project(service));
         }
@@ -163,7 +170,7 @@ pub(crate) async fn restart(
             done: format!("{name} was restarted"),
             previous,
             kept: 0,
-            changes_order: check.start_first_risk.is_some(),
+            changes_order,
             until: Until::Settled,
         });
     }
@@ -178,7 +185,7 @@ pub(crate) async fn scale(
     connect: &Connect<'_>,
 ) -> Result<(), Failure> {
     let options = &arguments.options;
-    let services = Services::load(&options.project, connect).await?;
+    let services = Services::load_to_maintain(&options.project, connect).await?;
     let mut changes = Vec::<Change<'_>>::new();
     let mut risks = Vec::new();
     for (wanted, count) in &arguments.counts {

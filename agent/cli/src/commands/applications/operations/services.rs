@@ -33,8 +33,24 @@ impl Services {
         project: &ProjectOptions,
         connect: &Connect<'_>,
     ) -> Result<Self, Failure> {
+        Self::of(Box::pin(Engines::connect(connect)).await?, project).await
+    }
+
+    /// For the commands that a maintainer may use too.
+    pub(super) async fn load_to_maintain(
+        project: &ProjectOptions,
+        connect: &Connect<'_>,
+    ) -> Result<Self, Failure> {
+        Self::of(
+            Box::pin(Engines::connect_to_maintain(connect)).await?,
+            project,
+        )
+        .await
+    }
+
+    async fn of(engines: Engines, project: &ProjectOptions) -> Result<Self, Failure> {
         let mut services = Self {
-            engines: Box::pin(Engines::connect(connect)).await?,
+            engines,
             project: project.stack_name(),
             is_confined: project.name.is_some(),
             all: Vec::new(),
@@ -108,19 +124,22 @@ impl Services {
 
     /// Reads the service with this full name again.
     pub(super) async fn inspect(&self, name: &str) -> Result<Value, Failure> {
+        if !self.engines.is_operator() {
+            return Ok(selection::one(&self.list("/services").await?, None, name)?.clone());
+        }
         let path = format!("/services/{name}");
         Box::pin(self.engines.manager(Request::get(&path))).await
     }
 
     pub(super) fn is_reachable(&self, node: &str) -> bool {
-        self.engines.node(node).is_ok()
+        self.engines.is_reachable(node)
     }
 
     /// Asks the nodes about the containers of the `previous` tasks. Swarm reports a task as rejected as soon as its
     /// node no longer meets its constraints, although its container may need the whole grace period to stop.
     pub(super) async fn containers_left(&self, previous: &[Task], now: &[Task]) -> ContainersLeft {
         let mut left = ContainersLeft::None;
-        for task in previous {
+        for task in previous.iter().filter(|_| self.engines.is_operator()) {
             let latest = now.iter().find(|latest| latest.id == task.id);
             if !latest.unwrap_or(task).may_have_running_container() {
                 continue;

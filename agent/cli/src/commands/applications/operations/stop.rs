@@ -50,7 +50,7 @@ type Steps<'s> = BTreeMap<usize, Vec<Change<'s>>>;
 
 pub(crate) async fn stop(arguments: &StopArguments, connect: &Connect<'_>) -> Result<(), Failure> {
     let options = &arguments.options;
-    let services = Services::load(&options.project, connect).await?;
+    let services = Services::load_to_maintain(&options.project, connect).await?;
     let dependencies = dependencies(&options.project, connect).await;
     let mut steps = Steps::new();
     let mut risks = Vec::new();
@@ -160,7 +160,7 @@ pub(crate) async fn start(
     connect: &Connect<'_>,
 ) -> Result<(), Failure> {
     let options = &arguments.options;
-    let services = Services::load(&options.project, connect).await?;
+    let services = Services::load_to_maintain(&options.project, connect).await?;
     let dependencies = dependencies(&options.project, connect).await;
     let mut steps = Steps::new();
     let mut risks = Vec::new();

@@ -317,7 +317,18 @@ impl Builds<'_> {
                 docker.run(&["tag", &image, &name]).await?;
             }
             if let Err(failure) = docker.run(&["push", "--quiet", &name]).await {
-                return Err(self.registry.proxy_failure(node).await.unwrap_or(failure));
+                if let Some(failure) = self.registry.proxy_failure(node).await {
+                    return Err(failure);
+                } else if node.is_server {
+                    return Err(failure);
+                }
+                // A worker may not replace an image that is in use.
+                output::note(&format!(
+                    "Uploading {} with your rights instead",
+                    build.name
+                ));
+                let saved = docker.save(&name).await?;
+                self.upload(saved, Some(node), (&build.name, &tag)).await?;
             }
             if announcement.is_none() {
                 builder::remove_earlier_builds(node, &name).await;
@@ -325,15 +336,22 @@ impl Builds<'_> {
         } else {
             let saved = builder.docker.save(&image).await;
             docker_cli::succeeds(&["image", "rm", &image]).await;
-            let saved = saved?;
-            let failed = |error| Failure::file("read", "the output of `docker save`", error);
-            let blobs = blocking(move || archive::read(saved).map_err(failed)).await?;
-            let name = (build.name.as_str(), tag.as_str());
-            self.registry
-                .upload(node.map(|node| &node.client), name, &blobs)
-                .await?;
+            self.upload(saved?, node, (&build.name, &tag)).await?;
         }
         Ok(tag)
+    }
+
+    /// Uploads the output of `docker save`, with the operator's certificate from `node`, or else with the token.
+    async fn upload(
+        &self,
+        saved: std::fs::File,
+        node: Option<&Engine>,
+        name: (&str, &str),
+    ) -> Result<(), Failure> {
+        let failed = |error| Failure::file("read", "the output of `docker save`", error);
+        let blobs = blocking(move || archive::read(saved).map_err(failed)).await?;
+        let credentials = node.map(|node| &node.client);
+        self.registry.upload(credentials, name, &blobs).await
     }
 }
 

@@ -54,7 +54,7 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
         .volumes
         .extend(own_volumes(name, present.services.values()));
     let mut pinned = BTreeSet::from_iter(VOLUMES.read_or_default(&state)?.0.volumes.into_keys());
-    if request.caller.deployer_stack().is_some() {
+    if request.caller.is_deployer() {
         let mounted = BTreeSet::from_iter(present.services.values().flat_map(volumes));
         pinned
             .retain(|volume| record.volumes.contains(volume) || mounted.contains(volume.as_str()));
@@ -90,7 +90,7 @@ pub(crate) async fn up(api: Api, request: Request) -> Outcome {
     if !input.unbuilt.is_empty() && !request.query.has("dry_run") {
         return Err(Problem::bad("only a dry run may have unbuilt images"));
     }
-    let is_deployer = request.caller.deployer_stack().is_some();
+    let is_deployer = request.caller.is_deployer();
     input.stack.template_author = if is_deployer {
         TemplateAuthor::Unknown
     } else {
@@ -196,10 +196,8 @@ pub(crate) async fn image(api: Api, request: Request) -> Outcome {
     if let Some(stack) = &stack {
         api.check_stack(&request, stack).await?;
     }
-    let deployer_stack = request
-        .caller
-        .deployer_stack()
-        .map(|own| stack.as_deref().unwrap_or(own));
+    let first_stack = request.caller.stacks().and_then(<[_]>::first);
+    let deployer_stack = first_stack.map(|own| stack.as_deref().unwrap_or(own));
     let engine = api.parts().manager()?;
     if let Some(stack) = deployer_stack
         && let Some(why) =

@@ -2,7 +2,7 @@
 
 use swarmer_cluster::upgrade;
 use swarmer_core::model::Requester;
-use swarmer_core::model::grant::StackName;
+use swarmer_core::model::grant::check_stack_name;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::deploys::variables::{StoredVariables, VariableChange};
 use swarmer_plan::versions::OLDEST_MEMBER;
@@ -81,7 +81,7 @@ async fn submit_change(
     change: VariableChange,
     undoes: Option<u64>,
 ) -> Outcome {
-    name.parse::<StackName>().map_err(Problem::Bad)?;
+    check_stack_name(name).map_err(Problem::Bad)?;
     let by = request.caller.operator();
     let is_dry_run = request.query.has("dry_run");
     let is_store_only = request.query.has("store_only") || name.ends_with('*');

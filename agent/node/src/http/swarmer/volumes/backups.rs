@@ -18,7 +18,7 @@ use crate::volumes::{LocalRestic, VolumeError, backup_state};
 const SHORTEST_INTERVAL: u64 = 10_000;
 
 /// A setting that is left out stays as it is.
-#[derive(Default, Deserialize)]
+#[derive(Default, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct ScheduleChange {
     every: Option<u64>,
@@ -35,6 +35,9 @@ impl ScheduleChange {
             request.json("invalid backup schedule")?
         };
         match change.every {
+            _ if request.caller.grant.is_some() && change != Self::default() => Err(Problem::Denied(
+                "Permission denied: a maintainer can start a backup, but only an operator can change its settings".to_owned(),
+            )),
             Some(1..SHORTEST_INTERVAL) => Err(Problem::bad("the minimum interval is 10 s")),
             _ => Ok(change),
         }

@@ -21,6 +21,7 @@ type Selection = (Volumes, BTreeSet<String>);
 pub(super) async fn stack_volumes(api: &Api, request: &Request) -> Result<Selection, Problem> {
     api.parts().authority()?;
     let stack = request.argument("Missing stack name")?;
+    api.check_stack(request, stack).await?;
     let all = record::read(api.store()).await?;
     match all.of_stack(stack) {
         names if names.is_empty() => Err(Problem::Missing(format!(

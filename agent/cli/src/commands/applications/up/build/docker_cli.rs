@@ -20,6 +20,7 @@ use swarmer_core::model::size;
 use swarmer_plan::build_memory::reports_killed_step;
 use swarmer_plan::outbound::engine_has_proxy;
 use swarmer_plan::site::restarts_docker;
+use swarmer_plan::spec::mask::Secrets;
 use swarmer_runtime::http_client::Request;
 use swarmer_runtime::site::parse_without_files;
 use tempfile::TempDir;
@@ -126,7 +127,14 @@ impl DockerCli {
             .args(flags)
             .args(self.has_buildx.then_some("--load"));
         command.args(["--", &build.context]);
-        match (self.wait(command).await?, &self.node) {
+        let mut secrets = Secrets::default();
+        for url in self.site.environment.values().chain(build.args.values()) {
+            secrets.add_url(url);
+        }
+        for content in build.secrets.values() {
+            secrets.add_file(content);
+        }
+        match (self.wait(command, &secrets).await?, &self.node) {
             (Outcome::Succeeded, _) => Ok(()),
             (Outcome::StepKilled, Some(node)) => Err(out_of_memory(build, node).await),
             _ => Err(Failure::new(
@@ -157,7 +165,7 @@ impl DockerCli {
     }
 
     async fn execute(&self, command: Command, name: &str) -> Result<(), Failure> {
-        let has_succeeded = self.wait(command).await? == Outcome::Succeeded;
+        let has_succeeded = self.wait(command, &Secrets::default()).await? == Outcome::Succeeded;
         has_succeeded.then_some(()).ok_or_else(|| {
             Failure::new(
                 format!("`docker {name}` failed, so nothing was deployed"),
@@ -168,10 +176,10 @@ impl DockerCli {
 
     /// Runs a command and shows its messages. For a node, docker connects to a private Unix socket that is forwarded
     /// to the node, so the operator's key does not have to be in a file.
-    async fn wait(&self, mut command: Command) -> Result<Outcome, Failure> {
+    async fn wait(&self, mut command: Command, secrets: &Secrets) -> Result<Outcome, Failure> {
         let failed = |error| Failure::file("run", "docker", error);
         let Some(node) = &self.node else {
-            return show(command).await.map_err(failed);
+            return show(command, secrets).await.map_err(failed);
         };
         let directory = private_directory()?;
         let socket = directory.path().join("docker.sock");
@@ -188,7 +196,7 @@ impl DockerCli {
         // After `docker buildx install`, a build would otherwise use the builder that the user has selected.
         command.env("BUILDX_BUILDER", "default");
         tokio::select! {
-            outcome = show(command) => outcome.map_err(failed),
+            outcome = show(command, secrets) => outcome.map_err(failed),
             Err(error) = forward(&listener, node) => Err(failed(error)),
             failure = Box::pin(lose_contact(node)) => Err(failure),
         }
@@ -301,7 +309,7 @@ fn configures_docker(name: &str, value: &str) -> bool {
 }
 
 /// Copies a command's standard error to ours, line by line, so that the progress line does not overwrite it.
-async fn show(mut command: Command) -> io::Result<Outcome> {
+async fn show(mut command: Command, secrets: &Secrets) -> io::Result<Outcome> {
     let mut failure = Outcome::Failed;
     let mut child = command.stderr(Stdio::piped()).spawn()?;
     if let Some(messages) = child.stderr.take() {
@@ -311,7 +319,7 @@ async fn show(mut command: Command) -> io::Result<Outcome> {
             if reports_killed_step(&line) {
                 failure = Outcome::StepKilled;
             }
-            output::note(&line);
+            output::note(&secrets.mask_values(&line));
         }
     }
     if child.wait().await?.success() {

@@ -1,0 +1,71 @@
+//! What the server adds to a stack's services: the limit on reading keys, and the site's CA certificates.
+
+use swarmer_cluster::upgrade::{all_members_run, require_finished};
+use swarmer_core::model::Requester;
+use swarmer_plan::access::containers::hide_keys;
+use swarmer_plan::access::previews::PREVIEWS;
+use swarmer_plan::spec::labels::{API_LABEL, SITE_CA_LABEL};
+use swarmer_plan::spec::site_ca;
+use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::stacks::observation::Observation;
+use swarmer_plan::stacks::stack_changes::StackProblem;
+use swarmer_plan::versions::TEAM_FEATURES_SINCE;
+use swarmer_runtime::site::of_this_host;
+
+use super::Deploys;
+use crate::docker::StackOptions;
+
+impl Deploys {
+    pub(super) async fn add_access(
+        &self,
+        stack: &mut Stack,
+        options: &StackOptions,
+        present: &Observation,
+    ) -> Vec<StackProblem> {
+        let is_preview = PREVIEWS.named(&stack.name).index(&self.store.state()) != 0;
+        // A node of 0.7.0 would also hide the catalog from such a service.
+        let is_from_token = (options.by_deployer || is_preview)
+            && all_members_run(&self.store.state(), &TEAM_FEATURES_SINCE);
+        let losing = hide_keys(
+            stack,
+            &present.services,
+            is_from_token,
+            &options.context.protected,
+        );
+        let notice = (!losing.is_empty()).then(|| {
+            let what = format!(
+                "After this deploy, the containers of {} can no longer read keys on port 8500. To allow that, an operator must deploy the service with the label `{API_LABEL}: read`.",
+                losing.join(", ")
+            );
+            StackProblem::warning("keys_hidden", what)
+        });
+        notice
+            .into_iter()
+            .chain(self.add_site_ca(stack).await)
+            .collect()
+    }
+
+    async fn add_site_ca(&self, stack: &mut Stack) -> Option<StackProblem> {
+        let refusal = |what: String| Some(StackProblem::failure("site_ca_unavailable", what));
+        let mut is_used = false;
+        for (name, spec) in &mut stack.services {
+            match site_ca::add(spec) {
+                Ok(has_label) => is_used |= has_label,
+                Err(why) => return refusal(format!("{name}: {why}")),
+            }
+        }
+        if !is_used {
+            return None;
+        }
+        let since = TEAM_FEATURES_SINCE;
+        let finished = require_finished(&self.store, Requester::Agent, &since);
+        if let Err(why) = Box::pin(finished).await {
+            return refusal(format!("{SITE_CA_LABEL}: {why}"));
+        }
+        let is_empty = of_this_host().is_ok_and(|site| site.ca_certificates.is_empty());
+        is_empty.then(|| {
+            let what = format!("{SITE_CA_LABEL} adds no certificate, because the site settings have no `ca_certificates`.");
+            StackProblem::warning("site_ca_empty", what)
+        })
+    }
+}

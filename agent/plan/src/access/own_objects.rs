@@ -1,0 +1,140 @@
+//! What a token that is limited to some stacks sees of the status and of the events (T11).
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+use swarmer_core::model::{Change, ClusterStatus, Event, Subject};
+
+use super::visibility::stack_of;
+use crate::facts;
+use crate::spec::json::{container_spec, items};
+use crate::spec::mask::variables;
+use crate::spec::views::{SpecView, spec_of};
+
+/// The facts of a node's report that such a token sees. The others name services and volumes of other stacks.
+const PUBLIC_FACTS: [&str; 6] = [
+    facts::CERTIFICATE_EXPIRES.key,
+    facts::ENGINE_NAME.key,
+    facts::ENGINE_ROLE.key,
+    facts::IPVS.key,
+    facts::SWARM.key,
+    facts::SWARM_NODE.key,
+];
+
+/// The names under which findings and events refer to the objects of some stacks.
+#[derive(Debug, Default)]
+pub struct OwnObjects {
+    stacks: BTreeSet<String>,
+    /// In Docker and in the catalog.
+    services: BTreeSet<String>,
+    pub volumes: BTreeSet<String>,
+}
+
+impl OwnObjects {
+    /// `services` is Docker's list of services.
+    #[must_use]
+    pub fn of(stacks: &[String], services: &Value) -> Self {
+        let mut own = Self {
+            stacks: stacks.iter().cloned().collect(),
+            ..Self::default()
+        };
+        for spec in items(services).map(spec_of) {
+            if stack_of(spec).is_some_and(|stack| own.stacks.contains(stack)) {
+                let registered = variables(container_spec(spec))
+                    .filter(|(name, _)| name.starts_with("SERVICE_") && name.ends_with("_NAME"));
+                let names = registered.map(|(_, name)| name);
+                let names = names.chain([SpecView(spec).name()]);
+                own.services.extend(names.map(str::to_owned));
+            }
+        }
+        own
+    }
+
+    fn has(&self, subject: &str) -> bool {
+        match subject.split_once(' ') {
+            Some(("job", name)) => self.services.contains(name),
+            Some(("stack", name)) => self.stacks.contains(name),
+            Some(("volume", name)) => self.volumes.contains(name),
+            _ => self.services.contains(subject),
+        }
+    }
+
+    /// Removes from the status what is about other stacks. The findings about nodes and the cluster stay, because they
+    /// explain why a deploy fails.
+    pub fn limit_status(&self, status: &mut ClusterStatus) {
+        status
+            .failing
+            .retain(|service| self.services.contains(&service.name));
+        status.findings.retain(|finding| {
+            let subject = finding.subject.as_str();
+            self.has(subject)
+                || matches!(subject, "the cluster" | "the leader" | "the Swarm")
+                || status.members.iter().any(|member| member.name == subject)
+        });
+        let shown: BTreeSet<String> = status.findings.iter().map(ToString::to_string).collect();
+        for finding in &mut status.findings {
+            finding.cause.take_if(|cause| !shown.contains(cause));
+        }
+        for member in &mut status.members {
+            member
+                .report
+                .retain(|key, _| PUBLIC_FACTS.contains(&key.as_str()));
+        }
+    }
+
+    /// The free text of an event about a node or the cluster may name any stack, so such events are not shown.
+    /// `changed_stack` is the stack whose variables the event has changed.
+    #[must_use]
+    pub fn shows_event(&self, event: &Event, changed_stack: Option<&str>) -> bool {
+        match &event.subject {
+            Subject::Service(name) => self.services.contains(name),
+            Subject::Node(_) => !matches!(event.change, Change::Reported { .. }),
+            Subject::Cluster => changed_stack.is_some_and(|stack| self.stacks.contains(stack)),
+            Subject::Refused(_) => false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use swarmer_core::model::Author;
+
+    use super::*;
+    use crate::spec::labels::STACK_LABEL;
+
+    #[test]
+    fn t11_a_limited_token_sees_only_the_events_of_its_services_and_of_the_nodes() {
+        let service =
+            |stack, name| json!({ "Spec": { "Name": name, "Labels": { STACK_LABEL: stack } } });
+        let services = json!([service("wiki", "wiki_db"), service("hr", "hr_db")]);
+        let own = OwnObjects::of(&["wiki".to_owned()], &services);
+        let text = Change::Reported {
+            what: "hr_db has moved".to_owned(),
+            seen: String::new(),
+        };
+        for (subject, change, changed_stack, is_shown) in [
+            (Subject::Service("wiki_db".into()), &text, None, true),
+            (Subject::Service("hr_db".into()), &text, None, false),
+            (Subject::Node("w1".into()), &Change::Failed, None, true),
+            (Subject::Node("w1".into()), &text, None, false),
+            (Subject::Cluster, &text, None, false),
+            (Subject::Cluster, &text, Some("hr"), false),
+            (Subject::Cluster, &text, Some("wiki"), true),
+        ] {
+            let event = Event {
+                index: 1,
+                time: 1,
+                subject,
+                change: change.clone(),
+                by: Author::Leader,
+                cause: None,
+            };
+            assert_eq!(
+                own.shows_event(&event, changed_stack),
+                is_shown,
+                "{event:?}"
+            );
+        }
+    }
+}

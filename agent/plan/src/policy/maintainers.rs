@@ -1,0 +1,55 @@
+//! Decides which changes a maintainer may make to a running service of its stack (safety.md, T19).
+
+use super::Policy;
+use crate::operations::change_check::ServiceChange;
+
+impl Policy<'_> {
+    /// A restart runs what an operator has deployed, so it gives no access to the host. Scaling could take a service's
+    /// access to further hosts.
+    #[must_use]
+    pub fn refusal_to_maintain(&self, service: &str, change: &ServiceChange) -> Option<String> {
+        match change {
+            _ if self.present(service).is_none() => {
+                Some(format!("stack {} has no service {service}", self.stack))
+            }
+            ServiceChange::Image(_) | ServiceChange::RollBack => Some(format!(
+                "a maintainer changes what {service} runs by deploying or rolling back its stack"
+            )),
+            ServiceChange::Replicas(_) => self.refusal_to("scale it", service),
+            ServiceChange::Restart | ServiceChange::Stop | ServiceChange::Start => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::super::{Cluster, Owners};
+    use super::*;
+    use crate::spec::labels::STACK_LABEL;
+
+    #[test]
+    fn t19_a_maintainer_cannot_change_what_runs_or_where_host_access_reaches() {
+        let service = |name: &str, mounts| {
+            let container = json!({ "Image": "wiki:1", "Mounts": mounts });
+            let labels = json!({ STACK_LABEL: "wiki" });
+            json!({ "Name": name, "Labels": labels, "TaskTemplate": { "ContainerSpec": container } })
+        };
+        let host = json!([{ "Type": "bind", "Source": "/srv", "Target": "/srv" }]);
+        let services = vec![service("wiki_web", json!([])), service("wiki_files", host)];
+        let cluster = Cluster::new(services, Owners::default());
+        let policy = Policy::new("wiki", &cluster);
+        for (name, change, is_allowed) in [
+            ("wiki_web", ServiceChange::Replicas(3), true),
+            ("wiki_web", ServiceChange::Image("other".into()), false),
+            ("wiki_web", ServiceChange::RollBack, false),
+            ("wiki_files", ServiceChange::Restart, true),
+            ("wiki_files", ServiceChange::Replicas(3), false),
+            ("hr_web", ServiceChange::Stop, false),
+        ] {
+            let refusal = policy.refusal_to_maintain(name, &change);
+            assert_eq!(refusal.is_none(), is_allowed, "{name}: {refusal:?}");
+        }
+    }
+}
