@@ -16,6 +16,7 @@ use swarmer_plan::risks::{Accepted, BACKUP_FAILED};
 use swarmer_plan::spec::choices::Choices;
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 use swarmer_plan::versions;
+use swarmer_plan::volumes::{VOLUMES, added_writers, replaced_data};
 use swarmer_runtime::task::clock;
 
 use super::policy::ask_for_logins;
@@ -180,6 +181,17 @@ impl Server<'_> {
             let orphans = project.map(|project| &project.orphans);
             let orphans = orphan_problems(stack, orphans, &present.services, plan);
             plan.problems.extend(orphans);
+            let (volumes, _) = VOLUMES.read_or_default(&self.deploys.store.state())?;
+            // `swarmer up` compares the named volumes itself, and a pinned volume has data of its own.
+            let replaced = replaced_data(stack, &present.services, plan, |old, new| {
+                project.is_some() && old.is_volume() && new.is_volume()
+                    || volumes.volumes.contains_key(new.source())
+            });
+            plan.problems.extend(replaced);
+        }
+        if matches!(request.source, Source::File) {
+            plan.problems
+                .extend(added_writers(stack, &present.services));
         }
         let missing = Box::pin(safeguards::missing_volumes(self, stack, &present.services)).await?;
         plan.problems.extend(missing);

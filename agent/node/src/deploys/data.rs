@@ -7,17 +7,18 @@ use swarmer_compose::anonymous_volume;
 use swarmer_core::model::ClusterStatus;
 use swarmer_plan::deploys::project::Command;
 use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
 use swarmer_plan::swarm::records::NODES;
 use swarmer_plan::volumes::unguarded::{unguarded_nodes, unguarded_problems, written_with_data};
 use swarmer_plan::volumes::{
-    GeneratedVolumes, StackPins, VOLUMES_ANONYMOUS, ambiguous_pins, anonymous_volume_problems,
-    due_holds, hold_on, label_caches,
+    GeneratedVolumes, HOST_DIRECTORIES, HostDirectories, StackPins, VOLUMES_ANONYMOUS,
+    ambiguous_pins, anonymous_volume_problems, due_holds, hold_on, label_caches,
 };
 
 use super::admission::Server;
 use super::{Content, DeployError, Deploys, PresentStack, safeguards};
-use crate::docker::{Edit, EngineError, StackOptions};
+use crate::docker::{Edit, StackOptions};
 
 impl Server<'_> {
     /// Like [`Deploys::checked_plan`], but also names the anonymous volumes of a stack file, and adds the problems
@@ -117,9 +118,28 @@ impl Deploys {
         volumes
     }
 
-    /// Constrains the stack's services that have begun to write to a host directory. Their tasks keep running.
-    pub(super) async fn hold_on_hosts(&self, stack: &str) -> Result<(), EngineError> {
+    /// Records the nodes of the stack's host directories, and returns the stack as it runs.
+    pub async fn record_host_directories(&self, stack: &str) -> Result<Observation, DeployError> {
         let present = self.engine.observe_stack(stack).await?;
+        self.change_host_directories(|known| known.update(stack, &present))
+            .await?;
+        Ok(present)
+    }
+
+    pub async fn change_host_directories(
+        &self,
+        change: impl Fn(&mut HostDirectories),
+    ) -> Result<(), DeployError> {
+        let edit = |known: &mut HostDirectories| {
+            change(known);
+            Ok(())
+        };
+        self.store.update(HOST_DIRECTORIES, edit).await.map(drop)
+    }
+
+    /// Constrains the stack's services that have begun to write to a host directory. Their tasks keep running.
+    pub(super) async fn hold_on_hosts(&self, stack: &str) -> Result<(), DeployError> {
+        let present = self.record_host_directories(stack).await?;
         for (service, host) in due_holds(&present) {
             let edit = self.engine.edit_service(service, |_, spec| {
                 Ok(if hold_on(spec, host) {

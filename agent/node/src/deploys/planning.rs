@@ -17,7 +17,7 @@ use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::retired_jobs;
 use swarmer_plan::stacks::rollback::irreversible;
 use swarmer_plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
-use swarmer_plan::volumes::{HostHolds, PINS, StackPins, VOLUMES};
+use swarmer_plan::volumes::{HOST_DIRECTORIES, HostHolds, PINS, StackPins, VOLUMES};
 use swarmer_plan::{image_copies, jobs};
 use swarmer_runtime::task::clock;
 
@@ -48,7 +48,9 @@ impl Deploys {
         let new_pins = Box::pin(self.pin_by_default(&pins, stack, options)).await;
         pins.before_plan(stack, options.context.back.is_some());
         let protected = options.context.protected.clone();
+        let (known, _) = HOST_DIRECTORIES.read_or_default(&self.store.state())?;
         let holds = HostHolds {
+            known: &known,
             present: &observation,
             protected: &protected,
         };

@@ -176,7 +176,7 @@ impl SwarmLoop {
             (swarm.nodes.iter()).any(|node| node.leader && node.id == observed.engine.node)
         };
         let led = observed.swarm.as_ref().filter(|swarm| leads(swarm));
-        self.report.services(led);
+        self.report.services(led, &self.store.state());
         self.report.paused(led, &records);
         let pause = if !settled {
             UNSETTLED

@@ -6,9 +6,11 @@ use swarmer_cluster::membership::swarm_status::SwarmStatus;
 use swarmer_cluster::store::StoreError;
 use swarmer_cluster::store::report::Report as NodeReport;
 use swarmer_core::state::RecordError;
+use swarmer_core::state::State;
 use swarmer_plan::facts;
 use swarmer_plan::spec::swarm::EngineRole;
 use swarmer_plan::swarm::{EngineInfo, EngineState, Records, Refusal, Status, SwarmView};
+use swarmer_plan::volumes::HOST_DIRECTORIES;
 use swarmer_plan::volumes::unmovable::SWARM_HOST_DATA;
 use swarmer_runtime::disk::DiskError;
 use swarmer_runtime::task::{Chain, RepeatedLog};
@@ -95,7 +97,7 @@ impl Report {
     }
 
     /// `swarm`: what this node's engine says, if it leads the Swarm.
-    pub(super) fn services(&self, swarm: Option<&SwarmView>) {
+    pub(super) fn services(&self, swarm: Option<&SwarmView>, state: &State) {
         self.node.set(facts::SWARM_LEADS, swarm.is_some());
         let lacking = swarm.map(|swarm| &swarm.lacking[..]).unwrap_or_default();
         let lacking: Vec<String> = lacking
@@ -106,7 +108,10 @@ impl Report {
         let single = swarm.map(|swarm| &swarm.single[..]).unwrap_or_default();
         let single = single.iter().map(|(name, nodes)| format!("{name}={nodes}"));
         self.node.set(facts::SWARM_SINGLE, Vec::from_iter(single));
-        let host_data = swarm.map(|swarm| swarm.host_data.clone());
+        let host_data = swarm.map(|swarm| {
+            let (known, _) = HOST_DIRECTORIES.read_or_default(state).unwrap_or_default();
+            known.with(&swarm.host_data)
+        });
         self.node
             .set(SWARM_HOST_DATA, host_data.unwrap_or_default());
     }

@@ -120,12 +120,18 @@ pub fn host_directories(spec: &Value) -> Vec<&str> {
     paths.filter(|path| !belongs_to_node(path)).collect()
 }
 
-/// Whether both services keep data in one host path.
+/// Whether the service keeps data in one of these host directories, or reads files in one.
 #[must_use]
-pub fn share_host_directory(one: &Value, other: &Value) -> bool {
-    let others = host_directories(other);
-    let is_shared = |path: &str| others.iter().any(|own| Path::new(own) == Path::new(path));
-    host_directories(one).into_iter().any(is_shared)
+pub fn uses_any(spec: &Value, directories: &[impl AsRef<Path>]) -> bool {
+    let read = SpecView(spec)
+        .mounts()
+        .filter(|mount| mount.kind() == "bind" && mount.is_read_only());
+    let mut used = read.map(MountView::source).chain(host_directories(spec));
+    used.any(|path| {
+        directories
+            .iter()
+            .any(|directory| Path::new(path).starts_with(directory))
+    })
 }
 
 fn belongs_to_node(path: &str) -> bool {

@@ -1,6 +1,6 @@
 //! A deploy keeps each service with its data, and an upgrade finds the data that cannot move.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use swarmer_core::model::{ClusterStatus, Lenient, MemberStatus, MemberSummary};
@@ -9,7 +9,9 @@ use super::local::LOCAL_VOLUMES;
 use super::unmovable::{SWARM_HOST_DATA, lost_by_drain, lost_with};
 use super::*;
 use crate::facts;
-use crate::risks::{ANONYMOUS_DATA_LOST, DATA_PER_REPLICA, HOST_DATA_LEFT_BEHIND};
+use crate::risks::{
+    ANONYMOUS_DATA_LOST, DATA_PER_REPLICA, HOST_DATA_LEFT_BEHIND, VOLUME_REPLACED, WRITER_ADDED,
+};
 use crate::spec::host_data::{HostData, required_host};
 use crate::spec::stack::Stack;
 use crate::stacks::observation::Observation;
@@ -131,6 +133,7 @@ fn v10_a_host_directory_holds_its_service() {
     ] {
         let holds = HostHolds {
             present: &running(&before),
+            known: &HostDirectories::default(),
             protected: &BTreeSet::new(),
         };
         let mut stack = stack(name, wanted);
@@ -144,6 +147,102 @@ fn v10_a_host_directory_holds_its_service() {
     }
     assert_eq!(due_holds(&running(&on_host(1, &[]))), [("shop_db", "w1")]);
     assert!(due_holds(&running(&on_host(1, &[&w1]))).is_empty());
+}
+
+#[test]
+fn v10_the_node_of_a_host_directory_outlives_its_service() {
+    let mut known = HostDirectories::default();
+    known.update("shop", &running(&on_host(1, &[])));
+    let removed = Observation {
+        nodes: running(&Value::Null).nodes,
+        ..Observation::default()
+    };
+    known.update("shop", &removed);
+    let mut reader = on_host(2, &[]);
+    reader["TaskTemplate"]["ContainerSpec"]["Mounts"][0]["ReadOnly"] = json!(true);
+    for (name, wanted) in [
+        ("shop_db", on_host(1, &[])),
+        ("blog_db", on_host(1, &[])),
+        ("shop_web", reader.clone()),
+    ] {
+        let holds = HostHolds {
+            present: &removed,
+            known: &known,
+            protected: &BTreeSet::new(),
+        };
+        let mut stack = stack(name, wanted);
+        assert_eq!(holds.before_plan(&mut stack), []);
+        assert_eq!(required_host(&stack.services[name]), Some("w1"), "{name}");
+    }
+    assert_eq!(known.clone().with(&[])[0].host.as_deref(), Some("w1"));
+    known.update("shop", &running(&spec(("volume", "data"), 1, &[])));
+    assert_eq!(known, HostDirectories::default());
+
+    let mut present = running(&on_host(1, &["node.hostname == w1"]));
+    reader["Name"] = json!("shop_web");
+    present
+        .services
+        .push(json!({ "ID": "web", "Spec": reader }));
+    assert_eq!(due_holds(&present), [("shop_web", "w1")]);
+
+    let stopped = Observation {
+        tasks: Vec::new(),
+        ..running(&on_host(0, &[]))
+    };
+    let holds = HostHolds {
+        present: &stopped,
+        known: &known,
+        protected: &BTreeSet::new(),
+    };
+    let risks = holds.before_plan(&mut stack("shop_db", on_host(1, &[])));
+    assert_eq!(risks[0].code, HOST_DATA_LEFT_BEHIND);
+}
+
+#[test]
+fn v10_other_data_or_a_second_writer_is_a_risk() {
+    let volume = |name, replicas| spec(("volume", name), replicas, &[]);
+    let mut shared = on_host(2, &[]);
+    shared["Labels"] = json!({ "swarmer.shared": "true" });
+    for (before, name, wanted, risk) in [
+        (volume("db", 1), "shop_db", volume("db", 1), None),
+        (
+            volume("db", 1),
+            "shop_db",
+            volume("db2", 1),
+            Some(VOLUME_REPLACED),
+        ),
+        (
+            volume("db", 1),
+            "shop_renamed",
+            volume("db2", 1),
+            Some(VOLUME_REPLACED),
+        ),
+        (
+            on_host(1, &[]),
+            "shop_db",
+            volume("db", 1),
+            Some(VOLUME_REPLACED),
+        ),
+        (
+            on_host(1, &[]),
+            "shop_db",
+            on_host(2, &[]),
+            Some(WRITER_ADDED),
+        ),
+        (on_host(2, &[]), "shop_db", on_host(3, &[]), None),
+        (on_host(1, &[]), "shop_db", shared, None),
+    ] {
+        let stack = stack(name, wanted);
+        let plan = plan(&stack, Some(&before));
+        let present = BTreeMap::from([("shop_db".to_owned(), before)]);
+        let mut risks = replaced_data(&stack, &present, &plan, |_, _| false);
+        risks.extend(added_writers(&stack, &present));
+        assert_eq!(
+            risks.first().map(|risk| risk.code.as_str()),
+            risk,
+            "{present:?}"
+        );
+    }
 }
 
 #[test]

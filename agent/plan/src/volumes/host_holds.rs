@@ -7,10 +7,9 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use super::HostDirectories;
 use crate::risks::{DATA_PER_REPLICA, HOST_DATA_LEFT_BEHIND};
-use crate::spec::host_data::{
-    host_directories, required_host, share_host_directory, unmarked_mounts,
-};
+use crate::spec::host_data::{host_directories, required_host, unmarked_mounts, uses_any};
 use crate::spec::node::NodeView;
 use crate::spec::one_off::is_run;
 use crate::spec::pins::{ServiceVolumes, Tasks, names_a_host};
@@ -19,11 +18,13 @@ use crate::spec::stack::Stack;
 use crate::spec::views::{MountView, ServiceView, SpecView, spec_of};
 use crate::stacks::observation::Observation;
 use crate::stacks::rollback::jobs;
-use crate::stacks::stack_changes::{StackPlan, StackProblem};
+use crate::stacks::stack_changes::{StackPlan, StackProblem, name_in_file};
 
 pub struct HostHolds<'a> {
     /// The stack as it runs now.
     pub present: &'a Observation,
+    /// Where the services of all stacks have had their directories.
+    pub known: &'a HostDirectories,
     /// The services that the deploy may not change. They only keep the constraint that they have.
     pub protected: &'a BTreeSet<String>,
 }
@@ -46,7 +47,8 @@ fn names_a_node(spec: &Value) -> bool {
     constraints.iter().any(|text| names_a_host(text))
 }
 
-/// The services whose first task has got its node during a deploy, each with that node's host name.
+/// The services whose first task has got its node during a deploy, and those that only read their directories, each
+/// with that node's host name.
 #[must_use]
 pub fn due_holds(present: &Observation) -> Vec<(&str, &str)> {
     let due = present.services.iter().filter_map(|service| {
@@ -55,16 +57,49 @@ pub fn due_holds(present: &Observation) -> Vec<(&str, &str)> {
         let tasks = Tasks::of(service, &present.tasks);
         // An update would repeat a command that has ended, or disable Docker's own rollback.
         let is_exempt = is_run(name) || tasks.have_completed || tasks.are_updating;
-        if is_exempt || names_a_node(spec) || host_directories(spec).is_empty() {
+        if is_exempt || names_a_node(spec) {
             return None;
         }
-        Some((name, host_of(present, service)?))
+        if !host_directories(spec).is_empty() {
+            return Some((name, host_of(present, service)?));
+        }
+        let reader = ServiceVolumes::of(name, spec);
+        let (_, host) =
+            on_one_node(&writers_for(present, spec)).filter(|_| reader.replicas.is_some())?;
+        let node = node_named(present, host)?;
+        reader
+            .constraints
+            .iter()
+            .all(|text| meets(node, text))
+            .then_some((name, host))
     });
     due.collect()
 }
 
+/// The services that write to a host directory which `spec` uses, each with its node.
+fn writers_for<'o>(present: &'o Observation, spec: &Value) -> Vec<(&'o str, &'o str)> {
+    let services = present.services.iter();
+    let writers = services.filter(|service| uses_any(spec, &host_directories(spec_of(service))));
+    let placed = writers
+        .filter_map(|service| Some((ServiceView(service).name(), host_of(present, service)?)));
+    placed.collect()
+}
+
+fn on_one_node<'w>(writers: &[(&'w str, &'w str)]) -> Option<(&'w str, &'w str)> {
+    let first = *writers.first()?;
+    writers
+        .iter()
+        .all(|(_, host)| *host == first.1)
+        .then_some(first)
+}
+
+fn node_named<'o>(present: &'o Observation, host: &str) -> Option<&'o Value> {
+    let mut nodes = present.nodes.iter();
+    nodes.find(|node| NodeView(node).hostname().eq_ignore_ascii_case(host))
+}
+
 /// The node that a service is bound to, or else the one on which its only replica has run last.
-fn host_of<'o>(present: &'o Observation, service: &'o Value) -> Option<&'o str> {
+pub(super) fn host_of<'o>(present: &'o Observation, service: &'o Value) -> Option<&'o str> {
     let spec = spec_of(service);
     required_host(spec).or_else(|| {
         let volumes = ServiceVolumes::of("", spec);
@@ -115,10 +150,11 @@ impl HostHolds<'_> {
 
     /// `kept`: the names of the deploy's services.
     fn hold(&self, name: &str, spec: &mut Value, kept: &BTreeSet<String>) -> Option<StackProblem> {
-        let (writer, host) = self.writer(name, spec)?;
+        let Some((writer, host)) = self.writer(name, spec) else {
+            return self.unknown_node(name, spec);
+        };
         let constraints = ServiceVolumes::of(name, spec).constraints;
-        let mut nodes = self.present.nodes.iter();
-        let why = match nodes.find(|node| NodeView(node).hostname().eq_ignore_ascii_case(host)) {
+        let why = match node_named(self.present, host) {
             None => "is not in the Swarm".to_owned(),
             Some(node) => match constraints.iter().find(|text| !meets(node, text)) {
                 Some(unmet) => format!("does not meet its constraint `{unmet}`"),
@@ -129,7 +165,11 @@ impl HostHolds<'_> {
             },
         };
         // Two services may use one path on two nodes, and a file may name a node that has not joined yet.
-        if writer != name && kept.contains(writer) || required_host(spec) == Some(host) {
+        let is_of_other_stack = name_in_file(writer, SpecView(spec).stack().unwrap_or_default())
+            .is_none()
+            && self.present.service(writer).is_none();
+        let stays = writer != name && (kept.contains(writer) || is_of_other_stack);
+        if stays || host_directories(spec).is_empty() || required_host(spec) == Some(host) {
             return None;
         }
         let paths = host_directories(spec).join(", ");
@@ -142,28 +182,48 @@ impl HostHolds<'_> {
         })
     }
 
-    /// The present service that has written to one of the host directories of `spec`, and its node. A new service
-    /// or a job follows the other users of the directory, if they are all on one node.
+    /// The service that has written to one of the host directories of `spec`, and its node. A new service, a job or a
+    /// reader follows the other users of the directory, if they are all on one node.
     fn writer(&self, name: &str, spec: &Value) -> Option<(&str, &str)> {
         if SpecView(spec).is_global() || SpecView(spec).is_global_job() {
             return None;
         }
-        let services = self.present.services.iter();
-        let users = services.filter(|service| share_host_directory(spec, spec_of(service)));
-        let writers: Vec<(&str, &str)> = users
-            .filter_map(|service| {
-                Some((ServiceView(service).name(), host_of(self.present, service)?))
-            })
+        let present = writers_for(self.present, spec);
+        let known = self.known.by_stack.values().flatten();
+        let known = known.filter(|data| uses_any(spec, &data.paths));
+        let known: Vec<(&str, &str)> = known
+            .filter_map(|data| Some((data.service.as_str(), data.host.as_deref()?)))
             .collect();
-        if let Some(own) = writers.iter().find(|(writer, _)| *writer == name) {
-            return Some(*own);
-        }
         let volumes = ServiceVolumes::of(name, spec);
         let is_placed = self.present.service(name).is_some()
             && !volumes.is_job
+            && !host_directories(spec).is_empty()
             && volumes.replicas.is_some_and(|replicas| replicas > 1);
-        let first = *writers.first()?;
-        (!is_placed && writers.iter().all(|(_, host)| *host == first.1)).then_some(first)
+        let own = present
+            .iter()
+            .chain(&known)
+            .find(|(writer, _)| *writer == name);
+        let others = if present.is_empty() { &known } else { &present };
+        own.copied()
+            .or_else(|| on_one_node(others).filter(|_| !is_placed))
+    }
+
+    /// The risk of starting a service that was stopped before Swarmer has seen on which node it runs.
+    fn unknown_node(&self, name: &str, spec: &Value) -> Option<StackProblem> {
+        let before = spec_of(self.present.service(name)?);
+        let replicas = |spec: &Value| ServiceVolumes::of(name, spec).replicas;
+        let starts = replicas(before) == Some(0) && replicas(spec) > Some(0);
+        let paths = host_directories(before);
+        (starts && uses_any(spec, &paths) && !names_a_node(spec) && self.present.nodes.len() > 1).then(|| {
+            let what = format!(
+                "{name} is stopped, and Swarmer does not know which node has its data in {}. Add the constraint `node.hostname == NODE`.",
+                paths.join(", ")
+            );
+            StackProblem {
+                service: Some(name.to_owned()),
+                ..StackProblem::warning(HOST_DATA_LEFT_BEHIND, what)
+            }
+        })
     }
 
     /// The risks of a service whose replicas write to whichever nodes they get.

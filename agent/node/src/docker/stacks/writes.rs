@@ -8,7 +8,7 @@ use swarmer_plan::deploys::finished::{has_finished_meanwhile, set_finished};
 use swarmer_plan::deploys::project::Command;
 use swarmer_plan::policy::repository;
 use swarmer_plan::spec::grace;
-use swarmer_plan::spec::host_data::share_host_directory;
+use swarmer_plan::spec::host_data::{host_directories, uses_any};
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::spec::stack::Stack;
@@ -317,7 +317,7 @@ fn is_in_the_way(obsolete: &Value, stack: &Stack, services: &BTreeSet<String>) -
         let is_shared = |volume: &str| volumes(obsolete).any(|other| other == volume);
         ports(spec).iter().any(|port| held.contains(port))
             || !jobs.contains(name)
-                && (volumes(spec).any(is_shared) || share_host_directory(spec, obsolete))
+                && (volumes(spec).any(is_shared) || uses_any(spec, &host_directories(obsolete)))
     })
 }
 

@@ -142,6 +142,7 @@ async fn remove_stack(
     // `swarmer down --volumes` must find the volumes later, also those of a stack that Docker has deployed.
     let present = deploys.present(name).await?;
     deploys.remember(name, &present.services).await?;
+    Box::pin(deploys.record_host_directories(name)).await?;
     let was_deployed = deploys.removed(name).await?;
     let removed = engine.remove_stack(name).await?;
     if was_deployed {

@@ -258,6 +258,9 @@ pub(crate) async fn discard_volumes(api: Api, request: Request) -> Outcome {
         let why = format!("stack {stack} is running: remove it before its volumes");
         return Err(Problem::Bad(why));
     }
+    deploys
+        .change_host_directories(|known| drop(known.by_stack.remove(stack)))
+        .await?;
     let (record, _) = PROJECTS.named(stack).read_or_default(&store.state())?;
     let results = record.volumes.into_iter().map(|name| async move {
         let mut volume = DiscardedVolume {
