@@ -6,9 +6,9 @@ use std::sync::LazyLock;
 use regex::Regex;
 use serde_json::{Map, Value, json};
 use swarmer_core::config::{Config, Recursors, Storage};
+use swarmer_core::model::event_code::{FAILURE_BEGAN, FAILURE_ENDED};
 use swarmer_core::model::{ClusterStatus, EventSummary};
 
-use crate::alerts::timeline;
 use crate::spec::health_output::failed_checks;
 use crate::spec::mask::{HIDDEN, mask_passwords};
 use crate::spec::views::ContainerView;
@@ -177,7 +177,8 @@ pub fn reduce_status(status: &mut ClusterStatus) {
 /// The chosen fields of an event. The evidence about a service is left out if it may be the service's output.
 #[must_use]
 pub fn event(event: &EventSummary, time: &str) -> Value {
-    let is_harmless = event.kind != "service" || timeline::is_about_failure(&event.what);
+    let is_harmless =
+        event.kind != "service" || [FAILURE_BEGAN, FAILURE_ENDED].contains(&event.code.as_str());
     let seen = is_harmless.then_some(&event.seen);
     json!({
         "time": time, "index": event.index, "what": event.what, "seen": seen, "decided": event.decided,

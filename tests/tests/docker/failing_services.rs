@@ -119,6 +119,63 @@ fn a_service_that_fails_is_told_everywhere() -> Result<()> {
     says(cluster.node("s1"), "passing")?;
     let waited = wait("60s")?;
     ensure!(waited.status.success(), "{}", printed(&waited));
+
+    phases.phase("a node dies under a failing and under a healthy service");
+    node_dies_under_services(&cluster)
+}
+
+fn node_dies_under_services(cluster: &Cluster) -> Result<()> {
+    let w1 = cluster.node("w1");
+    for (name, status) in [("ill", "critical"), ("well", "passing")] {
+        let service =
+            serde_json::json!({ "Name": name, "Check": { "TTL": "1h", "Status": status } });
+        w1.http_put("/v1/agent/service/register", &service.to_string())?
+            .ok()?;
+    }
+    let events = |name: &str| -> Result<Vec<Value>> {
+        Ok(serde_json::from_str(&run(
+            &mut cluster.swarmer("s1", &["why", name, "--json"])?
+        )?)?)
+    };
+    // The codes of the entries about this subject, the newest first, each with whether it has ended.
+    let entries = |name: &str| -> Result<Vec<(String, bool)>> {
+        let mut all = events(name)?;
+        all.retain(|event| event["subject"] == name && event["part_of"].is_null());
+        let entry = |event: &Value| {
+            (
+                event["code"].as_str().unwrap_or_default().to_owned(),
+                event["ended"].is_u64(),
+            )
+        };
+        Ok(all.iter().map(entry).collect())
+    };
+    let newest_is = |name: &str, code: &str, has_ended: bool| {
+        cluster.wait(
+            &format!("the newest entry of {name} is {code}"),
+            SOON,
+            || {
+                let entries = entries(name)?;
+                ensure!(
+                    entries.first() == Some(&(code.to_owned(), has_ended)),
+                    "{:?}",
+                    events(name)?
+                );
+                Ok(())
+            },
+        )
+    };
+    newest_is("ill", "failure_began", false)?;
+    w1.kill()?;
+    newest_is("well", "failure_began", false)?;
+    newest_is("w1", "node_unreachable", false)?;
+    w1.start()?;
+    newest_is("w1", "node_unreachable", true)?;
+    newest_is("well", "failure_began", true)?;
+    ensure!(
+        entries("ill")? == [("failure_began".to_owned(), false)],
+        "{:?}",
+        events("ill")?
+    );
     Ok(())
 }
 

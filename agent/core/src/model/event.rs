@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use super::amounts::{Amount, Resource};
+use super::event_code::{Details, SERVICE_PASSES};
 use super::member::Role;
 use super::token::TokenId;
 
@@ -125,8 +126,17 @@ impl NewEvent {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventSummary {
     pub index: u64,
-    /// In Unix milliseconds.
+    /// When it has happened, in Unix milliseconds.
     pub time: u64,
+    /// What kind of event this is. A server of 0.7.0 sends none.
+    #[serde(default)]
+    pub code: String,
+    /// For the beginning of an outage: when it has ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended: Option<u64>,
+    /// The index of the beginning of the outage to which this event belongs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub part_of: Option<u64>,
     /// `cluster`, `node`, `service` or `refused`.
     pub kind: String,
     /// The subject's name. Empty if the subject is the cluster.
@@ -176,10 +186,15 @@ impl Event {
         let subject = self.subject.name().to_owned();
         EventSummary {
             index: self.index,
-            time: self.time,
+            time: self.happened(),
+            code: self.code().to_owned(),
+            ended: None,
+            part_of: None,
             kind: kind.to_owned(),
             what: self.change.what(&subject),
-            seen: self.change.seen(),
+            seen: self
+                .details()
+                .map_or_else(|| self.change.seen(), |details| details.evidence.to_owned()),
             decided: self.change.decided().to_owned(),
             subject,
             by: self.by.text(),
@@ -226,8 +241,10 @@ impl Change {
                 format!("the limit for {resource} was set to {limit}")
             }
             Self::Restored { keys } => format!("a snapshot with {keys} keys was restored"),
-            // Servers of all versions compare the stored text, so it is only reworded for display.
-            Self::Reported { what, .. } if what.strip_prefix(name) == Some(" passes again") => {
+            // A server of 0.7.0 compares the stored text, so it is only reworded for display.
+            Self::Reported { what, seen }
+                if Details::of(name, what, seen).code == SERVICE_PASSES =>
+            {
                 format!("{name} is healthy again")
             }
             Self::Reported { what, .. } => what.clone(),
@@ -251,7 +268,6 @@ impl Change {
             }
             Self::Moved { from, .. } => return format!("its previous address was {from}"),
             Self::TokenCreated { description, .. } => return description.clone(),
-            Self::Reported { seen, .. } => return seen.clone(),
             Self::Silent => "the node stopped renewing its lease",
             Self::SessionsEnded(_) => {
                 "the node was unreachable for so long that its sessions expired"

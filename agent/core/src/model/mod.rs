@@ -12,6 +12,7 @@ mod catalog;
 pub mod cluster_status;
 mod command;
 mod event;
+pub mod event_code;
 mod fact;
 mod finding;
 mod id;

@@ -87,7 +87,7 @@ impl Recorder {
                 return Ok(());
             }
             let add = |timeline: &mut Timeline| {
-                timeline.add_leaderless(&time, clock::utc);
+                timeline.add_leaderless(&time);
                 Ok::<(), AlertError>(())
             };
             store.update(TIMELINE, add).await?;
@@ -107,7 +107,7 @@ impl Recorder {
         if next.due.is_empty() {
             let status = (self.context.status)().await;
             if status.leader.is_some() && status.problem.is_none() {
-                next.observe(&status, deployed_services(&store.state()), clock::utc);
+                next.observe(&status, deployed_services(&store.state()));
             }
             if next.due.is_empty() {
                 self.current = next;

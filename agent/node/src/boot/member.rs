@@ -34,6 +34,7 @@ use super::{
     registry_setup, stats_setup, stopping_containers, volume_setup,
 };
 use crate::floating_ip::{self, FloatingIp};
+use crate::machine::boot_status;
 use crate::node_checks::{NodeChecks, OverlayProbes};
 use crate::proxy::ProxyLeave;
 use crate::services::{cloud_machine, sync};
@@ -157,6 +158,12 @@ fn start_parts(
         shutdown.clone(),
     );
     tasks.spawn("machine facts", facts);
+    let boot = boot_status::report(
+        agent.disk.clone(),
+        Arc::clone(&joined.report),
+        shutdown.clone(),
+    );
+    tasks.critical("boot", boot);
     joined.report.set(SITE_REPORT, crate::site::report(None));
     report_machine_image(&joined.report);
     let store = &agent.store;

@@ -55,7 +55,7 @@ impl Round for Failures {
             return Ok(Next::OnTick);
         }
         self.report.set(SERVICES_FAIL, ongoing(state.events()));
-        let failing: Vec<FailingService> = failing(state.catalog());
+        let failing: Vec<FailingService> = failing(&state);
         let names = state.catalog().service_names().map(|(name, _)| name);
         let known: BTreeSet<&str> = names.collect();
         let news = news(&failing, &known, state.events(), clock::unix_millis());

@@ -10,7 +10,7 @@ use swarmer_core::model::{Finding, duration};
 use super::deliveries::subject_of_target;
 use super::message::{Kind, Message, incident_id};
 use super::observation::Observation;
-use super::problems::{AVAILABILITY, JOB, Key, Level, Problem, WORKERS};
+use super::problems::{AVAILABILITY, JOB, Key, Level, Problem, SERVICE, WORKERS};
 
 /// A problem is reported when it has lasted this long.
 const WAIT: u64 = 30_000;
@@ -236,7 +236,18 @@ impl Incident {
         }
         let mut finding = problem.finding.clone();
         finding.severity = key.severity();
-        finding.since = finding.since.max(Some(seen.now - self.began));
+        // An outage's finding may count from an earlier, partial failure.
+        let own = seen.now - self.began;
+        let is_older = |since: &u64| {
+            seen.is_for_timeline
+                && key.level == Level::Outage
+                && key.topic == SERVICE
+                && *since > own + TIMELINE_WAIT
+        };
+        finding.since = finding
+            .since
+            .filter(|since| !is_older(since))
+            .max(Some(own));
         if let Some(recovery) = self.flapping_recovery(seen) {
             let note = format!(
                 "The problem keeps returning, so it counts as resolved only after {} without it.",

@@ -4,10 +4,12 @@
 //! messages into the outbox. Both are one record, so that a message is stored together with its reason (A1).
 
 pub mod formats;
+pub mod outages;
 pub mod targets;
 pub mod timeline;
 
 mod deliveries;
+pub mod host_events;
 mod incidents;
 mod maintenance;
 mod message;

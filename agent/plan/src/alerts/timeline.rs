@@ -6,11 +6,13 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use swarmer_core::model::event_code::{FAILURE_BEGAN, FAILURE_ENDED};
 use swarmer_core::model::{
     Change, ClusterStatus, Event, Finding, NewEvent, Severity, Subject, duration,
 };
 use swarmer_core::state::{Record, State};
 
+use super::host_events::HostEvents;
 use super::incidents::{self, Incidents};
 use super::maintenance::Maintenance;
 use super::message::{Kind, Message};
@@ -22,9 +24,9 @@ use crate::deploys::verdict::{DeployResult, Verdicts};
 
 pub const TIMELINE: Record<Timeline> = Record::new("alerts/timeline");
 
-/// The stored texts of the events begin with these.
-const BEGAN: &str = "failure began: ";
-const ENDED: &str = "failure ended: ";
+/// The code of a failure's event, and how its sentence begins.
+const BEGAN: (&str, &str) = (FAILURE_BEGAN, "failure began: ");
+const ENDED: (&str, &str) = (FAILURE_ENDED, "failure ended: ");
 /// A time without a leader is recorded if it has lasted this many milliseconds.
 pub const LEADERLESS_WAIT: u64 = 10_000;
 /// A server notices a new leader within this time.
@@ -32,9 +34,6 @@ const LEADER_NOTICED: u64 = 5000;
 /// If the leader is lost again within this time, the losses are recorded as one when it has stayed for as long.
 const LEADER_SETTLED: u64 = 30 * 60_000;
 const SINGLE_LOSSES: u32 = 3;
-
-/// Formats Unix milliseconds.
-pub type Utc = fn(u64) -> String;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -45,6 +44,8 @@ pub struct Timeline {
     /// When the last recorded time without a leader ended, and how many followed each other closely until then.
     leader_returned: u64,
     leader_losses: u32,
+    #[serde(skip_serializing_if = "HostEvents::is_empty")]
+    hosts: HostEvents,
 }
 
 /// A time in which one server had no leader, in Unix milliseconds. It keeps this on its disk until it can be recorded.
@@ -75,9 +76,14 @@ pub fn deployed_services(state: &State) -> BTreeSet<String> {
 impl Timeline {
     /// Updates the incidents. The result needs to be stored only if events are due. `status` must come from a leader.
     /// No failure begins for the services that are being `deployed`, because the deploy's own events cover them.
-    pub fn observe(&mut self, status: &ClusterStatus, deployed: BTreeSet<String>, utc: Utc) {
+    pub fn observe(&mut self, status: &ClusterStatus, deployed: BTreeSet<String>) {
+        self.due.extend(self.hosts.observe(status));
         let mut failures = status.findings.clone();
-        failures.retain(|finding| finding.severity == Severity::Fails);
+        // The state has events of its own for an unreachable node.
+        let has_events =
+            |code: &str| [codes::NODE_UNREACHABLE, codes::WORKERS_UNREACHABLE].contains(&code);
+        failures
+            .retain(|finding| finding.severity == Severity::Fails && !has_events(&finding.code));
         for finding in &mut failures {
             // A consequence gets events of its own.
             finding.cause = None;
@@ -93,7 +99,7 @@ impl Timeline {
         seen.maintenance = Maintenance::of_subjects(deployed);
         seen.problems = problems::group(&failures);
         seen.targets.insert(String::new(), true);
-        let mut add = |message: Message, _| self.due.push(event(&message, &seen, utc));
+        let mut add = |message: Message, _| self.due.push(event(&message, &seen));
         incidents::update(&mut self.incidents, &mut add, &seen);
     }
 
@@ -106,7 +112,7 @@ impl Timeline {
     }
 
     /// Adds the events about a time without a leader, unless another server has done so.
-    pub fn add_leaderless(&mut self, time: &Leaderless, utc: Utc) {
+    pub fn add_leaderless(&mut self, time: &Leaderless) {
         let Some(ended) = time.ended.filter(|_| time.began >= self.leader_returned) else {
             return;
         };
@@ -115,22 +121,14 @@ impl Timeline {
         }
         self.leader_losses += 1;
         self.leader_returned = ended;
-        let began = format!(
-            "At {} UTC. Without a quorum, this could be recorded only afterwards",
-            utc(time.began)
-        );
         let lasted = duration::age(ended.saturating_sub(time.began));
         let repeats = (time.losses > 1).then(|| format!(". It began {} times", time.losses));
-        let ended = format!(
-            "At {} UTC. The problem lasted {lasted}{}",
-            utc(ended),
-            repeats.unwrap_or_default()
-        );
-        self.due
-            .extend([(BEGAN, began), (ENDED, ended)].map(|(phase, seen)| {
-                let what = format!("{phase}the cluster has no leader");
-                NewEvent::new(Subject::Cluster, what, seen)
-            }));
+        let evidence = format!("The problem lasted {lasted}{}", repeats.unwrap_or_default());
+        let events = [(BEGAN, time.began, String::new()), (ENDED, ended, evidence)];
+        self.due.extend(events.map(|((code, phase), time, seen)| {
+            let what = format!("{phase}the cluster has no leader");
+            NewEvent::new(Subject::Cluster, what, seen).with_code(code, Some(time))
+        }));
     }
 }
 
@@ -160,7 +158,7 @@ impl Leaderless {
     }
 }
 
-fn event(message: &Message, seen: &Observation, utc: Utc) -> NewEvent {
+fn event(message: &Message, seen: &Observation) -> NewEvent {
     let name = &message.subject;
     let finding = Finding::fails(&message.code, name, &message.problem);
     let subject = if seen.members.contains(name) {
@@ -172,25 +170,18 @@ fn event(message: &Message, seen: &Observation, utc: Utc) -> NewEvent {
     } else {
         Subject::Cluster
     };
-    let (phase, time) = match message.kind {
+    let ((code, phase), time) = match message.kind {
         Kind::Firing => (BEGAN, message.began),
         _ => (ENDED, message.time),
     };
-    let time = format!("At {} UTC.", utc(time));
-    let parts = [&time, &message.cost, &message.evidence];
+    let parts = [&message.cost, &message.evidence];
     let parts = parts
         .map(String::as_str)
         .into_iter()
         .filter(|part| !part.is_empty());
     let parts = Vec::from_iter(parts).join(" ");
     let seen = parts.trim_end_matches('.');
-    NewEvent::new(subject, format!("{phase}{finding}"), seen)
-}
-
-/// Whether an event is the beginning or the end of a failure. Its evidence has times, and never a service's output.
-#[must_use]
-pub fn is_about_failure(what: &str) -> bool {
-    what.starts_with(BEGAN) || what.starts_with(ENDED)
+    NewEvent::new(subject, format!("{phase}{finding}"), seen).with_code(code, Some(time))
 }
 
 /// Links a due end to its beginning. Returns `None` if the event is stored already, possibly shortened.
@@ -198,7 +189,7 @@ pub fn unrecorded<'e>(
     due: &NewEvent,
     events: impl DoubleEndedIterator<Item = &'e Event>,
 ) -> Option<NewEvent> {
-    let failure = due.what.strip_prefix(ENDED);
+    let is_end = due.details().code == FAILURE_ENDED;
     let mut cause = None;
     for event in events.rev() {
         let Change::Reported { what, seen } = &event.change else {
@@ -207,7 +198,10 @@ pub fn unrecorded<'e>(
         if due.what.starts_with(what) && due.seen.starts_with(seen) && !seen.is_empty() {
             return None;
         }
-        if failure.is_some() && what.strip_prefix(BEGAN) == failure {
+        if is_end
+            && event.code() == FAILURE_BEGAN
+            && what.strip_prefix(BEGAN.1) == due.what.strip_prefix(ENDED.1)
+        {
             cause.get_or_insert(event.index);
         }
     }

@@ -1,19 +1,17 @@
 use swarmer_core::model::{Author, Change, Event, Subject};
 
+use super::host_events::{Boot, HOST_BOOT};
 use super::test_cluster::{START, TestCluster};
 use super::timeline::{Leaderless, Timeline, unrecorded};
+use crate::floating_ip::{FLOATING_IP, FloatingReport};
 use crate::health;
-
-fn second(time: u64) -> String {
-    ((time - START) / 1000).to_string()
-}
 
 /// Observes the cluster every two seconds while these tasks are missing.
 fn run(cluster: &mut TestCluster, timeline: &mut Timeline, tasks: &str, seconds: u64) {
     cluster.lacks(tasks);
     cluster.status.findings = health::findings(&cluster.status);
     for _ in 0..seconds / 2 {
-        timeline.observe(&cluster.status, ["deployed".to_owned()].into(), second);
+        timeline.observe(&cluster.status, ["deployed".to_owned()].into());
         cluster.status.time += 2000;
     }
 }
@@ -49,8 +47,9 @@ fn a_failure_has_one_beginning_and_one_end_although_the_leader_changes() {
     };
     assert_eq!(began.subject, Subject::Service("web".into()));
     assert_eq!(began.what, "failure began: web has 0 of 2 tasks running");
-    assert_eq!(began.seen, "At 0 UTC");
-    assert_eq!(ended.seen, "At 40 UTC. The problem lasted 40 s");
+    assert_eq!(began.details().time, Some(START));
+    assert_eq!(ended.details().time, Some(START + 40_000));
+    assert_eq!(ended.details().evidence, "The problem lasted 40 s");
 
     let what = began.what.clone();
     let seen = began.seen.clone();
@@ -85,12 +84,12 @@ fn a_lost_quorum_is_recorded_once_and_not_for_a_server_that_was_cut_off() {
         losses: 1,
     };
     let mut timeline = Timeline::default();
-    timeline.add_leaderless(&time(0), second);
-    timeline.add_leaderless(&time(2000), second);
+    timeline.add_leaderless(&time(0));
+    timeline.add_leaderless(&time(2000));
     assert_eq!(timeline.due.len(), 2);
     for began in [100_000, 200_000] {
         assert!(!timeline.postpones(&time(began), START + began + 60_000));
-        timeline.add_leaderless(&time(began), second);
+        timeline.add_leaderless(&time(began));
     }
     assert!(timeline.postpones(&time(300_000), START + 400_000));
     assert!(!timeline.postpones(&time(300_000), START + 4_000_000));
@@ -104,4 +103,41 @@ fn a_lost_quorum_is_recorded_once_and_not_for_a_server_that_was_cut_off() {
         assert_eq!(time(0).was_cut_off("s2", events.iter()), expected);
         assert!(!time(0).was_cut_off("s1", events.iter()));
     }
+}
+
+#[test]
+fn a_boot_and_a_move_of_the_floating_address_are_recorded_once() {
+    let mut status = TestCluster::new().status;
+    let mut timeline = Timeline::default();
+    let boot = Boot {
+        time: START,
+        was_shut_down: false,
+    };
+    status.members[0]
+        .report
+        .insert(HOST_BOOT.key.to_owned(), (HOST_BOOT.encode)(&boot));
+    for holders in [[true, false], [true, false], [true, true], [false, true]] {
+        for (member, is_held) in status.members.iter_mut().zip(holders) {
+            let report = FloatingReport {
+                address: [10, 0, 0, 9].into(),
+                is_held,
+                is_candidate: true,
+                answers: true,
+                is_proxy_on: true,
+            };
+            member
+                .report
+                .insert(FLOATING_IP.key.to_owned(), (FLOATING_IP.encode)(&report));
+        }
+        timeline.observe(&status, [].into());
+        status.time += 3000;
+    }
+    assert_eq!(
+        Vec::from_iter(timeline.due.iter().map(|event| event.what.as_str())),
+        [
+            "s1 has booted",
+            "the floating IP address 10.0.0.9 is held by s1",
+            "the floating IP address 10.0.0.9 moved from s1 to s2"
+        ]
+    );
 }

@@ -2,6 +2,7 @@
 
 use swarmer_core::model::{ClusterStatus, FailingInstance, FailingService, Finding, list};
 
+use super::servers;
 use crate::codes;
 use crate::services::failures::{Begun, SERVICES_FAIL};
 
@@ -13,7 +14,20 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     failing
         .map(|service| {
             let since = begun.as_ref().map(|begun| begun.get(&service.name));
-            finding(service, status.time, since)
+            let finding = finding(service, status.time, since);
+            let nodes = service
+                .failing
+                .iter()
+                .map(|at| status.member_named(&at.node));
+            let lost: Option<Vec<_>> = nodes
+                .map(|node| node.filter(|node| node.is_unreachable()))
+                .collect();
+            match lost.as_deref() {
+                Some([node, ..]) => finding
+                    .caused_by(&servers::unreachable(status, node))
+                    .set_apart(true),
+                _ => finding,
+            }
         })
         .collect()
 }
@@ -46,7 +60,7 @@ fn finding(service: &FailingService, now: u64, begun: Option<Option<&Begun>>) ->
     let seen = service.failing.first().map(FailingInstance::text);
     let mut seen = seen.unwrap_or_default();
     let after = begun.flatten().and_then(|begun| begun.after.as_ref());
-    if let Some(lost) = after {
+    if let Some(lost) = after.filter(|lost| !nodes.contains(&lost.as_str())) {
         seen = format!("{seen}. The failure began soon after {lost} was lost");
     }
     let finding = finding

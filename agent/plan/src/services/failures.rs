@@ -2,14 +2,18 @@
 //! cluster are the memory, so the next leader knows it, too.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use swarmer_core::model::event_code::{
+    SERVICE_FAILS_EVERYWHERE, SERVICE_FAILS_PARTLY, SERVICE_GONE, SERVICE_PASSES,
+};
 use swarmer_core::model::{
     Change, CheckRow, CheckStatus, Event, Fact, FailingInstance, FailingService, NewEvent,
     SERF_HEALTH, Subject, is_maintenance, is_reserved,
 };
-use swarmer_core::state::{Catalog, Events, Instance};
+use swarmer_core::state::{Events, Instance, State};
 
 /// A service that begins to fail this soon after a node was lost probably does so because of that.
 const AFTERMATH: Duration = Duration::from_secs(15 * 60);
@@ -20,11 +24,11 @@ const SETTLED: Duration = Duration::from_secs(4);
 const FLAPS: usize = 5;
 const FLAP_WINDOW: u64 = 900_000;
 const SETTLED_AFTER_FLAPPING: Duration = Duration::from_secs(600);
-/// What an event says after the service's name. Compared with, so these texts stay.
-const ALL_FAIL: &str = " fails on all its nodes";
-const SOME_FAIL: &str = " fails on some of its nodes";
-const PASSES: &str = " passes again";
-const GONE: &str = " is not registered any more";
+/// The codes of the events, and what each says after the service's name. A server of 0.7.0 compares these texts.
+const ALL_FAIL: (&str, &str) = (SERVICE_FAILS_EVERYWHERE, " fails on all its nodes");
+const SOME_FAIL: (&str, &str) = (SERVICE_FAILS_PARTLY, " fails on some of its nodes");
+const PASSES: (&str, &str) = (SERVICE_PASSES, " passes again");
+const GONE: (&str, &str) = (SERVICE_GONE, " is not registered any more");
 
 /// Reported by the cluster's leader: since when each service has been failing, and after the loss of which node.
 pub const SERVICES_FAIL: Fact<BTreeMap<String, Begun>> = Fact::json("services_fail");
@@ -38,38 +42,52 @@ pub struct Begun {
     pub after: Option<String>,
 }
 
-/// The services with instances that fail, by name. Instances on unreachable nodes don't count, since that is
-/// the node's failure, nor do those in maintenance, which somebody wants.
+/// The services with instances that fail, by name. An instance that was healthy when its node became unreachable
+/// counts only if no other one passes. Maintenance and leaving are wanted, and do not count.
 #[must_use]
-pub fn failing(catalog: &Catalog) -> Vec<FailingService> {
+pub fn failing(state: &State) -> Vec<FailingService> {
+    let catalog = state.catalog();
     let names = catalog.service_names().map(|(name, _)| name);
     let services = names.filter(|name| !is_reserved(name)).map(|name| {
         let mut service = FailingService {
             name: name.to_owned(),
             ..FailingService::default()
         };
+        let mut lost = Vec::new();
         for instance in catalog.instances(name) {
-            let mut critical = instance
+            let critical = instance
                 .checks
                 .iter()
                 .filter(|check| check.status == CheckStatus::Critical);
-            if critical.clone().any(|check| is_excused(check)) {
+            let (of_node, own): (Vec<_>, Vec<_>) =
+                critical.partition(|check| check.check_id == SERF_HEALTH);
+            let is_unreachable = || {
+                state
+                    .member_named(&instance.node.name)
+                    .is_some_and(|member| member.status.is_unreachable())
+            };
+            if own.iter().any(|check| is_maintenance(&check.check_id))
+                || !of_node.is_empty() && !is_unreachable()
+            {
                 continue;
             }
-            match critical.next() {
-                Some(check) => service.failing.push(failure(&instance, check)),
-                None => service.passing += 1,
+            match (own.first(), of_node.first()) {
+                (Some(check), _) => service.failing.push(failure(&instance, check)),
+                (None, Some(check)) => lost.push(FailingInstance {
+                    output: "the node is unreachable".to_owned(),
+                    ..failure(&instance, check)
+                }),
+                (None, None) => service.passing += 1,
             }
+        }
+        if service.passing == 0 {
+            service.failing.append(&mut lost);
         }
         service
     });
     services
         .filter(|service| !service.failing.is_empty())
         .collect()
-}
-
-fn is_excused(check: &CheckRow) -> bool {
-    check.check_id == SERF_HEALTH || is_maintenance(&check.check_id)
 }
 
 fn failure(instance: &Instance, check: &CheckRow) -> FailingInstance {
@@ -114,14 +132,23 @@ pub fn news(
             0 => ALL_FAIL,
             _ => SOME_FAIL,
         };
-        if episode.as_ref().is_some_and(|episode| episode.last == what) {
+        if episode
+            .as_ref()
+            .is_some_and(|episode| episode.last == what.0)
+        {
             continue;
         }
         let cause = match episode {
             Some(episode) => Some(episode.begun.index),
             // A failure from before the loss may only be noticed now.
             None => last_loss(events, now)
-                .filter(|loss| service.failing.iter().any(|at| at.changed > *loss)),
+                .filter(|absence| {
+                    service
+                        .failing
+                        .iter()
+                        .any(|at| absence.contains(&at.changed))
+                })
+                .map(|absence| absence.start),
         };
         let seen = service.failing.first().map(FailingInstance::text);
         news.push(event(name, what, seen.unwrap_or_default(), cause));
@@ -136,62 +163,63 @@ pub fn news(
 /// For how long [`news`] must keep returning this event before it is recorded. A new failure is never held back.
 #[must_use]
 pub fn settling_time(events: &Events, new: &NewEvent) -> Duration {
-    let name = new.subject.name();
     let own = events
         .iter()
         .rev()
         .filter(|event| event.subject == new.subject);
-    let recent = own.filter_map(|event| match &event.change {
-        Change::Reported { what, .. } => Some((event.time, what.strip_prefix(name)?)),
-        _ => None,
-    });
-    let recent: Vec<(u64, &str)> = recent
-        .filter(|(_, what)| [ALL_FAIL, SOME_FAIL, PASSES, GONE].contains(what))
+    let recent: Vec<(u64, &str)> = own
+        .map(|event| (event.time, event.code()))
+        .filter(|(_, code)| {
+            [ALL_FAIL, SOME_FAIL, PASSES, GONE]
+                .iter()
+                .any(|(known, _)| known == code)
+        })
         .take(FLAPS)
         .collect();
     match recent[..] {
-        [(last, ALL_FAIL | SOME_FAIL), .., (first, _)]
-            if recent.len() == FLAPS && last.saturating_sub(first) < FLAP_WINDOW =>
-        {
+        [
+            (last, SERVICE_FAILS_EVERYWHERE | SERVICE_FAILS_PARTLY),
+            ..,
+            (first, _),
+        ] if recent.len() == FLAPS && last.saturating_sub(first) < FLAP_WINDOW => {
             SETTLED_AFTER_FLAPPING
         }
         _ => SETTLED,
     }
 }
 
-fn event(name: &str, what: &str, seen: String, cause: Option<u64>) -> NewEvent {
+fn event(name: &str, (code, what): (&str, &str), seen: String, cause: Option<u64>) -> NewEvent {
     NewEvent {
         subject: Subject::Service(name.to_owned()),
         what: format!("{name}{what}"),
         seen,
         cause,
     }
+    .with_code(code, None)
 }
 
 /// A failure that goes on.
 struct Episode<'e> {
     begun: &'e Event,
-    /// What the last event says.
+    /// The code of the last event.
     last: &'e str,
 }
 
 fn episodes(events: &Events) -> BTreeMap<&str, Episode<'_>> {
     let mut episodes = BTreeMap::new();
     for event in events.iter() {
-        let (Subject::Service(name), Change::Reported { what, .. }) =
-            (&event.subject, &event.change)
-        else {
+        let Subject::Service(name) = &event.subject else {
             continue;
         };
-        match what.strip_prefix(name.as_str()) {
-            Some(last @ (ALL_FAIL | SOME_FAIL)) => {
+        match event.code() {
+            last @ (SERVICE_FAILS_EVERYWHERE | SERVICE_FAILS_PARTLY) => {
                 let begun = &**event;
                 let episode = episodes
                     .entry(name.as_str())
                     .or_insert(Episode { begun, last });
                 episode.last = last;
             }
-            Some(PASSES | GONE) => {
+            SERVICE_PASSES | SERVICE_GONE => {
                 episodes.remove(name.as_str());
             }
             _ => {}
@@ -208,14 +236,22 @@ fn is_loss(event: &Event) -> bool {
     lost && matches!(event.subject, Subject::Node(_))
 }
 
-/// The last event that tells of a lost node, if it is recent.
-fn last_loss(events: &Events, now: u64) -> Option<u64> {
+/// The Raft indexes from the last loss of a node, if it is recent, until that node's return.
+fn last_loss(events: &Events, now: u64) -> Option<Range<u64>> {
     let window = u64::try_from(AFTERMATH.as_millis()).unwrap_or(u64::MAX);
     let mut recent = events
         .iter()
         .rev()
         .take_while(|event| now.saturating_sub(event.time) <= window);
-    recent.find(|event| is_loss(event)).map(|event| event.index)
+    let loss = recent.find(|event| is_loss(event))?;
+    let later = events
+        .iter()
+        .rev()
+        .take_while(|event| event.index > loss.index);
+    let returns = later.filter(|event| {
+        event.subject == loss.subject && matches!(event.change, Change::Returned { .. })
+    });
+    Some(loss.index..returns.last().map_or(u64::MAX, |event| event.index))
 }
 
 fn lost_node(events: &Events, index: u64) -> Option<String> {

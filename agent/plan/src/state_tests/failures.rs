@@ -22,7 +22,7 @@ fn shop() -> TestState {
 }
 
 fn failing_now(test: &TestState) -> Vec<FailingService> {
-    failing(test.state.catalog())
+    failing(&test.state)
 }
 
 /// Adds what is new to the events, as the leader does, and returns it.
@@ -54,8 +54,10 @@ fn instances_fail_by_their_own_checks() {
     };
     assert_eq!((web.name.as_str(), web.passing), ("web", 2));
     assert_eq!(web.failing[0].text(), "n1: connection refused");
-    // A silent node is the node's failure, and maintenance is wanted.
+    // The loss of a node ends no failure, and maintenance is wanted.
     test.lease(1, 1, LeaseEvent::Lapsed);
+    assert_eq!(failing_now(&test), failing);
+    set(&mut test, "n1", CheckStatus::Passing);
     assert_eq!(failing_now(&test), []);
     let ill = vec![
         check("_service_maintenance:web-1", "web-1", CheckStatus::Critical),
@@ -126,4 +128,26 @@ fn a_service_that_flaps_stops_adding_events() {
         test.does(Op::Event(Box::new(event)));
     }
     assert_eq!(waits, [4, 4, 4, 4, 4, 600, 4, 600]);
+}
+
+#[test]
+fn a_service_fails_with_its_last_node_and_is_not_blamed_on_one_that_is_back() {
+    let mut test = TestState::formed();
+    let up = check("up", "web-1", CheckStatus::Passing);
+    test.does(register(
+        own_node(1, "n1"),
+        vec![service("web-1", "web", &[])],
+        vec![up],
+    ));
+    test.lease(1, 1, LeaseEvent::Lapsed);
+    assert_eq!(tells(&mut test), ["web fails on all its nodes"]);
+    assert_eq!(
+        ongoing(test.state.events())["web"].after.as_deref(),
+        Some("n1")
+    );
+    test.lease(1, 1, LeaseEvent::Held);
+    assert_eq!(tells(&mut test), ["web passes again"]);
+    set(&mut test, "n1", CheckStatus::Critical);
+    tells(&mut test);
+    assert_eq!(ongoing(test.state.events())["web"].after, None);
 }

@@ -105,12 +105,12 @@ fn t18_the_status_has_no_output_of_a_check() {
 #[test]
 fn t18_a_service_s_event_keeps_the_times_of_a_failure_but_no_output() {
     for (what, is_kept) in [
-        ("failure began: db is down", true),
-        ("failure ended: db is down", true),
-        ("db fails on all nodes", false),
+        ("failure_began", true),
+        ("failure_ended", true),
+        ("service_fails_everywhere", false),
     ] {
         let summary = json!({
-            "index": 1, "time": 1, "kind": "service", "subject": "db", "what": what, "seen": "text", "by": "",
+            "index": 1, "time": 1, "kind": "service", "subject": "db", "what": "", "code": what, "seen": "text", "by": "",
         });
         let chosen = event(&serde_json::from_value(summary).unwrap(), "");
         assert_eq!(chosen["seen"], json!(is_kept.then_some("text")), "{what}");

@@ -3,11 +3,12 @@
 mod crashes;
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use clap::Args;
 use clap::builder::ArgPredicate;
+use swarmer_core::model::event_code::FAILURE_ENDED;
 use swarmer_core::model::grant::RestrictedRole;
 
 use crate::client::cluster_status;
@@ -71,6 +72,8 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     }
     is_unknown &= events.is_empty();
     let since = arguments.since.unwrap_or(0);
+    let is_cut_off = events.len() >= arguments.limit as usize
+        && events.last().is_some_and(|oldest| oldest.time >= since);
     events.retain(|event| event.time >= since);
     if connect.json() {
         return output::json(&events);
@@ -101,6 +104,12 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
             format!("since {} UTC", clock::utc(time))
         });
         return output::line(&format!("no events have been recorded for {target} {when}"));
+    }
+    if is_cut_off {
+        output::note(&format!(
+            "These are the newest {} events. Add --limit or --since to see earlier ones.",
+            events.len()
+        ));
     }
     // As in a log, the newest is the nearest to the prompt.
     events.reverse();
@@ -135,7 +144,7 @@ async fn read_events(
         found.retain(|event| !events.contains(event));
         events.extend(found);
     }
-    events.sort_by_key(|event| Reverse(event.index));
+    events.sort_by_key(|event| Reverse((event.time, event.index)));
     events.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
     Ok(events)
 }
@@ -203,7 +212,11 @@ async fn exists(client: &AgentClient, name: &str) -> Result<bool, Failure> {
 
 fn render(events: &[EventSummary], details: bool) -> String {
     let mut text = String::new();
-    for event in events {
+    let shown: BTreeSet<u64> = events.iter().map(|event| event.index).collect();
+    let entries = events
+        .iter()
+        .filter(|event| !event.part_of.is_some_and(|outage| shown.contains(&outage)));
+    for event in entries {
         let more = [&event.seen, &event.decided].into_iter();
         let more: Vec<&str> = more
             .map(String::as_str)
@@ -217,6 +230,30 @@ fn render(events: &[EventSummary], details: bool) -> String {
                 more.push_str("... (more with --details)");
             }
             let _ = writeln!(text, "{:21}{more}", "");
+        }
+        for part in events
+            .iter()
+            .filter(|part| part.part_of == Some(event.index))
+        {
+            let what = if part.code == FAILURE_ENDED {
+                "ended"
+            } else {
+                &part.what
+            };
+            let seen = &part.seen[..part.seen.floor_char_boundary(if details {
+                usize::MAX
+            } else {
+                FOLDED_BYTES
+            })];
+            let separator = if seen.is_empty() { "" } else { ": " };
+            let _ = writeln!(
+                text,
+                "{:21}{}  {}{separator}{}",
+                "",
+                clock::utc(part.time),
+                clean(what),
+                clean(seen)
+            );
         }
         let after = event
             .cause

@@ -14,6 +14,7 @@ use swarmer_core::state::State;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint, read};
 use swarmer_http::consul::status::lease_check;
 use swarmer_plan::access::{has_deployer_token, join_tokens};
+use swarmer_plan::alerts::outages;
 use swarmer_plan::deploys::DEPLOYS;
 use swarmer_plan::deploys::variable_history::stack_of_change;
 use swarmer_plan::services::failures;
@@ -179,8 +180,12 @@ pub(crate) async fn events(api: Api, request: Request) -> Outcome {
         if let Some(own) = &own {
             events.retain(|event| own.shows_event(event, stack_of_change(event)));
         }
-        let newest = events.iter().rev().take(limit);
-        let newest: Vec<_> = newest.map(|event| event.summary()).collect();
+        let events: Vec<&Event> = events.into_iter().map(Arc::as_ref).collect();
+        let newest: Vec<_> = outages::in_order(&events)
+            .into_iter()
+            .rev()
+            .take(limit)
+            .collect();
         Ok(Reply::json(request.pretty(), &newest))
     };
     let index = |state: &State| state.events().index();
@@ -265,7 +270,7 @@ fn view(api: &Api, state: &State, report: &StatusReport, problem: Option<String>
         voters: report.voters.iter().map(name).collect(),
         learners: report.learners.iter().map(name).collect(),
         members,
-        failing: failures::failing(state.catalog()),
+        failing: failures::failing(state),
         waiting: Some(api.waits()).filter(|why| state.cluster().is_none() && !why.is_empty()),
         swarm: report.swarm.clone(),
         stored: report.stored,

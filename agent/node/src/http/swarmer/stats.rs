@@ -174,7 +174,7 @@ fn marks(api: &Api, scope: &Scope<'_>, since: u64) -> Vec<Mark> {
     events
         .iter()
         .map(|event| Mark {
-            time: event.time / 1000,
+            time: event.happened() / 1000,
             what: event.summary().what,
         })
         .collect()

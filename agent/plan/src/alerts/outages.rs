@@ -1,0 +1,155 @@
+//! Puts stored events into the order in which they have happened, and joins those of one outage.
+
+use std::collections::BTreeMap;
+
+use swarmer_core::model::event_code::{
+    FAILURE_BEGAN, FAILURE_ENDED, HOST_BOOTED, SERVICE_FAILS_EVERYWHERE, SERVICE_GONE,
+    SERVICE_PASSES,
+};
+use swarmer_core::model::{Change, Event, EventSummary, Subject};
+
+/// The checks of a service and the status notice one failure within this many milliseconds of each other.
+const SAME_FAILURE: u64 = 15_000;
+
+/// `events` are in the order of their indexes. The result has the oldest first.
+#[must_use]
+pub fn in_order(events: &[&Event]) -> Vec<EventSummary> {
+    let mut all: Vec<EventSummary> = events.iter().map(|event| event.summary()).collect();
+    let position = |index: u64| {
+        events
+            .binary_search_by_key(&index, |event| event.index)
+            .ok()
+    };
+    // By node: the beginning of its present outage, and its newest restart.
+    let mut outages: BTreeMap<&Subject, usize> = BTreeMap::new();
+    let mut restarts: BTreeMap<&Subject, usize> = BTreeMap::new();
+    for (at, event) in events.iter().enumerate() {
+        let subject = &event.subject;
+        let (beginning, ends) = match event.change {
+            Change::Silent | Change::SessionsEnded(_) | Change::Failed => (
+                Some(*outages.entry(subject).or_insert(at)).filter(|first| *first != at),
+                false,
+            ),
+            Change::Returned { .. } | Change::Removed(_) | Change::Joined { .. } => {
+                (outages.remove(subject), true)
+            }
+            _ if event.code() == FAILURE_ENDED => (event.cause.and_then(position), true),
+            _ => (None, false),
+        };
+        if let Some(beginning) = beginning {
+            all[at].part_of = Some(all[beginning].index);
+            all[beginning].ended = ends.then_some(all[at].time);
+        }
+        if matches!(
+            event.change,
+            Change::Restarted | Change::Returned { restarted: true }
+        ) {
+            restarts.insert(subject, at);
+        } else if event.code() == HOST_BOOTED
+            && let Some(restart) = restarts.remove(subject)
+        {
+            // The agent has started with its host.
+            all[restart].seen.clear();
+            match all[restart].part_of {
+                Some(outage) => all[at].part_of = Some(outage),
+                None if events[restart].change == Change::Restarted => {
+                    all[restart].what = format!("the agent of {} has started", subject.name());
+                    all[restart].part_of = Some(event.index);
+                }
+                None => {}
+            }
+        }
+    }
+    all.sort_by_key(|event| (event.time, event.index));
+    join_checks(&mut all);
+    all
+}
+
+/// Makes the events about a service's checks a part of the failure that the status has had at that time.
+fn join_checks(all: &mut [EventSummary]) {
+    let mut failures: BTreeMap<String, Vec<(u64, u64, u64)>> = BTreeMap::new();
+    for failure in all
+        .iter()
+        .filter(|event| event.code == FAILURE_BEGAN && event.kind == "service")
+    {
+        let until = failure
+            .ended
+            .unwrap_or(u64::MAX)
+            .saturating_add(SAME_FAILURE);
+        let period = (
+            failure.time.saturating_sub(SAME_FAILURE),
+            until,
+            failure.index,
+        );
+        failures
+            .entry(failure.subject.clone())
+            .or_default()
+            .push(period);
+    }
+    for event in all {
+        if [SERVICE_FAILS_EVERYWHERE, SERVICE_PASSES, SERVICE_GONE].contains(&event.code.as_str()) {
+            let periods = failures.get(&event.subject).into_iter().flatten();
+            let mut around =
+                periods.filter(|(from, until, _)| (*from..=*until).contains(&event.time));
+            let failure = if event.code == SERVICE_FAILS_EVERYWHERE {
+                around.next_back()
+            } else {
+                around.next()
+            };
+            event.part_of = failure.map(|(.., index)| *index);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmer_core::model::{Author, NewEvent};
+
+    use super::*;
+
+    #[test]
+    fn an_outage_is_one_entry_at_the_time_when_it_began() {
+        let node = || Subject::Node("w1".to_owned());
+        let web = || Subject::Service("web".to_owned());
+        let reported = |code, time| {
+            let NewEvent { what, seen, .. } = NewEvent::new(web(), code, "").with_code(code, time);
+            Change::Reported { what, seen }
+        };
+        let stored = [
+            (100, node(), Change::Silent, None),
+            (105, web(), reported(SERVICE_FAILS_EVERYWHERE, None), None),
+            (112, web(), reported(FAILURE_BEGAN, Some(99_000)), None),
+            (130, node(), Change::Failed, None),
+            (140, node(), Change::Returned { restarted: true }, None),
+            (143, node(), reported(HOST_BOOTED, Some(135_000)), None),
+            (
+                160,
+                web(),
+                reported(FAILURE_ENDED, Some(145_000)),
+                Some(112),
+            ),
+        ];
+        let stored = stored.map(|(index, subject, change, cause)| Event {
+            index,
+            time: index * 1000,
+            subject,
+            change,
+            by: Author::Leader,
+            cause,
+        });
+        let all = in_order(&stored.each_ref());
+        let entries = all.iter().filter(|event| event.part_of.is_none());
+        let entries = entries.map(|event| (event.code.as_str(), event.time, event.ended));
+        assert_eq!(
+            Vec::from_iter(entries),
+            [
+                (FAILURE_BEGAN, 99_000, Some(145_000)),
+                ("node_unreachable", 100_000, Some(140_000))
+            ]
+        );
+        assert!(
+            all.iter().all(|event| !event.seen.contains("restarted")),
+            "{all:?}"
+        );
+    }
+}
