@@ -174,8 +174,13 @@ impl Forwarder {
                 None => Box::pin(self.connect(&exchange, first, queue_deadline)).await,
             };
             let fault = match connected {
-                Ok((mut lease, attempt)) => match exchange.send(&mut lease, request).await {
-                    Ok(response) => {
+                Ok((mut lease, attempt)) => match tokio::select! {
+                    biased;
+                    sent = exchange.send(&mut lease, request) => Some(sent),
+                    () = self.upstreams.until_lost(exchange.site, attempt.target), if retry.may_repeat() => None,
+                } {
+                    None => Fault::Connection(attempt, "its node does not answer".to_owned(), None),
+                    Some(Ok(response)) => {
                         if lease.follows_body
                             && let Some(period) = distrust_after(&response)
                         {
@@ -191,7 +196,7 @@ impl Forwarder {
                             attempt.target,
                         ));
                     }
-                    Err(error) => exchange.fault(error, lease, attempt),
+                    Some(Err(error)) => exchange.fault(error, lease, attempt),
                 },
                 Err(Fault::Connection(attempt, cause, _)) => {
                     Fault::Connection(attempt, cause, Some(Box::new(request)))

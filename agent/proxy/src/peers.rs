@@ -9,7 +9,7 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread::ThreadId;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Empty, Limited};
@@ -39,6 +39,10 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// A node that does not answer a ping within this time has lost its power or its network.
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
+/// While a request waits for a node, the node is probed at this interval. Without an answer in time, a GET request is
+/// sent to another task. The connection stays, so a node that is only slow loses no request.
+const PROBE_INTERVAL: Duration = Duration::from_millis(400);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(1200);
 /// A node that refuses connections for less than this time may be restarting its proxy.
 const RESTART: Duration = Duration::from_secs(4);
 /// A proxy accepts only 20 unauthenticated connections from one address, however many threads the other node has.
@@ -81,6 +85,8 @@ struct Connections {
     control: Sender,
     of_threads: HashMap<ThreadId, ThreadConnection>,
     handshakes: Arc<Semaphore>,
+    /// When the last probe has ended, and whether the node has answered it. All waiting requests share it.
+    probe: Arc<tokio::sync::Mutex<(Instant, bool)>>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -151,6 +157,33 @@ impl Peers {
         let _permit = within_timeout(handshakes.acquire()).await?;
         let opened = Box::pin(connect(node, address, own, false)).await?;
         Ok(connection.insert(opened).0.clone())
+    }
+
+    /// Returns when the node has left a probe unanswered.
+    pub(crate) async fn until_unresponsive(&self, node: NodeId) {
+        loop {
+            tokio::time::sleep(PROBE_INTERVAL).await;
+            let peer = self
+                .open
+                .lock()
+                .get(&node)
+                .map(|peer| (peer.control.clone(), Arc::clone(&peer.probe)));
+            let Some((mut control, probe)) = peer else {
+                continue;
+            };
+            let probing = async {
+                let mut last = probe.lock().await;
+                if clock::now().saturating_duration_since(last.0) >= PROBE_INTERVAL {
+                    let answer =
+                        timeout(PROBE_TIMEOUT, send(&mut control, Request::get("/"))).await;
+                    *last = (clock::now(), answer.is_ok());
+                }
+                last.1
+            };
+            if !Box::pin(probing).await {
+                return;
+            }
+        }
     }
 
     /// Asks all other proxies for the response to an ACME challenge.
@@ -317,6 +350,7 @@ async fn receive_tasks(
         control: sender,
         of_threads: HashMap::new(),
         handshakes: Arc::new(Semaphore::new(HANDSHAKES_AT_ONCE)),
+        probe: Arc::new((clock::now(), true).into()),
     };
     peers.open.lock().insert(id, connections);
     shared.trouble(&id.to_string(), None);

@@ -32,6 +32,11 @@ impl Retry {
         }
     }
 
+    /// Whether the request could be sent once more after the present attempt.
+    pub(crate) fn may_repeat(&self) -> bool {
+        self.repeatable.is_some() && self.sent + 1 < MAX_SENT
+    }
+
     /// The pooled connections that the next attempt may use. After a failure, the others may be broken as well.
     pub(crate) fn reuse(&self) -> Reuse {
         match (self.sent + self.unsent, &self.repeatable) {

@@ -8,13 +8,16 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
-use swarmer_runtime::task::clock;
+use swarmer_core::proxy::site::Site;
+use swarmer_runtime::task::{clock, spawn};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
+use crate::load_balancing::Balancer;
 use crate::metrics::STALL;
-use crate::peers::Peers;
+use crate::peers::{PeerError, Peers};
 use crate::routing_table::{RoutingTable, Shared, Target, TaskId};
 use crate::stream::{Stream, connect_to_task};
 
@@ -24,6 +27,8 @@ pub(crate) const QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// While the site has no task, queued requests only check whether waiting has become pointless.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a connection through another node is tried alone.
+const HEAD_START: Duration = Duration::from_millis(250);
 /// How many queued requests of one site connect at the same time.
 const CONCURRENT_CONNECTS: usize = 16;
 /// How many requests may wait for one site.
@@ -34,6 +39,8 @@ const QUEUE_LENGTH: usize = 10_000;
 pub(crate) enum NoTask {
     #[error("the service is stopped (it has no replicas)")]
     Stopped,
+    #[error("no task of the service can start, because the node with its data is unreachable")]
+    Stranded,
     /// With the last error.
     #[error("no task of the service could be reached within 30 s: {0}")]
     TooLate(String),
@@ -117,14 +124,11 @@ impl Upstreams {
             check(&view, site)?;
             if let Some(balancer) = view.balancer(site) {
                 let first = first.take().or_else(|| balancer.choose(None));
-                for target in balancer.starting_at(first) {
-                    match self.open(&view, target, site).await {
-                        Ok(stream) => return Ok((target, stream)),
-                        Err(error) => {
-                            balancer.skip(target);
-                            *last_error = Some(error);
-                        }
-                    }
+                if let Some(opened) = self
+                    .open_any(&view, balancer, first, site, last_error)
+                    .await
+                {
+                    return Ok(opened);
                 }
             }
             drop(permit);
@@ -139,9 +143,60 @@ impl Upstreams {
         }
     }
 
+    /// Tries each task once. A node that is slow to answer may be dead, so the next task is tried beside it.
+    async fn open_any(
+        &self,
+        view: &Arc<RoutingTable>,
+        balancer: &Balancer,
+        first: Option<Target>,
+        site: &str,
+        last_error: &mut Option<String>,
+    ) -> Option<(Target, Stream)> {
+        let is_sticky = || view.site(site).is_some_and(|site| site.sticky);
+        let mut targets = balancer.starting_at(first).into_iter();
+        let mut attempts = FuturesUnordered::new();
+        loop {
+            let next = targets.next();
+            attempts.extend(
+                next.map(|target| async move { (target, self.open(view, target, site).await) }),
+            );
+            let may_overtake =
+                matches!(next, Some(Target::There(..))) && targets.len() > 0 && !is_sticky();
+            tokio::select! {
+                biased;
+                finished = attempts.next() => match finished? {
+                    (target, Ok(stream)) => return Some((target, stream)),
+                    (target, Err(error)) => {
+                        balancer.skip(target);
+                        *last_error = Some(error);
+                    }
+                },
+                () = tokio::time::sleep(HEAD_START), if may_overtake => next.into_iter().for_each(|slow| balancer.skip(slow)),
+            }
+        }
+    }
+
+    /// Returns when a request to this task should be sent to another one, because the task's node does not answer.
+    pub(crate) async fn until_lost(&self, site: &Site, target: Target) {
+        if let Target::There(node, _) = target
+            && !site.sticky
+        {
+            self.peers.until_unresponsive(node).await;
+            let view = self.shared.now();
+            let is_elsewhere = |(_, other): &(TaskId, Target)| !matches!(other, Target::There(at, _) if *at == node);
+            if let Some(balancer) = view
+                .balancer(&site.id)
+                .filter(|balancer| balancer.tasks.iter().any(is_elsewhere))
+            {
+                return balancer.skip(target);
+            }
+        }
+        std::future::pending().await
+    }
+
     async fn open(
         &self,
-        view: &RoutingTable,
+        view: &Arc<RoutingTable>,
         target: Target,
         site: &str,
     ) -> Result<Stream, String> {
@@ -155,7 +210,14 @@ impl Upstreams {
                 Ok(Box::new(stream.await?))
             }
             Target::There(node, task) => {
-                let opened = self.peers.open(view.own.as_ref(), node, site, task).await;
+                // An attempt that is overtaken continues, or a slow node would never get its connection.
+                let peers = Arc::clone(&self.peers);
+                let table = Arc::clone(view);
+                let site = site.to_owned();
+                let opening = spawn("tunnel", async move {
+                    peers.open(table.own.as_ref(), node, &site, task).await
+                });
+                let opened = opening.join().await.unwrap_or(Err(PeerError::Closed));
                 opened.map_err(|error| match view.peers.get(&node) {
                     Some(peer) => format!("on node {}: {error}", peer.name),
                     None => error.to_string(),
@@ -167,8 +229,12 @@ impl Upstreams {
 
 /// Fails if it is pointless to wait for a task of the site.
 fn check(view: &RoutingTable, site: &str) -> Result<(), NoTask> {
-    if view.site(site).ok_or(NoTask::Gone)?.stopped {
+    let found = view.site(site).ok_or(NoTask::Gone)?;
+    if found.stopped {
         return Err(NoTask::Stopped);
+    }
+    if found.is_stranded && view.tasks(site).is_empty() {
+        return Err(NoTask::Stranded);
     }
     if view.is_cut_off() && !view.expects_local_task(site) {
         Err(NoTask::CutOff)

@@ -39,10 +39,12 @@ const FLOATING: [(&str, &str); 2] = [
     ),
 ];
 const MAX_FLOATING_SECONDS: f64 = 4.0;
+const MAX_SECONDS_WITH_REPLICA: f64 = 2.5;
 /// Long enough for an outage at the end of the failover to count.
 const WINDOW: Duration = Duration::from_secs(45);
 
 pub(crate) fn measure(bench: &mut Bench) -> Result<()> {
+    let mut worst = Duration::ZERO;
     for _ in 0..bench.rounds {
         for (section, of_leader) in [
             (
@@ -59,6 +61,9 @@ pub(crate) fn measure(bench: &mut Bench) -> Result<()> {
                 // An older build may lack the floating IP address.
                 let floating = (product == Product::Swarmer).then_some(program.as_path());
                 for (name, wait) in power_cut(&Setup::start(program)?, of_leader, floating)? {
+                    if product == Product::Swarmer && [STACKS[1].1, FLOATING[1].0].contains(&name) {
+                        worst = worst.max(wait);
+                    }
                     let target = (name == FLOATING[0].0).then_some(MAX_FLOATING_SECONDS);
                     bench
                         .figures
@@ -68,6 +73,15 @@ pub(crate) fn measure(bench: &mut Bench) -> Result<()> {
             }
         }
     }
+    let section = "Failover: the worst of all power cuts";
+    let line = bench.figures.line(
+        section,
+        "two replicas",
+        "s",
+        Better::Less,
+        Some(MAX_SECONDS_WITH_REPLICA),
+    );
+    line.add(Product::Swarmer, worst.as_secs_f64());
     Ok(())
 }
 

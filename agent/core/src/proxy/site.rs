@@ -37,6 +37,9 @@ pub struct Site {
     pub logins: Vec<Login>,
     /// The service is scaled to zero replicas, so requests do not wait for a task.
     pub stopped: bool,
+    /// The node with the service's data is unreachable, so requests do not wait for a task either.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_stranded: bool,
     /// A label is invalid. It may be the one that restricts access, so all requests are refused.
     pub closed: bool,
     /// The [`FORMAT`] of the program that has read the site's labels.

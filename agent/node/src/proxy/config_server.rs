@@ -1,5 +1,6 @@
 //! Serves the proxy configuration to each node. Private keys go only to nodes where the proxy is enabled.
 
+use std::collections::BTreeSet;
 use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash as _, Hasher as _};
 use std::sync::Arc;
@@ -8,10 +9,11 @@ use std::time::Duration;
 use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::membership::authority::Authority;
 use swarmer_cluster::store::Store;
-use swarmer_core::model::{NodeId, Topic};
+use swarmer_core::model::{Member, NodeId, Topic};
 use swarmer_core::proxy::protocol::{Keys, Peer};
 use swarmer_core::state::State;
 use swarmer_plan::proxy::{Ask, CHALLENGES, DRAINING, News, Setting};
+use swarmer_plan::volumes::{VOLUMES, VolumeJobKind};
 use swarmer_runtime::pki::{Csr, Lifetime, PkiError};
 use swarmer_runtime::task::clock;
 
@@ -93,6 +95,10 @@ impl ProxyConfigServer {
         if let Some(setting) = setting {
             news.certificates_only = setting.certificates_only;
             news.sites = records::sites(&state, &setting, &self.node)?.sites;
+            let stranded = stranded_services(&state);
+            for site in &mut news.sites {
+                site.is_stranded = stranded.contains(&site.name);
+            }
             news.trusted = setting.trusted;
         }
         self.add_keys(&state, ask, &mut news)?;
@@ -144,7 +150,7 @@ impl ProxyConfigServer {
 }
 
 fn peers(state: &State, setting: Option<&Setting>) -> std::collections::BTreeMap<NodeId, Peer> {
-    let peer = |member: &Arc<swarmer_core::model::Member>| {
+    let peer = |member: &Arc<Member>| {
         let peer = Peer {
             name: member.name.to_string(),
             address: member.address,
@@ -153,6 +159,26 @@ fn peers(state: &State, setting: Option<&Setting>) -> std::collections::BTreeMap
         (member.id, peer)
     };
     state.members().map(peer).collect()
+}
+
+/// The services that cannot start until an unreachable node returns, or an operator restores their data.
+fn stranded_services(state: &State) -> BTreeSet<String> {
+    let is_lost = |member: &Arc<Member>| member.status.is_unreachable();
+    if !state.members().any(is_lost) {
+        return BTreeSet::new();
+    }
+    let (record, _) = VOLUMES.read_or_default(state).unwrap_or_default();
+    let stranded = record.volumes.into_values().filter(|volume| {
+        let owner = volume
+            .owner
+            .as_ref()
+            .and_then(|owner| state.member(owner.node));
+        let is_restored = volume
+            .job
+            .is_some_and(|(kind, _)| kind == VolumeJobKind::Restore);
+        owner.is_some_and(is_lost) && volume.active_pair().is_none() && !is_restored
+    });
+    stranded.flat_map(|volume| volume.services).collect()
 }
 
 /// A hash that changes whenever the proxy configuration changes. It is the same on all servers.
@@ -166,6 +192,7 @@ fn mark(state: &State) -> u64 {
     for member in state.members() {
         (member.id, member.address, member.name.as_str()).hash(&mut hasher);
     }
+    stranded_services(state).hash(&mut hasher);
     // The choice of a certificate also depends on the time.
     for name in records::replaced_by_wildcards(state) {
         name.hash(&mut hasher);
