@@ -156,3 +156,12 @@ pub const ZONE_NAME_SERVER_ALIAS: &str = "zone_name_server_alias";
 pub const ZONE_RECORD_MISSING: &str = "zone_record_missing";
 pub const VOTERS_MISSING: &str = "voters_missing";
 pub const WORKERS_UNREACHABLE: &str = "workers_unreachable";
+
+/// Whether a finding with this code is about a service, a job or a volume.
+#[must_use]
+pub fn is_about_application(code: &str) -> bool {
+    code == PROXY_CANNOT_FORWARD
+        || ["service_", "job_", "volume_"]
+            .iter()
+            .any(|group| code.starts_with(group))
+}

@@ -73,7 +73,7 @@ pub(super) async fn joined(plan: &Plan, observer: &Host) -> Result<(), Failure> 
     .await
 }
 
-/// Waits until no finding that `counts` is left.
+/// Waits until no finding that `counts` is left. The applications have nothing to do with new nodes.
 pub(super) async fn healthy(
     plan: &Plan,
     observer: &Host,
@@ -84,7 +84,7 @@ pub(super) async fn healthy(
         let status = Box::pin(observer.status()).await?;
         let mut findings = health::upgrade_blockers(&status);
         findings.extend(pending_rejoin(&status));
-        findings.retain(&counts);
+        findings.retain(|finding| counts(finding) && !codes::is_about_application(&finding.code));
         let texts: Vec<String> = findings.iter().map(ToString::to_string).collect();
         let missing = not_joined(plan, &status).or((!texts.is_empty()).then(|| texts.join("; ")));
         // A node reports a restart of its engine with a delay, so one healthy status is not enough.

@@ -354,7 +354,7 @@ async fn may_add_replica(server: &AgentClient, service: &Moving) -> Result<bool,
     let name = escape_path(&service.name);
     let path = format!("{CHANGE_CHECK}{name}?replicas={}", service.replicas + 1);
     let check: ChangeCheck = connect::read(server, &path).await?;
-    Ok(check.refusal.is_none() && check.risks.is_empty())
+    Ok(check.refusal.is_none() && check.risks.is_empty() && !check.has_no_node)
 }
 
 async fn scale(server: &AgentClient, service: &str, replicas: u64) -> Result<(), Failure> {

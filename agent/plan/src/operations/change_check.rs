@@ -14,9 +14,10 @@ use super::task::{Task, written_data};
 use crate::deploys::finished::{failure_code, is_finished};
 use crate::risks::{DATA_NOT_PINNED, DATA_STRANDED, Risk, WRITER_ADDED};
 use crate::spec::job_labels::is_template;
-use crate::spec::node::NodeView;
+use crate::spec::node::{Availability, NodeView};
 use crate::spec::one_off::{is_run, is_run_of};
 use crate::spec::pins::ServiceVolumes;
+use crate::spec::placement::meets;
 use crate::spec::replicas::Replicas;
 use crate::spec::stopped::is_stopped;
 use crate::spec::views::{ServiceView, SpecView, spec_of};
@@ -62,6 +63,9 @@ pub struct ChangeCheck {
     pub risk_codes: Vec<String>,
     /// One more risk, with the code `writer_added`, unless the client sets the update order to `stop-first` while the change lasts.
     pub start_first_risk: Option<String>,
+    /// For a scale: no node that accepts tasks meets the service's constraints, so a further replica could not start.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_no_node: bool,
     /// Always empty. The released API has this list.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warnings: Option<Vec<String>>,
@@ -163,7 +167,15 @@ impl ServiceState<'_> {
                 format!("To run it once more, use `swarmer run {name}`."),
             ));
         }
-        let mut check = ChangeCheck::default();
+        let fits = |node: &Value| {
+            NodeView(node).has_availability(Availability::Active)
+                && (self.is_reachable)(NodeView(node).id())
+                && SpecView(spec).constraints().all(|text| meets(node, text))
+        };
+        let mut check = ChangeCheck {
+            has_no_node: !self.nodes.iter().any(fits),
+            ..ChangeCheck::default()
+        };
         check.add(self.second_writer(spec, replicas));
         Ok(check)
     }

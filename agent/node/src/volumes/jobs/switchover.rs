@@ -6,8 +6,8 @@ use serde_json::Value;
 use swarmer_core::model::{NodeId, duration};
 use swarmer_plan::spec::task::TaskView;
 use swarmer_plan::swarm::{PAUSED, Paused};
+use swarmer_plan::volumes::Node;
 use swarmer_plan::volumes::replication::{Pair, PairState};
-use swarmer_plan::volumes::{Node, Volume};
 use swarmer_runtime::task::clock;
 
 use super::Work;
@@ -94,8 +94,7 @@ impl Work {
     /// Swarm would wait for those tasks until it lists the node as down, because it enforces no constraint on a node
     /// that the agents have paused (S5).
     pub(super) async fn reject_lost_tasks(&self) -> Result {
-        let pairs = || self.volumes.values().filter_map(Volume::active_pair);
-        let former = |node: &&Node| pairs().any(|pair| pair.standby.node == node.id);
+        let former = |node: &&Node| !self.volumes.values().any(|volume| volume.is_on(node.id));
         for node in self.nodes.iter().filter(former) {
             let engine = &self.context.engine;
             let id = node.swarm_id();
