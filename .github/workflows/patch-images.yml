@@ -27,11 +27,15 @@ jobs:
           tag=$(grep '^v' <<<"$tags" | sort -V | tail -n 1)
           [ -n "$tag" ] || exit 0
           patched=$(grep -F "image-$tag-" <<<"$tags" | sort | tail -n 1)
-          gh release download "$tag" --pattern 'swarmer_*_linux_*' --pattern SHA256SUMS
+          gh release download "$tag" --pattern 'swarmer_*_linux_*' --pattern NOTICES --pattern SHA256SUMS
           sha256sum --check --ignore-missing SHA256SUMS
           printf 'tag=%s\nprevious=%s\n' "$tag" "${patched:-$tag}" >>"$GITHUB_OUTPUT"
       - uses: actions/upload-artifact@v4
-        with: { name: dist-linux, path: swarmer_* }
+        with:
+          name: dist-linux
+          path: |
+            swarmer_*
+            NOTICES
 
   images:
     needs: newest

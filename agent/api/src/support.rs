@@ -3,12 +3,13 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use swarmer_core::config::Config;
+use swarmer_core::config::{Config, Site};
 use swarmer_plan::spec::json::items;
 use swarmer_plan::spec::views::ListedContainerView;
 use swarmer_plan::support::{self, CONTAINER_FIELDS, DOCKER_FIELDS, SWARM_FIELDS, choose};
@@ -52,7 +53,7 @@ impl HostReport {
         let socket = config.as_ref().map(|config| config.docker.socket.clone());
         let socket = socket.unwrap_or_else(|_| DOCKER_SOCKET.into());
         let docker = AgentClient::new(Target::Socket(socket)).with_timeout(TIME_LIMIT);
-        let (info, containers, agent_log, proxy_log, docker_log) = tokio::join!(
+        let (info, containers, agent_log, proxy_log, docker_log, site_log, floating_log) = tokio::join!(
             Box::pin(docker_info(&docker)),
             Box::pin(containers(&docker)),
             journal("swarmer", None, |_| true),
@@ -62,6 +63,8 @@ impl HostReport {
                 support::is_proxy_message
             ),
             journal("docker", None, |_| true),
+            journal("swarmer-site", None, |_| true),
+            journal("swarmer-floating-ip", None, |_| true),
         );
         let mut report = Self::default();
         report.add("host.json", Ok(host()));
@@ -71,6 +74,10 @@ impl HostReport {
         report.add(AGENT_LOG, agent_log);
         report.add("proxy.log", proxy_log);
         report.add("docker.log", docker_log);
+        if Path::new(Site::PATH).exists() {
+            report.add("site.log", site_log);
+            report.add("floating-ip.log", floating_log);
+        }
         report
     }
 }

@@ -1,7 +1,7 @@
 //! Reads Docker's daemon.json, and edits `dns`, `log-opts`, mirrors and the default runtime. Edits are made in the text, so
 //! that the order and formatting of all other settings are kept.
 
-mod mirrors;
+pub mod mirrors;
 mod runtime;
 
 use std::net::IpAddr;

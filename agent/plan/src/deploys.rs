@@ -11,6 +11,7 @@ pub mod executors;
 pub mod exit_causes;
 pub mod finished;
 pub mod inputs;
+pub mod log_excerpt;
 pub mod logins;
 pub mod migrations;
 mod policy_fields;

@@ -15,6 +15,8 @@ use crate::spec::views::InfoView;
 pub const ENVIRONMENT_FILE: &str = "/etc/swarmer/proxy.env";
 pub const CERTIFICATES: &str = "/usr/local/share/ca-certificates/swarmer-site";
 pub const CHRONY_SOURCES: &str = "/etc/chrony/sources.d";
+/// With the NTS sources that Ubuntu has, chrony would otherwise not synchronize without one of them.
+const CHRONY_SELECTION: &str = "/etc/chrony/conf.d/swarmer-site.conf";
 const DROP_INS: [&str; 2] = [
     "/etc/systemd/system/docker.service.d/swarmer-site.conf",
     "/etc/systemd/system/swarmer.service.d/swarmer-site.conf",
@@ -98,7 +100,11 @@ pub fn files(site: &Site, host: &SiteHost<'_>) -> BTreeMap<String, SiteFile> {
     let chrony = (!servers.is_empty() && host.has_chrony)
         .then(|| generated(servers.iter().map(|name| format!("server {name} iburst"))));
     let path = format!("{CHRONY_SOURCES}/swarmer-site.sources");
+    let selection = chrony
+        .as_ref()
+        .map(|_| format!("{HEADING}authselectmode ignore\n"));
     add(&path, chrony, false, Reload::Clock);
+    add(CHRONY_SELECTION, selection, false, Reload::Clock);
     files
 }
 

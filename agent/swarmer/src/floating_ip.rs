@@ -69,6 +69,11 @@ pub(crate) fn main() -> ExitCode {
 /// Returns when the site settings have no address for this node.
 async fn supervise(config: &Config, running: &mut Option<Keepalived>) -> Result {
     let mut settings = (modified(), of_this_host()?.floating_ip);
+    if let (Some(address), Role::Server) = (settings.1, config.role)
+        && let Err(error) = crate::host::site::prepare_floating_ip(address)
+    {
+        tracing::warn!(%error, "cannot prepare this host for the floating IP address");
+    }
     let mut failures = MAX_FAILURES;
     let mut logged = "";
     while let (Some(address), Role::Server) = (settings.1, config.role) {

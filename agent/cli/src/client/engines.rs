@@ -306,7 +306,7 @@ pub(crate) fn by_preference(status: &ClusterStatus) -> Vec<&MemberSummary> {
     members.sort_by_key(|member| {
         (
             member.status != MemberStatus::Alive,
-            member.reported(facts::SWARM) != EngineRole::Manager.to_string(),
+            member.fact(facts::ENGINE_ROLE) != Some(EngineRole::Manager),
             !member.is_server(),
         )
     });

@@ -147,9 +147,7 @@ impl StackClient {
                     has_answered || broken <= BROKEN_CONNECTIONS
                 }
                 Err(Failure::Client(_)) => has_answered || broken > 0,
-                Err(Failure::Refused { status, text, .. }) => {
-                    *status == 503 || *status == 500 && is_temporary(text)
-                }
+                Err(Failure::Refused { status, .. }) => matches!(status, 500 | 503),
                 _ => false,
             };
             match answer {
@@ -244,13 +242,6 @@ pub(crate) fn update_has_failed(update: &str) -> bool {
     ["paused", "rollback"]
         .iter()
         .any(|end| update.starts_with(end))
-}
-
-/// Whether an error is about a missing leader or Docker Engine, which time or another server may fix.
-fn is_temporary(error: &str) -> bool {
-    ["leader", "Docker", "timed out"]
-        .iter()
-        .any(|word| error.contains(word))
 }
 
 fn describe(plan: &StackPlan, stack: &str) -> String {

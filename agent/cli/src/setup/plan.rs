@@ -103,6 +103,18 @@ impl Survey {
                 (is_in_use && !is_own).then(|| floating_problem(floating_ip::in_use(address))),
             );
         }
+        if let Some(host) = hosts
+            .first()
+            .filter(|_| is_new && !existing.site.is_empty())
+        {
+            let found: Vec<String> = host.ask("site-problems", &existing.site.to_yaml()).await?;
+            problems.extend(found.into_iter().map(|text| {
+                host_problems::warning(
+                    format!("in the site settings, {text}"),
+                    "Correct the file, unless this is temporary.",
+                )
+            }));
+        }
         Ok(Self {
             hosts,
             candidates,

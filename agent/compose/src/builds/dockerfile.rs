@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::dockerignore::clean;
+use super::dockerignore::{Dockerignore, clean};
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Dockerfile {
@@ -67,8 +67,17 @@ impl Dockerfile {
     /// Whether an instruction names this directory of the context, or a path below it.
     #[must_use]
     pub fn names(&self, directory: &str) -> bool {
-        let mut sources = self.sources.iter();
-        sources.any(|source| format!("{source}/").starts_with(&format!("{directory}/")))
+        let depth = directory.split('/').count();
+        self.sources.iter().any(|source| {
+            let parts: Vec<&str> = source.split('/').take(depth).collect();
+            let start = parts.join("/");
+            // A bare `*` stands for everything, like `.`.
+            let is_pattern = parts.len() == depth && parts.last() != Some(&"*");
+            start == directory
+                || is_pattern
+                    && Dockerignore::parse(&format!("/{start}"))
+                        .is_ok_and(|pattern| pattern.ignores(directory))
+        })
     }
 }
 
@@ -153,6 +162,9 @@ mod tests {
         for (text, is_named) in [
             ("COPY . /data", false),
             ("COPY database /x", false),
+            ("COPY data*/ /seed/", true),
+            ("COPY dat?/*.sql /seed/", true),
+            ("COPY */*.csproj *.json ./", false),
             ("COPY --from=one data /x", false),
             ("COPY --chown=1 a ./data/ /x", true),
             ("ADD [\"data/seed.json\", \"/x\"]", true),

@@ -13,12 +13,14 @@ use swarmer_plan::operations::start_check::keep_missing_data_labels;
 use swarmer_plan::policy::{limit_route_tags, limit_service_names};
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::spec::views::{ServiceView, spec_of};
+use swarmer_plan::stacks::host_ports::closed_ports;
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::retired_jobs;
 use swarmer_plan::stacks::rollback::irreversible;
 use swarmer_plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
 use swarmer_plan::volumes::{HOST_DIRECTORIES, HostHolds, PINS, StackPins, VOLUMES};
 use swarmer_plan::{image_copies, jobs};
+use swarmer_runtime::site::of_this_host;
 use swarmer_runtime::task::clock;
 
 use super::{Content, DeployError, Deploys};
@@ -82,6 +84,10 @@ impl Deploys {
         plan.problems.extend(job_problems);
         plan.problems.extend(access_problems);
         plan.problems.extend(left_behind);
+        if let Some(address) = of_this_host().ok().and_then(|site| site.floating_ip) {
+            let warnings = closed_ports(address, stack, &plan);
+            plan.problems.extend(warnings);
+        }
         plan.problems.extend(image_copies::label_problems(stack));
         jobs::describe(stack, &mut plan, now);
         // A rollback runs no job again.

@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use swarmer_core::model::{NewEvent, Requester, Subject, duration};
+use swarmer_plan::deploys::log_excerpt::log_excerpt;
 use swarmer_plan::deploys::rollout::Failure;
 use swarmer_plan::deploys::verdict::{Outcome, VERDICTS, Verdict, Verdicts, verdict_of};
 use swarmer_plan::deploys::{DEPLOYS, Deploy, DeploySummary, History};
@@ -18,7 +19,9 @@ use swarmer_runtime::task::clock;
 use super::{DeployError, Deploys};
 use crate::docker::{EngineError, in_sequence};
 
-const LOG_LINES: u64 = 15;
+const LOG_LINES: usize = 15;
+/// The lines that are shown are chosen from so many.
+const READ_LINES: u64 = 1000;
 /// The verdict is replicated to every node, so longer log lines are cut.
 const LOG_LINE_BYTES: usize = 500;
 /// The verdict does not wait longer than this for the log of a task whose node is unreachable.
@@ -157,7 +160,7 @@ impl Deploys {
     }
 
     pub(crate) async fn last_lines(&self, task: &str) -> Option<Vec<String>> {
-        let read = self.engine.task_log(task, "", LOG_LINES);
+        let read = self.engine.task_log(task, "", READ_LINES);
         let mut lines = tokio::time::timeout(LOG_TIMEOUT, read)
             .await
             .inspect_err(|_| tracing::debug!(task, "reading a task's log timed out"))
@@ -168,7 +171,10 @@ impl Deploys {
         lines.retain(|line| line.time.starts_with(|c: char| c.is_ascii_digit()));
         // Docker may deliver standard output and standard error out of order.
         lines.sort_by(|left, other| left.time.cmp(&other.time));
-        Some(lines.into_iter().map(|line| line.text).collect())
+        Some(log_excerpt(
+            lines.into_iter().map(|line| line.text).collect(),
+            LOG_LINES,
+        ))
     }
 
     /// Encrypts a value for a record, such as a container's output, which may contain secrets.

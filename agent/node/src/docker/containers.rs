@@ -6,9 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use bollard::exec::{CreateExecOptions, StartExecOptions, StartExecResults};
 use bollard::models::{EventMessage, EventMessageTypeEnum};
-use bollard::query_parameters::{
-    EventsOptionsBuilder, InspectContainerOptions, ListContainersOptions,
-};
+use bollard::query_parameters::EventsOptionsBuilder;
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
@@ -17,6 +15,7 @@ use swarmer_plan::services::registrator::signal_number;
 use swarmer_plan::spec::container::Container;
 use swarmer_plan::spec::latency::Latency;
 use swarmer_plan::spec::swarm::SwarmService;
+use swarmer_plan::spec::views::ListedContainerView;
 use swarmer_runtime::http_client::{Request, escape_path};
 use swarmer_runtime::task::clock;
 
@@ -135,25 +134,20 @@ impl Containers for LocalEngine {
 
     fn running(&self) -> BoxFuture<'_, Result<Vec<String>, EngineError>> {
         Box::pin(async {
-            let listed = self
-                .call("container ls", self.timeout, async |docker| {
-                    docker.list_containers(None::<ListContainersOptions>).await
-                })
-                .await?;
-            Ok(listed.into_iter().filter_map(|found| found.id).collect())
+            // bollard would refuse the whole list because of one container with an unusual value.
+            let listed = self.get_all("container ls", "/containers/json").await?;
+            Ok(listed
+                .iter()
+                .map(|found| ListedContainerView(found).id().to_owned())
+                .collect())
         })
     }
 
     fn inspect<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<Option<Container>, EngineError>> {
         Box::pin(async move {
-            let found = self
-                .call("container inspect", self.timeout, async |docker| {
-                    docker
-                        .inspect_container(id, None::<InspectContainerOptions>)
-                        .await
-                })
-                .await;
-            Ok(EngineError::optional(found)?.and_then(read::container))
+            let path = format!("/containers/{}/json", escape_path(id));
+            let found = EngineError::optional(self.get("container inspect", &path).await)?;
+            Ok(found.and_then(|found| read::inspected(id, found)))
         })
     }
 

@@ -221,7 +221,10 @@ fn describe_refusal(act: &str, status: u16, message: &str) -> String {
     if message.starts_with(NOT_MANAGER) {
         "this node's Docker Engine is not a Swarm manager yet. A new server becomes one by itself: try again later, or use another server. `swarmer status` shows what the server is waiting for".to_owned()
     } else {
-        format!("Docker refused `{act}` ({status}): {message}")
+        format!(
+            "Docker refused `{act}` ({status}): {}",
+            plain_reason(message)
+        )
     }
 }
 

@@ -16,6 +16,7 @@ use swarmer_plan::spec::host_data::HostData;
 use swarmer_plan::spec::json::{entries, string};
 use swarmer_plan::spec::labels::{API_LABEL, STACK_LABEL};
 use swarmer_plan::spec::node::NodeView;
+use swarmer_plan::spec::replicas::Replicas;
 use swarmer_plan::spec::stopped::is_stopped;
 use swarmer_plan::spec::swarm::{SwarmPort, SwarmService};
 use swarmer_plan::spec::task::TaskView;
@@ -102,7 +103,8 @@ pub(super) fn swarm(swarm: Swarm, nodes: &[Value], services: &[Value]) -> SwarmV
 /// Returns the name and the running and desired task counts of a service that lacks tasks. Jobs never lack any.
 fn lacking(service: ServiceView) -> Option<(String, u64, u64)> {
     let running = service.running_tasks()?;
-    let wanted = service.desired_tasks()?;
+    let temporary = Replicas::of_spec(service.spec().0).map_or(0, |replicas| replicas.stand_ins);
+    let wanted = service.desired_tasks()?.saturating_sub(temporary);
     let runs_once = service.spec().is_job() || service.spec().restart_condition() == "none";
     (running < wanted && !runs_once).then(|| (service.name().to_owned(), running, wanted))
 }
@@ -208,6 +210,26 @@ fn ingress(port: PortView) -> Option<SwarmPort> {
         },
         published: number(port.published()?)?,
     })
+}
+
+/// Like [`container`], for Docker's JSON. A container that cannot be parsed counts as not running.
+pub(super) fn inspected(id: &str, mut inspect: Value) -> Option<Container> {
+    // Docker accepts this value in any case, and bollard does not.
+    if let Some(host) = inspect.get_mut("HostConfig").and_then(Value::as_object_mut) {
+        host.remove("Isolation");
+    }
+    let parsed = serde_json::from_value(inspect);
+    // The error could quote a value of the container.
+    container(
+        parsed
+            .inspect_err(|_| {
+                tracing::warn!(
+                    container = id,
+                    "cannot parse a container, so it is not registered"
+                )
+            })
+            .ok()?,
+    )
 }
 
 /// A container that runs; `None`: it does not.

@@ -1,36 +1,37 @@
-//! Edits `registry-mirrors`, which can have mirrors of both the site settings and the administrator.
+//! Edits the lists for mirrors, which can have entries of both the site settings and the administrator.
 
 use serde_json::Value;
 
 use super::DaemonJson;
 
-const KEY: &str = "registry-mirrors";
+/// A list in daemon.json, and the flag of dockerd that rules it out.
+pub type MirrorList = (&'static str, &'static str);
+pub const MIRRORS: MirrorList = ("registry-mirrors", "--registry-mirror");
+/// Before Docker 28, builds speak TLS to an `http://` mirror unless its host is in this list.
+pub const INSECURE_REGISTRIES: MirrorList = ("insecure-registries", "--insecure-registry");
 
 impl DaemonJson {
-    /// The mirrors that are not among Swarmer's `own`.
+    /// The entries of a list that are not among Swarmer's `own`.
     #[must_use]
-    pub fn foreign_mirrors(&self, own: &[String]) -> Vec<String> {
-        let mut mirrors = self.mirrors();
-        mirrors.retain(|mirror| !own.contains(mirror));
-        mirrors
-    }
-
-    /// The text with exactly these mirrors.
-    #[must_use]
-    pub fn with_mirrors(&self, mirrors: &[String]) -> String {
-        let list = Value::from(mirrors).to_string();
-        match self.member(KEY) {
-            _ if self.mirrors() == mirrors => self.text.clone(),
-            _ if mirrors.is_empty() => self.without_setting(KEY),
-            Some(member) => self.replaced(member.value, &list),
-            None => self.with_setting(KEY, &list),
-        }
-    }
-
-    fn mirrors(&self) -> Vec<String> {
-        let listed = self.get(KEY).and_then(Value::as_array);
+    pub fn foreign_entries(&self, key: &str, own: &[String]) -> Vec<String> {
+        let listed = self.get(key).and_then(Value::as_array);
         let listed = listed.into_iter().flatten().filter_map(Value::as_str);
-        listed.map(str::to_owned).collect()
+        listed
+            .map(str::to_owned)
+            .filter(|entry| !own.contains(entry))
+            .collect()
+    }
+
+    /// The text in which the list has exactly these entries.
+    #[must_use]
+    pub fn with_entries(&self, key: &str, entries: &[String]) -> String {
+        let list = Value::from(entries).to_string();
+        match self.member(key) {
+            _ if self.foreign_entries(key, &[]) == entries => self.text.clone(),
+            _ if entries.is_empty() => self.without_setting(key),
+            Some(member) => self.replaced(member.value, &list),
+            None => self.with_setting(key, &list),
+        }
     }
 }
 
@@ -41,6 +42,7 @@ mod tests {
     #[test]
     fn the_administrator_s_settings_survive_our_mirror() {
         let own = ["https://ours".to_owned()];
+        let (key, _) = MIRRORS;
         for (before, expected) in [
             ("{\n  \"debug\": true\n}\n", vec!["https://ours"]),
             (
@@ -49,10 +51,16 @@ mod tests {
             ),
         ] {
             let file = DaemonJson::parse(Some(before)).unwrap();
-            let added = file.with_mirrors(&[own.to_vec(), file.foreign_mirrors(&[])].concat());
+            let added = file.with_entries(
+                key,
+                &[own.to_vec(), file.foreign_entries(key, &[])].concat(),
+            );
             let added = DaemonJson::parse(Some(&added)).unwrap();
-            assert_eq!(added.mirrors(), expected);
-            assert_eq!(added.with_mirrors(&added.foreign_mirrors(&own)), before);
+            assert_eq!(added.foreign_entries(key, &[]), expected);
+            assert_eq!(
+                added.with_entries(key, &added.foreign_entries(key, &own)),
+                before
+            );
         }
     }
 }

@@ -89,8 +89,14 @@ fn apt_reaches_the_excepted_sources_directly() {
 #[test]
 fn time_servers_go_to_the_host_s_time_daemon() {
     for (has_chrony, expected) in [
-        (false, "[Time]\nNTP=ntp1 ntp2\n"),
-        (true, "server ntp1 iburst\nserver ntp2 iburst\n"),
+        (false, vec!["[Time]\nNTP=ntp1 ntp2\n"]),
+        (
+            true,
+            vec![
+                "authselectmode ignore\n",
+                "server ntp1 iburst\nserver ntp2 iburst\n",
+            ],
+        ),
     ] {
         let host = SiteHost {
             has_chrony,
@@ -98,7 +104,10 @@ fn time_servers_go_to_the_host_s_time_daemon() {
         };
         let files = files(&site("time_servers: [ntp1, ntp2]"), &host).into_values();
         let texts: Vec<String> = files.filter_map(|file| file.text).collect();
-        assert_eq!(texts, [format!("{HEADING}{expected}")]);
+        assert_eq!(
+            texts,
+            Vec::from_iter(expected.iter().map(|text| format!("{HEADING}{text}")))
+        );
     }
 }
 

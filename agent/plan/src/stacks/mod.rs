@@ -2,6 +2,7 @@
 
 pub mod agent_ports;
 pub mod deferred;
+pub mod host_ports;
 pub mod masking;
 pub mod objects;
 pub mod observation;

@@ -247,6 +247,16 @@ impl Volume {
             (Some(VolumeRequest::Backup), Some(_)) => self.schedule.to = self.repository.clone(),
             _ => {}
         }
+        // These failures were about the previous owner, and their advice could now lose data.
+        if failure.is_none() && matches!(kind, VolumeJobKind::Restore | VolumeJobKind::Move) {
+            for outdated in [
+                VolumeJobKind::Backup,
+                VolumeJobKind::Move,
+                VolumeJobKind::Restore,
+            ] {
+                self.failures.remove(&outdated);
+            }
+        }
         match failure {
             Some(failure) => self.failures.insert(kind, failure),
             None => self.failures.remove(&kind),

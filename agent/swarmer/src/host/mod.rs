@@ -16,7 +16,7 @@ mod record;
 mod report;
 mod resolver;
 mod restore;
-mod site;
+pub(crate) mod site;
 mod site_change;
 mod ufw;
 mod undo;
@@ -52,6 +52,8 @@ pub(crate) enum HostCommand {
     RegistryHosts,
     /// Test whether a machine in this host's network has an address
     AddressInUse,
+    /// Test from this host whether site settings would work
+    SiteProblems,
     /// Apply /etc/swarmer/site.yaml
     Site,
     /// Change to the site settings that the agent has received
@@ -84,6 +86,9 @@ pub(crate) fn run(command: &HostCommand) -> Result<(), Failure> {
         HostCommand::RegistryHosts => resolver::keep_names(),
         HostCommand::AddressInUse => {
             report::line(&task::block_on(&runtime()?, is_in_use(input()?)))
+        }
+        HostCommand::SiteProblems => {
+            report::line(&site::problems(&input::<String>()?, &runtime()?)?)
         }
         HostCommand::Site => site::at_boot(&runtime()?),
         HostCommand::ChangeSite => site_change::run(&runtime()?),

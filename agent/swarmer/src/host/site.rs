@@ -13,6 +13,7 @@ use swarmer_cli::hosts::facts::HostFirewall;
 use swarmer_core::config::{Config, Site};
 use swarmer_core::model::Role;
 use swarmer_node::site::{BEFORE, FAILURE, WANTED};
+use swarmer_plan::daemon_json::mirrors::{INSECURE_REGISTRIES, MIRRORS, MirrorList};
 use swarmer_plan::floating_ip::channel;
 use swarmer_plan::site::{self, CERTIFICATES, CHRONY_SOURCES, Reload, SiteHost};
 use swarmer_runtime::site::{of_this_host, parse_without_files};
@@ -31,6 +32,8 @@ const TIMESYNCD: &str = "systemd-timesyncd.service";
 struct State {
     /// The mirrors that Swarmer has added to daemon.json.
     mirrors: Vec<String>,
+    /// The same for the hosts of mirrors without TLS.
+    insecure_registries: Vec<String>,
     /// Whether files have changed, and their programs may not have read them yet.
     is_unfinished: bool,
 }
@@ -67,6 +70,14 @@ pub(super) fn at_boot(runtime: &Runtime) -> Result<(), Failure> {
     Ok(())
 }
 
+pub(super) fn problems(document: &str, runtime: &Runtime) -> Result<Vec<String>, Failure> {
+    let site = parse_without_files(document).map_err(Failure::Config)?;
+    Ok(task::block_on(
+        runtime,
+        Box::pin(swarmer_node::site::problems(&Site::default(), &site)),
+    ))
+}
+
 /// The change of `init`, `members add`, `join` and `restore`. `config` is the text of the node's future configuration.
 pub(super) fn set_up(
     document: &str,
@@ -76,10 +87,7 @@ pub(super) fn set_up(
 ) -> Result<(), Failure> {
     let site = parse_without_files(document).map_err(Failure::Config)?;
     let none = Site::default();
-    for problem in task::block_on(
-        runtime,
-        Box::pin(swarmer_node::site::problems(&none, &site)),
-    ) {
+    for problem in problems(document, runtime)? {
         report::warning(format!("In the site settings, {problem}."));
     }
     if concerns_docker() || site::restarts_docker(&none, &site) {
@@ -122,7 +130,8 @@ pub(super) fn save_and_apply(site: &Site, config: Option<&Config>) -> Result<boo
     Ok(needs_restart)
 }
 
-fn prepare_floating_ip(address: Ipv4Addr) -> Result<(), Failure> {
+/// The floating address's service repeats this, because nothing may wait for apt at a boot.
+pub(crate) fn prepare_floating_ip(address: Ipv4Addr) -> Result<(), Failure> {
     if matches!(ufw::inspect(), HostFirewall::Ufw { .. }) {
         ufw::allow(&[format!("to {}", channel(address).0)])?;
     }
@@ -158,7 +167,13 @@ fn apply(site: &Site, config: Option<&Config>) -> Result<bool, Failure> {
     for kind in &reloads {
         reload(*kind, site)?;
     }
-    let has_new_mirrors = apply_mirrors(&site.registry_mirrors, &mut state)?;
+    let mirrors = &site.registry_mirrors;
+    let insecure = mirrors.iter().filter_map(|url| url.strip_prefix("http://"));
+    let insecure: Vec<String> = insecure.map(str::to_owned).collect();
+    let has_new_mirrors = apply_list(MIRRORS, mirrors, &mut state, |state| &mut state.mirrors)?
+        | apply_list(INSECURE_REGISTRIES, &insecure, &mut state, |state| {
+            &mut state.insecure_registries
+        })?;
     state.is_unfinished = false;
     if site.is_empty() {
         files::remove(STATE)?;
@@ -219,28 +234,33 @@ fn reload(kind: Reload, site: &Site) -> Result<(), Failure> {
     }
 }
 
-/// Returns whether daemon.json has changed. An added mirror is recorded first, so that it is never left behind.
-fn apply_mirrors(wanted: &[String], state: &mut State) -> Result<bool, Failure> {
-    if wanted.is_empty() && state.mirrors.is_empty() {
+/// Returns whether daemon.json has changed. An entry is recorded in `added` first, so that it is never left behind.
+fn apply_list(
+    (key, flag): MirrorList,
+    wanted: &[String],
+    state: &mut State,
+    added: fn(&mut State) -> &mut Vec<String>,
+) -> Result<bool, Failure> {
+    if wanted.is_empty() && added(state).is_empty() {
         return Ok(false);
     }
     let file = docker::settings()?;
-    let foreign = file.foreign_mirrors(&state.mirrors);
+    let foreign = file.foreign_entries(key, added(state));
     let mut own = wanted.to_vec();
-    own.retain(|mirror| !foreign.contains(mirror));
-    if !own.is_empty() && docker::has_flag("--registry-mirror") {
+    own.retain(|entry| !foreign.contains(entry));
+    if !own.is_empty() && docker::has_flag(flag) {
         return Err(Failure::new(
-            "dockerd has the flag --registry-mirror, with which it refuses mirrors in daemon.json.",
+            format!("dockerd has the flag {flag}, with which it refuses {key} in daemon.json."),
             "Remove the flag from `systemctl cat docker` or /etc/default/docker.",
         ));
     }
-    let text = file.with_mirrors(&[own.clone(), foreign].concat());
+    let text = file.with_entries(key, &[own.clone(), foreign].concat());
     let is_changed = text != file.text();
     if is_changed {
-        state.mirrors.extend(own.clone());
+        added(state).extend(own.clone());
         state.save()?;
         docker::write_settings(Some(&text))?;
     }
-    state.mirrors = own;
+    *added(state) = own;
     Ok(is_changed)
 }

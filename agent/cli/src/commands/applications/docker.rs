@@ -337,7 +337,11 @@ mod tests {
                 docker: port,
                 ..Ports::default()
             },
-            report: [("swarm".to_owned(), swarm.to_owned())].into(),
+            report: [(
+                swarmer_plan::facts::ENGINE_ROLE.key.to_owned(),
+                swarm.to_owned(),
+            )]
+            .into(),
             ..MemberSummary::default()
         }
     }

@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use super::device::Device;
 
+/// A busy device is seen unserved now and then by chance. A stranded flush shows in every pause of the other I/O.
+const MAX_GAP: Duration = Duration::from_secs(5);
+
 /// One look at the requests of a device.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Requests {
@@ -49,6 +52,8 @@ impl Stall {
         }
         self.progress.take_if(|(total, _)| *total != requests.total);
         let (_, progressed) = *self.progress.get_or_insert((requests.total, now));
+        self.unserved
+            .take_if(|(_, last)| now.saturating_sub(*last) > MAX_GAP);
         if !requests.are_served {
             self.unserved.get_or_insert((now, now)).1 = now;
         }
@@ -98,5 +103,13 @@ mod tests {
         ] {
             assert_eq!(stalled(&looks), seconds, "{looks:?}");
         }
+        let by_chance = (0..=30).map(|second| {
+            if second % 30 == 0 {
+                unserved(second)
+            } else {
+                busy(second)
+            }
+        });
+        assert_eq!(stalled(&Vec::from_iter(by_chance)), 0);
     }
 }

@@ -192,7 +192,7 @@ async fn send(client: &AgentClient, request: Request<'_>) -> Result<String, Fail
         let message = body["errors"][0]["message"].as_str().unwrap_or_default();
         return Err(failed(
             format!("{from} answered {}: {message}", response.status()),
-            if message.contains("operator") || response.status() == 401 {
+            if matches!(response.status().as_u16(), 401 | 403) {
                 "Nothing was deployed."
             } else {
                 "Run `swarmer status` to check the servers and their free disk space."
