@@ -69,9 +69,24 @@ export class Refused extends Error {
 
 async function refusal(answer: Response): Promise<Refused> {
   const code = answer.headers.get("X-Swarmer-Error") ?? "";
+  // An HTML page comes from a load balancer in front of the agent.
+  if (answer.headers.get("Content-Type")?.startsWith("text/html")) return new Refused(answer.status, "");
   if (code !== "risk_not_accepted") return new Refused(answer.status, await answer.text(), code);
   const { risks }: { risks: Risk[] } = await answer.json();
   return new Refused(answer.status, `Nothing was changed. ${risks.map(({ what }) => what).join(" ")}`, code, risks);
+}
+
+/** Receives a whole response. Throws the agent's refusal, or a sentence in place of the browser's network error. */
+async function send(path: string, init: RequestInit): Promise<Response> {
+  let answer: Response;
+  try {
+    answer = await fetch(`../v1/${path}`, init);
+    await answer.clone().arrayBuffer();
+  } catch (cause) {
+    throw new Error(init.signal?.aborted ? "The agent did not respond in time." : "The connection to the agent failed. Check your network, and that the agent is running.", { cause });
+  }
+  if (!answer.ok) throw await refusal(answer);
+  return answer;
 }
 
 /** Adds the codes of the accepted risks to a request's path. */
@@ -125,8 +140,7 @@ export function switchToken(next: string | null, nextRole = "operator"): void {
 
 /** Logs in if the agent accepts the token, and throws its refusal otherwise. */
 export async function logInWith(next: string): Promise<void> {
-  const answer = await fetch("../v1/swarmer/whoami", { headers: { "X-Consul-Token": next } });
-  if (!answer.ok) throw await refusal(answer);
+  const answer = await send("swarmer/whoami", { headers: { "X-Consul-Token": next } });
   const identity: { role: string; stack: string | null } = await answer.json();
   switchToken(next, identity.role === "viewer" && identity.stack ? "stack-viewer" : identity.role);
 }
@@ -136,8 +150,7 @@ export const denied = signal("");
 
 async function logIn(code: string) {
   history.replaceState(null, "", "#/");
-  const answer = await fetch("../v1/swarmer/page/login", { method: "PUT", body: code });
-  if (!answer.ok) return void (denied.value = await answer.text());
+  const answer = await send("swarmer/page/login", { method: "PUT", body: code });
   switchToken((await answer.json()).Token);
 }
 
@@ -147,9 +160,7 @@ const headers = { ...(key && { "X-Swarmer-Key": key }), ...(token && { "X-Consul
 export async function ask(path: string, init?: RequestInit): Promise<Response> {
   const alone = !init?.method && status.value?.leader === null;
   const more = path.includes("?") ? "&stale" : "?stale";
-  const answer = await fetch(`../v1/${path}${alone ? more : ""}`, { ...init, headers });
-  if (!answer.ok) throw await refusal(answer);
-  return answer;
+  return send(`${path}${alone ? more : ""}`, { ...init, headers });
 }
 
 export const status = signal<Status | null>(null);
@@ -221,7 +232,7 @@ export async function visible() {
 }
 
 export function start() {
-  if (CODE) return void logIn(CODE);
+  if (CODE) return void logIn(CODE).catch((error: Error) => (denied.value = error.message));
   setInterval(() => (now.value = Date.now()), 1000);
   if (hasOwnStacks) catalogLoaded.value = true;
   else void follow();
@@ -254,7 +265,7 @@ export function useAnswer<T>(path: string, every = 3000) {
       asked = true;
       const before = changes.current;
       const late = new AbortController();
-      const deadline = setTimeout(() => late.abort(new Error(`no response within ${ago(POLL_TIMEOUT)}`)), POLL_TIMEOUT);
+      const deadline = setTimeout(() => late.abort(), POLL_TIMEOUT);
       try {
         const found = await (await ask(path, { signal: AbortSignal.any([unmounted.signal, late.signal]) })).json();
         if (before === changes.current) answer.value = found;

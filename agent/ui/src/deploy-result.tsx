@@ -2,6 +2,7 @@
 import type { JSX } from "preact";
 import { type State, ago, now } from "./api";
 import { Mark, Text } from "./parts";
+import { plain } from "./text";
 
 type Result = "in_progress" | "succeeded" | "failed" | "rolled_back" | "superseded";
 
@@ -77,8 +78,8 @@ export function ResultDetails({ deploy, history }: { deploy: DeployEntry; histor
     <div class="result">
       {reason && <p class={labelOf(deploy).mark === "bad" ? "bad" : ""}>{reason}</p>}
       {waiting.length > 0 && <ul class="pre" aria-label="Waiting for">{waiting.map((what) => <li key={what}><Mark state="busy" word="waiting" /><span>{what}</span></li>)}</ul>}
-      {check.length > 0 && <><p>The health check's last output:</p><pre class="log lines" tabIndex={0} aria-label="Last output of the health check">{check.join("\n")}</pre></>}
-      {log.length > 0 && <pre class="log lines" tabIndex={0} aria-label="Last log lines of the failing container">{log.join("\n")}</pre>}
+      {check.length > 0 && <><p>The health check's last output:</p><pre class="log lines" tabIndex={0} aria-label="Last output of the health check">{plain(check.join("\n"))}</pre></>}
+      {log.length > 0 && <pre class="log lines" tabIndex={0} aria-label="Last log lines of the failing container">{plain(log.join("\n"))}</pre>}
       {rollback && <p><Text>{rollback}</Text></p>}
       {rollbackDeploy && <p><ResultMark deploy={rollbackDeploy} /> The rollback (deploy {rollbackDeploy.number}) {labelOf(rollbackDeploy).text}.</p>}
     </div>

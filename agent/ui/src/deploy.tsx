@@ -132,7 +132,7 @@ function Missing({ wrong }: { wrong: Wrong[] }) {
       {others.length > 0 && <div class="head"><h2>Errors in the file</h2></div>}
       <ul class="pre" role="alert">
         {others.map(({ line, key, problem, file }) => (
-          <li key={key + problem}><Mark state="bad" /><span>{line && `Line ${line}: `}{file ? `the referenced file ${file} is missing. Drop it on this page.` : `${key}: ${problem}`}</span></li>
+          <li key={key + problem}><Mark state="bad" /><span>{line && `Line ${line}: `}{file ? `the referenced file ${file} is missing. Drop it on this page.` : [key, problem].filter(Boolean).join(": ")}</span></li>
         ))}
       </ul>
     </section>
@@ -219,7 +219,7 @@ export function Deploy() {
       begun.value = started;
     } catch (error) {
       // Without a response, the server may have accepted the deploy.
-      const hint = error instanceof Refused ? "" : `. The deploy may have started: check the history of ${asked.stack} before you try again.`;
+      const hint = error instanceof Refused ? "" : ` The deploy may have started: check the history of ${asked.stack} before you try again.`;
       const isOutdated = error instanceof Refused && (error.code === "plan_changed" || error.risks.length > 0);
       if (isOutdated) replanned.value = given.value = { ...given.value };
       else refused.value = (error as Error).message + hint;

@@ -1,7 +1,8 @@
 // What changed in the cluster, and why: one event as a chain of evidence.
 import { useSignal } from "@preact/signals";
-import { useAnswer } from "./api";
+import { seesSwarm, useAnswer } from "./api";
 import { Copy, Empty } from "./parts";
+import { plain, quote } from "./text";
 
 export interface Event {
   index: number;
@@ -54,8 +55,8 @@ function CrashLogs({ service }: { service: string }) {
       {answer.value.map(({ first, log, health_output: check = [] }) => (
         <div key={first.time} class="result">
           <p>{day(first.time)} at {clock(first.time)} on {first.node}: {first.error}</p>
-          {check.length > 0 && <pre class="log lines" tabIndex={0}>{["The health check's last output:", ...check].join("\n")}</pre>}
-          {log.length > 0 && <pre class="log lines" tabIndex={0}>{log.join("\n")}</pre>}
+          {check.length > 0 && <pre class="log lines" tabIndex={0}>{plain(["The health check's last output:", ...check].join("\n"))}</pre>}
+          {log.length > 0 && <pre class="log lines" tabIndex={0}>{plain(log.join("\n"))}</pre>}
         </div>
       ))}
     </>
@@ -129,8 +130,8 @@ export function Events({ at }: { at: string }) {
             </li>
           ))}
         </ol>
-        {chosen.kind === "service" && <Crashes key={chosen.subject} service={chosen.subject} />}
-        <p class="dim">To see this in a terminal, run <Copy text={`swarmer why ${chosen.subject}`.trim()} /></p>
+        {chosen.kind === "service" && seesSwarm && <Crashes key={chosen.subject} service={chosen.subject} />}
+        <p class="dim">To see this in a terminal, run <Copy text={chosen.subject ? `swarmer why ${quote(chosen.subject)}` : "swarmer why"} /></p>
       </article>
     </div>
   );

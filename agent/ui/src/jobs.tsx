@@ -4,6 +4,7 @@ import { Fragment, type JSX } from "preact";
 import { type State, ago, now, seesSwarm, stale, useAnswer } from "./api";
 import { Copy, Empty, ForOperators, Mark } from "./parts";
 import { ServiceLink } from "./service-cells";
+import { plain } from "./text";
 
 /** Times are in Unix milliseconds. */
 interface Run {
@@ -116,7 +117,7 @@ function Output({ name, run }: { name: string; run: Run }): JSX.Element {
       {output?.unread.map((why) => <p class="dim" key={why}>{why}</p>)}
       {output?.is_cut && <p class="dim">Only the end of the output is shown.</p>}
       {output && !output.text && <p class="dim">{isActive(run) ? "No output yet." : "No output was recorded."}</p>}
-      {output?.text && <pre class="log lines" tabIndex={0} aria-label={`Output of run ${run.id}`}>{output.text}</pre>}
+      {output?.text && <pre class="log lines" tabIndex={0} aria-label={`Output of run ${run.id}`}>{plain(output.text)}</pre>}
     </div>
   );
 }

@@ -4,6 +4,7 @@ import type { JSX } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef } from "preact/hooks";
 import { ask, sleep, visible } from "./api";
 import { Text } from "./parts";
+import { plain } from "./text";
 
 interface Line {
   /** In UTC, as in `2026-12-21T03:00:00Z`. */
@@ -38,9 +39,6 @@ const secondsOf = ({ time }: Line): number => Math.floor(Date.parse(time) / 1000
 const keyOf = ({ time, task, text }: Line): string => `${time} ${task} ${text}`;
 /** As in `2026-12-21T04:00:00`, in the browser's time zone. */
 const localStamp = (millis: number): string => new Date(millis - new Date(millis).getTimezoneOffset() * 60_000).toJSON()?.slice(0, 19) ?? "";
-
-/** What a terminal would leave of a line: no colour codes, and the last state of a progress bar. */
-const plain = (text: string): string => text.slice(text.lastIndexOf("\r") + 1).replace(/\p{Cc}\[[\d;?]*[A-Za-z]/gu, "");
 
 /** Without the date, if that is today. */
 export function localTime(millis: number): string {

@@ -4,6 +4,7 @@ import { Graphs } from "./graphs";
 import { Log } from "./log";
 import { remove } from "./nodes";
 import { Copy, Empty, Found, Mark, Share, confirm, say } from "./parts";
+import { plain } from "./text";
 
 interface Check {
   CheckID: string;
@@ -76,7 +77,7 @@ export function NodePage({ name }: { name: string }) {
                 {[...(checks.value ?? [])].sort((one, other) => Number(fails(other)) - Number(fails(one))).map((check) => (
                   <>
                     <tr key={check.CheckID}><td><Mark state={OF_CHECK[check.Status] ?? "ok"} /> {check.Name}</td><td>{check.ServiceName && <a href={`#/services/${encodeURIComponent(check.ServiceName)}`}>{check.ServiceName}</a>}</td></tr>
-                    {fails(check) && <tr class="why"><td colSpan={2}><p class="log">{check.Output || (restricted ? "The output is shown only to operators." : "no output")}</p></td></tr>}
+                    {fails(check) && <tr class="why"><td colSpan={2}><p class="log">{plain(check.Output) || (restricted ? "The output is shown only to operators." : "no output")}</p></td></tr>}
                   </>
                 ))}
               </tbody>

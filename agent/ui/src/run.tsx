@@ -25,9 +25,12 @@ export function RunService() {
   });
   if (!operator) return <ForOperators what="Run a service" />;
   const called = name.value.trim() || nameFrom(image.value.trim());
+  // A number field also accepts 2.0 and 1e2.
+  const replicas = String(Number(count.value));
+  const published = port.value && String(Number(port.value));
   const run = async (event: Event) => {
     event.preventDefault();
-    const query = new URLSearchParams({ image: image.value.trim(), replicas: count.value, ...(port.value && { port: port.value }) });
+    const query = new URLSearchParams({ image: image.value.trim(), replicas, ...(published && { port: published }) });
     try {
       await ask(`swarmer/swarm/services/${encodeURIComponent(called)}?${query}`, { method: "POST" });
       fields.forEach((field, at) => (field.value = EMPTY[at] ?? ""));
@@ -36,8 +39,8 @@ export function RunService() {
       refused.value = (error as Error).message;
     }
   };
-  const publish = port.value && `--publish ${port.value} `;
-  const compose = `services:\n  ${called}:\n    image: ${image.value.trim()}\n${port.value && `    ports: [${port.value}]\n`}    deploy:\n      replicas: ${count.value}\n`;
+  const publish = published && `--publish ${published} `;
+  const compose = `services:\n  ${called}:\n    image: ${image.value.trim()}\n${published && `    ports: [${published}]\n`}    deploy:\n      replicas: ${replicas}\n`;
   const field = (label: string, signal: typeof image, more: object) => (
     <label>
       <span>{label}</span>
@@ -57,7 +60,7 @@ export function RunService() {
         <Problem>{refused.value}</Problem>
         <div class="acts"><button class="btn main" disabled={!!stale.value || !called} title={stale.value}>Run {called || "service"}</button></div>
         {called && <Copy dim text={compose} as="Copy as Compose" />}
-        {called && <Copy dim text={`docker service create --name ${called} --replicas ${count.value} ${publish}${image.value.trim()}`} />}
+        {called && <Copy dim text={`docker service create --name ${called} --replicas ${replicas} ${publish}${image.value.trim()}`} />}
       </form>
     </>
   );

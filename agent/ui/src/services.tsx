@@ -8,8 +8,9 @@ import { Log, usePeriod } from "./log";
 import { Copy, Empty, Mark, Rows } from "./parts";
 import { HealthyCount, ReplicaMarks, ServiceLink, Urls } from "./service-cells";
 import { type ServiceRow, summarize, useServiceList } from "./service-rows";
-import { Acts, AsCompose, withoutDigest } from "./swarm";
+import { Acts, AsCompose, UPDATE_STATES, withoutDigest } from "./swarm";
 import { Tasks } from "./tasks";
+import { plain } from "./text";
 
 interface Check {
   Name: string;
@@ -89,7 +90,7 @@ export function ServicePage({ name }: { name: string }) {
           <h1>{title(row)}</h1>
           {reason && health !== "scheduled" && <p><span class={health === "failing" ? "bad" : ""}>{reason}</span></p>}
           {coverage === "failed" && <p role="status"><span class="warn">{note}</span></p>}
-          {runs && <p class="dim"><Copy dim text={withoutDigest(runs.image)} />{runs.update && ` ${runs.update}`} <AsCompose service={runs} /></p>}
+          {runs && <p class="dim"><Copy dim text={withoutDigest(runs.image)} />{runs.update && ` ${UPDATE_STATES[runs.update] ?? runs.update}`} <AsCompose service={runs} /></p>}
           {runs && (
             <p class="facts">
               {stack && <span>Stack <a href={`#/stacks/${encodeURIComponent(stack)}`}>{stack}</a></span>}
@@ -148,7 +149,7 @@ function Registered({ name, titled }: { name: string; titled: boolean }) {
                 </tr>
                 {Checks.filter((check) => check.Status !== "passing").map((check) => (
                   <tr class="why" key={check.Name}>
-                    <td colSpan={3}><p class="log"><span class="dim">{check.Name}</span><br />{check.Output || (restricted ? "The output is shown only to operators." : "no output")}</p></td>
+                    <td colSpan={3}><p class="log"><span class="dim">{check.Name}</span><br />{plain(check.Output) || (restricted ? "The output is shown only to operators." : "no output")}</p></td>
                   </tr>
                 ))}
               </>

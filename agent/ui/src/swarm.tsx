@@ -33,6 +33,16 @@ export interface SwarmService {
   schedule: string | null;
 }
 
+/** Docker's states of a service's update. */
+export const UPDATE_STATES: Record<string, string> = {
+  updating: "An update is in progress.",
+  paused: "The update was paused after a failure.",
+  completed: "The last update has completed.",
+  rollback_started: "The update is being rolled back.",
+  rollback_paused: "The rollback was paused after a failure.",
+  rollback_completed: "The last update was rolled back.",
+};
+
 export const withoutDigest = (image: string) => image.replace(/@.*/, "");
 
 /** Requests nothing for a client without credentials. */
@@ -71,6 +81,10 @@ function acts({ name, image, replicas, nodes, stack, schedule }: SwarmService, c
     field: { label: "Replicas", value: String(replicas) },
     button: `Scale ${name}`,
     ...change((count) => `replicas=${encodeURIComponent(count)}`, (count) => `Scaling ${name} to ${count} ${count === "1" ? "replica" : "replicas"}`),
+    check: async (count) => {
+      if (!/^\d{1,9}$/.test(count)) throw new Error("Enter the number of replicas as a whole number, such as 0 or 3.");
+      return checkChange(name, `replicas=${count}`);
+    },
   };
   const restart: Question = {
     title: `Restart ${name} on ${cluster}?`,
