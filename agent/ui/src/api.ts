@@ -103,6 +103,8 @@ if (KEY) {
 }
 // `swarmer ui --code` prints one with a code, which the agent changes into a token, once.
 const CODE = /^#code=([\w-]+)$/.exec(location.hash)?.[1];
+// A browser does not load the page again if such a URL is pasted into a tab that already shows the web UI.
+addEventListener("hashchange", () => /^#(code|key)=[\w-]+$/.test(location.hash) && location.reload());
 const key = sessionStorage.getItem("key");
 const token = sessionStorage.getItem("token");
 
