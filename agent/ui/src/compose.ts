@@ -26,7 +26,15 @@ guard(() => isTyped() || values(given.value) !== values(saved));
 const COMMON = /^(docker-)?(compose|stack)\.ya?ml$/;
 
 export const baseName = (path: string) => path.split("/").pop() ?? path;
-const stackOf = (file: string) => (COMMON.test(file) ? "" : file.replace(/\.ya?ml$/, ""));
+
+/** The stack's name as `swarmer deploy` derives it: the top-level `name`, or else the file's name. */
+export function stackOf({ name, text }: Pick<Given, "name" | "text">): string {
+  const declared = /^\uFEFF?name:[ \t]+(["']?)([\w.-]+)\1[ \t]*(#.*)?$/m.exec(text)?.[2];
+  return declared ?? (COMMON.test(name) ? "" : name.replace(/\.ya?ml$/, ""));
+}
+
+/** The stack's name follows the file, unless the user has entered another name. */
+export const stackAfter = (old: Given, file: Pick<Given, "name" | "text">): string => (!old.stack || old.stack === stackOf(old) ? stackOf(file) : old.stack);
 
 async function base64(file: File): Promise<string> {
   const bytes = new Uint8Array(await file.arrayBuffer());
@@ -46,8 +54,7 @@ export async function add(list: File[]) {
   }
   const take = async () => {
     const old = given.value;
-    // A stack that is called like the file before this one was not named by a person.
-    const stack = compose && (!old.stack || old.stack === stackOf(old.name)) ? stackOf(compose.name) || old.stack : old.stack;
+    const stack = (compose && stackAfter(old, compose)) || old.stack;
     if (compose) saved = { ...saved, text: compose.text, stack: stack === old.stack ? saved.stack : stack };
     given.value = { ...old, ...compose, stack, files: { ...old.files, ...files } };
   };

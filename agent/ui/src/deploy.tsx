@@ -2,10 +2,11 @@
 import { type Signal, useSignal } from "@preact/signals";
 import { useEffect, useLayoutEffect } from "preact/hooks";
 import { Refused, type Risk, accepting, ask, operator, stale, status, useAnswer } from "./api";
-import { type Given, add, baseName, begin, given, isDeployed } from "./compose";
+import { type Given, add, baseName, begin, given, isDeployed, stackAfter, stackOf } from "./compose";
 import { type DeployEntry, PollFailure, ResultDetails, labelOf } from "./deploy-result";
 import { Copy, ForOperators, Mark, Option, PLAN_CHANGED, Problem, Risks } from "./parts";
 import { ServiceLink, Urls } from "./service-cells";
+import { quote } from "./text";
 
 interface Change {
   key: string[];
@@ -67,10 +68,10 @@ function title({ services }: Plan): [string, string] {
   return [said || "No changes", kept ? `${count(kept, "service is", "services are")} unchanged.` : ""];
 }
 
-function command({ name, stack, variables }: Given, rollBack: boolean): string {
-  const set = Object.entries(variables).map(([key, value]) => `${key}=${value} `);
-  const named = name.replace(/\.ya?ml$/, "") === stack ? "" : `--name ${stack} `;
-  return `${set.join("")}swarmer deploy ${named}${rollBack ? "--rollback-on-failure " : ""}${name}`;
+/** The command has no values of variables, because any of them may be a secret. */
+function command({ name, text, stack }: Given, rollBack: boolean): string {
+  const named = stackOf({ name, text }) === stack ? "" : `--name ${quote(stack)} `;
+  return `swarmer deploy ${named}${rollBack ? "--rollback-on-failure " : ""}${quote(name.replace(/^-/, "./-"))}`;
 }
 
 /** The lines that are new, or say something new. */
@@ -129,6 +130,7 @@ function Missing({ wrong }: { wrong: Wrong[] }) {
       {variables.map((name) => (
         <label class="field" key={name}><span>{name}</span><input value={given.value.variables[name] ?? ""} onInput={(event) => set(name, event.currentTarget.value)} /></label>
       ))}
+      {variables.length > 0 && <p class="dim small">The command to copy does not contain these values. Export the variables in your shell before you run it.</p>}
       {others.length > 0 && <div class="head"><h2>Errors in the file</h2></div>}
       <ul class="pre" role="alert">
         {others.map(({ line, key, problem, file }) => (
@@ -265,7 +267,7 @@ function File({ plan }: { plan: Plan | null }) {
   const type = (typed: string) => {
     // Or the changes would take the field's place while somebody types.
     edits.value = true;
-    set({ text: typed });
+    set({ text: typed, stack: stackAfter(given.value, { name, text: typed }) });
   };
   return (
     <section>
@@ -277,6 +279,7 @@ function File({ plan }: { plan: Plan | null }) {
         </span>
       </div>
       <label class="field"><span>Stack</span><input value={stack} placeholder="shop" onInput={(event) => set({ stack: event.currentTarget.value.trim() })} /></label>
+      {text.trim() && !stack && <p class="warn" role="status">Enter a name for the stack to see the plan, or add a top-level name to the file.</p>}
       {plan && !edits.value ? (
         <ol class="code" tabIndex={0} aria-label="Compose file; changed lines are marked">
           {text.split("\n").map((line, at) => <li key={at} class={marked.has(at + 1) ? "new" : ""}>{line || " "}</li>)}

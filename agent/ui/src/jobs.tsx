@@ -4,7 +4,7 @@ import { Fragment, type JSX } from "preact";
 import { type State, ago, now, seesSwarm, stale, useAnswer } from "./api";
 import { Copy, Empty, ForOperators, Mark } from "./parts";
 import { ServiceLink } from "./service-cells";
-import { plain } from "./text";
+import { plain, quote } from "./text";
 
 /** Times are in Unix milliseconds. */
 interface Run {
@@ -132,7 +132,7 @@ export function JobRuns({ name }: { name: string }): JSX.Element {
   const shown = withOutput.find(({ id }) => id === chosen.value) ?? withOutput[0];
   return (
     <section class={stale.value || refused.value ? "stale" : ""}>
-      <div class="head"><h2>Runs</h2><Copy dim text={`swarmer job history ${name}`} /></div>
+      <div class="head"><h2>Runs</h2><Copy dim text={`swarmer job history ${quote(name)}`} /></div>
       <p class="facts">
         <span>Schedule <span class="mono">{job.cron}</span> in {job.time_zone ?? "UTC"}</span>
         {job.timeout && <span>Timeout {job.timeout}</span>}

@@ -3,6 +3,7 @@ import { signal, useSignal } from "@preact/signals";
 import { useEffect, useRef } from "preact/hooks";
 import { Refused, ask, stale } from "./api";
 import { Copy, Empty, Problem, confirm, say } from "./parts";
+import { quote } from "./text";
 import { guard } from "./unsaved";
 import { edited, shown, textOf } from "./value";
 
@@ -54,8 +55,6 @@ export async function create(name: string) {
 
 // As one part: a browser would take `..` in a key for a way to another one.
 const path = (name: string) => `kv/${encodeURIComponent(name)}`;
-/** As one word of a shell. */
-const word = (name: string) => (/^[\w./:@%+=,-]+$/.test(name) ? name : `'${name.replaceAll("'", "'\\''")}'`);
 
 async function holder(session: string): Promise<string> {
   const [found]: { Node: string; Name: string }[] = await (await ask(`session/info/${session}`)).json();
@@ -154,7 +153,7 @@ export function KeyPage({ name, saved, removed }: { name: string; saved: () => v
       <header>
         <h1>{name}</h1>
         {existing.value === name && <p role="status">This key already exists. Its current value is shown below.</p>}
-        <p class="dim">{open.index ? `Last modified at index ${open.index}.` : "This key does not exist yet."} <Copy dim text={`swarmer kv get ${word(name)}`} /></p>
+        <p class="dim">{open.index ? `Last modified at index ${open.index}.` : "This key does not exist yet."} <Copy dim text={`swarmer kv get ${quote(name)}`} /></p>
         {open.lock && <p>Locked by {open.lock}.</p>}
       </header>
       {clash && (
@@ -165,7 +164,7 @@ export function KeyPage({ name, saved, removed }: { name: string; saved: () => v
         </section>
       )}
       {open.text === null ? (
-        <p>{open.bytes} bytes of binary data, which cannot be edited here. To replace the value, run <Copy text={`swarmer kv put ${word(name)} @FILE`} /></p>
+        <p>{open.bytes} bytes of binary data, which cannot be edited here. To replace the value, run <Copy text={`swarmer kv put ${quote(name)} @FILE`} /></p>
       ) : (
         <textarea aria-label="Value" rows={16} spellcheck={false} class="mono" value={shown(text)} onInput={(event) => type(event.currentTarget.value)} />
       )}

@@ -2,6 +2,7 @@ import { signal, useSignal, useSignalEffect } from "@preact/signals";
 import { ask, operator, stale, status } from "./api";
 import { type Image, nameOf } from "./images";
 import { Copy, ForOperators, Problem } from "./parts";
+import { quote } from "./text";
 import { guard } from "./unsaved";
 
 /** What Docker would call it: `shop/web:1.2` is `web`. */
@@ -60,7 +61,7 @@ export function RunService() {
         <Problem>{refused.value}</Problem>
         <div class="acts"><button class="btn main" disabled={!!stale.value || !called} title={stale.value}>Run {called || "service"}</button></div>
         {called && <Copy dim text={compose} as="Copy as Compose" />}
-        {called && <Copy dim text={`docker service create --name ${called} --replicas ${replicas} ${publish}${image.value.trim()}`} />}
+        {called && <Copy dim text={`docker service create --name ${quote(called)} --replicas ${replicas} ${publish}${quote(image.value.trim())}`} />}
       </form>
     </>
   );

@@ -5,6 +5,7 @@ import { ago, ask, now, operator, stale, status } from "./api";
 import { type Plan, confirming, risksOf } from "./deploy";
 import { type DeployEntry, ResultDetails, ResultMark, labelOf } from "./deploy-result";
 import { Copy, type Question, confirm, say } from "./parts";
+import { quote } from "./text";
 
 const LISTED = 5;
 
@@ -38,7 +39,7 @@ export function StackDeploys({ stack, deploys }: { stack: string; deploys: Deplo
   const showsAll = useSignal(false);
   return (
     <section aria-label="Deploys" class={stale.value ? "stale" : ""}>
-      <div class="head"><h2>Deploys</h2><Copy dim text={`swarmer stack history ${stack}`} /></div>
+      <div class="head"><h2>Deploys</h2><Copy dim text={`swarmer stack history ${quote(stack)}`} /></div>
       <table class="folds deploys">
         <thead><tr>{["Commit", "Deploy", "Changes"].map((title) => <th scope="col" key={title}>{title}</th>)}<th /></tr></thead>
         <tbody>

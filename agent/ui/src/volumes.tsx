@@ -3,6 +3,7 @@ import { BackUpButton, JobState, RestoreButtons, type Volume, useVolumeJob } fro
 import { PollFailure } from "./deploy-result";
 import { size } from "./images";
 import { Copy, Empty, ForOperators, Found, Mark, Rows } from "./parts";
+import { quote } from "./text";
 
 /** A backup is identified by its time. Backups that version 0.2.0 stored have no size. */
 interface VolumeDetails {
@@ -92,7 +93,7 @@ export function VolumePage({ name }: { name: string }) {
           <p class="dim">Repository: {details.repository || "cluster"}</p>
           <PollFailure error={refused.value} />
         </div>
-        <div class="acts"><Copy dim text={`swarmer volume ls ${name}`} />{maintains && <BackUpButton job={job} name={name} />}</div>
+        <div class="acts"><Copy dim text={`swarmer volume ls ${quote(name)}`} />{maintains && <BackUpButton job={job} name={name} />}</div>
       </header>
       <JobState job={job} />
       {findings.length > 0 && <ul class="findings">{findings.map((finding) => <Found key={finding.subject + finding.problem} finding={finding} />)}</ul>}
