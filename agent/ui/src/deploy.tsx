@@ -4,7 +4,7 @@ import { useEffect, useLayoutEffect } from "preact/hooks";
 import { Refused, type Risk, accepting, ask, operator, stale, status, useAnswer } from "./api";
 import { type Given, add, baseName, begin, given, isDeployed, stackAfter, stackOf } from "./compose";
 import { type DeployEntry, PollFailure, ResultDetails, labelOf } from "./deploy-result";
-import { Copy, ForOperators, Mark, Option, PLAN_CHANGED, Problem, Risks } from "./parts";
+import { ChooseFiles, Copy, ForOperators, Mark, Option, PLAN_CHANGED, Problem, Risks } from "./parts";
 import { ServiceLink, Urls } from "./service-cells";
 import { quote } from "./text";
 
@@ -103,20 +103,6 @@ function Changes({ service, stack, linked }: { service: Service; stack: string; 
       </dl>
       <p>{service.how}</p>
     </li>
-  );
-}
-
-function Choose({ label }: { label: string }) {
-  const choose = (field: HTMLInputElement) => {
-    void add([...(field.files ?? [])]);
-    // Or the same file could not be chosen again.
-    field.value = "";
-  };
-  return (
-    <label class="btn">
-      {label}
-      <input type="file" multiple class="unseen" onChange={(event) => choose(event.currentTarget)} />
-    </label>
   );
 }
 
@@ -275,7 +261,7 @@ function File({ plan }: { plan: Plan | null }) {
         <h2>{text ? name : "Drop or paste a Compose file here"}</h2>
         <span class="acts">
           {plan && <button class="btn bare" onClick={() => (edits.value = !edits.value)}>{edits.value ? "Show changes" : "Edit"}</button>}
-          <Choose label={text ? "Add files" : "Choose files"} />
+          <ChooseFiles multiple take={add} label={text ? "Add files" : "Choose files"} />
         </span>
       </div>
       <label class="field"><span>Stack</span><input value={stack} placeholder="shop" onInput={(event) => set({ stack: event.currentTarget.value.trim() })} /></label>

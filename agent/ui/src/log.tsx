@@ -3,7 +3,7 @@ import { type Signal, useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef } from "preact/hooks";
 import { ask, sleep, visible } from "./api";
-import { Text } from "./parts";
+import { Text, download } from "./parts";
 import { plain } from "./text";
 
 interface Line {
@@ -83,11 +83,9 @@ function useLines(path: string, period?: Period | null): { log: Lines | null; re
   return { log: log.value, refused: refused.value };
 }
 
-function download(name: string, lines: Line[]): void {
+function downloadLines(name: string, lines: Line[]): void {
   const text = lines.map(({ time, service, node, level, text }) => `${[time, service, node, level, text].filter((part) => part !== undefined).join(" ")}\n`);
-  const link = Object.assign(document.createElement("a"), { download: `${name}.log`, href: URL.createObjectURL(new Blob(text, { type: "text/plain" })) });
-  link.click();
-  setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
+  download(`${name}.log`, text);
 }
 
 function PeriodFields({ period }: { period: Signal<Period | null> }): JSX.Element {
@@ -135,7 +133,7 @@ export function Log({ title, name, path, period }: { title: string; name: string
       <div class="tools">
         <input type="search" class="narrow" aria-label="Search the log" placeholder={`Search ${log?.lines.length ?? 0} lines`} onInput={(event) => (wanted.value = event.currentTarget.value)} />
         {period && <PeriodFields period={period} />}
-        <button disabled={!found.length} onClick={() => download(name, found)}>Download</button>
+        <button disabled={!found.length} onClick={() => downloadLines(name, found)}>Download</button>
       </div>
       {refused && <p class="dim"><Text>{`Cannot read the log: ${refused}`}</Text></p>}
       {log?.unread?.map((why) => <p class="dim" key={why}>{why}</p>)}

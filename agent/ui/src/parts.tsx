@@ -29,6 +29,21 @@ export function Copy({ text, dim, as }: { text: string; dim?: boolean; as?: stri
   );
 }
 
+export function download(name: string, parts: BlobPart[]): void {
+  const link = Object.assign(document.createElement("a"), { download: name, href: URL.createObjectURL(new Blob(parts, { type: "application/octet-stream" })) });
+  link.click();
+  setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
+}
+
+export function ChooseFiles({ label, multiple, take }: { label: string; multiple?: boolean; take: (files: File[]) => unknown }) {
+  const choose = (field: HTMLInputElement) => {
+    take([...(field.files ?? [])]);
+    // Or the same file could not be chosen again.
+    field.value = "";
+  };
+  return <label class="btn">{label}<input type="file" multiple={multiple} class="unseen" onChange={(event) => choose(event.currentTarget)} /></label>;
+}
+
 /** Why something was not done. */
 export function Problem({ children }: { children: string }) {
   return children ? <p role="alert"><b class="bad">{children}</b></p> : null;
