@@ -1,7 +1,8 @@
 // What changed in the cluster, and why: one event as a chain of evidence.
 import { useSignal } from "@preact/signals";
 import { seesSwarm, useAnswer } from "./api";
-import { Copy, Empty } from "./parts";
+import { localTime } from "./log";
+import { Copy, Details, Empty, reveal } from "./parts";
 import { plain, quote } from "./text";
 
 export interface Event {
@@ -20,13 +21,13 @@ export interface Event {
 
 const day = (time: number) => new Date(time).toLocaleDateString(undefined, { weekday: "long", day: "numeric", month: "long" });
 const clock = (time: number) => new Date(time).toLocaleTimeString(undefined, { hour: "2-digit", minute: "2-digit", hourCycle: "h23" });
-const exact = (time: number) => new Date(time).toISOString().slice(11, 23);
+const exact = (time: number) => `${localTime(time)}.${String(time % 1000).padStart(3, "0")}`;
 /** Names stay as they are. */
 const capital = (text: string) => text.replace(/^(the|a|an|it|its|no|failure) /, (word) => word.charAt(0).toUpperCase() + word.slice(1));
 
 export function Happened({ event, chosen }: { event: Event; chosen?: boolean }) {
   return (
-    <a href={`#/events/${event.index}`} aria-current={chosen ? "true" : undefined}>
+    <a href={`#/events/${event.index}`} aria-current={chosen ? "true" : undefined} onClick={chosen ? reveal : undefined}>
       <time class="dim">{clock(event.time)}</time><span>{capital(event.what)}</span>
     </a>
   );
@@ -36,7 +37,7 @@ export function Happened({ event, chosen }: { event: Event; chosen?: boolean }) 
 function roots(events: Event[]): Map<number, number> {
   const found = new Map<number, number>();
   // A cause has a lower index than what follows.
-  for (const { index, cause } of [...events].reverse()) found.set(index, found.get(cause ?? index) ?? index);
+  for (const { index, cause } of [...events].sort((one, other) => one.index - other.index)) found.set(index, found.get(cause ?? index) ?? index);
   return found;
 }
 
@@ -77,21 +78,55 @@ function Crashes({ service }: { service: string }) {
 /** In hours. */
 const PERIODS = { "All events": Infinity, "Last hour": 1, "Last 24 hours": 24, "Last 7 days": 168 };
 
+/** The cluster keeps so many events. */
+const KEPT = 5000;
+/** So many are listed at first. */
+const LISTED = 200;
+
+/** An event with its causes and consequences, oldest first. */
+function Chain({ chosen, events }: { chosen: Event; events: Event[] }) {
+  const first = roots(events);
+  const chain = events.filter(({ index }) => first.get(index) === first.get(chosen.index)).sort((one, other) => one.time - other.time || one.index - other.index);
+  return (
+    <>
+      <header>
+        <h1>{capital(chosen.what)}</h1>
+        <p class="dim">{day(chosen.time)} at {clock(chosen.time)}. Times are in your time zone.</p>
+      </header>
+      <ol class="time proof">
+        {chain.map((event) => (
+          <li key={event.index}>
+            <time class="mono">{exact(event.time)}</time>
+            <i class="m did" role="img" aria-label="event" />
+            <div>
+              <h3>{capital(event.what)}</h3>
+              <p>{[event.seen, event.decided].filter(Boolean).map((text) => `${capital(text ?? "")}.`).join(" ")}</p>
+              <p>By {event.by}. <Copy dim text={`raft index ${event.index}`} /></p>
+            </div>
+          </li>
+        ))}
+      </ol>
+      {chosen.kind === "service" && seesSwarm && <Crashes key={chosen.subject} service={chosen.subject} />}
+      <p class="dim">To see this in a terminal, run <Copy text={chosen.subject ? `swarmer why ${quote(chosen.subject)}` : "swarmer why"} /></p>
+    </>
+  );
+}
+
 export function Events({ at }: { at: string }) {
-  const { answer, refused } = useAnswer<Event[]>("swarmer/events?limit=1000");
+  const { answer, refused } = useAnswer<Event[]>(`swarmer/events?limit=${KEPT}`, 5000);
   // A name is searched for; a number is an event.
-  const wanted = useSignal(/^\d*$/.test(at) ? "" : at);
+  const number = /^\d+$/.test(at) ? at : "";
+  const wanted = useSignal(number ? "" : at);
   const hours = useSignal(Infinity);
+  const showsAll = useSignal(false);
   const events = answer.value;
   if (refused.value && !events) return <Empty title="Cannot load the events">{refused.value}</Empty>;
   if (!events) return <p class="dim">Loading events…</p>;
   if (!events.length) return <Empty title="No events yet">Node joins and departures, deploys and operator actions appear here.</Empty>;
-  const fits = ({ what, by, subject }: Event) => `${subject} ${what} ${by}`.toLowerCase().includes(wanted.value.toLowerCase());
+  const fits = ({ what, by, subject, seen, decided }: Event) => [subject, what, by, seen, decided].join(" ").toLowerCase().includes(wanted.value.toLowerCase());
   const found = events.filter((event) => fits(event) && Date.now() - event.time <= hours.value * 3_600_000);
-  const chosen = events.find(({ index }) => String(index) === at) ?? found[0] ?? events[0];
-  if (!chosen) return null;
-  const first = roots(events);
-  const chain = events.filter(({ index }) => first.get(index) === first.get(chosen.index)).reverse();
+  const listed = showsAll.value ? found : found.slice(0, LISTED);
+  const chosen = number ? events.find(({ index }) => String(index) === number) : found[0];
   return (
     <div class="ev">
       <section>
@@ -100,7 +135,7 @@ export function Events({ at }: { at: string }) {
           {Object.entries(PERIODS).map(([name, value]) => <option key={name} value={value}>{name}</option>)}
         </select>
         <ol class="list">
-          {found.slice(0, hours.value === Infinity ? 200 : undefined).map((event, position) => {
+          {listed.map((event, position) => {
             const before = found[position - 1];
             return (
               <li key={event.index}>
@@ -111,28 +146,12 @@ export function Events({ at }: { at: string }) {
           })}
         </ol>
         {!found.length && <p class="dim">No events match your search.</p>}
+        {found.length > listed.length && <p class="dim">These are the newest {LISTED} events. <button onClick={() => (showsAll.value = true)}>Show all {found.length}</button></p>}
+        {events.length >= KEPT && <p class="dim">The cluster keeps only its last {KEPT} events.</p>}
       </section>
-      <article class="stack">
-        <header>
-          <h1>{capital(chosen.what)}</h1>
-          <p class="dim">{day(chosen.time)} at {clock(chosen.time)}.</p>
-        </header>
-        <ol class="time proof">
-          {chain.map((event) => (
-            <li key={event.index}>
-              <time class="mono">{exact(event.time)}</time>
-              <i class="m did" role="img" aria-label="event" />
-              <div>
-                <h3>{capital(event.what)}</h3>
-                <p>{[event.seen, event.decided].filter(Boolean).map((text) => `${capital(text ?? "")}.`).join(" ")}</p>
-                <p>By {event.by}. <Copy dim text={`raft index ${event.index}`} /></p>
-              </div>
-            </li>
-          ))}
-        </ol>
-        {chosen.kind === "service" && seesSwarm && <Crashes key={chosen.subject} service={chosen.subject} />}
-        <p class="dim">To see this in a terminal, run <Copy text={chosen.subject ? `swarmer why ${quote(chosen.subject)}` : "swarmer why"} /></p>
-      </article>
+      <Details chosen={number}>
+        {chosen ? <Chain chosen={chosen} events={events} /> : number && <Empty title={`Event ${number} not found`}>The link is wrong, or the cluster no longer keeps this event.</Empty>}
+      </Details>
     </div>
   );
 }

@@ -2,7 +2,7 @@
 import { signal, useSignal } from "@preact/signals";
 import { stale, useAnswer } from "./api";
 import { KeyPage, create, drafts } from "./key";
-import { Copy, Empty, Problem } from "./parts";
+import { Copy, Details, Empty, Problem, reveal } from "./parts";
 import { guard } from "./unsaved";
 
 /** The name of a new key, while it is typed. */
@@ -49,7 +49,7 @@ export function Keys({ at }: { at: string }) {
         <ul class="tree">
           {found.slice(0, 500).map((name) => (
             <li key={name}>
-              <a href={`#/keys/${encodeURIComponent(name)}`} aria-current={name === at ? "page" : undefined}>
+              <a href={`#/keys/${encodeURIComponent(name)}`} aria-current={name === at ? "page" : undefined} onClick={name === at ? reveal : undefined}>
                 {name}{drafts.value.has(name) && <> <span class="tag">not saved</span></>}
               </a>
             </li>
@@ -57,11 +57,13 @@ export function Keys({ at }: { at: string }) {
         </ul>
         {found.length > 500 && <p class="dim small">{found.length - 500} more keys are not shown. Search to narrow the list.</p>}
       </nav>
-      {at ? (
-        <KeyPage key={at} name={at} saved={() => change((names) => [...without(names), at].sort())} removed={() => change(without)} />
-      ) : (
-        <Empty title={unlisted ? "Cannot load the keys" : names.length ? "Choose a key" : "No keys yet"}>{unlisted || <>You can also write a key with <Copy text="swarmer kv put KEY VALUE" /></>}</Empty>
-      )}
+      <Details chosen={at}>
+        {at ? (
+          <KeyPage key={at} name={at} saved={() => change((names) => [...without(names), at].sort())} removed={() => change(without)} />
+        ) : (
+          <Empty title={unlisted ? "Cannot load the keys" : names.length ? "Choose a key" : "No keys yet"}>{unlisted || <>You can also write a key with <Copy text="swarmer kv put KEY VALUE" /></>}</Empty>
+        )}
+      </Details>
     </div>
   );
 }

@@ -207,6 +207,19 @@ export function Confirm() {
   );
 }
 
+/** Moves the view and the keyboard's focus to the details of the chosen item. */
+export function reveal(): void {
+  const details = document.getElementById("details");
+  details?.focus({ preventScroll: true });
+  details?.scrollIntoView();
+}
+
+/** The details beside a list. `chosen` names the item that the user has chosen, if any. */
+export function Details({ chosen, children }: { chosen: string; children: ComponentChildren }) {
+  useLayoutEffect(() => void (chosen && reveal()), [chosen]);
+  return <article id="details" class={chosen ? "stack chosen" : "stack"} tabIndex={-1}>{children}</article>;
+}
+
 /** Rows that are about to be seen, above and below. */
 const MORE = 8;
 
