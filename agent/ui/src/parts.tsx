@@ -1,7 +1,7 @@
 // The few parts that all pages are made of.
 import { type Signal, signal } from "@preact/signals";
 import type { ComponentChildren, VNode } from "preact";
-import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { type Finding, Refused, type Risk, type State, WORDS, ago, status } from "./api";
 import { guard } from "./unsaved";
 
@@ -226,14 +226,22 @@ const MORE = 8;
 /** A table's rows, of which only those that are visible are in the page: thousands would make it slow. */
 export function Rows<T>({ all, columns, row }: { all: T[]; columns: number; row: (one: T, at: number) => VNode }) {
   const body = useRef<HTMLTableSectionElement>(null);
-  const [{ from, to, height }, set] = useState({ from: 0, to: 60, height: 32 });
-  useEffect(() => {
+  const [{ from, to }, set] = useState({ from: 0, to: 60 });
+  /** The height of each row that has been shown, and a fixed estimate for the others. */
+  const heights = useRef<{ known: number[]; estimate?: number }>({ known: [] }).current;
+  const heightOf = (at: number): number => heights.known[at] ?? heights.estimate ?? 32;
+  const start = Math.min(from, Math.max(0, all.length - MORE));
+  useLayoutEffect(() => {
     const look = () => {
-      const height = body.current?.querySelector<HTMLElement>("tr:not([aria-hidden], .group)")?.offsetHeight || 32;
-      const above = Math.floor(-(body.current?.getBoundingClientRect().top ?? 0) / height);
-      const from = Math.max(0, above - MORE);
-      const to = Math.max(from, above + Math.ceil(innerHeight / height)) + MORE;
-      set((old) => (old.from === from && old.to === to && old.height === height ? old : { from, to, height }));
+      const shown = [...(body.current?.querySelectorAll(":scope > tr:not([aria-hidden])") ?? [])].map((one) => one.getBoundingClientRect().height);
+      shown.forEach((height, at) => (heights.known[start + at] = height));
+      heights.estimate ??= shown.sort((one, other) => one - other)[shown.length >> 1];
+      let top = body.current?.getBoundingClientRect().top ?? 0;
+      let at = 0;
+      while (at < all.length && top + heightOf(at) < 0) top += heightOf(at++);
+      const from = Math.max(0, at - MORE);
+      while (at < all.length && top < innerHeight) top += heightOf(at++);
+      set((old) => (old.from === from && old.to === at + MORE ? old : { from, to: at + MORE }));
     };
     look();
     addEventListener("scroll", look, { passive: true });
@@ -242,14 +250,16 @@ export function Rows<T>({ all, columns, row }: { all: T[]; columns: number; row:
       removeEventListener("scroll", look);
       removeEventListener("resize", look);
     };
-  }, [all.length]);
-  const start = Math.min(from, Math.max(0, all.length - MORE));
-  const gap = (rows: number) => rows > 0 && <tr aria-hidden="true"><td colSpan={columns} class="gap" style={{ height: `${rows * height}px` }} /></tr>;
+  }, [all.length, start, to]);
+  const gap = (first: number, end: number) => {
+    const height = all.slice(first, end).reduce((sum: number, _, at) => sum + heightOf(first + at), 0);
+    return height > 0 && <tr aria-hidden="true"><td colSpan={columns} class="gap" style={{ height: `${height}px` }} /></tr>;
+  };
   return (
     <tbody ref={body}>
-      {gap(start)}
+      {gap(0, start)}
       {all.slice(start, to).map((one, at) => row(one, start + at))}
-      {gap(all.length - to)}
+      {gap(to, all.length)}
     </tbody>
   );
 }
