@@ -1,6 +1,7 @@
 // The way in from outside: which names lead to which service, and until when their certificates hold.
 import { ago, now, seesCluster, stale, status, useAnswer } from "./api";
 import { Copy, Empty, ForOperators, Mark } from "./parts";
+import { type ServiceList, urlProblem, useServiceList } from "./service-rows";
 
 interface Site {
   Service: string;
@@ -31,7 +32,7 @@ interface Entry {
 const SOON = 10 * 24 * 3600_000;
 
 const left = ({ Ends }: Certificate) => (Ends === null ? 0 : Ends * 1000 - now.value);
-const host = (place: string) => place.split("/")[0];
+const host = (place: string) => place.split("/")[0] ?? place;
 
 function until(certificate?: Certificate) {
   if (!certificate) return <span class="dim">being requested</span>;
@@ -39,14 +40,18 @@ function until(certificate?: Certificate) {
   return <span class={left(certificate) < SOON ? "warn" : "dim"}>expires in {ago(left(certificate))}</span>;
 }
 
-function state({ Closed, Stopped }: Site) {
+function state({ Service, Closed, Stopped }: Site, place: string, list: ServiceList) {
   if (Closed) return <><Mark state="bad" word="failing" /> blocked by an invalid label</>;
   if (Stopped) return <><Mark state="gone" word="stopped" /> scaled to 0 replicas</>;
+  const row = list.rows.find(({ swarm }) => swarm?.name === Service) ?? list.rows.find(({ catalogNames }) => catalogNames.includes(Service));
+  const problem = urlProblem(host(place), row, list);
+  if (problem) return <><Mark state={problem.mark} word={problem.text} /> {problem.text}</>;
   return <><Mark state="ok" word="healthy" /> active</>;
 }
 
 export function ProxyPage() {
   const { answer, refused } = useAnswer<Entry>(seesCluster ? "swarmer/entry" : "");
+  const list = useServiceList();
   if (!seesCluster) return <ForOperators what="HTTPS proxy" />;
   if (refused.value && !answer.value) return <Empty title="Cannot load the proxy's status">{refused.value}</Empty>;
   if (!answer.value) return <p class="dim">Loading the proxy's status…</p>;
@@ -79,7 +84,7 @@ export function ProxyPage() {
               <tr key={place}>
                 <td>{place.startsWith("*") ? place : <a href={`https://${place}`} rel="noreferrer" target="_blank">{place}</a>}</td>
                 <td data-of="Service"><a class="tag" href={`#/services/${encodeURIComponent(site.Service)}`}>{site.Service}</a></td>
-                <td data-of="State">{state(site)}</td>
+                <td data-of="State">{state(site, place, list)}</td>
                 <td data-of="Certificate">{until(Certificates.find(({ Name }) => Name === host(place)))}</td>
               </tr>
             ))}

@@ -1,6 +1,6 @@
 // Joins the Swarm's services with the catalog into one list, which the overview, the service pages and the search share.
 import { useMemo } from "preact/hooks";
-import { type Service, type State, catalogLoaded, seesSwarm, services, silent, stateOn, status } from "./api";
+import { type Finding, type Service, type State, catalogLoaded, seesSwarm, services, silent, stateOn, status } from "./api";
 import { type Health, type SwarmService, useSwarm } from "./swarm";
 
 /** A replica or a catalog instance. The node is empty if the replica has no node yet. */
@@ -144,6 +144,20 @@ export function summarize({ rows, coverage }: ServiceList): string {
   if (count("stopped")) return share(count("stopped"), "stopped");
   if (rows.length === 0) return "No services yet";
   return rows.length === 1 ? "1 service is healthy" : `All ${rows.length} services are healthy`;
+}
+
+export const isAbout = ({ subject }: Finding, names: string[]): boolean => subject.split(" ").some((word) => names.includes(word));
+
+/** Why visitors of a host name may get no answer from its service. Returns null if the URL is healthy. */
+export function urlProblem(host: string, row: ServiceRow | undefined, { coverage }: ServiceList): { mark: State; text: string } | null {
+  if (!row || coverage === "failed" || coverage === "loading") return { mark: "gone", text: "unknown" };
+  if (row.health !== "healthy" && row.health !== "completed" && row.health !== "scheduled") return { mark: HEALTH_MARKS[row.health], text: row.health };
+  if (row.swarm?.available === 0) return { mark: "bad", text: "no replica is available" };
+  // A volume can have the same name as a service.
+  const findings = status.value?.findings.filter(({ subject }) => !subject.split(" ").includes("volume")) ?? [];
+  const failure = findings.find((one) => one.severity === "fails" && isAbout(one, [host, row.name, ...row.catalogNames]));
+  const finding = failure ?? findings.find((one) => isAbout(one, [host]));
+  return finding ? { mark: failure ? "bad" : "warn", text: finding.problem } : null;
 }
 
 /** The mark for what `summarize` says. */

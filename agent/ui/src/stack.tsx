@@ -1,6 +1,6 @@
 // One application: its URLs, services, volumes and jobs, its graphs and deploys, and its logs.
 import type { JSX } from "preact";
-import { type Finding, ago, maintains, now, seesSwarm, seesVolumes, stale, status, useAnswer } from "./api";
+import { ago, maintains, now, seesSwarm, seesVolumes, stale, status, useAnswer } from "./api";
 import { BackUpButton, JobState, type Volume, useVolumeJob } from "./backups";
 import { type DeployEntry, LastDeploy, PollFailure } from "./deploy-result";
 import { Graphs } from "./graphs";
@@ -8,19 +8,16 @@ import { type Job, LastResult } from "./jobs";
 import { Log, usePeriod } from "./log";
 import { Empty, ForOperators, Found, Mark } from "./parts";
 import { HealthyCount, ReplicaMarks, ServiceLink, Urls } from "./service-cells";
-import { HEALTH_MARKS, type ServiceRow, summarize, useServiceList } from "./service-rows";
+import { type ServiceList, type ServiceRow, isAbout, summarize, urlProblem, useServiceList } from "./service-rows";
 import { StackDeploys } from "./stack-deploys";
 import { withoutDigest } from "./swarm";
 
 const hostOf = (url: string): string => url.split("/")[2] ?? url;
-const isAbout = ({ subject }: Finding, names: string[]): boolean => subject.split(" ").some((word) => names.includes(word));
 const shortName = (stack: string, name: string): string => (name.startsWith(`${stack}_`) ? name.slice(stack.length + 1) : name);
 
-/** A URL has the state of its service, which includes failing requests, unless its host name has a finding. */
-function Url({ url, row, findings }: { url: string; row: ServiceRow; findings: Finding[] }): JSX.Element {
-  const finding = row.health === "healthy" ? findings.find((one) => isAbout(one, [hostOf(url)])) : undefined;
-  const mark = finding ? (finding.severity === "fails" ? "bad" : "warn") : HEALTH_MARKS[row.health];
-  return <li><Mark state={mark} /> <Urls urls={[url]} /> <span class="dim">{finding?.problem ?? row.health}</span></li>;
+function Url({ url, row, list }: { url: string; row: ServiceRow; list: ServiceList }): JSX.Element {
+  const { mark, text } = urlProblem(hostOf(url), row, list) ?? { mark: "ok", text: "healthy" };
+  return <li><Mark state={mark} word={text} /> <Urls urls={[url]} /> <span class="dim">{text}</span></li>;
 }
 
 function ServiceTable({ stack, rows }: { stack: string; rows: ServiceRow[] }): JSX.Element {
@@ -124,7 +121,7 @@ export function StackPage({ name }: { name: string }): JSX.Element {
           {list.note && <p class="warn">{list.note}</p>}
           <PollFailure error={refused.value} />
         </div>
-        {urls.length > 0 && <ul class="urls" aria-label="URLs">{urls.map(({ url, row }) => <Url key={url} url={url} row={row} findings={findings} />)}</ul>}
+        {urls.length > 0 && <ul class="urls" aria-label="URLs">{urls.map(({ url, row }) => <Url key={url} url={url} row={row} list={list} />)}</ul>}
       </header>
       {findings.length > 0 && <ul class="findings">{findings.map((finding) => <Found key={finding.subject + finding.problem} finding={finding} />)}</ul>}
       <div class={`halves${stale.value || list.coverage === "failed" ? " stale" : ""}`}>
