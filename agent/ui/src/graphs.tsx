@@ -6,6 +6,7 @@ import { useAnswer } from "./api";
 import type { ChartData } from "./chart";
 import { type DeployEntry, labelOf } from "./deploy-result";
 import { type Period, localTime } from "./log";
+import { More } from "./service-cells";
 import { formatMemory } from "./tasks";
 
 type Kind = "requests" | "errors" | "latency" | "cpu" | "memory" | "disk";
@@ -128,6 +129,7 @@ export function Graphs({ query, deploys = [], showLogs }: { query: string; deplo
       </div>
       {refused.value && <p class="dim">Cannot load the graphs: {refused.value}</p>}
       {answer?.missing.slice(0, 5).map((why) => <p class="warn" key={why}>{why}</p>)}
+      <More count={(answer?.missing.length ?? 0) - 5} />
       {answer?.graphs.length === 0 && !answer.missing.length && <p class="dim">There are no samples of this period. Each node takes one every 10 seconds.</p>}
       <div class="graphs">
         {answer?.graphs.map((graph) => <Chart key={graph.kind} graph={graph} answer={answer} marks={marks} from={firstShown(answer, marks)} open={showLogs && ((time) => open(time, answer.step))} />)}

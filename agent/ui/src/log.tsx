@@ -126,22 +126,26 @@ export function Log({ title, name, path, period }: { title: string; name: string
     else if (follows.current && !chosen) box.current.scrollTop = box.current.scrollHeight;
   });
   const last = log?.lines.at(MOST_LINES - 1);
+  const count = log?.lines.length ?? 0;
+  const isCut = chosen ? !!last : count >= LAST_LINES;
+  const noMatch = isCut ? `None of these ${count} lines matches your search.` : "No lines match your search.";
   const empty = chosen ? "There are no lines of this period. Docker deletes a container's log together with the container." : "The log is empty.";
   return (
     <section id="log" aria-label={title}>
       <div class="head"><h2>{title}</h2></div>
       <div class="tools">
-        <input type="search" class="narrow" aria-label="Search the log" placeholder={`Search ${log?.lines.length ?? 0} lines`} onInput={(event) => (wanted.value = event.currentTarget.value)} />
+        <input type="search" class="narrow" aria-label="Search the log" placeholder={`Search ${count} lines`} onInput={(event) => (wanted.value = event.currentTarget.value)} />
         {period && <PeriodFields period={period} />}
         <button disabled={!found.length} onClick={() => downloadLines(name, found)}>Download</button>
       </div>
       {refused && <p class="dim"><Text>{`Cannot read the log: ${refused}`}</Text></p>}
       {log?.unread?.map((why) => <p class="dim" key={why}>{why}</p>)}
+      {isCut && !chosen && <p class="dim">Only the last {count} lines are shown and searched. {period ? "Choose a period to see earlier lines." : "The node's journal has earlier lines."}</p>}
       {period && chosen && last && (
         <p>These are the first {MOST_LINES} lines of the period. <button onClick={() => (period.value = { ...chosen, since: Math.max(chosen.since + 1, secondsOf(last)) })}>Show later lines</button></p>
       )}
       <div class={chosen ? "room" : ""}>
-        {log && !found.length && <p class="dim">{log.lines.length ? "No lines match your search." : empty}</p>}
+        {log && !found.length && <p class="dim">{count ? noMatch : empty}</p>}
         {found.length > 0 && <pre class="log lines" tabIndex={0} ref={box} onScroll={(event) => scrolled(event.currentTarget)}>{rows}</pre>}
       </div>
     </section>

@@ -10,8 +10,13 @@ export function ServiceLink({ name, label = name }: { name: string; label?: stri
   return <a href={`#/services/${encodeURIComponent(name)}`} title={name}>{label}</a>;
 }
 
+/** Ends a list that was cut off. */
+export function More({ count }: { count: number }): JSX.Element | null {
+  return count > 0 ? <span class="dim small"> and {count} more</span> : null;
+}
+
 export function ReplicaMarks({ replicas }: { replicas: Replica[] }): JSX.Element {
-  return <>{replicas.slice(0, MAX_MARKS).map(({ state }, index) => <Mark key={index} state={state} />)}</>;
+  return <>{replicas.slice(0, MAX_MARKS).map(({ state }, index) => <Mark key={index} state={state} />)}<More count={replicas.length - MAX_MARKS} /></>;
 }
 
 /** The number of healthy replicas, or a word where the number would mislead. */
@@ -25,10 +30,11 @@ export function HealthyCount({ row: { health, healthy, wanted, reason } }: { row
 }
 
 /** A service's URLs come from its labels. Only HTTP URLs without a wildcard become links. */
-export function Urls({ urls }: { urls: string[] }): JSX.Element {
+export function Urls({ urls, most = Infinity }: { urls: string[]; most?: number }): JSX.Element {
   return (
     <>
-      {urls.map((url) => (/^https?:\/\/[^*]+$/.test(url) ? <a key={url} class="tag" href={url} rel="noreferrer" target="_blank">{url}</a> : <span key={url} class="tag">{url}</span>))}
+      {urls.slice(0, most).map((url) => (/^https?:\/\/[^*]+$/.test(url) ? <a key={url} class="tag" href={url} rel="noreferrer" target="_blank">{url}</a> : <span key={url} class="tag">{url}</span>))}
+      <More count={urls.length - most} />
     </>
   );
 }

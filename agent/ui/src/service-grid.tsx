@@ -46,7 +46,7 @@ function GroupRow({ group: { title, stack, rows }, columns, newest }: { group: G
       <th colSpan={columns}>
         <div>
           {stack ? <a class="name" href={`#/stacks/${encodeURIComponent(stack)}`}>{stack}</a> : <span class="dim">{title}</span>}
-          {urls.length > 0 && <span><Urls urls={urls.slice(0, 3)} /></span>}
+          {urls.length > 0 && <span><Urls urls={urls} most={3} /></span>}
           {newest && <span class="last small dim"><LastDeploy deploy={newest} /></span>}
         </div>
       </th>

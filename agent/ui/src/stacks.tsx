@@ -26,7 +26,7 @@ export function Stacks() {
                 <tr key={name}>
                   <td><a href={`#/stacks/${encodeURIComponent(name)}`}>{name}</a></td>
                   <td>{services ? <><Mark state={markOf(own)} /> {summarize(own)}</> : "removed"}</td>
-                  <td><Urls urls={[...new Set(own.rows.flatMap(({ swarm }) => swarm?.urls ?? []))].slice(0, 3)} /></td>
+                  <td><Urls urls={[...new Set(own.rows.flatMap(({ swarm }) => swarm?.urls ?? []))]} most={3} /></td>
                   <td>{newest ? <LastDeploy deploy={newest} /> : <span class="dim">deployed with another tool</span>}</td>
                 </tr>
               );
