@@ -1,8 +1,9 @@
 // Scheduled jobs: the list of all jobs, and the runs of one job with their output.
 import { useSignal } from "@preact/signals";
 import { Fragment, type JSX } from "preact";
-import { type State, ago, now, seesSwarm, stale, useAnswer } from "./api";
-import { Copy, Empty, ForOperators, Mark } from "./parts";
+import { type State, ago, ask, maintains, now, seesSwarm, stale, useAnswer } from "./api";
+import { localTime } from "./log";
+import { Copy, Empty, ForOperators, Mark, confirm } from "./parts";
 import { ServiceLink } from "./service-cells";
 import { plain, quote } from "./text";
 
@@ -29,6 +30,9 @@ export interface Job {
   timeout?: string | null;
   /** Why the job is not scheduled. */
   error: string | null;
+  paused?: boolean;
+  /** Whether `swarmer stop` has stopped the job. */
+  stopped?: boolean;
   next_due: number | null;
   /** The same time in the job's time zone. */
   next_due_local: string | null;
@@ -58,9 +62,18 @@ export function LastResult({ run }: { run: Run | null }): JSX.Element {
   return <><Result run={run} />{!!run.exit_code && ` with exit code ${run.exit_code}`}, {wholeSeconds(now.value - (run.ended ?? run.due))} ago</>;
 }
 
-function NextRun({ job: { error, next_due, next_due_local } }: { job: Job }): JSX.Element {
+function NextRun({ job: { name, paused, stopped, error, next_due, next_due_local } }: { job: Job }): JSX.Element {
+  if (stopped) return <span class="dim">stopped until you run <Copy text={`swarmer start ${quote(name)}`} /></span>;
+  if (paused) return <span class="dim">paused</span>;
   if (next_due === null) return <span class={error ? "bad" : "dim"}>{error ?? "never"}</span>;
   return <>{next_due_local} <span class="dim">(in {wholeSeconds(next_due - now.value)})</span></>;
+}
+
+function PauseButton({ job: { name, paused }, changed }: { job: Job; changed: (job: Job) => void }): JSX.Element {
+  const verb = paused ? "Resume" : "Pause";
+  const cost = paused ? "The runs that were due during the pause are not made up for." : "No scheduled run starts until you resume the job. A run in progress continues.";
+  const act = async () => changed(await (await ask(`swarmer/jobs-pause/${encodeURIComponent(name)}`, { method: paused ? "DELETE" : "PUT" })).json());
+  return <button class="btn small" disabled={!!stale.value} title={stale.value} onClick={() => confirm({ title: `${verb} the schedule of ${name}?`, costs: [cost], button: `${verb} ${name}`, act })}>{verb}…</button>;
 }
 
 export function Jobs(): JSX.Element {
@@ -101,7 +114,7 @@ function RunRow({ run, show }: { run: Run; show?: () => void }): JSX.Element {
       <td class="nb"><Result run={run} /></td>
       <td data-of="Node">{node ?? <span class="dim">–</span>}</td>
       <td class="num" data-of="Exit code">{exit_code ?? <span class="dim">–</span>}</td>
-      <td class="num" data-of="Started" title={new Date(started ?? due).toISOString()}>{started ? `${wholeSeconds(now.value - started)} ago` : <span class="dim">–</span>}</td>
+      <td class="num" data-of="Started" title={localTime(started ?? due)}>{started ? `${wholeSeconds(now.value - started)} ago` : <span class="dim">–</span>}</td>
       <td class="num" data-of="Duration">{started ? ago(Math.max(0, (ended ?? now.value) - started)) : <span class="dim">–</span>}</td>
       <td class="num">{show && <button class="btn small" aria-label={`Show the output of run ${id}`} onClick={show}>Output</button>}</td>
     </tr>
@@ -124,7 +137,7 @@ function Output({ name, run }: { name: string; run: Run }): JSX.Element {
 
 /** The part of a service's page that replaces its tasks and its log if the service is a scheduled job. */
 export function JobRuns({ name }: { name: string }): JSX.Element {
-  const { answer, refused } = useAnswer<Job>(`swarmer/jobs/${encodeURIComponent(name)}`);
+  const { answer, refused, change } = useAnswer<Job>(`swarmer/jobs/${encodeURIComponent(name)}`);
   const chosen = useSignal("");
   const job = answer.value;
   if (!job) return <p class="dim">{refused.value ? `Cannot load the runs: ${refused.value}` : "Loading the runs…"}</p>;
@@ -137,6 +150,7 @@ export function JobRuns({ name }: { name: string }): JSX.Element {
         <span>Schedule <span class="mono">{job.cron}</span> in {job.time_zone ?? "UTC"}</span>
         {job.timeout && <span>Timeout {job.timeout}</span>}
         <span>Next run: <NextRun job={job} /></span>
+        {maintains && !job.stopped && <PauseButton job={job} changed={(next) => change(() => next)} />}
       </p>
       {!job.runs.length && <p class="dim">The job has not run yet.</p>}
       {job.runs.length > 0 && (

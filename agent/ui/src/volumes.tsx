@@ -2,6 +2,7 @@ import { type State, ago, hasOwnStacks, maintains, now, operator, seesVolumes, s
 import { BackUpButton, JobState, RestoreButtons, type Volume, useVolumeJob } from "./backups";
 import { PollFailure } from "./deploy-result";
 import { size } from "./images";
+import { localTime } from "./log";
 import { Copy, Empty, ForOperators, Found, Mark, Rows } from "./parts";
 import { quote } from "./text";
 
@@ -114,7 +115,7 @@ export function VolumePage({ name }: { name: string }) {
                 <tr key={time}>
                   <td><Copy text={snapshot.slice(0, 8)} /></td>
                   <td data-of="State"><Mark state={mark} /> {state}</td>
-                  <td class="num" data-of="Created" title={new Date(time).toISOString()}>{ago(Math.max(0, now.value - time))} ago</td>
+                  <td class="num" data-of="Created" title={localTime(time)}>{ago(Math.max(0, now.value - time))} ago</td>
                   <td class="num" data-of="Size">{known ? volumeSize(known.bytes) : "unknown"}</td>
                   <td class="num" data-of="Files">{known?.files?.toLocaleString("en") ?? "unknown"}</td>
                   <td class="num dim" data-of="Pause">{paused} ms</td>
