@@ -140,7 +140,8 @@ export function Log({ title, name, path, period }: { title: string; name: string
       </div>
       {refused && <p class="dim"><Text>{`Cannot read the log: ${refused}`}</Text></p>}
       {log?.unread?.map((why) => <p class="dim" key={why}>{why}</p>)}
-      {isCut && !chosen && <p class="dim">Only the last {count} lines are shown and searched. {period ? "Choose a period to see earlier lines." : "The node's journal has earlier lines."}</p>}
+      {period && isCut && !chosen && <p class="dim">Only the last {count} lines are shown and searched. Choose a period to see earlier lines.</p>}
+      {!period && log && <p class="dim">Only the agent's most recent lines are shown and searched. The node's journal has the full log.</p>}
       {period && chosen && last && (
         <p>These are the first {MOST_LINES} lines of the period. <button onClick={() => (period.value = { ...chosen, since: Math.max(chosen.since + 1, secondsOf(last)) })}>Show later lines</button></p>
       )}
