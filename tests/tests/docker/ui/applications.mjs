@@ -3,14 +3,14 @@
 import assert from "node:assert/strict";
 
 const MARKUP = "<img src=x onerror=alert(1)>";
-const SERVICES = "swarmer/swarm/services/";
+export const SERVICES = "swarmer/swarm/services/";
 const HISTORY = "swarmer/stacks/shop";
 const TASKS = "swarmer/swarm/tasks/shop_web";
 const POLL_INTERVAL = 3000;
 
 const member = (name, more) => ({ id: name, name, role: "server", status: "alive", version: "0.3.0", health: "passing", since: 60_000, report: { engine_role: "manager" }, ...more });
-const cluster = (more) => ({ stack: "shop", dc: "prod", node: "s1", expect: 1, leader: "s1", voters: ["s1"], members: [member("s1"), member("s2")], findings: [], ...more });
-const service = (name, more) => ({
+export const cluster = (more) => ({ stack: "shop", dc: "prod", node: "s1", expect: 1, leader: "s1", voters: ["s1"], members: [member("s1"), member("s2")], findings: [], ...more });
+export const service = (name, more) => ({
   name, registered: null, image: "app:1", replicas: 1, running: 1, available: more?.running ?? 1, desired: 1, ended: 0, update: null, errors: [],
   stack: "shop", urls: [], nodes: ["s1"], restarts: 0, health: "healthy", reason: null, schedule: null, ...more,
 });
@@ -35,7 +35,7 @@ class Conflict {
 }
 
 /** The web UI in front of an API whose responses the test sets. */
-class MockedUi {
+export class MockedUi {
   /** By path. A response is a JSON value, an HTTP error status, a Conflict, or a function from the request to one of these. */
   responses = {};
   requests = [];
@@ -46,7 +46,7 @@ class MockedUi {
 
   async respond(route) {
     const { pathname, searchParams } = new URL(route.request().url());
-    const request = { path: pathname.replace("/v1/", ""), query: searchParams, method: route.request().method() };
+    const request = { path: pathname.replace("/v1/", ""), query: searchParams, method: route.request().method(), headers: route.request().headers(), body: route.request().postDataBuffer() };
     // A blocking query waits for a change of the catalog, which never comes.
     if (searchParams.has("index")) return;
     this.requests.push(request);
@@ -275,8 +275,8 @@ async function confirmsThePlanOnTheScreen(ui) {
 const REPORT = service("shop_report", { replicas: 0, running: 0, desired: 0, nodes: [], health: "scheduled", schedule: "0 3 * * *" });
 const run = (id, more) => ({ id, due: Date.now(), state: "succeeded", started: Date.now() - 9000, ended: Date.now() - 5000, exit_code: 0, node: "s1", ...more });
 const RUNS = [run("202601030300", { state: "skipped", started: null, exit_code: null }), run("202601020300", { state: "failed", exit_code: 7 }), run("202601010300")];
-const JOB = { name: REPORT.name, cron: REPORT.schedule, error: null, next_due: Date.now() + 86_400_000, next_due_local: "2026-01-04 03:00 CET", last_result: RUNS[1], runs: RUNS };
-const WITH_JOB = {
+export const JOB = { name: REPORT.name, cron: REPORT.schedule, error: null, next_due: Date.now() + 86_400_000, next_due_local: "2026-01-04 03:00 CET", last_result: RUNS[1], runs: RUNS };
+export const WITH_JOB = {
   [SERVICES]: [...HEALTHY, REPORT],
   "swarmer/jobs/": [JOB],
   "swarmer/jobs/shop_report": JOB,

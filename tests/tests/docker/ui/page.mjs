@@ -2,6 +2,7 @@
 import { createRequire } from "node:module";
 import { tooWide } from "../../../../agent/ui/long-names.mjs";
 import { checkApplications } from "./applications.mjs";
+import { checkInteractions } from "./interactions.mjs";
 import { backUp, findBadRelease, restore } from "./stack.mjs";
 
 const [, , playwright, act, url, argument, folder] = process.argv;
@@ -29,8 +30,8 @@ page.on("request", (request) => {
 const acts = {
   // With the longest names nothing is cut off, whatever the window's width and the machine's font.
   widths: async () => void failed.push(...(await tooWide(chromium, url, folder))),
-  // Stacks, tasks and deploy results, with mocked API responses.
-  applications: () => checkApplications(page, url),
+  // Stacks, tasks and deploy results, and then editing, navigation and login, with mocked API responses.
+  applications: () => checkApplications(page, url).then(() => checkInteractions(browser, url)),
   release: () => page.goto(`${url}/ui/${argument}`).then(() => findBadRelease(page, folder)),
   backUp: () => page.goto(`${url}/ui/${argument}`).then(() => backUp(page)),
   restore: () => page.goto(`${url}/ui/${argument}`).then(() => restore(page)),
@@ -53,8 +54,8 @@ const acts = {
     await value.fill("first");
     await page.getByRole("button", { name: "Save" }).click();
     await page.getByText("Last modified at index").waitFor();
-    await fetch(`${url}/v1/kv/config/limits`, { method: "PUT", body: "theirs" });
     await value.fill("mine");
+    await fetch(`${url}/v1/kv/config/limits`, { method: "PUT", body: "theirs" });
     await page.getByRole("button", { name: "Save" }).click();
     await page.getByRole("alert").getByText("theirs").waitFor();
     if ((await value.inputValue()) !== "mine") failed.push("what was typed is lost");
@@ -387,7 +388,6 @@ const acts = {
     await page.goto(`${url}/ui/`);
     await page.getByRole("heading", { name: "The web UI requires a login" }).waitFor();
     await page.goto(`${url}/ui/${argument}`);
-    await page.reload();
     await page.getByRole("link", { name: "Images", exact: true }).click();
     await page.getByRole("heading", { name: /images? in 1 repository|No images yet/ }).waitFor();
     const other = await browser.newPage({ ignoreHTTPSErrors: true });
