@@ -234,7 +234,7 @@ const acts = {
     await page.goto(`${url}/ui/#/keys/config%2Flimits`);
     await page.getByLabel("Value").fill("later");
     console.log("open");
-    await page.getByText("The cluster has no leader").waitFor();
+    await page.getByRole("banner").getByText("The cluster has no leader").waitFor();
     const save = page.getByRole("button", { name: "Save" });
     if (await save.isEnabled()) failed.push("a key can be saved without a leader");
     await page.goto(`${url}/ui/#/`);
