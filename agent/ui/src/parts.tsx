@@ -35,7 +35,7 @@ export function download(name: string, parts: BlobPart[]): void {
   setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
 }
 
-export function ChooseFiles({ label, multiple, take }: { label: string; multiple?: boolean; take: (files: File[]) => unknown }) {
+export function ChooseFiles({ label, multiple, take }: { label: string; multiple?: boolean; take: (files: File[]) => unknown }): VNode {
   const choose = (field: HTMLInputElement) => {
     take([...(field.files ?? [])]);
     // Or the same file could not be chosen again.
@@ -215,7 +215,7 @@ export function reveal(): void {
 }
 
 /** The details beside a list. `chosen` names the item that the user has chosen, if any. */
-export function Details({ chosen, children }: { chosen: string; children: ComponentChildren }) {
+export function Details({ chosen, children }: { chosen: string; children: ComponentChildren }): VNode {
   useLayoutEffect(() => void (chosen && reveal()), [chosen]);
   return <article id="details" class={chosen ? "stack chosen" : "stack"} tabIndex={-1}>{children}</article>;
 }
