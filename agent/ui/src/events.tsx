@@ -1,6 +1,6 @@
 // What changed in the cluster, and why: one event as a chain of evidence.
 import { useSignal } from "@preact/signals";
-import { seesSwarm, useAnswer } from "./api";
+import { ago, seesSwarm, useAnswer } from "./api";
 import { localTime } from "./log";
 import { Copy, Details, Empty, reveal } from "./parts";
 import { plain, quote } from "./text";
@@ -17,6 +17,16 @@ export interface Event {
   decided?: string;
   by: string;
   cause?: number;
+  /** When the outage that begins with this event has ended. */
+  ended?: number;
+  /** The event with which this event's outage has begun. */
+  part_of?: number;
+}
+
+/** Leaves out the events whose outage is listed. */
+export function entries(events: Event[]): Event[] {
+  const listed = new Set(events.map(({ index }) => index));
+  return events.filter(({ part_of: outage }) => !outage || !listed.has(outage));
 }
 
 const day = (time: number) => new Date(time).toLocaleDateString(undefined, { weekday: "long", day: "numeric", month: "long" });
@@ -28,7 +38,7 @@ const capital = (text: string) => text.replace(/^(the|a|an|it|its|no|failure) /,
 export function Happened({ event, chosen }: { event: Event; chosen?: boolean }) {
   return (
     <a href={`#/events/${event.index}`} aria-current={chosen ? "true" : undefined} onClick={chosen ? reveal : undefined}>
-      <time class="dim">{clock(event.time)}</time><span>{capital(event.what)}</span>
+      <time class="dim">{clock(event.time)}</time><span>{capital(event.what)}{!!event.ended && <span class="dim">, ended after {ago(event.ended - event.time)}</span>}</span>
     </a>
   );
 }
@@ -86,7 +96,8 @@ const LISTED = 200;
 /** An event with its causes and consequences, oldest first. */
 function Chain({ chosen, events }: { chosen: Event; events: Event[] }) {
   const first = roots(events);
-  const chain = events.filter(({ index }) => first.get(index) === first.get(chosen.index)).sort((one, other) => one.time - other.time || one.index - other.index);
+  const rootOf = (event: Event): number | undefined => first.get(event.part_of ?? event.index);
+  const chain = events.filter((event) => rootOf(event) === rootOf(chosen)).sort((one, other) => one.time - other.time || one.index - other.index);
   return (
     <>
       <header>
@@ -124,7 +135,7 @@ export function Events({ at }: { at: string }) {
   if (!events) return <p class="dim">Loading events…</p>;
   if (!events.length) return <Empty title="No events yet">Node joins and departures, deploys and operator actions appear here.</Empty>;
   const fits = ({ what, by, subject, seen, decided }: Event) => [subject, what, by, seen, decided].join(" ").toLowerCase().includes(wanted.value.toLowerCase());
-  const found = events.filter((event) => fits(event) && Date.now() - event.time <= hours.value * 3_600_000);
+  const found = entries(events.filter((event) => fits(event) && Date.now() - event.time <= hours.value * 3_600_000));
   const listed = showsAll.value ? found : found.slice(0, LISTED);
   const chosen = number ? events.find(({ index }) => String(index) === number) : found[0];
   return (

@@ -1,5 +1,5 @@
 import { type Finding, type Member, hasOwnStacks, isSilent, leaderless, operator, role, stale, stateOf, status, useAnswer } from "./api";
-import { type Event, Happened } from "./events";
+import { type Event, Happened, entries } from "./events";
 import { Empty, Found } from "./parts";
 import { ServiceLink } from "./service-cells";
 import { ServiceGrid } from "./service-grid";
@@ -75,13 +75,13 @@ function Facts() {
 }
 
 function WhatChanged() {
-  const { answer } = useAnswer<Event[]>("swarmer/events?limit=6");
+  const { answer } = useAnswer<Event[]>("swarmer/events?limit=30");
   if (!answer.value?.length) return null;
   return (
     <section>
       <div class="head"><h2>Recent events</h2><a class="dim small" href="#/events">All events</a></div>
       <ul class="list">
-        {answer.value.map((event) => <li key={event.index}><Happened event={event} /></li>)}
+        {entries(answer.value).slice(0, 6).map((event) => <li key={event.index}><Happened event={event} /></li>)}
       </ul>
     </section>
   );
