@@ -113,13 +113,13 @@ pub enum Command {
     /// Resolve the cluster's DNS names on this machine, or debug them
     #[command(subcommand)]
     Dns(dns::DnsCommand),
-    /// Manage the tokens of nodes, operators, viewers and deployers
+    /// Manage the tokens of nodes, people and pipelines
     #[command(subcommand)]
     Token(token::TokenCommand),
     /// Adopt a Docker Swarm that was created by hand
     #[command(subcommand)]
     Swarm(swarm::SwarmCommand),
-    /// Log in to a cluster with an operator, viewer or deployer token
+    /// Log in to a cluster with a token, or over SSH
     Login(login::Arguments),
     /// Choose the default cluster, or list your clusters
     Use(use_cluster::Arguments),

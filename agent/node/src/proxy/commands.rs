@@ -65,8 +65,15 @@ impl ProxyCommands<'_> {
         let sites = records::sites(&state, &setting, self.node)?.sites;
         let zones = Zones::new(self.node.stack.as_str(), self.node.dc.as_str());
         let ui = wanted.map(|ui| ui.checked(&sites, &zones)).transpose();
+        let ui = ui.map_err(ProxyError::Wrong)?;
+        let former_ui = setting
+            .ui
+            .clone()
+            .or(setting.former_ui.clone())
+            .filter(|_| ui.is_none());
         let setting = Setting {
-            ui: ui.map_err(ProxyError::Wrong)?,
+            ui,
+            former_ui,
             ..setting
         };
         records::set(self.store, by, Some(&setting)).await

@@ -21,7 +21,7 @@ const MIN_SECRET: usize = 30;
 #[rustfmt::skip]
 const RECORDED_PARAMETERS: &[&str] = &[
     "as", "back", "bytes", "digest", "dry_run", "enable", "force", "fromImage", "keep", "name", "number", "older_than", "prune",
-    "recurse", "repo", "repository", "signal", "tag", "time", "to",
+    "recurse", "replicas", "repo", "repository", "restart", "signal", "start", "stop", "tag", "time", "to",
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

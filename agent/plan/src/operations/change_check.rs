@@ -72,7 +72,7 @@ pub struct ChangeCheck {
 }
 
 impl ChangeCheck {
-    fn add(&mut self, risks: impl IntoIterator<Item = Risk>) {
+    pub fn add(&mut self, risks: impl IntoIterator<Item = Risk>) {
         for risk in risks {
             self.risks.push(risk.what);
             self.risk_codes.push(risk.code);

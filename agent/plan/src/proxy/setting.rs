@@ -67,6 +67,9 @@ pub struct Setting {
     pub certificates_only: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ui: Option<UiAddress>,
+    /// The address from before `swarmer proxy ui --off`, whose list of clients applies again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub former_ui: Option<UiAddress>,
 }
 
 /// A request to enable the proxy. A setting that is left out stays as it is.

@@ -10,6 +10,7 @@ use super::stack_changes::{Change, StackPlan, is_command, service_changes};
 use crate::spec::credentials::is_credential;
 use crate::spec::job_labels;
 pub use crate::spec::mask::HIDDEN;
+use crate::spec::mask::mask_passwords;
 use crate::spec::stack::Stack;
 use crate::spec::views::SpecView;
 
@@ -43,6 +44,7 @@ pub fn mask_texts<'t>(stack: &Stack, texts: impl IntoIterator<Item = &'t mut Str
     let sources = stack.services.keys();
     let sources: Vec<_> = sources.map(|name| Source::of(Some(stack), name)).collect();
     for text in texts {
+        *text = mask_passwords(text);
         for source in &sources {
             *text = source.mask_message(text, &[]);
         }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use super::holdings::ImmovableMount;
-use crate::risks::{ANONYMOUS_DATA_LOST, DATA_PER_REPLICA};
+use crate::risks::{ANONYMOUS_DATA_LOST, DATA_PER_REPLICA, Risk};
 use crate::spec::host_data::is_marked;
 use crate::spec::labels::{CACHE_LABEL, STACK_LABEL};
 use crate::spec::pins::ServiceVolumes;
@@ -159,6 +159,23 @@ impl GeneratedVolumes {
     }
 }
 
+/// The risks of restarting or stopping a service's only task, which has files in anonymous volumes.
+#[must_use]
+pub fn lost_with_task(spec: &Value, with_files: &[ImmovableMount]) -> Vec<Risk> {
+    let name = SpecView(spec).name();
+    let is_single = ServiceVolumes::of(name, spec).replicas == Some(1);
+    let paths = paths_with_files(name, with_files).into_iter();
+    let lost = paths.filter(|path| is_single && !is_marked(spec, path, CACHE_LABEL));
+    lost.map(|path| Risk::new(ANONYMOUS_DATA_LOST, describe_loss(name, &path)))
+        .collect()
+}
+
+fn describe_loss(name: &str, path: &str) -> String {
+    format!(
+        "{name} has files in an anonymous volume at {path}, which Docker deletes with the task. The new task starts without them, so first save them with `swarmer cp {name}:{path} DIRECTORY`."
+    )
+}
+
 /// The risks of replacing tasks that have files in anonymous volumes, and warnings of the other anonymous volumes.
 #[must_use]
 pub fn anonymous_volume_problems(
@@ -192,12 +209,7 @@ pub fn anonymous_volume_problems(
                     ),
                 )
             } else {
-                (
-                    ANONYMOUS_DATA_LOST,
-                    format!(
-                        "{name} has files in an anonymous volume at {path}, which Docker deletes with the task. The new task starts without them, so first save them with `swarmer cp {name}:{path} DIRECTORY`."
-                    ),
-                )
+                (ANONYMOUS_DATA_LOST, describe_loss(name, &path))
             };
             problems.push(StackProblem {
                 service: Some(name.clone()),

@@ -62,6 +62,7 @@ pub use adoption::{adopt, adoption_refusal};
 pub use after_pause::{AfterPause, after_pause};
 pub use anonymous::{
     GeneratedVolumes, ImageVolumes, anonymous_volume_problems, declared_volumes, images_to_inspect,
+    lost_with_task,
 };
 pub use awaited::{AWAITS_RESTORE, AwaitedRestore};
 pub use backup_retention::{

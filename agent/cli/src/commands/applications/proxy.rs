@@ -134,7 +134,8 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
             ..
         }) => {
             let before: Value = connect::read(&operator, PROXY).await?;
-            let allow = match before["Setting"]["ui"].get("allow") {
+            let earlier = ["ui", "former_ui"].map(|key| before["Setting"][key].get("allow"));
+            let allow = match earlier.into_iter().flatten().next() {
                 Some(present) if allow.is_empty() => present.clone(),
                 _ => json!(Vec::from_iter(allow.iter().flatten())),
             };

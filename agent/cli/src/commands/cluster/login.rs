@@ -16,7 +16,7 @@ use swarmer_runtime::pki::{RestrictedToken, Token};
 
 #[derive(Args)]
 pub struct Arguments {
-    /// The address of a server: HOST, or HOST:PORT if its RPC port is not 8300. For a viewer or deployer token, PORT is the HTTPS port. USER@HOST needs no token, and creates one over SSH
+    /// The address of a server: HOST, or HOST:PORT if its RPC port is not 8300. For a viewer, deployer or maintainer token, PORT is the HTTPS port. USER@HOST needs no token, and creates one over SSH
     address: String,
     /// Read the token from this file instead of SWARMER_TOKEN; `-` is standard input
     #[arg(long, value_name = "FILE")]

@@ -1,7 +1,7 @@
 //! The routes of Consul's API, and those outside `/v1/`.
 
 use swarmer_http::base::limits::SNAPSHOT_LIMIT;
-use swarmer_http::base::{Outcome, Problem, Reply};
+use swarmer_http::base::{Outcome, Problem, Reply, Request};
 use swarmer_http::consul::{agent_checks, agent_info, agent_services, autopilot, machine, status};
 use swarmer_http::endpoint::{Endpoint, api, here, open, operator};
 
@@ -74,7 +74,13 @@ async fn no_connect() -> Outcome {
     Err(Problem::Failed(off.into()))
 }
 
-async fn root(api: Api) -> Outcome {
+async fn root(api: Api, request: Request) -> Outcome {
+    if request
+        .header("accept")
+        .is_some_and(|types| types.starts_with("text/html"))
+    {
+        return Ok(Reply::empty().status(302).with("location", "ui/"));
+    }
     let node = api.node();
     Ok(Reply::text(
         200,

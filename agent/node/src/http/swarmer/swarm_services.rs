@@ -14,6 +14,7 @@ use swarmer_plan::swarm::Availability;
 use swarmer_plan::upgrade::rolling::ROLLING_UPGRADE;
 use swarmer_plan::upgrade::rolling::in_place::IN_PLACE;
 use swarmer_plan::volumes::VOLUMES;
+use swarmer_plan::volumes::{VOLUMES_ANONYMOUS, lost_with_task};
 
 use super::swarm_tasks;
 use crate::deploys::DeployError;
@@ -145,8 +146,24 @@ async fn check_change(
     change: &ServiceChange,
 ) -> Result<ChangeCheck, Problem> {
     let members = cluster_nodes(&api.store().state());
-    let check = api.parts().manager()?.check_change(name, change, &members);
-    Ok(Box::pin(check).await?)
+    let engine = api.parts().manager()?;
+    let mut check = Box::pin(engine.check_change(name, change, &members)).await?;
+    if matches!(
+        change,
+        ServiceChange::Restart | ServiceChange::Stop | ServiceChange::Replicas(0)
+    ) {
+        let status = Box::pin(super::cluster_status::cluster_status(api)).await;
+        let with_files = status
+            .members
+            .iter()
+            .flat_map(|member| member.reported(VOLUMES_ANONYMOUS));
+        let with_files = Vec::from_iter(with_files);
+        check.add(lost_with_task(
+            spec_of(&engine.inspect_service(name).await?),
+            &with_files,
+        ));
+    }
+    Ok(check)
 }
 
 /// Fails if the change must not be made, or has a risk that the request does not name.
