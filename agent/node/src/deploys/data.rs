@@ -6,11 +6,11 @@ use swarmer_cluster::peers::inventory;
 use swarmer_compose::anonymous_volume;
 use swarmer_core::model::ClusterStatus;
 use swarmer_plan::deploys::project::Command;
+use swarmer_plan::operations::unguarded::{unguarded_nodes, unguarded_problems, written_with_data};
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
 use swarmer_plan::swarm::records::NODES;
-use swarmer_plan::volumes::unguarded::{unguarded_nodes, unguarded_problems, written_with_data};
 use swarmer_plan::volumes::{
     GeneratedVolumes, HOST_DIRECTORIES, HostDirectories, StackPins, VOLUMES_ANONYMOUS,
     ambiguous_pins, anonymous_volume_problems, due_holds, hold_on, label_caches,

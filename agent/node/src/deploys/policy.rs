@@ -14,6 +14,7 @@ use swarmer_plan::deploys::logins::Access;
 use swarmer_plan::deploys::project::PROJECTS;
 use swarmer_plan::membership::returning::is_overdue;
 use swarmer_plan::operations::change_check::ServiceChange;
+use swarmer_plan::operations::maintainers::refusal_to_maintain;
 use swarmer_plan::policy::{Cluster, ImageCheck, Kind, OWNERS, Object, Owners, Policy, Resource};
 use swarmer_plan::spec::views::SpecView;
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
@@ -94,7 +95,7 @@ impl Deploys {
     ) -> Result<Option<String>, DeployError> {
         let cluster = Box::pin(survey_swarm(&self.store, &self.engine)).await?;
         let policy = Policy::new(stack_of(spec).unwrap_or_default(), &cluster);
-        Ok(policy.refusal_to_maintain(SpecView(spec).name(), change))
+        Ok(refusal_to_maintain(&policy, SpecView(spec).name(), change))
     }
 
     /// Why the stack's deployer may not inspect this image.

@@ -83,8 +83,8 @@ pub fn supports_runtime(version: &str) -> bool {
 /// Whether a containerd with this `PATH` runs [`PATH_WRAPPER`] in place of runc.
 #[must_use]
 pub fn finds_path_wrapper(path: &str) -> bool {
-    let first = std::env::split_paths(path.trim_end()).next();
-    first.as_deref() == Path::new(PATH_WRAPPER).parent()
+    let first = path.trim_end().split(':').next();
+    first.map(Path::new) == Path::new(PATH_WRAPPER).parent()
 }
 
 impl DaemonJson {

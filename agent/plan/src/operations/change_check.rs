@@ -173,7 +173,7 @@ impl ServiceState<'_> {
                 && SpecView(spec).constraints().all(|text| meets(node, text))
         };
         let mut check = ChangeCheck {
-            has_no_node: !self.nodes.iter().any(fits),
+            has_no_node: replicas > 0 && !self.nodes.iter().any(fits),
             ..ChangeCheck::default()
         };
         check.add(self.second_writer(spec, replicas));

@@ -3,6 +3,7 @@
 
 pub mod change_check;
 pub mod logs;
+pub mod maintainers;
 pub mod restart;
 pub mod run;
 pub mod selection;
@@ -10,6 +11,7 @@ pub mod start_check;
 pub mod stop;
 pub mod stream;
 pub mod task;
+pub mod unguarded;
 
 use serde::{Deserialize, Serialize};
 

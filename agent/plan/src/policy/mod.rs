@@ -8,7 +8,6 @@
 mod choices;
 mod cluster;
 mod images;
-mod maintainers;
 mod owners;
 pub mod resources;
 mod service_names;
@@ -225,12 +224,12 @@ impl<'a> Policy<'a> {
         !is_outside && images::is_internal(image, &cluster.registry_ports)
     }
 
-    fn present(&self, service: &str) -> Option<&'a Value> {
+    pub(crate) fn present(&self, service: &str) -> Option<&'a Value> {
         let mut all = self.cluster.services_of(self.stack);
         all.find(|spec| SpecView(spec).name() == service)
     }
 
-    fn refusal_to(&self, action: &str, service: &str) -> Option<String> {
+    pub(crate) fn refusal_to(&self, action: &str, service: &str) -> Option<String> {
         let why = self.protected.get(service)?;
         let why = why.split(": ").next().unwrap_or(why);
         Some(format!(

@@ -337,7 +337,7 @@ fn v10_an_upgrade_finds_the_host_directories_of_a_node() {
 #[test]
 fn v10_a_restart_that_deletes_files_is_a_risk() {
     let files = json!([{ "service": "shop_db", "target": "/data" }]);
-    let files: Vec<holdings::ImmovableMount> = serde_json::from_value(files).unwrap();
+    let files: Vec<ImmovableMount> = serde_json::from_value(files).unwrap();
     let mut cache = spec(("volume", ""), 1, &[]);
     assert_eq!(lost_with_task(&cache, &files)[0].code, ANONYMOUS_DATA_LOST);
     assert_eq!(lost_with_task(&cache, &[]), []);

@@ -41,7 +41,6 @@ mod stacks;
 pub mod start_guard;
 mod summary;
 mod undone_jobs;
-pub mod unguarded;
 pub mod unmovable;
 mod view;
 

@@ -1,23 +1,25 @@
 //! Decides which changes a maintainer may make to a running service of its stack (safety.md, T19).
 
-use super::Policy;
-use crate::operations::change_check::ServiceChange;
+use super::change_check::ServiceChange;
+use crate::policy::Policy;
 
-impl Policy<'_> {
-    /// A restart runs what an operator has deployed, so it gives no access to the host. Scaling could take a service's
-    /// access to further hosts.
-    #[must_use]
-    pub fn refusal_to_maintain(&self, service: &str, change: &ServiceChange) -> Option<String> {
-        match change {
-            _ if self.present(service).is_none() => {
-                Some(format!("stack {} has no service {service}", self.stack))
-            }
-            ServiceChange::Image(_) | ServiceChange::RollBack => Some(format!(
-                "a maintainer changes what {service} runs by deploying or rolling back its stack"
-            )),
-            ServiceChange::Replicas(_) => self.refusal_to("scale it", service),
-            ServiceChange::Restart | ServiceChange::Stop | ServiceChange::Start => None,
+/// A restart runs what an operator has deployed, so it gives no access to the host. Scaling could take a service's
+/// access to further hosts.
+#[must_use]
+pub fn refusal_to_maintain(
+    policy: &Policy<'_>,
+    service: &str,
+    change: &ServiceChange,
+) -> Option<String> {
+    match change {
+        _ if policy.present(service).is_none() => {
+            Some(format!("the token's stacks have no service {service}"))
         }
+        ServiceChange::Image(_) | ServiceChange::RollBack => Some(format!(
+            "a maintainer changes what {service} runs by deploying or rolling back its stack"
+        )),
+        ServiceChange::Replicas(_) => policy.refusal_to("scale it", service),
+        ServiceChange::Restart | ServiceChange::Stop | ServiceChange::Start => None,
     }
 }
 
@@ -25,8 +27,8 @@ impl Policy<'_> {
 mod tests {
     use serde_json::json;
 
-    use super::super::{Cluster, Owners};
     use super::*;
+    use crate::policy::{Cluster, Owners};
     use crate::spec::labels::STACK_LABEL;
 
     #[test]
@@ -48,7 +50,7 @@ mod tests {
             ("wiki_files", ServiceChange::Replicas(3), false),
             ("hr_web", ServiceChange::Stop, false),
         ] {
-            let refusal = policy.refusal_to_maintain(name, &change);
+            let refusal = refusal_to_maintain(&policy, name, &change);
             assert_eq!(refusal.is_none(), is_allowed, "{name}: {refusal:?}");
         }
     }
