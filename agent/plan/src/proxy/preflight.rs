@@ -332,7 +332,7 @@ mod tests {
             (
                 labelled(API_LABEL, "write"),
                 open(),
-                "full, read or off",
+                "full, read, catalog or off",
                 true,
             ),
             (protected, traefik, "Traefik's own middleware", false),
