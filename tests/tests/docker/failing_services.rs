@@ -129,7 +129,7 @@ fn node_dies_under_services(cluster: &Cluster) -> Result<()> {
     for (name, status) in [("ill", "critical"), ("well", "passing")] {
         let service =
             serde_json::json!({ "Name": name, "Check": { "TTL": "1h", "Status": status } });
-        w1.http_put("/v1/agent/service/register", &service.to_string())?
+        w1.http_put("/v1/agent/service/register", service.to_string())?
             .ok()?;
     }
     let events = |name: &str| -> Result<Vec<Value>> {

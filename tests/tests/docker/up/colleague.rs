@@ -53,17 +53,15 @@ pub(super) fn check_t19(cluster: &Cluster) -> Result<()> {
     inside("test -f $NODE_EXTRA_CA_CERTS")?;
     let ask = |path: &str| {
         inside(&format!(
-            "wget -qO- http://$(ip route | awk '/default/ {{print $3}}'):8500/v1/{path} 2>&1 || true"
+            "wget -qO- http://172.17.0.1:8500/v1/{path} 2>&1 || true"
         ))
     };
-    ensure!(ask("catalog/nodes")?.contains("s1"));
+    let nodes = ask("catalog/nodes")?;
+    ensure!(nodes.contains("s1"), "{nodes}");
     let key = ask("kv/payroll/password?raw")?;
     ensure!(key.contains("403"), "{key}");
-    until("the audit log names the service", || {
-        Ok(other
-            .run("audit wiki_web")?
-            .contains("/containers/wiki_web.1.")
-            .then_some(()))
+    until(cluster, "the audit log names the service", || {
+        other.prints("audit wiki_web", "/containers/wiki_web.1.")
     })?;
 
     for line in [

@@ -44,7 +44,6 @@ fn d6_t15_a_team_shares_production_staging_and_previews() -> Result<()> {
     let checks: &[(&str, Check)] = &[
         ("a rotated key", check_rotation),
         ("previews", check_previews),
-        ("a colleague", super::colleague::check_t19),
         ("slips", check_slips),
         ("bad releases", check_bad_releases),
         ("a wrong value", variables::check_undo),
@@ -52,7 +51,9 @@ fn d6_t15_a_team_shares_production_staging_and_previews() -> Result<()> {
         ("half a release", variables::check_failed_migration),
         ("a deployer's template", variables::check_t12_template),
     ];
-    run_in_parallel(cluster, checks)
+    run_in_parallel(cluster, checks)?;
+    // A browser would slow down the checks that have deadlines.
+    super::colleague::check_t19(cluster)
 }
 
 /// A clone without `.env`. `role` has the arguments of its token.
@@ -116,6 +117,7 @@ fn check_rotation(cluster: &Cluster) -> Result<()> {
     ann.fails("env rm MAIL", "environment.TO still uses")?;
     bob.run("up")?;
     shows(&ann, "shop", "v2 live-new")?;
+    pipeline.prints("up --strict", "can no longer read keys")?;
     pipeline.prints("up --strict", "nothing has changed")?;
     pipeline.run("stack rollback 1 --yes")?;
     shows(&ann, "shop", "v1 live-new")?;

@@ -64,7 +64,11 @@ impl<'r> Scope<'r> {
                 };
                 let mut names = BTreeSet::new();
                 for stack in stacks {
-                    names.extend(services_of(api, stack).await.unwrap_or_default());
+                    match services_of(api, stack).await {
+                        // The token's other stacks may exist.
+                        Err(Problem::Missing(_)) if stacks.len() > 1 => {}
+                        found => names.extend(found?),
+                    }
                 }
                 Ok(Self::Services(names))
             }

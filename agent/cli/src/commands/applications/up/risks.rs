@@ -2,13 +2,23 @@
 
 use swarmer_plan::deploys::project::UpRequest;
 use swarmer_plan::risks;
-use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem, name_in_file};
+use swarmer_plan::spec::labels::API_LABEL;
+use swarmer_plan::stacks::stack_changes::{Change, StackPlan, StackProblem, name_in_file};
 
 use super::session::Session;
 use super::{Arguments, git};
 use crate::client::connect::Connect;
 use crate::client::projects;
 use crate::terminal::risks::Accept;
+
+/// The server adds the label `swarmer.api` in a token's first deploy, which says nothing about the checkout.
+fn changes_project(plan: &StackPlan) -> bool {
+    let is_added = |change: &Change| change.key.last().is_some_and(|key| key == API_LABEL);
+    let mut own = plan.clone();
+    own.services
+        .retain(|service| service.changes.is_empty() || !service.changes.iter().all(is_added));
+    own.changes()
+}
 
 /// A plan that changes nothing has none of these risks.
 pub(super) async fn find(
@@ -22,7 +32,7 @@ pub(super) async fn find(
     let state = &session.state;
     let name = &session.project.name;
     let mut found = Vec::new();
-    if !plan.changes() {
+    if !changes_project(plan) {
         return found;
     }
     let before = session.last_inputs().unwrap_or_default();
