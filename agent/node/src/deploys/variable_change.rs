@@ -23,6 +23,8 @@ use super::{DeployError, Deploys};
 
 /// A change is planned again for this long while other commands keep changing the stack.
 const RETRY_FOR: Duration = Duration::from_secs(12);
+/// On a slow server, each attempt takes seconds, and only one of several simultaneous changes succeeds in it.
+const FEWEST_ATTEMPTS: u32 = 5;
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 pub struct ChangeRequest {
@@ -115,10 +117,12 @@ impl Server<'_> {
         is_dry_run: bool,
     ) -> Result<StackPlan, DeployError> {
         let begun = clock::now();
+        let mut attempts = 0;
         loop {
+            attempts += 1;
             match Box::pin(self.attempt_deploy(request, is_dry_run)).await {
                 Err(DeployError::Overtaken | DeployError::OtherVariables { .. })
-                    if clock::now() - begun < RETRY_FOR =>
+                    if attempts < FEWEST_ATTEMPTS || clock::now() - begun < RETRY_FOR =>
                 {
                     tokio::time::sleep(RETRY_PAUSE).await
                 }
