@@ -66,8 +66,8 @@ function Facts() {
         <dt>Leader</dt><dd>{seen.leader ?? <b class="bad">none for {leaderless.value}</b>}</dd>
         <dt>Voters</dt><dd>{voters}</dd>
         <dt>Swarm</dt>
-        <dd>{managers ? `${count(managers, "manager")}, ${count(engines.filter((engine) => engine === "worker").length, "worker")}` : "off"}</dd>
-        <dt>Images</dt><dd>{lacking ? `still replicating to ${count(lacking, "server")}` : "replicated to every server"}</dd>
+        <dd>{managers ? `${count(managers, "manager")}, ${count(engines.filter((engine) => engine === "worker").length, "worker")}` : engines.every((engine) => engine === "off") ? "off" : "unknown"}</dd>
+        <dt>Images</dt><dd>{!seen.leader ? "unknown" : lacking ? `still replicating to ${count(lacking, "server")}` : "replicated to every server"}</dd>
         <dt>Version</dt><dd>{versions.join(", ")}</dd>
       </dl>
     </section>

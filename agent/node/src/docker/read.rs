@@ -37,7 +37,7 @@ pub(super) fn info(answer: SystemInfo) -> EngineInfo {
     // working manager reports the Swarm's ID.
     let cluster = swarm.cluster.and_then(|cluster| cluster.id);
     let cluster = cluster.filter(|id| !id.is_empty());
-    let error = swarm.error.unwrap_or_default();
+    let error = super::error::plain_reason(&swarm.error.unwrap_or_default());
     let manages = cluster.is_some() && error.is_empty();
     // An engine whose Swarm node has exited reports no node ID, but may still report `ControlAvailable`.
     let node = swarm.node_id.unwrap_or_default();

@@ -154,6 +154,10 @@ pub(super) fn critical(output: String) -> Finding {
 
 fn command(ended: Result<Ended, EngineError>) -> Finding {
     match ended {
+        // A critical check without output counts as one that has not run yet.
+        Ok(Ended { code, output }) if code != 0 && output.is_empty() => {
+            Finding::of_command(Some(code), format!("exit code {code}"))
+        }
         Ok(ended) => Finding::of_command(Some(ended.code), ended.output),
         Err(error) => critical(Chain(&error).to_string()),
     }

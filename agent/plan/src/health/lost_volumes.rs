@@ -76,7 +76,7 @@ pub fn explain_lost_volumes(
         if !urls.is_empty() {
             append(
                 &mut finding.cost,
-                &format!("This affects {} until the data is back.", list(&urls)),
+                &format!("This can affect {} until the data is back.", list(&urls)),
             );
         }
         let mut steps = finding.advice();
@@ -186,7 +186,7 @@ mod tests {
         assert_eq!(
             dead.cost,
             "The data of shop_db and shop_files is unavailable, and was last backed up 20 s to 40 s ago. \
-             The data of shop_new is unavailable, and has no backup. This affects https://shop_web until the data is back."
+             The data of shop_new is unavailable, and has no backup. This can affect https://shop_web until the data is back."
         );
         let commands = ["Restart", "volume restore", "members remove w1"];
         assert_eq!(dead.steps.len(), commands.len());
@@ -201,7 +201,7 @@ mod tests {
         let removed = explained(codes::VOLUME_NODE_LEFT, |status| {
             drop(status.members.remove(3))
         });
-        assert!(removed.cost.contains("affects https://shop_web until"));
+        assert!(removed.cost.contains("affect https://shop_web until"));
         for finding in [dead, removed] {
             assert!(
                 finding
