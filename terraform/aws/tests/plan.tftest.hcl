@@ -168,7 +168,7 @@ run "the_server_token_is_not_in_the_user_data" {
     error_message = "Only the servers may read the stored token."
   }
   assert {
-    condition     = alltrue([for template in aws_launch_template.node : !strcontains(base64decode(template.user_data), "swarmer-server-")])
+    condition     = alltrue([for name, text in module.cluster.user_data : !strcontains(text, "swarmer-server-")])
     error_message = "The user data has the server token."
   }
 }
