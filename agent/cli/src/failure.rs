@@ -120,6 +120,15 @@ impl Failure {
         matches!(self, Self::Client(_) | Self::Refused { .. })
     }
 
+    /// Adds what an operation had `done` when it failed, unless the agent refused it before it changed anything.
+    pub(crate) fn after_partial_work(self, has_begun: bool, done: &str) -> Self {
+        if !has_begun && matches!(self, Self::Refused { status: ..500, .. }) {
+            return self;
+        }
+        let advice = format!("{done} Run the same command again to finish.");
+        Self::Advised(Box::new(self), advice)
+    }
+
     /// Prints the error and returns the exit code.
     pub fn report(&self) -> ExitCode {
         if let Self::Child(code) = self {

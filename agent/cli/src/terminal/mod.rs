@@ -6,6 +6,7 @@ pub mod output;
 pub mod progress;
 pub(crate) mod raw_mode;
 pub(crate) mod risks;
+pub(crate) mod signals;
 pub mod status_text;
 pub mod table;
 

@@ -21,3 +21,12 @@ pub struct KvEntry {
     pub create_index: u64,
     pub modify_index: u64,
 }
+
+impl KvEntry {
+    /// The maximum length of a key, the same as of a path on Linux. Even deleted and locked keys use memory for a while.
+    pub const KEY_LIMIT: usize = 4096;
+    /// The largest value, as in Consul.
+    pub const VALUE_LIMIT: usize = 512 * 1024;
+    /// The largest request for a transaction. It has room for the largest value in base64.
+    pub const TXN_LIMIT: usize = 2 * Self::VALUE_LIMIT;
+}

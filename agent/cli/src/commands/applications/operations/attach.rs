@@ -17,11 +17,11 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
 use super::services::{Container, post};
-use super::signals::ended_by;
 use crate::client::engines::Engine;
 use crate::client::project::ProjectOptions;
 use crate::failure::Failure;
 use crate::terminal::raw_mode::{self, RawMode};
+use crate::terminal::signals::ended_by;
 
 const BUFFER: usize = 32 * 1024;
 const PING_INTERVAL: Duration = Duration::from_secs(5);

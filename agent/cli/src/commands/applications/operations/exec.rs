@@ -6,10 +6,10 @@ use swarmer_plan::operations::selection::name;
 
 use super::attach::{self, ProcessOptions};
 use super::services::Services;
-use super::signals::{Signals, ended_by};
 use crate::client::connect::Connect;
 use crate::client::project::ProjectOptions;
 use crate::failure::Failure;
+use crate::terminal::signals::{Signals, ended_by};
 
 #[derive(Args)]
 pub struct Arguments {

@@ -12,6 +12,5 @@ pub(crate) mod run;
 mod runner;
 mod services;
 mod session;
-mod signals;
 pub(crate) mod stop;
 mod transfer;

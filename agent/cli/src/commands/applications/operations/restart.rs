@@ -26,13 +26,13 @@ use swarmer_runtime::http_client::{Request, escape_path};
 use swarmer_runtime::task::clock;
 
 use super::services::{ContainersLeft, Services};
-use super::signals::{Signals, ended_by};
 use crate::client::connect::{self, Connect};
 use crate::client::poll::{self, Poll};
 use crate::client::project::ProjectOptions;
 use crate::failure::Failure;
 use crate::terminal::output;
 use crate::terminal::risks::{Accept, Confirmation, Question};
+use crate::terminal::signals::{Signals, ended_by};
 
 const SERVICES: &str = "/v1/swarmer/swarm/services/";
 /// How long a failed inspection of a stopping container is repeated.

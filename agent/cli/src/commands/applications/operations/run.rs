@@ -23,10 +23,10 @@ use super::attach::{self, ProcessOptions};
 use super::exec::split;
 use super::runner::{Placement, Runner};
 use super::services::{Container, Services, post};
-use super::signals::{Signals, ended_by};
 use crate::client::connect::Connect;
 use crate::client::project::ProjectOptions;
 use crate::failure::Failure;
+use crate::terminal::signals::{Signals, ended_by};
 use crate::terminal::{consent, output, progress};
 
 /// The time that the command has to exit after a signal. A second signal ends it at once.

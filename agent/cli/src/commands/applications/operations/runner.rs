@@ -18,11 +18,11 @@ use swarmer_runtime::task::clock;
 
 use super::services::{Container, Services};
 use super::session::Session;
-use super::signals::{Signals, ended_by};
 use crate::client::poll::{self, Poll};
 use crate::client::volumes::VOLUMES;
 use crate::client::{connect, docker_logins};
 use crate::failure::Failure;
+use crate::terminal::signals::{Signals, ended_by};
 use crate::terminal::{output, progress};
 
 /// What decides on which node a run starts.

@@ -7,10 +7,10 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::failure::Failure;
 
-pub(super) struct Signals(Vec<(SignalKind, Signal)>);
+pub(crate) struct Signals(Vec<(SignalKind, Signal)>);
 
 impl Signals {
-    pub(super) fn catch() -> Result<Self, Failure> {
+    pub(crate) fn catch() -> Result<Self, Failure> {
         let mut kinds = vec![
             SignalKind::interrupt(),
             SignalKind::terminate(),
@@ -26,7 +26,7 @@ impl Signals {
             .map_err(|error| Failure::file("catch", "signals", error))
     }
 
-    pub(super) async fn next(&mut self) -> SignalKind {
+    pub(crate) async fn next(&mut self) -> SignalKind {
         let waits = self.0.iter_mut().map(|(kind, signal)| {
             Box::pin(async move {
                 signal.recv().await;
@@ -37,8 +37,19 @@ impl Signals {
     }
 }
 
+/// Runs `work` until it ends or a signal arrives, so that the caller can report how far it got.
+pub(crate) async fn interruptible(
+    work: impl Future<Output = Result<(), Failure>>,
+) -> Result<(), Failure> {
+    let mut signals = Signals::catch()?;
+    tokio::select! {
+        done = work => done,
+        signal = signals.next() => Err(ended_by(signal)),
+    }
+}
+
 /// The exit code that a shell reports for a command that this signal has ended.
-pub(super) fn ended_by(signal: SignalKind) -> Failure {
+pub(crate) fn ended_by(signal: SignalKind) -> Failure {
     Failure::Child(u8::try_from(128 + signal.as_raw_value()).unwrap_or(1))
 }
 
