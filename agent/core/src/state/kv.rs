@@ -5,17 +5,17 @@ use std::fmt;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::changes::Changes;
+use super::kv_entries::Entries;
 use super::limits::of_entry;
 use super::tombstones::Tombstones;
 use crate::model::{Amount, KvEntry, Topic};
 
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Kv {
-    entries: OrdMap<Arc<str>, Arc<KvEntry>>,
+    entries: Entries,
     tombstones: Tombstones,
     table: u64,
     stored: Amount,
@@ -24,32 +24,54 @@ pub struct Kv {
 impl Kv {
     #[must_use]
     pub fn get(&self, key: &str) -> Option<Arc<KvEntry>> {
-        self.entries.get(key).cloned()
+        self.entries.by_key().get(key).cloned()
     }
 
     /// All entries whose keys begin with `prefix`, sorted by key.
     pub fn range<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Arc<KvEntry>> {
-        self.entries
-            .range::<_, str>((Bound::Included(prefix), Bound::Unbounded))
-            .take_while(move |(key, _)| key.starts_with(prefix))
-            .map(|(_, entry)| entry)
+        let entries = self.entries.starting_at(Bound::Included(prefix));
+        entries.take_while(move |entry| entry.key.starts_with(prefix))
+    }
+
+    /// The keys that begin with `prefix`, sorted. Each is truncated after the first `separator` that follows the prefix,
+    /// and such a directory is listed once.
+    #[must_use]
+    pub fn names(&self, prefix: &str, separator: Option<&str>) -> Vec<&str> {
+        let mut names = Vec::new();
+        let mut entries = self.entries.starting_at(Bound::Included(prefix));
+        while let Some(entry) = entries.next().filter(|entry| entry.key.starts_with(prefix)) {
+            let name = cut(&entry.key, prefix, separator);
+            if names.last() == Some(&name) {
+                // Skips the rest of the directory.
+                let end = format!("{name}{}", char::MAX);
+                let end = end.as_str().max(entry.key.as_str());
+                entries = self.entries.starting_at(Bound::Excluded(end));
+            } else {
+                names.push(name);
+            }
+        }
+        names
     }
 
     #[must_use]
     pub fn len(&self) -> usize {
-        self.entries.len()
+        self.entries.by_key().len()
     }
 
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
+        self.entries.by_key().is_empty()
     }
 
     /// `X-Consul-Index` of a read of one key: its modify index, or the whole store's while there
     /// is no such key. At least 1.
     #[must_use]
     pub fn key_index(&self, key: &str) -> u64 {
-        let index = self.entries.get(key).map(|entry| entry.modify_index);
+        let index = self
+            .entries
+            .by_key()
+            .get(key)
+            .map(|entry| entry.modify_index);
         index.unwrap_or(self.table).max(1)
     }
 
@@ -60,8 +82,8 @@ impl Kv {
         if prefix.is_empty() {
             return self.table.max(1);
         }
-        let alive = self.range(prefix).map(|entry| entry.modify_index).max();
-        let known = alive.unwrap_or(0).max(self.tombstones.under(prefix));
+        let written = self.entries.last_write(prefix);
+        let known = written.max(self.tombstones.under(prefix));
         if known == 0 {
             // The prefix's tombstones may have been dropped, but no deletion is newer than the store's index.
             self.table.max(1)
@@ -78,7 +100,7 @@ impl Kv {
     /// Gives the same state as deleting all keys and then writing each entry's value and flags, in less time.
     pub(super) fn replace_all(&mut self, entries: &[KvEntry], changes: &mut Changes) {
         if !self.is_empty() {
-            self.entries = OrdMap::new();
+            self.entries = Entries::default();
             self.stored = Amount::default();
             self.table = changes.index;
             self.tombstones.add_tree("", changes.index);
@@ -99,8 +121,7 @@ impl Kv {
         entry.modify_index = index;
         self.table = index;
         self.stored = self.stored.plus(of_entry(&entry.key, &entry.value));
-        let key = Arc::from(entry.key.as_str());
-        if let Some(before) = self.entries.insert(key, Arc::new(entry)) {
+        if let Some(before) = self.entries.insert(entry) {
             self.forget(&before);
         }
     }
@@ -114,7 +135,7 @@ impl Kv {
     }
 
     pub(super) fn remove(&mut self, key: &str, changes: &mut Changes) -> Option<Arc<KvEntry>> {
-        let (key, entry) = self.entries.remove_with_key(key)?;
+        let (key, entry) = self.entries.remove(key)?;
         self.table = changes.index;
         changes.touch(Topic::Key(key.to_string()));
         self.tombstones.add_key(key, changes.index);
@@ -139,12 +160,88 @@ impl Kv {
     }
 }
 
+/// Truncates `key` after the first separator that follows `prefix`.
+fn cut<'a>(key: &'a str, prefix: &str, separator: Option<&str>) -> &'a str {
+    let end = separator.and_then(|separator| {
+        let rest = key.get(prefix.len()..)?;
+        Some(prefix.len() + rest.find(separator)? + separator.len())
+    });
+    end.and_then(|end| key.get(..end)).unwrap_or(key)
+}
+
 /// Prints only the number of entries and the index, because values may be secrets.
 impl fmt::Debug for Kv {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Kv")
-            .field("entries", &self.entries.len())
+            .field("entries", &self.len())
             .field("index", &self.table)
             .finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::model::ClusterTime;
+
+    fn put(kv: &mut Kv, key: &str, index: u64) {
+        let entry = KvEntry {
+            key: key.to_owned(),
+            value: Bytes::new(),
+            flags: 0,
+            session: None,
+            lock_index: 0,
+            create_index: index,
+            modify_index: index,
+        };
+        kv.insert(entry, index);
+    }
+
+    #[test]
+    fn names_end_at_the_first_separator_after_the_prefix() {
+        let mut kv = Kv::default();
+        let keys =
+            "a a--b a--c a-d a/ a/b a/b/c a/b/d a/\u{10ffff} a/\u{10ffff}x a/\u{10ffff}y a0 b";
+        for key in keys.split(' ') {
+            put(&mut kv, key, 1);
+        }
+        let names = |prefix, separator| kv.names(prefix, separator).join(" ");
+        assert_eq!(names("", None), keys);
+        assert_eq!(names("", Some("/")), "a a--b a--c a-d a/ a0 b");
+        assert_eq!(names("a/b", Some("/")), "a/b a/b/");
+        assert_eq!(names("a-", Some("-")), "a-- a-d");
+        assert!(names("a", Some("--")).starts_with("a a-- a-d a/ a/b "));
+        assert_eq!(names("c", Some("/")), "");
+    }
+
+    #[test]
+    fn the_index_of_a_prefix_is_that_of_its_last_change_in_a_large_store() {
+        let mut kv = Kv::default();
+        let prefixes = ["0", "1", "1/", "1/1", "1/17", "2/", "2/3", "3"];
+        let mut expected = [0; 8];
+        for index in 1..=9000 {
+            let key = format!("{}/{}", index % 4, index * 7919 % 1499);
+            let mut changes = Changes::new(index, ClusterTime(0));
+            let mut changed = vec![key.clone()];
+            if index % 4000 == 0 {
+                let removed = kv.remove_tree("1/", &mut changes);
+                changed = removed.iter().map(|entry| entry.key.clone()).collect();
+            } else if index % 5 > 0 || kv.remove(&key, &mut changes).is_none() {
+                put(&mut kv, &key, index);
+            }
+            if index == 6000 {
+                kv = postcard::from_bytes(&postcard::to_allocvec(&kv).unwrap()).unwrap();
+            }
+            for (prefix, expected) in prefixes.iter().zip(&mut expected) {
+                if changed.iter().any(|key| key.starts_with(prefix)) {
+                    *expected = index;
+                }
+                if *expected > 0 && index % 7 == 0 {
+                    assert_eq!(kv.prefix_index(prefix), *expected, "{prefix} at {index}");
+                }
+            }
+        }
     }
 }

@@ -15,6 +15,7 @@ mod follow;
 mod genesis;
 mod internal;
 mod kv;
+mod kv_entries;
 mod leases;
 mod limits;
 mod lock_delays;

@@ -8,9 +8,6 @@ use swarmer_core::state::State;
 
 use crate::base::{Api, Outcome, Problem, Reply, Request, done, parse_uint, read};
 
-/// The maximum length of a key, the same as of a path on Linux. Even deleted and locked keys use memory for a while.
-const KEY_LIMIT: usize = 4096;
-
 /// An entry as clients read it. A key without a lock has no `Session` at all.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -41,9 +38,10 @@ impl<'a> From<&'a KvEntry> for EntryView<'a> {
 
 pub(crate) fn check_key(key: &str) -> Result<(), Problem> {
     let length = key.len();
-    if length > KEY_LIMIT {
+    let limit = KvEntry::KEY_LIMIT;
+    if length > limit {
         return Err(Problem::Bad(format!(
-            "Key name is too long: {length} bytes, at most {KEY_LIMIT} are allowed"
+            "Key name is too long: {length} bytes, at most {limit} are allowed"
         )));
     }
     Ok(())
@@ -109,25 +107,11 @@ fn keys(state: &State, request: &Request) -> Outcome {
     let query = &request.query;
     // The misspelling is Consul's own, and clients have copied it.
     let separator = query.some("separator").or_else(|| query.some("seperator"));
-    let kv = state.kv();
-    let mut keys: Vec<String> = kv
-        .range(prefix)
-        .map(|entry| cut(&entry.key, prefix, separator).to_owned())
-        .collect();
-    keys.dedup();
+    let keys = state.kv().names(prefix, separator);
     if keys.is_empty() && !prefix.is_empty() {
         return Ok(Reply::empty().status(404));
     }
     Ok(Reply::json(request.pretty(), &keys))
-}
-
-/// Truncates `key` after the first separator that follows `prefix`.
-fn cut<'a>(key: &'a str, prefix: &str, separator: Option<&str>) -> &'a str {
-    let end = separator.and_then(|separator| {
-        let rest = key.get(prefix.len()..)?;
-        Some(prefix.len() + rest.find(separator)? + separator.len())
-    });
-    end.and_then(|end| key.get(..end)).unwrap_or(key)
 }
 
 pub(crate) async fn put(api: Api, request: Request) -> Outcome {
@@ -205,18 +189,4 @@ fn refuse_conflicts(request: &Request, flags: &[&str]) -> Result<(), Problem> {
         return Err(Problem::Bad(format!("Conflicting flags: {query}\n")));
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn keys_end_at_the_first_separator_after_the_prefix() {
-        assert_eq!(cut("a/b/c", "a/", Some("/")), "a/b/");
-        assert_eq!(cut("a/b", "a/", Some("/")), "a/b");
-        assert_eq!(cut("a/b/c", "", Some("/")), "a/");
-        assert_eq!(cut("a--b", "a", Some("--")), "a--");
-        assert_eq!(cut("a/b", "a/", None), "a/b");
-    }
 }
