@@ -14,7 +14,7 @@ use crate::text_file;
 pub(crate) const ROUTE: &str = "/v1/swarmer/site";
 
 pub(crate) fn read(file: &Path) -> Result<Site, Failure> {
-    parse(file, &text_file::read(file)?).map_err(Failure::Config)
+    parse(file, &text_file::read_yaml(file)?).map_err(Failure::Config)
 }
 
 /// The settings of the node that answers.

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use swarmer_core::config::diagnostics::Diagnostics;
 use swarmer_core::config::error::Problem;
 use swarmer_core::config::field::Field;
+use swarmer_plan::spec::json::{container_spec, items};
 use swarmer_plan::spec::labels::IMAGE_LABEL;
 use swarmer_plan::spec::stack::KeyPath;
 
@@ -14,6 +15,8 @@ use super::deploy::{self, Deploy};
 use super::keys::{Keys, assignments};
 use super::sections::{Kind, Sections};
 use super::{Dialect, mounts, ports};
+
+const MAX_VARIABLES: usize = 10_000;
 
 /// Adds to `external` the variables that the service takes from an env file or from the environment.
 pub(super) fn service(
@@ -35,7 +38,18 @@ pub(super) fn service(
         let note = Problem::Ignored { why };
         errors.borrow_mut().note(build.key(), &build.path, note);
     }
-    spec(name, image, &mut keys, sections, external)
+    let spec = spec(name, image, &mut keys, sections, external);
+    limit_variables(&spec, &place, errors);
+    spec
+}
+
+pub(super) fn limit_variables(spec: &Value, service: &Field<'_>, errors: &RefCell<Diagnostics>) {
+    if items(&container_spec(spec)["Env"]).count() > MAX_VARIABLES {
+        let problem = Problem::TooMuch("a service has more than 10,000 variables");
+        errors
+            .borrow_mut()
+            .add(service.place(), &service.path, problem);
+    }
 }
 
 /// Reads the keys that both dialects have, and leaves the others in `keys`.
@@ -72,7 +86,7 @@ pub(super) fn spec(
         "Mode": deploy.mode,
         "UpdateConfig": deploy.update,
         "RollbackConfig": deploy.rollback,
-        "EndpointSpec": { "Mode": deploy.endpoint, "Ports": ports::read(keys) },
+        "EndpointSpec": { "Mode": deploy.endpoint, "Ports": ports::read(keys, &sections.ports) },
     })
 }
 
@@ -207,12 +221,18 @@ fn environment(
         .map(|field| field.items().unwrap_or_else(|| vec![field]));
     let mut from_files = BTreeMap::new();
     for field in files.unwrap_or_default() {
+        if sections.env_files.check().is_err() {
+            break;
+        }
         let name = field.scalar().unwrap_or_default();
         let problem = match (sections.file.file)(&name).map(|content| lines(&content)) {
-            Some(Ok(pairs)) => {
-                from_files.extend(pairs);
-                continue;
-            }
+            Some(Ok(pairs)) => match sections.env_files.spend(2 * pairs.len(), 0) {
+                Ok(()) => {
+                    from_files.extend(pairs);
+                    continue;
+                }
+                Err(problem) => problem,
+            },
             Some(Err((line, why))) => Problem::wrong(format!("{name}:{line}: {why}"), "NAME=value"),
             None => Problem::File { name },
         };

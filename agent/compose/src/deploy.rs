@@ -7,6 +7,8 @@ use swarmer_core::config::field::Field;
 
 use super::keys::Keys;
 
+pub const MAX_REPLICAS: u64 = 10_000;
+
 pub(super) struct Deploy {
     pub(super) labels: Option<BTreeMap<String, String>>,
     pub(super) mode: Value,
@@ -53,7 +55,7 @@ fn mode(keys: &mut Keys<'_, '_>) -> Value {
             "no `replicas` key, because a global service runs one task on each node",
         );
     }
-    let replicas = keys.number::<u64>("replicas");
+    let replicas = replicas(keys, "replicas");
     match mode.as_deref() {
         Some("global") => json!({ "Global": {} }),
         Some("global-job") => json!({ "GlobalJob": {} }),
@@ -62,6 +64,13 @@ fn mode(keys: &mut Keys<'_, '_>) -> Value {
         }
         _ => json!({ "Replicated": { "Replicas": replicas } }),
     }
+}
+
+pub(super) fn replicas(keys: &mut Keys<'_, '_>, key: &str) -> Option<u64> {
+    let expected = format!("a number up to the limit of {MAX_REPLICAS} replicas");
+    keys.parsed(key, &expected, |text| {
+        text.parse().ok().filter(|count| *count <= MAX_REPLICAS)
+    })
 }
 
 fn resources(mut keys: Keys<'_, '_>) -> Value {

@@ -10,6 +10,7 @@
 #[cfg(test)]
 mod plan_tests;
 
+mod budget;
 pub mod builds;
 mod container;
 mod depends_on;
@@ -30,8 +31,10 @@ mod golden;
 mod tests;
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use self::budget::Budget;
+pub use self::deploy::MAX_REPLICAS;
 use self::keys::Keys;
 pub use self::project::{
     LoadedProject, Project, ReadFile, environment, read_env_file, variable_changes, write_env_file,
@@ -46,7 +49,7 @@ pub use keys::bytes;
 use swarmer_core::config::diagnostics::Diagnostics;
 use swarmer_core::config::error::{ConfigErrors, Problem};
 use swarmer_core::config::field::Field;
-use swarmer_core::config::yaml::{self, Node};
+use swarmer_core::config::yaml::{self, Node, Value};
 use swarmer_plan::spec::stack::{KeyPath, Stack};
 
 /// The command whose rules apply to a file.
@@ -75,17 +78,25 @@ pub struct ComposeFile<'a> {
 /// Returns the file's top-level `name`.
 #[must_use]
 pub fn name_in_compose_file(text: &str) -> Option<String> {
-    let root = yaml::read(text).ok()?;
+    let root = yaml::read_stack(text).ok()?;
     Field::root(&root).get("name")?.scalar()
 }
 
 impl ComposeFile<'_> {
     pub fn read(&self) -> Result<Stack, ConfigErrors> {
         let mut root = self.parse()?;
+        let budget = Budget::default();
+        let too_large = |problem| ConfigErrors::of_file(self.name, None, problem);
+        let metered = ComposeFile {
+            variable: &|name| budget.meter(|| (self.variable)(name)),
+            file: &|path| budget.meter(|| (self.file)(path)),
+            ..*self
+        };
         let mut errors = Diagnostics::default();
-        let filled = variables::fill_in(&mut root, self.variable, &mut errors);
+        let filled = variables::fill_in(&mut root, metered.variable, &mut errors);
         let errors = RefCell::new(errors);
-        let mut stack = self.stack(&root, &filled, &errors);
+        let mut stack = metered.stack(&root, &filled, &errors);
+        budget.check().map_err(too_large)?;
         let mut errors = errors.into_inner();
         stack.notes = self.notes(errors.take_notes());
         if errors.is_empty() {
@@ -112,11 +123,16 @@ impl ComposeFile<'_> {
     }
 
     fn parse(&self) -> Result<Node, ConfigErrors> {
-        yaml::read(self.text)
+        yaml::read_stack(self.text)
             .map_err(|(place, problem)| ConfigErrors::of_file(self.name, place, problem))
     }
 
-    fn stack(&self, root: &Node, filled: &[KeyPath], errors: &RefCell<Diagnostics>) -> Stack {
+    fn stack(
+        &self,
+        root: &Node,
+        filled: &BTreeSet<KeyPath>,
+        errors: &RefCell<Diagnostics>,
+    ) -> Stack {
         let mut keys = Keys::new(Field::root(root), errors);
         // `version` is obsolete, and the caller has already chosen the stack's name.
         keys.skip(&["version", "name"]);
@@ -146,19 +162,37 @@ impl ComposeFile<'_> {
 
     /// Finds the line of a key, or of the nearest one above it that the file has.
     pub fn lines(&self) -> impl Fn(&[&str]) -> Option<usize> {
-        let root = self.parse().ok();
+        let lines = yaml::lines(self.text);
+        let root = self.parse().map(|root| KeyLines::of(root, &lines));
+        let root = root.unwrap_or_default();
         move |path| {
-            let mut field = Field::root(root.as_ref()?);
+            let mut keys = &root;
+            let mut found = None;
             for name in path {
-                match field.get(name) {
-                    Some(inner) => field = inner,
-                    None => break,
-                }
+                let Some((line, below)) = keys.0.get(*name) else {
+                    break;
+                };
+                found = line.or(found);
+                keys = below;
             }
-            if field.path.is_empty() {
-                return None;
-            }
-            Some(yaml::locate(self.text, field.place())?.line)
+            found
         }
+    }
+}
+
+/// The keys of a map, each with its line and the keys below it.
+#[derive(Default)]
+struct KeyLines(BTreeMap<String, (Option<usize>, KeyLines)>);
+
+impl KeyLines {
+    fn of(node: Node, lines: &BTreeMap<u32, usize>) -> Self {
+        let Value::Map(entries) = node.value else {
+            return Self::default();
+        };
+        let keys = entries.into_iter().filter_map(|(key, value)| {
+            let line = lines.get(&key.number).copied();
+            Some((Field::root(&key).scalar()?, (line, Self::of(value, lines))))
+        });
+        Self(keys.collect())
     }
 }

@@ -1,11 +1,49 @@
 //! A service's ports: `8080:80/tcp`, with ranges, or a map.
 
+use std::cell::{Cell, RefCell};
+
 use serde_json::{Value, json};
+use swarmer_core::config::diagnostics::Diagnostics;
+use swarmer_core::config::error::Problem;
+use swarmer_core::config::field::Field;
 
 use super::keys::Keys;
 
 const SHORT: &str = "PORT or PUBLISHED:PORT, optionally with /tcp, /udp or /sctp, and without an IP address: every node listens on all its addresses";
 pub(super) const PROTOCOLS: [&str; 3] = ["tcp", "udp", "sctp"];
+
+const MAX_PORTS: usize = 4096;
+const TOO_MANY: &str =
+    "the stack publishes more than 4,096 ports. Use the host's network for a large range";
+
+/// The ports that all services of a stack publish. Docker has no ranges, so each port counts.
+#[derive(Default)]
+pub(super) struct PortCount(Cell<usize>);
+
+impl PortCount {
+    fn is_exceeded(&self) -> bool {
+        self.0.get() > MAX_PORTS
+    }
+
+    /// Returns whether `count` more ports fit. The first that do not are reported at `field`.
+    pub(super) fn add(
+        &self,
+        count: usize,
+        field: &Field<'_>,
+        errors: &RefCell<Diagnostics>,
+    ) -> bool {
+        if self.is_exceeded() {
+            return false;
+        }
+        self.0.set(self.0.get() + count);
+        if self.is_exceeded() {
+            errors
+                .borrow_mut()
+                .add(field.place(), &field.path, Problem::TooMuch(TOO_MANY));
+        }
+        !self.is_exceeded()
+    }
+}
 
 struct Port {
     target: u16,
@@ -14,14 +52,20 @@ struct Port {
     protocol: String,
 }
 
-pub(super) fn read(keys: &mut Keys<'_, '_>) -> Vec<Value> {
+pub(super) fn read(keys: &mut Keys<'_, '_>, count: &PortCount) -> Vec<Value> {
     let mut all = Vec::new();
     for field in keys.items("ports") {
+        if count.is_exceeded() {
+            break;
+        }
         if let Some(text) = field.scalar() {
             let Some(ports) = short(&text) else {
                 keys.wrong(&field, SHORT);
                 continue;
             };
+            if !count.add(ports.len(), &field, keys.errors) {
+                break;
+            }
             let ports = ports.into_iter().map(|port| {
                 let spec = json!({
                     "Protocol": port.protocol,
@@ -34,6 +78,7 @@ pub(super) fn read(keys: &mut Keys<'_, '_>) -> Vec<Value> {
             all.extend(ports);
             continue;
         }
+        count.add(1, &field, keys.errors);
         let mut port = Keys::new(field, keys.errors);
         let published = port.number::<u16>("published");
         let spec = json!({

@@ -10,7 +10,9 @@ use swarmer_core::config::field::Field;
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::stack::{Stack, StackFile};
 
+use super::budget::Budget;
 use super::keys::Keys;
+use super::ports::PortCount;
 use super::{ComposeFile, Dialect};
 
 type Texts = BTreeMap<String, String>;
@@ -21,6 +23,9 @@ const OF_EACH_NODE: [&str; 4] = ["bridge", "host", "none", "default"];
 pub(super) struct Sections<'a> {
     pub(super) file: &'a ComposeFile<'a>,
     pub(super) dialect: Dialect,
+    pub(super) ports: PortCount,
+    /// Pays for the variables that the services of a stack file take from env files.
+    pub(super) env_files: Budget,
     networks: BTreeMap<String, Network>,
     pub(super) volumes: BTreeMap<String, Volume>,
     configs: BTreeMap<String, Named>,
@@ -63,6 +68,8 @@ impl<'a> Sections<'a> {
         let mut sections = Self {
             file,
             dialect,
+            ports: PortCount::default(),
+            env_files: Budget::default(),
             networks: BTreeMap::new(),
             volumes: BTreeMap::new(),
             configs: BTreeMap::new(),

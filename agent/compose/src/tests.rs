@@ -243,8 +243,36 @@ fn sizes_are_read_as_docker_reads_them() {
 }
 
 #[test]
+fn replicas_ports_and_variables_are_limited() {
+    let large = "x".repeat(500_000);
+    let read = |keys: &str| {
+        let text = format!("services:\n  a: {{image: a, ports: [80]}}\n  b: {{image: b, {keys}}}");
+        read_with(&text, &[("A", &large)])
+    };
+    let variables = |count| {
+        let names: String = (0..count).map(|number| format!("V{number},")).collect();
+        format!("environment: [{names}]")
+    };
+    let repeated = |count| format!("user: {}", "$A".repeat(count));
+    for (most, too_many, limit) in [
+        (
+            "deploy: {replicas: 10000}",
+            "deploy: {replicas: 10001}",
+            "10000 replicas",
+        ),
+        ("ports: [1001-5095]", "ports: [1001-5096]", "4,096 ports"),
+        (&variables(10_000), &variables(10_001), "10,000 variables"),
+        (&repeated(67), &repeated(68), "32 MiB"),
+    ] {
+        assert_eq!(read(most).err(), None);
+        let error = read(too_many).err().unwrap();
+        assert!(error.contains(limit), "{error}");
+    }
+}
+
+#[test]
 fn a_changed_key_has_its_line() {
-    let text = "services:\n  web:\n    image: nginx\n    deploy:\n      replicas: 3\n";
+    let text = "services:\n  web:\r\n    image: nginx\r    'deploy':\n      replicas: 3\n";
     let compose = ComposeFile {
         name: "shop.yml",
         text,

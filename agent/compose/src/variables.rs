@@ -6,6 +6,7 @@ use std::mem;
 
 use swarmer_core::config::diagnostics::Diagnostics;
 use swarmer_core::config::error::Problem;
+use swarmer_core::config::field::Field;
 use swarmer_core::config::yaml::{Node, Value};
 use swarmer_plan::spec::stack::KeyPath;
 
@@ -22,9 +23,9 @@ pub(super) fn fill_in(
     root: &mut Node,
     variable: Lookup<'_>,
     errors: &mut Diagnostics,
-) -> Vec<KeyPath> {
+) -> BTreeSet<KeyPath> {
     merge(root);
-    let mut filled = Vec::new();
+    let mut filled = BTreeSet::new();
     let Value::Map(entries) = &mut root.value else {
         return filled;
     };
@@ -39,14 +40,16 @@ pub(super) fn fill_in(
 }
 
 /// Selects the keys of one service from the result of [`fill_in`].
-pub(super) fn of_service(filled: &[KeyPath], service: &str) -> BTreeSet<KeyPath> {
-    let keys = filled.iter().filter_map(|path| match path.as_slice() {
-        [section, name, key @ ..] if section == "services" && name == service => Some(key.to_vec()),
-        // The options of a volume become part of each service that mounts it.
-        [section, ..] if section == "volumes" => Some(vec![section.clone()]),
-        _ => None,
-    });
-    keys.collect()
+pub(super) fn of_service(filled: &BTreeSet<KeyPath>, service: &str) -> BTreeSet<KeyPath> {
+    let keys_below = |start: KeyPath| {
+        let paths = filled.range(start.clone()..);
+        paths.map_while(move |path| Some(path.strip_prefix(start.as_slice())?.to_vec()))
+    };
+    let own = keys_below(vec!["services".to_owned(), service.to_owned()]);
+    // The options of a volume become part of each service that mounts it.
+    let volumes = vec!["volumes".to_owned()];
+    let has_volumes = keys_below(volumes.clone()).next().is_some();
+    own.chain(has_volumes.then_some(volumes)).collect()
 }
 
 fn below(name: &str, keys: Vec<KeyPath>) -> impl Iterator<Item = KeyPath> {
@@ -70,12 +73,17 @@ pub(super) fn merge(node: &mut Node) {
                 Value::List(items) => items,
                 value => vec![Node { value, ..from }],
             });
+            let mut sources = sources.peekable();
+            let mut known = BTreeSet::new();
+            if sources.peek().is_some() {
+                known.extend(entries.iter().map(|(key, _)| Field::root(key).scalar()));
+            }
             for source in sources {
                 let Value::Map(more) = source.value else {
                     continue;
                 };
                 for (key, value) in more {
-                    if !entries.iter().any(|(known, _)| known.value == key.value) {
+                    if known.insert(Field::root(&key).scalar()) {
                         entries.push((key, value));
                     }
                 }

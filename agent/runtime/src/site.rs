@@ -1,13 +1,15 @@
 //! Reads site settings, with the certificate files that they name.
 
+use std::io;
 use std::path::Path;
-use std::{fs, io};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use swarmer_core::config::{ConfigErrors, Problem, Site, decode};
+
+use crate::disk::bounded::{self, DEFAULT_LIMIT};
 
 pub(crate) const BEGIN: &str = "-----BEGIN ";
 const PEM_WIDTH: usize = 64;
@@ -25,7 +27,7 @@ pub fn parse_without_files(text: &str) -> Result<Site, ConfigErrors> {
 
 /// This host's settings, which are empty if it has no file.
 pub fn of_this_host() -> Result<Site, ConfigErrors> {
-    match fs::read(Site::PATH).and_then(|bytes| Ok(decode(&bytes)?)) {
+    match bounded::read(Site::PATH, DEFAULT_LIMIT).and_then(|bytes| Ok(decode(&bytes)?)) {
         Ok(text) => parse(Path::new(Site::PATH), &text),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Site::default()),
         Err(error) => {
@@ -50,7 +52,8 @@ pub fn certificates(document: &Path, entry: &str) -> Result<Vec<String>, String>
         };
         return Err(format!("{shown} is neither PEM text nor an existing file"));
     }
-    let bytes = fs::read(&path).map_err(|error| format!("cannot read {name}: {error}"))?;
+    let bytes = bounded::read(&path, DEFAULT_LIMIT)
+        .map_err(|error| format!("cannot read {name}: {error}"))?;
     // The comments between certificates may have any encoding.
     let text = decode(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned());
     let found = if text.contains(BEGIN) {
@@ -101,7 +104,7 @@ mod tests {
         let both = vec![one.cert.pem(), two.cert.pem()];
         let key = one.signing_key.serialize_pem();
         let read = |bytes: &[u8]| {
-            fs::write(directory.path().join("ca.crt"), bytes).unwrap();
+            std::fs::write(directory.path().join("ca.crt"), bytes).unwrap();
             certificates(&document, "ca.crt")
         };
         for text in [

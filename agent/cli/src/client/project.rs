@@ -1,19 +1,17 @@
 //! The Compose project that a command works on: the options that choose it, and access to its files.
 
-use std::fs::File;
-use std::io::{self, ErrorKind, Read as _};
+use std::io::ErrorKind;
 use std::path::Path;
 
 use clap::Args;
 use swarmer_compose::{LoadedProject, Project};
 use swarmer_plan::deploys::variables::StoredVariables;
+use swarmer_runtime::disk::bounded;
 
 use super::connect::Connect;
 use super::projects;
 use crate::failure::Failure;
-
-/// The limit for Compose files and env files.
-const MAX_BYTES: u64 = 1024 * 1024;
+use crate::text_file::PROJECT_FILE_LIMIT;
 
 #[derive(Args, Clone, Default)]
 pub(crate) struct ProjectOptions {
@@ -132,12 +130,8 @@ pub(crate) fn full_name(short: &str) -> Option<String> {
 }
 
 fn read(path: &str) -> Result<Option<Vec<u8>>, String> {
-    let mut content = Vec::new();
-    let size: io::Result<usize> =
-        File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_end(&mut content));
-    match size {
-        Ok(size) if size as u64 > MAX_BYTES => Err("it is larger than 1 MiB".to_owned()),
-        Ok(_) => Ok(Some(content)),
+    match bounded::read(path, PROJECT_FILE_LIMIT) {
+        Ok(content) => Ok(Some(content)),
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
             Ok(None)
         }

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use swarmer_runtime::disk::bounded;
 use swarmer_runtime::machine::own_architecture;
 
 use self::deb::Identity;
@@ -31,8 +32,8 @@ pub(crate) struct Package {
 
 impl Package {
     fn read(path: &Path) -> Result<Self, Failure> {
-        let bytes =
-            std::fs::read(path).map_err(|error| Failure::file("read", path.display(), error))?;
+        let bytes = bounded::read(path, release::MAX_BYTES as u64)
+            .map_err(|error| Failure::file("read", path.display(), error))?;
         Self::new(
             &path.file_name().unwrap_or_default().to_string_lossy(),
             bytes.into(),

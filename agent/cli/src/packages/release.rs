@@ -8,6 +8,7 @@ use bytes::Bytes;
 use swarmer_api::digest::digest_of;
 use swarmer_core::config::decode;
 use swarmer_plan::registry::Algorithm;
+use swarmer_runtime::disk::bounded;
 use swarmer_runtime::http_client::{HttpClient, Proxies, without_password};
 use swarmer_runtime::task::Chain;
 
@@ -16,7 +17,7 @@ use crate::failure::Failure;
 use crate::terminal::output;
 
 const SUMS: &str = "SHA256SUMS";
-const MAX_BYTES: usize = 512 << 20;
+pub(super) const MAX_BYTES: usize = 512 << 20;
 const CONNECTS_WITHIN: Duration = Duration::from_secs(15);
 const DOWNLOADS_WITHIN: Duration = Duration::from_mins(15);
 
@@ -60,8 +61,8 @@ pub(super) async fn package(release: &str, architecture: &str) -> Result<Package
 async fn file(release: &str, name: &str) -> Result<Bytes, Failure> {
     if !release.starts_with("https://") && !release.starts_with("http://") {
         let path = Path::new(release).join(name);
-        let bytes =
-            std::fs::read(&path).map_err(|error| Failure::file("read", path.display(), error));
+        let bytes = bounded::read(&path, MAX_BYTES as u64)
+            .map_err(|error| Failure::file("read", path.display(), error));
         return Ok(bytes?.into());
     }
     let url = format!("{}/{name}", release.trim_end_matches('/'));

@@ -1,13 +1,20 @@
 //! Matches paths against a `.dockerignore` file. The rules are Docker's, which differ from Git's: every pattern is
 //! relative to the root of the context, and an exception can include a file below an ignored directory.
 
+use std::cell::OnceCell;
+
 use regex::Regex;
 
+const MAX_PATTERNS: usize = 5000;
+/// A longer pattern may exceed the size of a compiled regular expression.
+const ALWAYS_COMPILES: usize = 1000;
+
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("line {line}: {pattern:?} is not a valid pattern")]
-pub struct InvalidPattern {
-    pub line: usize,
-    pub pattern: String,
+pub enum DockerignoreError {
+    #[error("line {line}: {pattern:?} is not a valid pattern")]
+    Invalid { line: usize, pattern: String },
+    #[error("line {line}: the file has more than {MAX_PATTERNS} patterns, which is the limit")]
+    TooMany { line: usize },
 }
 
 #[derive(Debug)]
@@ -21,21 +28,28 @@ struct Pattern {
     is_exception: bool,
     /// The text before the first wildcard.
     prefix: String,
-    /// Matches the named paths and everything below them.
-    regex: Regex,
+    /// The text after the last wildcard, which every matching path contains.
+    suffix: String,
+    /// Matches the named paths and everything below them. `None`: the pattern has no wildcard.
+    expression: Option<String>,
+    /// Compiling is slow, and most patterns never meet a path with their prefix and suffix.
+    regex: OnceCell<Option<Regex>>,
 }
 
 impl Dockerignore {
-    pub fn parse(text: &str) -> Result<Self, InvalidPattern> {
+    pub fn parse(text: &str) -> Result<Self, DockerignoreError> {
+        let lines = (1..).zip(text.trim_start_matches('\u{feff}').lines());
+        let lines = lines.filter(|(_, text)| !text.starts_with('#') && !text.trim().is_empty());
+        if let Some((line, _)) = lines.clone().nth(MAX_PATTERNS) {
+            return Err(DockerignoreError::TooMany { line });
+        }
         let mut patterns = Vec::new();
-        for (index, line) in text.trim_start_matches('\u{feff}').lines().enumerate() {
-            if line.starts_with('#') || line.trim().is_empty() {
-                continue;
-            }
-            patterns.push(Pattern::parse(line.trim()).ok_or_else(|| InvalidPattern {
-                line: index + 1,
-                pattern: line.to_owned(),
-            })?);
+        for (line, text) in lines {
+            let invalid = || DockerignoreError::Invalid {
+                line,
+                pattern: text.to_owned(),
+            };
+            patterns.push(Pattern::parse(text.trim()).ok_or_else(invalid)?);
         }
         Ok(Self { patterns })
     }
@@ -43,10 +57,7 @@ impl Dockerignore {
     /// `path` is relative to the context. The last matching pattern decides.
     #[must_use]
     pub fn ignores(&self, path: &str) -> bool {
-        let last = self
-            .patterns
-            .iter()
-            .rfind(|pattern| pattern.regex.is_match(path));
+        let last = self.patterns.iter().rfind(|pattern| pattern.matches(path));
         last.is_some_and(|pattern| !pattern.is_exception)
     }
 
@@ -55,7 +66,7 @@ impl Dockerignore {
     pub fn ignores_all_of(&self, directory: &str) -> bool {
         let below = format!("{directory}/");
         for pattern in self.patterns.iter().rev() {
-            if !pattern.is_exception && pattern.regex.is_match(directory) {
+            if !pattern.is_exception && pattern.matches(directory) {
                 return true;
             }
             let may_match =
@@ -75,11 +86,37 @@ impl Pattern {
             Some(rest) => (true, clean(rest.trim())),
             None => (false, clean(line)),
         };
-        Some(Self {
+        let prefix = text.split(['*', '?', '[', '\\']).next()?;
+        let suffix = text.rsplit(['*', '?', ']', '\\']).next()?;
+        let expression = format!("(?s)^{}(/|$)", expression(&text)?);
+        let pattern = Self {
             is_exception,
-            prefix: text.split(['*', '?', '[', '\\']).next()?.to_owned(),
-            regex: Regex::new(&format!("(?s)^{}(/|$)", expression(&text)?)).ok()?,
-        })
+            prefix: prefix.to_owned(),
+            // `**/` also matches nothing.
+            suffix: suffix.trim_start_matches('/').to_owned(),
+            expression: (prefix != text).then_some(expression),
+            regex: OnceCell::new(),
+        };
+        let may_be_invalid = text.contains('[') || text.len() > ALWAYS_COMPILES;
+        if may_be_invalid && pattern.expression.is_some() {
+            pattern.regex()?;
+        }
+        Some(pattern)
+    }
+
+    fn regex(&self) -> Option<&Regex> {
+        let compile = || Regex::new(self.expression.as_ref()?).ok();
+        self.regex.get_or_init(compile).as_ref()
+    }
+
+    fn matches(&self, path: &str) -> bool {
+        let Some(rest) = path.strip_prefix(&self.prefix) else {
+            return false;
+        };
+        if self.expression.is_none() {
+            return rest.is_empty() || rest.starts_with('/');
+        }
+        rest.contains(&self.suffix) && self.regex().is_some_and(|regex| regex.is_match(path))
     }
 }
 
@@ -206,9 +243,18 @@ mod tests {
 
     #[test]
     fn an_invalid_pattern_is_reported_with_its_line() {
-        for pattern in ["!", "[a", "a\\"] {
+        for pattern in ["!", "[a", "a\\", "[z-a]"] {
             let error = Dockerignore::parse(&format!("a\n{pattern}")).unwrap_err();
-            assert_eq!((error.line, error.pattern.as_str()), (2, pattern));
+            let pattern = pattern.to_owned();
+            assert_eq!(error, DockerignoreError::Invalid { line: 2, pattern });
         }
+    }
+
+    #[test]
+    fn the_number_of_patterns_is_limited() {
+        let full = "# A comment does not count.\n*.log\n".repeat(MAX_PATTERNS);
+        assert!(Dockerignore::parse(&full).unwrap().ignores("a.log"));
+        let error = Dockerignore::parse(&format!("{full}a")).unwrap_err();
+        assert_eq!(error, DockerignoreError::TooMany { line: 10_001 });
     }
 }

@@ -4,14 +4,20 @@
 use swarmer_core::config::error::{ConfigErrors, Place, Problem};
 use swarmer_plan::deploys::variables::is_variable_name;
 
-use super::interpolation::{Lookup, fill};
+use super::super::budget::Budget;
+use super::interpolation::{Lookup, fill_within};
 
 pub(super) use swarmer_plan::spec::environment::Variables;
+
+/// Further warnings about one file are only counted.
+const MAX_WARNINGS: usize = 50;
 
 pub(super) struct EnvFile<'a> {
     /// The file as messages name it.
     pub(super) name: &'a str,
     pub(super) text: &'a str,
+    /// Pays for the variables that the values use.
+    pub(super) budget: &'a Budget,
 }
 
 impl EnvFile<'_> {
@@ -43,6 +49,7 @@ impl EnvFile<'_> {
         let text = self.with_line_feeds();
         let mut rest = text.trim_start();
         let mut warnings = Vec::new();
+        let mut omitted = 0;
         while !rest.is_empty() {
             let before = &text[..text.len() - rest.len()];
             let line = || 1 + before.matches('\n').count();
@@ -57,15 +64,22 @@ impl EnvFile<'_> {
             rest = after.trim_start();
             let (name, value) = match statement {
                 Statement::Comment => continue,
-                Statement::Inherited(name) => (name, outer(name)),
+                Statement::Inherited(name) => {
+                    let value = self.budget.meter(|| outer(name));
+                    self.budget.check().map_err(error)?;
+                    (name, value)
+                }
                 Statement::Literal(name, value) => (name, Some(value)),
                 Statement::Template(name, template) => {
                     let lookup = |name: &str| {
                         outer(name).or_else(|| variables.get(name).or(earlier.get(name)).cloned())
                     };
-                    let filled = fill(&template, &lookup).map_err(error)?;
+                    let filled = fill_within(self.budget, &template, &lookup).map_err(error)?;
                     // The unset name is not shown, because it may be the rest of a password.
-                    if !filled.unset.is_empty() {
+                    let has_unset = !filled.unset.is_empty();
+                    if has_unset && warnings.len() == MAX_WARNINGS {
+                        omitted += 1;
+                    } else if has_unset {
                         warnings.push(format!(
                             "{}:{}: the value of {name} uses a variable that is not set, so that part of the value is left out. For a literal dollar sign, put the value in single quotes",
                             self.name,
@@ -76,6 +90,12 @@ impl EnvFile<'_> {
                 }
             };
             variables.extend(value.map(|value| (name.to_owned(), value)));
+        }
+        if omitted > 0 {
+            warnings.push(format!(
+                "{}: {omitted} more values use a variable that is not set",
+                self.name
+            ));
         }
         Ok(warnings)
     }
@@ -100,7 +120,8 @@ pub fn read_env_file(
     shell: &dyn Fn(&str) -> Option<String>,
 ) -> Result<(Variables, Vec<String>), ConfigErrors> {
     let mut variables = Variables::new();
-    let warnings = EnvFile { name, text }.read(shell, &mut variables)?;
+    let budget = &Budget::default();
+    let warnings = EnvFile { name, text, budget }.read(shell, &mut variables)?;
     Ok((variables, warnings))
 }
 

@@ -8,7 +8,8 @@ use swarmer_plan::spec::environment::{EnvironmentTemplate, Override, Variables};
 use swarmer_plan::spec::json::{container_spec, items, string};
 use swarmer_plan::spec::stack::Stack;
 
-use super::interpolation::fill;
+use super::super::budget::Budget;
+use super::interpolation::fill_within;
 use super::selection::NAME;
 use super::tree;
 use super::variable_changes::users_of;
@@ -227,6 +228,7 @@ pub(super) fn render_each(
     values_of: impl Fn(&str) -> Variables,
 ) -> Result<BTreeSet<String>, String> {
     let mut changed = BTreeSet::new();
+    let budget = Budget::default();
     for (service, template) in &mut stack.environments {
         let stored = &values_of(service);
         let Some(spec) = stack.services.get_mut(service) else {
@@ -254,8 +256,10 @@ pub(super) fn render_each(
             .map(|(key, value)| (key.as_str(), Some(value.clone())))
             .collect();
         for (key, text) in &template.values {
-            let filled = text.as_ref().map(|text| fill(text, &variable)).transpose();
-            let filled = filled.map_err(|problem| {
+            let filled = text
+                .as_ref()
+                .map(|text| fill_within(&budget, text, &variable));
+            let filled = filled.transpose().map_err(|problem| {
                 format!("cannot fill in {key} of service {service}: {problem}")
             })?;
             all.insert(

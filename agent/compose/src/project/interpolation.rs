@@ -3,6 +3,7 @@
 
 use swarmer_core::config::error::Problem;
 
+use super::super::budget::Budget;
 use super::super::variables::name_length;
 
 pub(super) type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
@@ -25,6 +26,16 @@ pub(super) fn fill(text: &str, variable: Lookup<'_>) -> Result<Filled, Problem> 
     let mut filled = Filled::default();
     filled.append(text, variable, 0)?;
     Ok(filled)
+}
+
+/// Like [`fill`], for one of many values whose sum is limited.
+pub(super) fn fill_within(
+    budget: &Budget,
+    text: &str,
+    variable: Lookup<'_>,
+) -> Result<Filled, Problem> {
+    let filled = fill(text, &|name| budget.meter(|| variable(name)));
+    budget.check().and(filled)
 }
 
 impl Filled {

@@ -7,18 +7,17 @@ use swarmer_core::config::diagnostics::Diagnostics;
 use swarmer_core::config::error::{ConfigErrors, Problem};
 use swarmer_core::config::yaml::{Node, Value};
 
+use super::super::budget::Budget;
 use super::super::variables;
 use super::environment::VariableUses;
-use super::interpolation::{Lookup, fill};
+use super::interpolation::{Lookup, fill_within};
 use super::merging::{self, merge};
 use super::normalization::Base;
 use super::selection::{NAME, Selection};
 use super::sources::Sources;
 use super::{Project, paths, tree};
 
-const MAX_FILES: usize = 100;
 const MAX_EXTENDS: usize = 20;
-/// Finding the line of a warning parses its file again.
 const MAX_WARNINGS: usize = 50;
 
 pub(super) struct Loader<'p> {
@@ -26,6 +25,7 @@ pub(super) struct Loader<'p> {
     pub(super) selection: &'p Selection,
     pub(super) uses: RefCell<VariableUses>,
     pub(super) sources: Sources,
+    pub(super) budget: Budget,
     /// The numbers of the nodes whose values come from a variable or an env file.
     pub(super) filled: BTreeSet<u32>,
     pub(super) env_file_warnings: Vec<String>,
@@ -52,6 +52,7 @@ impl<'p> Loader<'p> {
             selection,
             uses: RefCell::new(uses),
             sources: Sources::default(),
+            budget: Budget::default(),
             filled: BTreeSet::new(),
             env_file_warnings: Vec::new(),
             variables: RefCell::default(),
@@ -88,23 +89,27 @@ impl<'p> Loader<'p> {
         merging::finish(&mut merged, &self.sources.tags);
         for (_, service) in tree::section_mut(&mut merged, "services") {
             self.complete(service, directory, variable);
+            self.budget.check().map_err(self.too_large(service))?;
         }
         Ok(merged)
     }
 
     pub(super) fn warnings(&self) -> Vec<String> {
         let unset = self.unset.iter().take(MAX_WARNINGS).map(|(name, number)| {
-            let (file, place) = self.sources.locate(*number);
-            let line = place
-                .map(|place| format!(":{}", place.line))
-                .unwrap_or_default();
-            format!("{file}{line}: the variable {name} is not set, and becomes empty")
+            let (file, line) = self.sources.line(*number).unwrap_or_default();
+            format!("{file}:{line}: the variable {name} is not set, and becomes empty")
         });
         unset.chain(self.env_file_warnings.clone()).collect()
     }
 
     pub(super) fn error(&self, node: &Node, key: &str, why: String) -> ConfigErrors {
         self.sources.error(node.number, key, Problem::Project(why))
+    }
+
+    /// Reports at `node` that the budget is spent.
+    pub(super) fn too_large(&self, node: &Node) -> impl Fn(Problem) -> ConfigErrors {
+        let number = node.number;
+        move |problem| self.sources.error(number, "", problem)
     }
 
     fn look_up(&self, name: &str, variable: Lookup<'_>) -> Option<String> {
@@ -134,7 +139,7 @@ impl<'p> Loader<'p> {
                 if node.value != Value::Null {
                     continue;
                 }
-                let value = self.look_up(name, variable);
+                let value = self.budget.meter(|| self.look_up(name, variable));
                 let uses = self.uses.get_mut();
                 if is_environment {
                     uses.add_value(
@@ -181,6 +186,7 @@ impl<'p> Loader<'p> {
             !key.starts_with("x-") && key != "version"
         });
         let mut errors = Diagnostics::default();
+        self.budget.spend_on(&root).map_err(self.too_large(&root))?;
         self.interpolate(&mut root, "", variable, &mut errors);
         if !errors.is_empty() {
             return Err(errors.locate_with(&|number| self.sources.locate(number), &[]));
@@ -198,6 +204,10 @@ impl<'p> Loader<'p> {
         variable: Lookup<'_>,
         errors: &mut Diagnostics,
     ) {
+        // The value that has spent the budget has reported that.
+        if self.budget.check().is_err() {
+            return;
+        }
         match &mut node.value {
             Value::Text(text) if text.contains('$') => {
                 let read = RefCell::new(BTreeMap::new());
@@ -206,7 +216,7 @@ impl<'p> Loader<'p> {
                     read.borrow_mut().insert(name.to_owned(), value.clone());
                     value
                 };
-                match fill(text, &look_up) {
+                match fill_within(&self.budget, text, &look_up) {
                     Ok(filled) => {
                         self.uses
                             .get_mut()
@@ -249,8 +259,6 @@ impl<'p> Loader<'p> {
             "expected the path of a Compose file".to_owned()
         } else if written.contains("://") || written.starts_with("git@") {
             "remote files are not supported. Download the file, and name its path".to_owned()
-        } else if self.sources.count() >= MAX_FILES {
-            format!("the project has more than {MAX_FILES} Compose files")
         } else if self.project.text(&path)?.is_none() {
             format!("the file {} does not exist", self.project.shown(&path))
         } else {
@@ -296,6 +304,7 @@ impl<'p> Loader<'p> {
                 &env_files,
                 &directory,
                 variable,
+                &self.budget,
                 &mut self.env_file_warnings,
             )?
         } else {
@@ -382,6 +391,9 @@ impl<'p> Loader<'p> {
             )
         };
         let mut parent = found.cloned().ok_or_else(missing)?;
+        self.budget
+            .spend_on(&parent)
+            .map_err(self.too_large(&extends))?;
         chain.push(link);
         self.extend(&mut parent, &directory, variable, files, chain)?;
         let number = service.number;

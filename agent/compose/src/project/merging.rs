@@ -1,5 +1,7 @@
 //! Merges one normalized file or service over another, by the rules of the Compose specification.
 
+use std::collections::BTreeMap;
+
 use swarmer_core::config::yaml::{Node, Tag, Tags, Value};
 
 use super::tree;
@@ -17,13 +19,11 @@ pub(super) fn merge(base: &mut Node, over: Node, path: &[&str], tags: &Tags) {
         (_, Value::Null) => {}
         (Value::List(items), Value::List(more)) => items.extend(more),
         (Value::Map(entries), Value::Map(more)) => {
+            let positions = tree::positions(entries);
             for (key, value) in more {
-                match entries
-                    .iter_mut()
-                    .find(|(known, _)| known.value == key.value)
-                {
+                let name = tree::scalar(&key).unwrap_or_default();
+                match positions.get(&name).and_then(|at| entries.get_mut(*at)) {
                     Some((_, present)) => {
-                        let name = tree::scalar(&key).unwrap_or_default();
                         merge(present, value, &[path, &[name.as_str()]].concat(), tags);
                     }
                     None => entries.push((key, value)),
@@ -79,18 +79,15 @@ fn remove_resets(node: &mut Node, tags: &Tags) {
 }
 
 fn deduplicate(key: &str, items: &mut Vec<Node>) {
-    let mut unique: Vec<(Option<String>, Node)> = Vec::new();
-    for item in items.drain(..) {
-        let identity = identity(key, &item);
-        match unique
-            .iter_mut()
-            .find(|(known, _)| known.is_some() && *known == identity)
-        {
-            Some((_, earlier)) => *earlier = item,
-            None => unique.push((identity, item)),
+    let mut positions = BTreeMap::new();
+    for item in std::mem::take(items) {
+        let at =
+            identity(key, &item).map(|identity| *positions.entry(identity).or_insert(items.len()));
+        match at.and_then(|at| items.get_mut(at)) {
+            Some(earlier) => *earlier = item,
+            None => items.push(item),
         }
     }
-    items.extend(unique.into_iter().map(|(_, item)| item));
 }
 
 /// Returns what makes an item unique in the service's list `key`, or `None` if it may be repeated.

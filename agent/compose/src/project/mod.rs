@@ -27,6 +27,7 @@ use swarmer_plan::spec::stack::KeyPath;
 use self::loader::Loader;
 use self::selection::Selection;
 use self::sources::Sources;
+use super::budget::Budget;
 use super::paths;
 
 pub use self::dotenv::{read_env_file, write_env_file};
@@ -105,12 +106,10 @@ impl Project<'_> {
         uses.find_users(&root);
         let shown = |path: &String| paths::shown(self.working_directory, path);
         let mut warnings = selection.warnings.clone();
-        for warning in loader.warnings() {
-            // `.env` is often also an `env_file`, and is then read twice.
-            if !warnings.contains(&warning) {
-                warnings.push(warning);
-            }
-        }
+        warnings.extend(loader.warnings());
+        // `.env` is often also an `env_file`, and is then read twice.
+        let mut seen = BTreeSet::new();
+        warnings.retain(|warning| seen.insert(warning.clone()));
         Ok(LoadedProject {
             name,
             files: selection.files.iter().map(shown).collect(),
@@ -138,7 +137,9 @@ impl Project<'_> {
     /// Returns the variables of the local `.env`, even if stored variables replace it.
     #[must_use]
     pub fn local_variables(&self) -> Option<BTreeMap<String, String>> {
-        self.env_variables(&[], &self.find_directory()?, self.variable, &mut Vec::new())
+        let directory = self.find_directory()?;
+        let budget = Budget::default();
+        self.env_variables(&[], &directory, self.variable, &budget, &mut Vec::new())
             .ok()
     }
 
@@ -160,12 +161,6 @@ impl LoadedProject {
         found.locate_with(&|number| self.sources.locate(number), &[])
     }
 
-    /// Returns the file and the line of a node. Each call parses that file again.
-    pub(super) fn position(&self, number: u32) -> Option<(String, usize)> {
-        let (file, place) = self.sources.locate(number);
-        Some((file, place?.line))
-    }
-
     /// Returns the file and the line of a key, or of the nearest key above it that exists.
     #[must_use]
     pub fn line(&self, path: &[&str]) -> Option<(String, usize)> {
@@ -176,7 +171,7 @@ impl LoadedProject {
                 None => break,
             }
         }
-        self.position(field.place())
+        self.sources.line(field.place())
     }
 
     /// Returns a variable from the shell, or else from the project's `.env`.

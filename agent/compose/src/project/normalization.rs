@@ -151,12 +151,11 @@ fn scalars(node: &Node) -> Option<Vec<(u32, String)>> {
 fn pairs(node: &mut Node) {
     if let Some(items) = scalars(node) {
         node.value = Value::Map(Vec::new());
-        for (number, text) in items {
-            match text.split_once('=') {
-                Some((name, value)) => tree::set(node, name, tree::text(number, value)),
-                None => tree::set(node, &text, tree::null(number)),
-            }
-        }
+        let pair = |(number, text): (u32, String)| match text.split_once('=') {
+            Some((name, value)) => (name.to_owned(), tree::text(number, value)),
+            None => (text, tree::null(number)),
+        };
+        tree::set_all(node, items.into_iter().map(pair));
     }
     if let Value::Map(entries) = &mut node.value {
         for part in entries.iter_mut().flat_map(|(key, value)| [key, value]) {
@@ -171,9 +170,10 @@ fn pairs(node: &mut Node) {
 fn names(node: &mut Node, value: fn(u32) -> Node) {
     if let Some(items) = scalars(node) {
         node.value = Value::Map(Vec::new());
-        for (number, name) in items {
-            tree::set(node, &name, value(number));
-        }
+        let pairs = items
+            .into_iter()
+            .map(|(number, name)| (name, value(number)));
+        tree::set_all(node, pairs);
     }
 }
 

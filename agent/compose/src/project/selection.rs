@@ -7,6 +7,7 @@ use swarmer_core::config::encoding::decode;
 use swarmer_core::config::error::{ConfigErrors, Problem};
 use swarmer_core::config::yaml;
 
+use super::super::budget::Budget;
 use super::dotenv::{EnvFile, Variables};
 use super::interpolation::{Lookup, fill};
 use super::{Project, paths, tree};
@@ -62,11 +63,15 @@ impl Project<'_> {
         files: &[String],
         directory: &str,
         outer: Lookup<'_>,
+        budget: &Budget,
         warnings: &mut Vec<String>,
     ) -> Result<Variables, ConfigErrors> {
         let mut texts = Vec::new();
         for path in files {
-            texts.push((self.shown(path), self.required_text(path)?));
+            let text = self.required_text(path)?;
+            let too_large = |problem| ConfigErrors::of_file(self.shown(path), None, problem);
+            budget.spend(0, text.len()).map_err(too_large)?;
+            texts.push((self.shown(path), text));
         }
         let default = paths::absolute(directory, ".env");
         // Python projects often have a virtual environment of this name.
@@ -79,7 +84,7 @@ impl Project<'_> {
         }
         let mut variables = Variables::new();
         for (name, text) in &texts {
-            warnings.extend(EnvFile { name, text }.read(outer, &mut variables)?);
+            warnings.extend(EnvFile { name, text, budget }.read(outer, &mut variables)?);
         }
         Ok(variables)
     }
@@ -148,6 +153,7 @@ impl Selection {
             .map(|path| project.absolute(path))
             .collect();
         let start = directory_of(&files);
+        let budget = Budget::default();
         let mut warnings = Vec::new();
         let mut variables = project.stored.cloned().unwrap_or_default();
         let reads_default = project.stored.is_none() && env_files.is_empty();
@@ -156,6 +162,7 @@ impl Selection {
                 &env_files,
                 &start,
                 project.variable,
+                &budget,
                 &mut warnings,
             )?);
         }
@@ -175,7 +182,7 @@ impl Selection {
         let directory = directory_of(&files);
         if directory != start && reads_default {
             let mut beside_the_file =
-                project.env_variables(&[], &directory, &variable, &mut warnings)?;
+                project.env_variables(&[], &directory, &variable, &budget, &mut warnings)?;
             beside_the_file.append(&mut variables);
             variables = beside_the_file;
         }

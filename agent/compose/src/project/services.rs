@@ -108,9 +108,12 @@ pub(super) fn read_env_files(
                 .cloned()
                 .unwrap_or(tree::null(files.number));
             let read = RefCell::new(BTreeSet::new());
+            let own_values =
+                tree::entries(&own).map(|(name, node)| (name.to_owned(), tree::scalar(node)));
+            let own_values: BTreeMap<String, Option<String>> = own_values.collect();
             let outer = |name: &str| {
                 read.borrow_mut().insert(name.to_owned());
-                variable(name).or_else(|| tree::get_text(&own, name))
+                variable(name).or_else(|| own_values.get(name)?.clone())
             };
             let mut variables = Variables::new();
             for file in tree::items(&files) {
@@ -118,7 +121,13 @@ pub(super) fn read_env_files(
                     && tree::get_text(file, "path")
                         .is_some_and(|path| loader.selection.is_default_env_file(&path));
                 let values = if is_default && loader.project.stored.is_some() {
-                    loader.selection.variables.clone()
+                    let stored = &loader.selection.variables;
+                    let bytes = stored.iter().map(|(name, value)| name.len() + value.len());
+                    loader
+                        .budget
+                        .spend(0, bytes.sum())
+                        .map_err(loader.too_large(file))?;
+                    stored.clone()
                 } else {
                     read_env_file(
                         file,
@@ -128,6 +137,10 @@ pub(super) fn read_env_files(
                         loader,
                     )?
                 };
+                loader
+                    .budget
+                    .spend(2 * values.len(), 0)
+                    .map_err(loader.too_large(file))?;
                 let names_read = read.take();
                 if !is_default {
                     loader.uses.get_mut().add_other(service.number, names_read);
@@ -147,11 +160,11 @@ pub(super) fn read_env_files(
                 .first()
                 .map_or(files.number, |file| file.number);
             loader.filled.insert(number);
-            for (name, value) in variables {
-                if tree::get(&own, &name).is_none() {
-                    tree::set(&mut own, &name, tree::text(number, value));
-                }
-            }
+            variables.retain(|name, _| !own_values.contains_key(name));
+            let added = variables
+                .into_iter()
+                .map(|(name, value)| (name, tree::text(number, value)));
+            tree::set_all(&mut own, added);
             tree::set(service, target, own);
         }
         loader
@@ -240,16 +253,21 @@ fn read_env_file(
             )));
         }
     };
+    loader
+        .budget
+        .spend(0, text.len())
+        .map_err(loader.too_large(entry))?;
     let file = EnvFile {
         name: &name,
         text: &text,
+        budget: &loader.budget,
     };
     let mut variables = Variables::new();
     match tree::get_text(entry, "format").as_deref() {
         None => loader
             .env_file_warnings
             .extend(file.read_after(earlier, outer, &mut variables)?),
-        Some("raw") => file.read_raw(outer, &mut variables),
+        Some("raw") => file.read_raw(&|name| file.budget.meter(|| outer(name)), &mut variables),
         Some(other) => return Err(error(format!("unknown format {other:?}, expected raw"))),
     }
     Ok(variables)

@@ -130,6 +130,57 @@ fn input_that_grows_without_bound_is_refused() {
     assert!(error.contains("more than 100 Compose files"), "{error}");
 }
 
+fn numbered(count: usize, line: &str) -> String {
+    (0..count)
+        .map(|number| line.replace('#', &number.to_string()))
+        .collect()
+}
+
+#[test]
+fn the_sum_of_all_that_is_repeated_is_limited() {
+    let large = format!("A={}\n", "x".repeat(500_000));
+    let repeated = format!("{large}{}", numbered(100, "B#=$A\n"));
+    let many = numbered(5000, "A#=1\n");
+    let list = format!("    dns: [{}]\n", numbered(5000, "a#,"));
+    for (first, service, env, limit) in [
+        ("", "{}", &repeated, "32 MiB"),
+        ("", "{user: $A}", &large, "32 MiB"),
+        ("", "{user: '${A:+x}'}", &large, "32 MiB"),
+        ("", "{environment: [A]}", &large, "32 MiB"),
+        ("", "{env_file: .env}", &large, "32 MiB"),
+        ("", "{env_file: .env}", &many, "500,000"),
+        (&list, "{extends: web}", &many, "500,000"),
+    ] {
+        let text = format!(
+            "{WEB}{first}{}",
+            numbered(101, &format!("  s#: {service}\n"))
+        );
+        let error = load(&[("compose.yaml", &text), (".env", env)]).unwrap_err();
+        assert!(error.contains(limit), "{service}: {error}");
+        assert_eq!(error.lines().count(), 1, "{error}");
+    }
+}
+
+#[test]
+fn many_services_can_share_an_anchor() {
+    let shared = numbered(50, "  A#: x\n");
+    let services = numbered(200, "  s#: {image: web, environment: *env}\n");
+    let text = format!("x-env: &env\n{shared}services:\n{services}");
+    let project = load(&[("compose.yaml", &text)]).unwrap().to_json();
+    assert_eq!(project["services"]["s199"]["environment"]["A49"], "x");
+    assert_eq!(crate::tests::read(&text).unwrap().services.len(), 200);
+}
+
+#[test]
+fn further_warnings_about_an_env_file_are_counted() {
+    let (_, warnings) = read_env_file(".env", &numbered(60, "A#=$B\n"), &|_| None).unwrap();
+    assert!(warnings[49].starts_with(".env:50: the value of A49"));
+    assert_eq!(
+        warnings[50..],
+        [".env: 10 more values use a variable that is not set"]
+    );
+}
+
 #[test]
 fn a_merged_key_knows_the_file_that_set_it() {
     let over = "services:\n\n  web:\n    image: other\n";

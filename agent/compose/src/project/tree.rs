@@ -1,6 +1,8 @@
 //! Reads and edits the YAML tree. A new node takes the number of the node that it is made from, so that errors
 //! still point to a line.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value as Json, json};
 use swarmer_core::config::field::Field;
 use swarmer_core::config::yaml::{Node, Value};
@@ -111,6 +113,33 @@ pub(super) fn set(node: &mut Node, name: &str, value: Node) {
         Value::Null => node.value = Value::Map(vec![entry]),
         _ => {}
     }
+}
+
+/// Like [`set`] for each pair, without searching the map each time.
+pub(super) fn set_all(node: &mut Node, pairs: impl IntoIterator<Item = (String, Node)>) {
+    let mut pairs = pairs.into_iter().peekable();
+    if node.value == Value::Null && pairs.peek().is_some() {
+        node.value = Value::Map(Vec::new());
+    }
+    let Value::Map(entries) = &mut node.value else {
+        return;
+    };
+    let mut positions = positions(entries);
+    for (name, value) in pairs {
+        let key = text(value.number, &name);
+        let at = *positions.entry(name).or_insert(entries.len());
+        match entries.get_mut(at) {
+            Some((_, present)) => *present = value,
+            None => entries.push((key, value)),
+        }
+    }
+}
+
+/// Returns the position of each key in a map's entries.
+pub(super) fn positions(entries: &[(Node, Node)]) -> BTreeMap<String, usize> {
+    let keys = entries.iter().enumerate();
+    keys.filter_map(|(at, (key, _))| Some((scalar(key)?, at)))
+        .collect()
 }
 
 pub(super) fn retain(node: &mut Node, mut keep: impl FnMut(&str, &Node) -> bool) {

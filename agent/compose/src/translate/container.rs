@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 use swarmer_core::config::field::Field;
 use swarmer_plan::spec::json::items;
 
-use super::super::container::spec;
+use super::super::container::{limit_variables, spec};
+use super::super::deploy::replicas;
 use super::super::keys::Keys;
 use super::build::Build;
 use super::context::{Context, Service, push, texts_at};
@@ -62,6 +63,7 @@ pub(super) fn read<'t>(
         spec: spec(name, image, &mut keys, context.sections, &mut unused),
         build_context: build.map(|build| build.context.clone()),
     };
+    limit_variables(&service.spec, field, context.errors);
     resources(context, &mut service, &mut keys);
     platform(context, &mut service, &mut keys);
     security_options(context, &mut service);
@@ -74,7 +76,7 @@ pub(super) fn read<'t>(
     if let Some(options) = keys.list("dns_opt") {
         service.container()["DNSConfig"]["Options"] = json!(options);
     }
-    if let Some(count) = keys.number::<u64>("scale")
+    if let Some(count) = replicas(&mut keys, "scale")
         && let Some(mode) = service.spec["Mode"].get_mut("Replicated")
     {
         mode["Replicas"] = json!(count);

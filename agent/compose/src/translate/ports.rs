@@ -1,6 +1,7 @@
 //! The key `ports`. A port is published only with the operator's consent, and never if it was bound to one address.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use serde_json::{Value, json};
@@ -180,15 +181,18 @@ pub(super) fn publish(
     let name = service.name;
     let notes = context.notes;
     let mut questions: Vec<PortQuestion> = Vec::new();
+    // An override file that binds a port to 127.0.0.1 adds an entry, and does not replace the public one.
+    let bound = ports
+        .iter()
+        .rev()
+        .filter_map(|port| Some((port.text(), port.address?)));
+    let addresses: BTreeMap<String, IpAddr> = bound.collect();
     for port in ports {
         let text = port.text();
         let target = port.target.0;
         let key = format!("{name} {text}");
         let answer = context.inputs.choices.ports.get(&key).copied();
         let user = reserved_by(context, port, uses_proxy).filter(|_| answer != Some(true));
-        // An override file that binds a port to 127.0.0.1 adds an entry, and does not replace the public one.
-        let mut entries = ports.iter().filter(|other| other.text() == text);
-        let address = entries.find_map(|other| other.address);
         if service.uses_host_network() {
             notes.add(name, "ports has no effect with network_mode host");
         } else if port.protocol == "tcp" && target == port.target.1 && routed.contains(&target) {
@@ -196,7 +200,7 @@ pub(super) fn publish(
                 name,
                 format!("port {text} is not published, because the proxy serves it"),
             );
-        } else if let Some(address) = address {
+        } else if let Some(address) = addresses.get(&text) {
             notes.warn(name, format!(
                 "port {text} is not published: it is bound to {address}, and a Swarm would open it to everyone. Services still reach {name}:{target}, and you can use `swarmer port-forward {name} {target}`"
             ));
@@ -205,6 +209,11 @@ pub(super) fn publish(
                 "port {text} is not published, because {user} uses port {number}. Route a name to the service with `--host {name}:{target}=NAME`, or publish another port"
             ));
         } else if questions.iter().all(|known| known.key != key) {
+            let count = usize::from(port.target.1 - target) + 1;
+            let published = &context.sections.ports;
+            if answer != Some(false) && !published.add(count, &service.field, context.errors) {
+                break;
+            }
             match answer {
                 Some(true) => add_to_spec(context, service, port),
                 Some(false) => notes.add(name, format!("port {text} is not published")),

@@ -6,6 +6,8 @@ use super::yaml::{self, Node, Value};
 
 /// The maximum number of errors to report. Finding the line of each error costs one more pass over the file.
 const MAX_ERRORS: usize = 20;
+/// With this many errors, further wrong values are ignored, because each is compared with all earlier errors.
+const MAX_COMPARED: usize = 1000;
 
 /// A list of problems, each with the number of its YAML node and the path of its key.
 type Found = Vec<(u32, String, Problem)>;
@@ -36,7 +38,7 @@ impl Diagnostics {
     /// Reports a wrong value, unless the field already has an error. In that case a check across several keys has seen
     /// the field's default, not the value in the file.
     pub fn wrong(&mut self, field: &Field<'_>, expected: impl Into<String>) {
-        if !self.has(&field.path) {
+        if self.errors.len() < MAX_COMPARED && !self.has(&field.path) {
             let problem = Problem::wrong(field.found(), expected);
             self.add(field.place(), &field.path, problem);
         }

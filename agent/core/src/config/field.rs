@@ -1,5 +1,7 @@
 //! A value in the file together with its key's path, for typed access and for error messages.
 
+use std::collections::BTreeSet;
+
 use super::diagnostics::Diagnostics;
 use super::error::Problem;
 use super::unknown_key::{is_showable, one_of, unknown_key};
@@ -170,6 +172,7 @@ impl<'t> Field<'t> {
             }
         };
         let mut fields: Vec<(&str, Self)> = Vec::new();
+        let mut seen = BTreeSet::new();
         for (key, node) in entries {
             let problem = match &key.value {
                 Value::Text(name) if known.is_some_and(|known| !known.contains(&&**name)) => {
@@ -178,7 +181,7 @@ impl<'t> Field<'t> {
                 }
                 Value::Text(name) => {
                     let field = self.entry(name, key, node);
-                    if fields.iter().all(|(known, _)| known != name) {
+                    if seen.insert(name) {
                         fields.push((name, field));
                     } else {
                         errors.add(key.number, field.path, Problem::Twice);

@@ -2,7 +2,8 @@
 //! `serde_yaml`.
 //!
 //! serde does not report the position of a value, but its errors have one. Each node therefore gets a number. To find a
-//! node's line, the text is parsed again, and an error is raised at the node with that number.
+//! node's line, the text is parsed again, and an error is raised at the node with that number. [`lines`] finds
+//! the lines of most strings in one pass.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -13,17 +14,44 @@ use serde::{Deserializer, Serialize};
 use super::error::{Place, Problem};
 use super::yaml_errors as syntax;
 
-/// The maximum number of nodes, far more than any real file has. Nested aliases can expand to billions of nodes.
-pub const MAX_NODES: u32 = 10_000;
-/// The maximum total length of all strings, with aliases expanded.
-const MAX_TEXT: usize = 1024 * 1024;
+/// The most that a file may contain once its aliases are expanded. Nested aliases can expand to billions of nodes.
+#[derive(Clone, Copy)]
+pub struct Limits {
+    pub nodes: u32,
+    pub too_many_nodes: &'static str,
+    /// The total length of all strings.
+    pub text: usize,
+    pub too_much_text: &'static str,
+}
+
+impl Limits {
+    /// For Compose and stack files, in which many services can share large parts.
+    pub const COMPOSE: Self = Self {
+        nodes: 500_000,
+        too_many_nodes: "more than 500,000 keys and values once its aliases, `extends` and env files are expanded",
+        text: 32 * 1024 * 1024,
+        too_much_text: "more than 32 MiB once its aliases, `extends`, env files and variables are expanded",
+    };
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            nodes: 10_000,
+            too_many_nodes: "more than 10,000 keys and values, including those that aliases repeat",
+            text: 1024 * 1024,
+            too_much_text: "more than 1 MiB once its aliases are expanded",
+        }
+    }
+}
+
 const MAX_DEPTH: u32 = 16;
 const TOO_DEEP: &str = "nested deeper than 16 levels";
 /// The maximum number of brackets that are open at once. It exceeds `MAX_DEPTH`, because brackets in quotes and
 /// comments are counted too.
 const MAX_OPEN: usize = 1_000;
 /// The maximum size of the file.
-const MAX_BYTES: usize = 256 * 1024;
+pub const MAX_BYTES: usize = 256 * 1024;
 
 /// One value, or a key.
 #[derive(Clone, Debug, PartialEq)]
@@ -72,6 +100,15 @@ pub fn read(text: &str) -> Result<Node, SyntaxError> {
     read_with(text, &mut Parser::default())
 }
 
+/// Reads a stack file, which has no tags.
+pub fn read_stack(text: &str) -> Result<Node, SyntaxError> {
+    let mut parser = Parser {
+        limits: Limits::COMPOSE,
+        ..Parser::default()
+    };
+    read_with(text, &mut parser)
+}
+
 /// Like [`read`], and also returns the numbers of the one-line strings that have no quotes.
 pub(super) fn read_with_unquoted(text: &str) -> Result<(Node, BTreeSet<u32>), SyntaxError> {
     let mut parser = Parser::default();
@@ -89,8 +126,7 @@ pub(super) fn read_with_unquoted(text: &str) -> Result<(Node, BTreeSet<u32>), Sy
 pub fn read_with_tags(text: &str, first: u32) -> Result<(Node, Tags), SyntaxError> {
     let mut parser = Parser {
         first,
-        tags: Some(Tags::new()),
-        ..Parser::default()
+        ..Parser::of_compose()
     };
     let root = read_with(text, &mut parser)?;
     Ok((root, parser.tags.unwrap_or_default()))
@@ -116,10 +152,27 @@ fn read_with(text: &str, parser: &mut Parser) -> Result<Node, SyntaxError> {
 pub fn locate(text: &str, number: u32) -> Option<Place> {
     let mut parser = Parser {
         fail_at: Some(number),
-        tags: Some(Tags::new()),
-        ..Parser::default()
+        ..Parser::of_compose()
     };
     parse(text, &mut parser).err().as_ref().and_then(place_of)
+}
+
+/// Returns the lines of a valid file's strings, by the numbers of their nodes. Strings that have escape sequences or
+/// several lines are missing.
+pub fn lines(text: &str) -> BTreeMap<u32, usize> {
+    let mut parser = Parser::of_compose();
+    if read_with(text, &mut parser).is_err() {
+        return BTreeMap::new();
+    }
+    let is_break = |(at, character): &(usize, &str)| {
+        *character == "\n" || text.as_bytes().get(at + 1) != Some(&b'\n')
+    };
+    let breaks = text.match_indices(['\r', '\n']).filter(is_break);
+    let breaks: Vec<usize> = breaks.map(|(at, _)| text.as_ptr().addr() + at).collect();
+    for start in parser.starts.values_mut() {
+        *start = 1 + breaks.partition_point(|address| address < start);
+    }
+    parser.starts
 }
 
 fn parse(text: &str, parser: &mut Parser) -> Result<Node, serde_yaml::Error> {
@@ -148,6 +201,7 @@ fn place_of(error: &serde_yaml::Error) -> Option<Place> {
 /// One pass over the file, every node in order.
 #[derive(Default)]
 struct Parser {
+    limits: Limits,
     first: u32,
     /// `None` if tags are refused.
     tags: Option<Tags>,
@@ -161,6 +215,14 @@ struct Parser {
 }
 
 impl Parser {
+    fn of_compose() -> Self {
+        Self {
+            limits: Limits::COMPOSE,
+            tags: Some(Tags::new()),
+            ..Self::default()
+        }
+    }
+
     fn too_much<E: serde::de::Error>(&mut self, what: &'static str) -> E {
         self.error = Some(Problem::TooMuch(what));
         E::custom("too much")
@@ -179,8 +241,8 @@ impl Parser {
             self.error = Some(Problem::Syntax(syntax::TWO_DOCUMENTS));
             return Err(E::custom("here"));
         }
-        if number >= MAX_NODES {
-            return Err(self.too_much("more than 10,000 values (check for nested YAML aliases)"));
+        if number >= self.limits.nodes {
+            return Err(self.too_much(self.limits.too_many_nodes));
         }
         self.next += 1;
         Ok(self.first + number)
@@ -245,8 +307,8 @@ impl<'de> Visitor<'de> for &mut Parser {
 
     fn visit_str<E: serde::de::Error>(self, value: &str) -> Result<Node, E> {
         self.text = self.text.saturating_add(value.len());
-        if self.text > MAX_TEXT {
-            return Err(self.too_much("more than 1 MiB once its aliases are expanded"));
+        if self.text > self.limits.text {
+            return Err(self.too_much(self.limits.too_much_text));
         }
         self.node(Value::Text(value.to_owned()))
     }

@@ -5,13 +5,14 @@
 //! from a variable: its image, ports, mounts, networks, its schedule, and the numbers and constraints under `deploy`.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use super::stack_changes::{Change, StackPlan, is_command, service_changes};
 use crate::spec::credentials::is_credential;
 use crate::spec::job_labels;
 pub use crate::spec::mask::HIDDEN;
 use crate::spec::mask::mask_passwords;
-use crate::spec::stack::Stack;
+use crate::spec::stack::{KeyPath, Stack};
 use crate::spec::views::SpecView;
 
 /// How a plan shows a variable without a value, and one with an empty value.
@@ -87,6 +88,13 @@ fn free_text_start(key: &[String], text: &str) -> Option<usize> {
     }
 }
 
+/// Whether `paths` has this key, one above it, or one below it.
+fn has_related(paths: &BTreeSet<KeyPath>, key: &[String]) -> bool {
+    let next = paths.range(key.to_vec()..).next();
+    next.is_some_and(|path| path.starts_with(key))
+        || (0..key.len()).any(|length| paths.contains(&key[..length]))
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Origin {
     /// The value is structural, or is harmless text from the Compose file.
@@ -101,7 +109,7 @@ enum Origin {
 struct Source<'s> {
     stack: Option<&'s Stack>,
     service: &'s str,
-    /// All of the service's values, as the plan for creating it would list them.
+    /// All of the service's values, as the plan for creating it would list them: sorted by key.
     values: Vec<Change>,
 }
 
@@ -141,11 +149,13 @@ impl<'s> Source<'s> {
             Some("sysctls") => 1,
             _ => key.len(),
         };
-        let is_above = |path: &Vec<String>| path.iter().zip(key).take(depth).all(|(a, b)| a == b);
-        let is_own = |value: &Change| value.key == key && value.to.as_deref() == Some(text);
-        if external.iter().any(is_above) {
+        let first = self.values.partition_point(|value| *value.key < *key);
+        let mut own = self.values[first..]
+            .iter()
+            .take_while(|value| value.key == key);
+        if has_related(external, key.get(..depth).unwrap_or(key)) {
             Origin::Secret
-        } else if self.values.iter().any(is_own) {
+        } else if own.any(|value| value.to.as_deref() == Some(text)) {
             Origin::Public
         } else {
             Origin::Unknown

@@ -5,6 +5,7 @@
 //! file's content, which may be secret. All calls block.
 
 mod atomic;
+pub mod bounded;
 mod directory;
 mod error;
 mod lock;

@@ -34,7 +34,7 @@ pub(crate) fn parse_config(path: &Path, text: &str) -> Result<Config, Failure> {
 }
 
 pub(crate) fn read_config(path: &Path) -> Result<Config, Failure> {
-    parse_config(path, &text_file::read(path)?)
+    parse_config(path, &text_file::read_yaml(path)?)
 }
 
 pub(crate) async fn begin(

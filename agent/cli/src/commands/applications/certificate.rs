@@ -7,6 +7,7 @@ use clap::Subcommand;
 use serde_json::{Value, json};
 use swarmer_core::config::decode;
 use swarmer_plan::proxy::{BY_HAND, is_public, is_same_ca};
+use swarmer_runtime::disk::bounded::{self, DEFAULT_LIMIT, MIB};
 use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
 use swarmer_runtime::task::clock;
 
@@ -19,6 +20,8 @@ use crate::terminal::risks::Accept;
 use crate::terminal::table::Table;
 use crate::text_file;
 
+/// The limit for Traefik's `acme.json`, which has all its certificates.
+const TRAEFIK_LIMIT: u64 = 64 * MIB;
 pub(super) const CERTIFICATES: &str = "/v1/swarmer/certificates/";
 pub(super) const PROXY: &str = "/v1/swarmer/entry";
 
@@ -78,7 +81,12 @@ pub(crate) async fn run(
         } => {
             let names = match (from, chain, key) {
                 (Some(from), _, _) => {
-                    put_all(&operator, of_traefik(&text_file::read(from)?)?, accept).await?
+                    put_all(
+                        &operator,
+                        of_traefik(&text_file::read_within(from, TRAEFIK_LIMIT)?)?,
+                        accept,
+                    )
+                    .await?
                 }
                 (_, Some(chain), key) => {
                     let chain = read_pem(chain, "x509")?;
@@ -175,7 +183,8 @@ pub(super) fn replaced_by<'c>(ca: &str, proxy: &Value, in_service: &'c [Value]) 
 /// Reads a PEM file. `tool` is the command of `openssl` that converts the expected content from DER.
 fn read_pem(path: &Path, tool: &str) -> Result<String, Failure> {
     let name = path.display();
-    let bytes = std::fs::read(path).map_err(|error| Failure::file("read", &name, error))?;
+    let bytes =
+        bounded::read(path, DEFAULT_LIMIT).map_err(|error| Failure::file("read", &name, error))?;
     if let Some(command) = conversion(&bytes, tool) {
         return Err(Failure::new(
             format!("{name} is a binary file (DER or PFX), but an upload must be in PEM"),

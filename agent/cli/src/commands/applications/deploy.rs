@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use swarmer_compose::{ComposeFile, name_in_compose_file};
 use swarmer_plan::deploys::project::Command;
 use swarmer_plan::spec::stack::Stack;
+use swarmer_runtime::disk::bounded;
 
 use super::volume::pins;
 use super::{deploy_pins, up};
@@ -77,7 +78,7 @@ async fn deploy(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fail
         show_values: arguments.show_values,
         is_brief: false,
     };
-    let text = text_file::read(&arguments.file)?;
+    let text = text_file::read_yaml(&arguments.file)?;
     let name = match (&arguments.name, name_in_compose_file(&text)) {
         (Some(name), _) => name.clone(),
         (None, Some(name)) => valid(&name, &arguments.file)?,
@@ -202,8 +203,15 @@ fn read(file: &Path, text: &str, name: &str) -> Result<(Value, Stack), Failure> 
             .insert(name.to_owned(), value.clone());
         Some(value)
     };
+    let too_large = RefCell::new(None);
     let content = |path: &str| {
-        let content = std::fs::read(directory.join(path)).ok()?;
+        let content = match bounded::read(directory.join(path), text_file::PROJECT_FILE_LIMIT) {
+            Err(error) if error.kind() == std::io::ErrorKind::FileTooLarge => {
+                too_large.replace(Some(Failure::file("read", path, error)));
+                return None;
+            }
+            content => content.ok()?,
+        };
         files
             .borrow_mut()
             .insert(path.to_owned(), STANDARD.encode(&content));
@@ -219,7 +227,9 @@ fn read(file: &Path, text: &str, name: &str) -> Result<(Value, Stack), Failure> 
         variable: &variable,
         file: &content,
     };
-    let stack = compose.read().map_err(Failure::Config)?;
+    let stack = compose
+        .read()
+        .map_err(|errors| too_large.take().unwrap_or(Failure::Config(errors)))?;
     let body = json!({
         "compose": text,
         "name": label,

@@ -49,5 +49,6 @@ pub(crate) fn pinned_volumes(stack: &Stack) -> Vec<String> {
 pub(crate) fn save(file: &Path, text: &str) -> io::Result<()> {
     let file = fs::canonicalize(file)?;
     let mode = fs::metadata(&file)?.permissions().mode();
-    disk::replace_user_file(&file, &encode_like(&fs::read(&file)?, text), mode)
+    let present = disk::bounded::read(&file, disk::bounded::DEFAULT_LIMIT)?;
+    disk::replace_user_file(&file, &encode_like(&present, text), mode)
 }

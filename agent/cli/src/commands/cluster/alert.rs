@@ -168,8 +168,7 @@ fn target_path(route: &str, name: &str) -> Result<String, Failure> {
 fn read_url(argument: &str) -> Result<String, Failure> {
     let url = match argument {
         "-" if consent::has_terminal() => consent::secret("URL: ")?.expose().to_owned(),
-        "-" => std::io::read_to_string(std::io::stdin())
-            .map_err(|error| Failure::file("read", "standard input", error))?,
+        "-" => crate::text_file::input("-")?,
         url => url.to_owned(),
     };
     Ok(url.trim().to_owned())

@@ -66,7 +66,7 @@ pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fa
 
 pub(crate) fn read(file: &Path) -> Result<Servers, Failure> {
     let path = file.display().to_string();
-    let text = text_file::read(file)?;
+    let text = text_file::read_yaml(file)?;
     let load = |entry: &str| site::certificates(file, entry);
     Servers::parse(&path, &text, &load).map_err(Failure::Config)
 }

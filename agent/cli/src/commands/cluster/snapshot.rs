@@ -1,7 +1,7 @@
 //! `swarmer snapshot`. A saved file is read back and checked before it gets its name.
 
 use std::fs;
-use std::io::Write as _;
+use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,6 +10,7 @@ use clap::Subcommand;
 use serde_json::json;
 use swarmer_api::archive::{self, Meta};
 use swarmer_core::model::Saved;
+use swarmer_runtime::disk::bounded::{self, MIB};
 use swarmer_runtime::http_client::Request;
 
 use crate::client::connect::{self, Connect};
@@ -147,7 +148,21 @@ async fn restore(file: &Path, yes: &Yes, connect: &Connect<'_>) -> Result<(), Fa
 }
 
 fn read(file: &Path) -> Result<Vec<u8>, Failure> {
-    fs::read(file).map_err(|error| Failure::file("read", file.display(), error))
+    read_if_gzip(file).map_err(|error| Failure::file("read", file.display(), error))
+}
+
+/// The limit exceeds the memory of many machines. So of any other file only the start is read, which [`check`] refuses.
+fn read_if_gzip(path: &Path) -> io::Result<Vec<u8>> {
+    const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+    const GZIP_HEADER: u64 = 10;
+    const LIMIT: u64 = 4096 * MIB;
+    let file = fs::File::open(path)?;
+    let mut start = Vec::new();
+    (&file).take(GZIP_HEADER).read_to_end(&mut start)?;
+    if !start.starts_with(&GZIP_MAGIC) {
+        return Ok(start);
+    }
+    bounded::read_rest(&file, start, LIMIT)
 }
 
 /// Only the owner may read the file, because values may be secrets.

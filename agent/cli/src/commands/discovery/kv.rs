@@ -16,6 +16,12 @@ use crate::failure::Failure;
 use crate::terminal::consent;
 use crate::terminal::output;
 use crate::text_file;
+
+const VALUE_LIMIT: u64 = KvEntry::VALUE_LIMIT as u64;
+/// Enough for an export of a store that is full by its default limits.
+const IMPORT_LIMIT: u64 = 512 * MIB;
+use swarmer_core::model::KvEntry;
+use swarmer_runtime::disk::bounded::MIB;
 use swarmer_runtime::http_client::{AgentClient, Answer, Request, escape_path};
 
 /// Keys and values.
@@ -173,7 +179,7 @@ impl Put {
         let mut body = match self.value {
             // Nobody types there: in Consul the value is empty.
             None if self.as_consul && std::io::stdin().is_terminal() => Vec::new(),
-            value => input(value.as_deref().unwrap_or("-"))?,
+            value => input(value.as_deref().unwrap_or("-"), self.base64)?,
         };
         if self.base64 {
             let wrong = |error| Failure::new(format!("the value is not valid base64: {error}"), "");
@@ -243,7 +249,7 @@ fn exported(input: &str) -> Result<String, Failure> {
     let named = input
         .strip_prefix('@')
         .filter(|_| !Path::new(input).exists());
-    text_file::input(named.unwrap_or(input))
+    text_file::input_within(named.unwrap_or(input), IMPORT_LIMIT)
 }
 
 async fn list(
@@ -305,10 +311,16 @@ fn done(what: &str, key: &str, json: bool) -> Result<(), Failure> {
     output::json_or_line(json, &json!({what: key}), &format!("{what} {key}"))
 }
 
-fn input(value: &str) -> Result<Vec<u8>, Failure> {
+fn input(value: &str, is_base64: bool) -> Result<Vec<u8>, Failure> {
+    // The agent checks the size of the decoded value.
+    let limit = if is_base64 {
+        2 * VALUE_LIMIT
+    } else {
+        VALUE_LIMIT
+    };
     match value.strip_prefix('@') {
-        Some(file) => text_file::bytes(file),
-        None if value == "-" => text_file::bytes("-"),
+        Some(file) => text_file::bytes(file, limit),
+        None if value == "-" => text_file::bytes("-", limit),
         None => Ok(value.as_bytes().to_vec()),
     }
 }

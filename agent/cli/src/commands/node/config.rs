@@ -62,7 +62,7 @@ pub(crate) fn run(command: &ConfigCommand, connect: &Connect<'_>) -> Result<(), 
 
 fn check(file: &Path, connect: &Connect<'_>) -> Result<(), Failure> {
     let path = file.display().to_string();
-    let text = text_file::read(file)?;
+    let text = text_file::read_yaml(file)?;
     // An empty document, or one with only a mistyped key, is recognized by its name.
     let is_named = file.file_stem().is_some_and(|name| name == "site");
     if is_named && Config::parse(&path, &text).is_err() || Site::is_document(&text) {

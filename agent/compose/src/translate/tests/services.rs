@@ -385,3 +385,16 @@ fn a_rollback_does_not_publish_a_port_that_was_declined_since() {
     assert_eq!(Vec::from_iter(ports), [r#"8443 "tcp""#, r#"8080 "udp""#]);
     assert!(earlier.stack.notes[0].contains("stays unpublished"));
 }
+
+#[test]
+fn replicas_and_ports_that_can_be_published_are_limited() {
+    for (keys, limit) in [
+        ("scale: 10001", "10000 replicas"),
+        ("ports: ['1001-5097:1001-5097']", "4,096 ports"),
+    ] {
+        let error = Case::web(keys).translate().unwrap_err();
+        assert!(error.contains(limit), "{error}");
+    }
+    let local = Case::web("ports: ['127.0.0.1:1001-5097:1001-5097']").done();
+    assert!(local.ports.is_empty());
+}

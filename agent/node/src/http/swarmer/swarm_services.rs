@@ -2,6 +2,7 @@
 
 use serde_json::json;
 use swarmer_cluster::upgrade;
+use swarmer_compose::MAX_REPLICAS;
 use swarmer_compose::builds::platform;
 use swarmer_core::model::{NewEvent, Requester, Subject};
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint, restricted};
@@ -107,8 +108,11 @@ fn new(name: String, request: &Request) -> Result<NewService, Problem> {
 
 fn replicas(request: &Request) -> Result<Option<i64>, Problem> {
     let replicas = request.query.some("replicas").map(parse_uint).transpose()?;
-    let replicas = replicas.map(i64::try_from).transpose();
-    replicas.map_err(|_| Problem::bad("the number of replicas is too large"))
+    if replicas > Some(MAX_REPLICAS) {
+        let why = format!("the number of replicas is too large: the limit is {MAX_REPLICAS}");
+        return Err(Problem::Bad(why));
+    }
+    Ok(replicas.map(u64::cast_signed))
 }
 
 /// Reports the risks of an [`update`], and changes nothing.

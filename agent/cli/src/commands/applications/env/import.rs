@@ -22,10 +22,7 @@ pub(super) async fn run(
     yes: bool,
 ) -> Result<(), Failure> {
     connect.require_operator("changing variables")?;
-    let text = text_file::input(file)?;
-    if text.len() > 1024 * 1024 {
-        return Err(Failure::new(format!("{file} is larger than 1 MiB"), ""));
-    }
+    let text = text_file::input_within(file, text_file::PROJECT_FILE_LIMIT)?;
     let set = parse(file, &text)?;
     if set.is_empty() {
         return Err(Failure::new(format!("{file} has no variables"), ""));

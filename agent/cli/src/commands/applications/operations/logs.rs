@@ -204,7 +204,7 @@ async fn open(
     Ok((stream, first))
 }
 
-/// Merges the existing logs. Without `--tail`, only one line of each task is kept in memory.
+/// Merges the existing logs. Memory holds one line of each task, and at most twice the lines that `--tail` shows.
 async fn print_history(
     services: &Services,
     sources: &[Source],
@@ -236,6 +236,7 @@ async fn print_history(
     }
     let mut cursors = Cursors::new();
     let mut held = Vec::new();
+    let mut kept = 0;
     while let Some(Reverse((time, number))) = oldest.pop() {
         let (source, Some((mut stream, line))) = (&sources[number], streams.remove(&number)) else {
             continue;
@@ -243,7 +244,14 @@ async fn print_history(
         let cursor = cursors.entry(source.task.id.clone()).or_default();
         *cursor = time.max(*cursor);
         match tail {
-            Some(_) => held.push((source, line)),
+            Some(count) => {
+                held.push((source, line));
+                // With `--until`, the engines send all lines. Trimming at twice the size keeps the work linear.
+                if held.len() > 2 * kept {
+                    keep_tails(&mut held, count, |(source, _)| source.replica.as_str());
+                    kept = held.len();
+                }
+            }
             None => printer.print(source, &line)?,
         }
         match stream.next().await {
@@ -269,7 +277,7 @@ async fn print_history(
         }
     }
     keep_tails(&mut held, tail.unwrap_or(0), |(source, _)| {
-        source.replica.clone()
+        source.replica.as_str()
     });
     held.iter()
         .try_for_each(|(source, line)| printer.print(source, line))?;

@@ -7,6 +7,7 @@ mod archive;
 mod builder;
 mod context;
 mod docker_cli;
+mod listings;
 mod registry;
 
 use std::collections::BTreeMap;
@@ -26,6 +27,7 @@ use swarmer_runtime::http_client::Request;
 use self::builder::Builder;
 use self::context::Context;
 use self::docker_cli::DockerCli;
+use self::listings::Listings;
 use self::registry::Registry;
 use super::session::Session;
 use crate::client::connect::{self, Connect};
@@ -112,11 +114,13 @@ pub(super) async fn images(
     };
     // All contexts are read first, so that a mistake in the last one does not wait for the other builds.
     let mut contexts = Vec::new();
+    let mut listings = Listings::default();
     for build in &translation.builds {
-        let context = builds.context(build).await?;
+        let context = builds.context(build, &mut listings).await?;
         refuse_built_bases(build, &context, &translation.builds)?;
         contexts.push(context);
     }
+    drop(listings);
     let mut images = Vec::new();
     for (build, context) in translation.builds.iter().zip(&contexts) {
         images.push(Box::pin(builds.image(build, context, dry_run)).await?);
@@ -177,12 +181,16 @@ impl Builds<'_> {
         named.unwrap_or_else(|| platform::most_common(&self.nodes, &specs.collect::<Vec<_>>()))
     }
 
-    async fn context(&self, build: &Build) -> Result<Context, Failure> {
+    async fn context(&self, build: &Build, listings: &mut Listings) -> Result<Context, Failure> {
         progress::set(&format!("Reading the build context of {}", build.name));
         let platform = self.platform(build);
         let build = build.clone();
         let data = self.data.clone();
-        blocking(move || Context::read(&build, &platform, &data)).await
+        let mut lent = std::mem::take(listings);
+        let read = move || Ok((Context::read(&build, &platform, &data, &mut lent)?, lent));
+        let (context, returned) = blocking(read).await?;
+        *listings = returned;
+        Ok(context)
     }
 
     async fn image(
@@ -302,7 +310,8 @@ impl Builds<'_> {
             }
         };
         // The tag must not name an image with other content than was hashed, or a later `up` would reuse that image.
-        let tag = if self.context(build).await?.tag == context.tag {
+        let current = self.context(build, &mut Listings::default()).await?;
+        let tag = if current.tag == context.tag {
             context.tag.clone()
         } else {
             format!("{}{CHANGED_SUFFIX}", context.tag)

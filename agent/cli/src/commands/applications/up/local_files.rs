@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 
 use swarmer_compose::{LocalEntry, LocalFiles};
+use swarmer_runtime::disk::bounded::{self, DEFAULT_LIMIT};
 
 pub(super) struct Disk;
 
@@ -37,7 +38,7 @@ impl LocalFiles for Disk {
     }
 
     fn read(&self, path: &str) -> Result<Vec<u8>, String> {
-        fs::read(path).map_err(|error| error.to_string())
+        bounded::read(path, DEFAULT_LIMIT).map_err(|error| error.to_string())
     }
 
     fn mode_and_owner(&self, path: &str) -> Option<(u32, u32)> {

@@ -1,12 +1,13 @@
 //! Reads a build context from the local disk, and hashes it.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::ffi::OsStr;
+use std::fs;
 use std::io::{self, Read};
-use std::ops::Bound::{Excluded, Unbounded};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use ring::digest::{self, SHA256};
 use swarmer_compose::Build;
@@ -15,7 +16,9 @@ use swarmer_compose::builds::dockerignore::{self, Dockerignore};
 use swarmer_compose::builds::identity::{is_remote, settings};
 use swarmer_core::model::size;
 use swarmer_plan::registry::{Algorithm, BUILD_TAG_LENGTH, Digest};
+use swarmer_runtime::disk::bounded;
 
+use super::listings::{Entry, Listings};
 use crate::failure::Failure;
 
 /// Every `swarmer up` reads the whole context, so a larger one is refused before any file is opened.
@@ -37,7 +40,12 @@ pub(super) struct Context {
 
 impl Context {
     /// `data` lists the directories that become volumes.
-    pub(super) fn read(build: &Build, platform: &str, data: &[PathBuf]) -> Result<Self, Failure> {
+    pub(super) fn read(
+        build: &Build,
+        platform: &str,
+        data: &[PathBuf],
+        listings: &mut Listings,
+    ) -> Result<Self, Failure> {
         let mut hash = digest::Context::new(&SHA256);
         add(&mut hash, settings(build, platform).as_bytes());
         let mut context = Self {
@@ -47,16 +55,16 @@ impl Context {
             notes: Vec::new(),
         };
         if !is_remote(&build.context) {
-            context.read_local(build, data, &mut hash)?;
+            context.read_local(build, data, listings, &mut hash)?;
         }
         for path in build.additional_contexts.values() {
             if !is_remote(path) {
                 let root = directory(build, path)?;
                 let patterns = read_patterns(&[root.join(".dockerignore")])?;
-                let files = list(&root, &patterns)?;
-                hash_files(&root, &files, &mut hash);
+                let files = list(&root, &patterns, listings)?;
+                hash_files(&files, &mut hash);
                 for name in inside(data, &root) {
-                    context.notes.extend(files.contains_key(Path::new(&name)).then(|| format!(
+                    context.notes.extend(position(&files, &name).is_some().then(|| format!(
                         "the additional context {path} includes the data directory {name}, so its files can end up in the image. Add it to that context's .dockerignore."
                     )));
                 }
@@ -79,6 +87,7 @@ impl Context {
         &mut self,
         build: &Build,
         data: &[PathBuf],
+        listings: &mut Listings,
         hash: &mut digest::Context,
     ) -> Result<(), Failure> {
         let root = directory(build, &build.context)?;
@@ -98,23 +107,23 @@ impl Context {
         let file = Dockerfile::parse(&text, &build.args);
         let unhashed = self.leave_out(data, &root, &file);
         self.dockerfile = Some(text);
-        let mut files = list(&root, &self.dockerignore)?;
+        let mut files = list(&root, &self.dockerignore, listings)?;
         for path in unhashed.iter().flat_map(|path| path.ancestors()) {
-            if files
-                .range::<Path, _>((Excluded(path), Unbounded))
-                .next()
-                .is_none_or(|(next, _)| !next.starts_with(path))
+            if let Some(at) = position(&files, path)
+                && files
+                    .get(at + 1)
+                    .is_none_or(|(next, _)| !next.starts_with(path))
             {
-                files.remove(path);
+                files.remove(at);
             }
         }
-        if files.contains_key(Path::new(".env")) && file.copies_everything() {
+        if position(&files, ".env").is_some() && file.copies_everything() {
             self.notes.push("the Dockerfile copies .env with the whole context, and every node can read the image. If that file has secrets, add it to .dockerignore.".into());
         }
-        if files.contains_key(Path::new(".git/HEAD")) {
+        if position(&files, ".git/HEAD").is_some() {
             self.notes.push("the build context includes .git, so Git commands cause new builds. Add .git to .dockerignore.".into());
         }
-        hash_files(&root, &files, hash);
+        hash_files(&files, hash);
         Ok(())
     }
 
@@ -215,10 +224,8 @@ fn read_text(path: &Path) -> Result<Option<String>, Failure> {
     let bytes = fs::metadata(path).and_then(|found| {
         if !found.is_file() {
             Err(io::Error::other("it is not a regular file"))
-        } else if found.len() > MAX_TEXT {
-            Err(io::Error::other("the file is larger than 4 MiB"))
         } else {
-            fs::read(path)
+            bounded::read(path, MAX_TEXT)
         }
     });
     match bytes {
@@ -228,35 +235,40 @@ fn read_text(path: &Path) -> Result<Option<String>, Failure> {
     }
 }
 
-type Files = BTreeMap<PathBuf, fs::Metadata>;
+/// Sorted by their paths in the context.
+type Files = Vec<(PathBuf, Arc<Entry>)>;
+
+fn position(files: &Files, path: impl AsRef<Path>) -> Option<usize> {
+    files
+        .binary_search_by(|(known, _)| known.as_path().cmp(path.as_ref()))
+        .ok()
+}
 
 /// Lists the files, directories and links that are not ignored, by relative path.
 ///
 /// What cannot be read is no error here: BuildKit reports it if the Dockerfile needs it.
-fn list(root: &Path, patterns: &str) -> Result<Files, Failure> {
+fn list(root: &Path, patterns: &str, listings: &mut Listings) -> Result<Files, Failure> {
     let rules = parse(patterns, root)?;
     let mut files = Files::new();
     let mut bytes = 0_u64;
-    let mut pending = vec![PathBuf::new()];
-    while let Some(directory) = pending.pop() {
-        let entries = fs::read_dir(root.join(&directory)).into_iter().flatten();
-        for entry in entries.flatten() {
-            let path = directory.join(entry.file_name());
-            let name = path.to_string_lossy();
-            if entry.file_type().is_ok_and(|it| it.is_dir()) && !rules.ignores_all_of(&name) {
-                pending.push(path.clone());
-            }
-            if rules.ignores(&name) {
-                continue;
-            }
-            let Ok(metadata) = entry.metadata() else {
-                continue;
-            };
-            bytes = bytes.saturating_add(metadata.len());
-            files.insert(path, metadata);
-            if files.len() > MAX_FILES || bytes > MAX_BYTES {
-                return Err(too_large(root, &files));
-            }
+    let start = root.join("").as_os_str().len();
+    let mut pending = Vec::from_iter(listings.of(root).iter().rev().cloned());
+    while let Some(entry) = pending.pop() {
+        let path = OsStr::from_bytes(&entry.path.as_os_str().as_bytes()[start..]);
+        let name = path.to_string_lossy();
+        if entry.is_directory && !rules.ignores_all_of(&name) {
+            pending.extend(listings.of(&entry.path).iter().rev().cloned());
+        }
+        if rules.ignores(&name) {
+            continue;
+        }
+        let Some(metadata) = entry.metadata() else {
+            continue;
+        };
+        bytes = bytes.saturating_add(metadata.len());
+        files.push((path.into(), Arc::clone(&entry)));
+        if files.len() > MAX_FILES || bytes > MAX_BYTES {
+            return Err(too_large(root, &files));
         }
     }
     Ok(files)
@@ -265,9 +277,10 @@ fn list(root: &Path, patterns: &str) -> Result<Files, Failure> {
 fn too_large(root: &Path, files: &Files) -> Failure {
     let has_too_many = files.len() > MAX_FILES;
     let mut shares = BTreeMap::<_, u64>::new();
-    for (path, metadata) in files {
+    for (path, entry) in files {
+        let bytes = entry.metadata().map_or(0, fs::Metadata::len);
         let share = shares.entry(path.iter().next()).or_default();
-        *share = share.saturating_add(if has_too_many { 1 } else { metadata.len() });
+        *share = share.saturating_add(if has_too_many { 1 } else { bytes });
     }
     let largest = shares.into_iter().max_by_key(|(_, share)| *share);
     let largest = largest.and_then(|(name, _)| name).unwrap_or_default();
@@ -287,21 +300,22 @@ fn too_large(root: &Path, files: &Files) -> Failure {
 }
 
 /// Hashes names, types, permissions, link targets and contents. Times and owners do not count.
-fn hash_files(root: &Path, files: &Files, hash: &mut digest::Context) {
+fn hash_files(files: &Files, hash: &mut digest::Context) {
     add(hash, &(files.len() as u64).to_be_bytes());
-    for (path, metadata) in files {
+    for (path, entry) in files {
+        let Some(metadata) = entry.metadata() else {
+            continue;
+        };
         add(hash, path.as_os_str().as_bytes());
-        let path = root.join(path);
         if metadata.is_symlink() {
             add(hash, b"link");
-            let target = fs::read_link(path).unwrap_or_default();
+            let target = fs::read_link(&entry.path).unwrap_or_default();
             add(hash, target.as_os_str().as_bytes());
             continue;
         }
         add(hash, &metadata.permissions().mode().to_be_bytes());
         if metadata.is_file() {
-            let content = File::open(path).and_then(sha256);
-            add(hash, content.as_ref().map_or("", Digest::hex).as_bytes());
+            add(hash, entry.digest().map_or("", Digest::hex).as_bytes());
         }
     }
 }
@@ -350,7 +364,37 @@ mod tests {
             &build,
             "linux/amd64",
             &["data", "var/db"].map(|name| root.join(name)),
+            &mut Listings::default(),
         )
+    }
+
+    #[test]
+    fn builds_share_what_was_read_but_not_their_ignore_files() {
+        let root = tempfile::tempdir().unwrap();
+        let write = |name, text| fs::write(root.path().join(name), text).unwrap();
+        fs::create_dir(root.path().join("a")).unwrap();
+        for name in ["one", "two", "a/b", "a.b"] {
+            write(name, "COPY . /");
+        }
+        write("two.dockerignore", "a");
+        let tag = |dockerfile: &str, listings: &mut Listings| {
+            let build = Build {
+                context: root.path().display().to_string(),
+                dockerfile: Some(dockerfile.into()),
+                ..Build::default()
+            };
+            Context::read(&build, "", &[], listings).unwrap().tag
+        };
+        let shared = &mut Listings::default();
+        let one = tag("one", shared);
+        assert_ne!(tag("two", shared), one);
+        assert_eq!(tag("two", shared), tag("two", &mut Listings::default()));
+        write("a/b", "changed");
+        assert_eq!(tag("one", shared), one);
+        assert_ne!(tag("one", &mut Listings::default()), one);
+        // Tags depend on this order, in which `a/b` comes before `a.b`.
+        let files = list(root.path(), "", shared).unwrap();
+        assert!(files.is_sorted_by_key(|(path, _)| path.clone()));
     }
 
     #[test]
