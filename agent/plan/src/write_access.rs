@@ -25,7 +25,7 @@ pub fn check(state: &State, node: NodeId, requester: Requester, op: &Op) -> Resu
     }
     let member = state.member(node).ok_or(Denial::UnknownNode)?;
     // U2: an outdated server would drop the fields of a record that it does not know.
-    if matches!(op, Op::InternalPut { .. })
+    if matches!(op, Op::InternalPut { .. } | Op::InternalBatch(_))
         && let Err(older) = versions::check_members([&**member].into_iter())
     {
         return refused(older.to_string());

@@ -106,6 +106,7 @@ impl fmt::Display for Command {
             Op::RestorePart { .. } => "restore part",
             Op::RestoreFinish { .. } => "restore finish",
             Op::RestoreDiscard { .. } => "restore discard",
+            Op::InternalBatch(_) => "internal batch",
             Op::Tick => "tick",
         })
     }
@@ -195,6 +196,28 @@ pub enum Op {
     RestoreDiscard {
         index: u64,
     },
+    /// Changes several internal entries. Replies `false`, and changes none, unless each has its expected index.
+    InternalBatch(Vec<InternalChange>),
+}
+
+/// A check-and-set write of an internal entry.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InternalChange {
+    pub key: String,
+    /// `None` removes the entry.
+    pub value: Option<Bytes>,
+    /// The index that the entry must have (0: absent).
+    pub expect: u64,
+}
+
+impl From<InternalChange> for Op {
+    fn from(change: InternalChange) -> Self {
+        Self::InternalPut {
+            key: change.key,
+            value: change.value,
+            expect: Some(change.expect),
+        }
+    }
 }
 
 impl Op {

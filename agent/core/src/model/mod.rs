@@ -42,7 +42,8 @@ pub use cluster_status::{
     is_alive,
 };
 pub use command::{
-    Command, Genesis, KvOp, LeaseEvent, Op, Operator, Refusal, Reply, RequestId, Requester, Saved,
+    Command, Genesis, InternalChange, KvOp, LeaseEvent, Op, Operator, Refusal, Reply, RequestId,
+    Requester, Saved,
 };
 pub use event::{Author, Change, Event, EventSummary, NewEvent, RemovalReason, Subject};
 pub use fact::Fact;

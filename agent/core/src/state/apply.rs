@@ -83,6 +83,7 @@ impl State {
             Op::InternalPut { key, value, expect } => {
                 self.internal.put(key, value.clone(), *expect, changes)
             }
+            Op::InternalBatch(batch) => self.internal.put_all(batch, changes),
             Op::SetExpect(expect) => self.set_expect(*expect, changes),
             Op::Restore(saved) => {
                 self.restore(&saved.entries, &saved.registrations, changes);

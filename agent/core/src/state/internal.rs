@@ -10,7 +10,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::changes::Changes;
-use crate::model::{Reply, Topic};
+use crate::model::{InternalChange, Reply, Topic};
 
 /// The prefix of the audit log. It is written often, and no loop acts on it, so it wakes no watcher.
 const AUDIT_LOG: &str = "audit/";
@@ -56,6 +56,21 @@ impl Internal {
             if !key.starts_with(AUDIT_LOG) {
                 changes.touch(Topic::Internal);
             }
+        }
+        Reply::Bool(true)
+    }
+
+    /// Applies all changes, or none if an entry does not have its expected index.
+    pub(super) fn put_all(&mut self, batch: &[InternalChange], changes: &mut Changes) -> Reply {
+        let index = |key: &str| self.get(key).map_or(0, |(_, index)| index);
+        if batch
+            .iter()
+            .any(|change| index(&change.key) != change.expect)
+        {
+            return Reply::Bool(false);
+        }
+        for change in batch {
+            self.put(&change.key, change.value.clone(), None, changes);
         }
         Reply::Bool(true)
     }

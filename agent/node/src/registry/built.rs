@@ -95,12 +95,8 @@ impl Images {
         let used: Vec<ImageName> = used.iter().filter_map(|it| ImageName::parse(it)).collect();
         for (name, mut repository) in self.index.repositories_below(stack) {
             repository.set_built(Some(0));
-            self.delete_all(
-                &name,
-                &repository,
-                expired_builds(&name, &repository, &used, 1),
-            )
-            .await?;
+            let gone = expired_builds(&name, &repository, &used, 1);
+            self.index.delete_all(&name, gone, state.index()).await?;
         }
         Ok(self.index.repositories_below(stack).into_keys().collect())
     }
@@ -195,6 +191,7 @@ impl ExpiryLoop {
         for name in self.images.index.repositories().into_keys() {
             // An operator's retention rule replaces the default.
             let has_rule = rules.iter().any(|rule| rule.is_about(&name));
+            let listed = self.images.index.position();
             // It is read again, because an earlier deletion may have waited while `swarmer up` chose an image.
             let Some(repository) = self.images.index.repository(&name).filter(|_| !has_rule) else {
                 continue;
@@ -206,11 +203,8 @@ impl ExpiryLoop {
             let times: Vec<u64> = deploys.map(|deploy| deploy.begun / 1000).collect();
             let before = expiry_time(&times, self.grace.as_secs(), now);
             let gone = expired_builds(&name, &repository, &used, before);
-            let images = self
-                .images
-                .delete_all(&name, &repository, gone)
-                .await?
-                .len();
+            let removed = self.images.index.delete_all(&name, gone, listed).await?;
+            let images = removed.len();
             if images > 0 {
                 tracing::info!(
                     repository = name,

@@ -10,6 +10,7 @@ use serde_json::Value;
 use swarmer_core::model::{NewEvent, Requester, Subject};
 use swarmer_plan::deploys::DEPLOYS;
 use swarmer_plan::image_copies::{Copies, ReturnDelay, expired, names_copy, without_copy};
+use swarmer_plan::registry::Unwanted;
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::image_copy::{COPIES, original_of};
 use swarmer_plan::spec::views::{ServiceView, SpecView, spec_of};
@@ -106,6 +107,7 @@ impl ImageCopyLoop {
     async fn expire(&self) -> Result<(), DeployError> {
         let index = &self.images.index;
         let store = self.images.peers.store();
+        let listed = index.position();
         let repositories = index.repositories_with_prefix(COPIES);
         if repositories.is_empty() {
             return Ok(());
@@ -126,12 +128,9 @@ impl ImageCopyLoop {
             .iter()
             .filter(|(name, _)| gone.contains(&name.as_str()))
         {
-            for tag in repository.tags.keys() {
-                index.delete_tag(name, tag).await?;
-            }
-            for digest in repository.manifests.keys() {
-                index.delete_manifest(name, digest).await?;
-            }
+            index
+                .delete_all(name, Unwanted::all(repository), listed)
+                .await?;
             tracing::info!(
                 repository = name,
                 "removed the expired copy of an outside image"

@@ -8,11 +8,13 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use swarmer_cluster::store::{Store, StoreError, Watch};
-use swarmer_core::model::{Op, Topic};
+use swarmer_core::model::{InternalChange, Op, Topic};
+use swarmer_core::state::State;
 use swarmer_plan::registry::{
     Digest, ImageRecord, ManifestRecord, PREFIX, Repository, TagRecord, belongs_to_stack,
     manifest_key, short_name, tag_key,
 };
+use swarmer_runtime::pki::random;
 use swarmer_runtime::task::clock;
 
 use super::answer::Refusal;
@@ -36,6 +38,14 @@ pub(super) struct ResticFile {
     pub(super) size: u64,
 }
 
+/// A manifest's record with a random field that nobody reads. Only a new value gives an entry a new index.
+#[derive(Serialize)]
+struct Renewed {
+    #[serde(flatten)]
+    record: ManifestRecord,
+    renewal: u64,
+}
+
 #[derive(Clone)]
 pub(super) struct Index {
     store: Arc<Store>,
@@ -44,6 +54,26 @@ pub(super) struct Index {
 impl Index {
     pub(super) fn new(store: Arc<Store>) -> Self {
         Self { store }
+    }
+
+    pub(super) fn store(&self) -> &Store {
+        &self.store
+    }
+
+    /// The Raft index of this server's state.
+    pub(super) fn position(&self) -> u64 {
+        self.store.state().index()
+    }
+
+    /// The number of records and their highest index. One of them changes whenever [`Self::needed`] does.
+    pub(super) fn version(&self) -> (usize, u64) {
+        let state = self.store.state();
+        let records = state
+            .internal_under(PREFIX)
+            .chain(state.internal_under(RESTIC));
+        records.fold((0, 0), |(count, highest), (.., index)| {
+            (count + 1, index.max(highest))
+        })
     }
 
     pub(super) fn watch(&self) -> Watch {
@@ -61,11 +91,15 @@ impl Index {
     }
 
     pub(super) fn repository(&self, name: &str) -> Option<Repository> {
-        self.under(&format!("{PREFIX}{name}:")).remove(name)
+        Self::repository_in(&self.store.state(), name)
+    }
+
+    pub(super) fn repository_in(state: &State, name: &str) -> Option<Repository> {
+        Self::under(state, &format!("{PREFIX}{name}:")).remove(name)
     }
 
     pub(super) fn repositories(&self) -> BTreeMap<String, Repository> {
-        self.under(PREFIX)
+        self.repositories_with_prefix("")
     }
 
     /// The repositories whose names begin with `stack` and a slash, except for copies.
@@ -76,11 +110,10 @@ impl Index {
     }
 
     pub(super) fn repositories_with_prefix(&self, prefix: &str) -> BTreeMap<String, Repository> {
-        self.under(&format!("{PREFIX}{prefix}"))
+        Self::under(&self.store.state(), &format!("{PREFIX}{prefix}"))
     }
 
-    fn under(&self, prefix: &str) -> BTreeMap<String, Repository> {
-        let state = self.store.state();
+    fn under(state: &State, prefix: &str) -> BTreeMap<String, Repository> {
         let mut found: BTreeMap<String, Repository> = BTreeMap::new();
         for (key, value, _) in state.internal_under(prefix) {
             let Some(entry) = ImageRecord::parse(key) else {
@@ -178,6 +211,23 @@ impl Index {
         Ok(())
     }
 
+    /// Writes a manifest's record again, so that a removal that was planned earlier spares it. If such a removal has
+    /// deleted the manifest already, `record` restores it.
+    pub(super) async fn renew(
+        &self,
+        repository: &str,
+        digest: &Digest,
+        record: ManifestRecord,
+    ) -> Result<(), Refusal> {
+        let key = manifest_key(repository, digest);
+        let renewed = Renewed {
+            record: self.record(&key).unwrap_or(record),
+            renewal: random::u64(),
+        };
+        let text = serde_json::to_vec(&renewed).map_err(Refusal::manifest)?;
+        Ok(self.write(key, Some(text.into())).await?)
+    }
+
     fn check_free_space(&self, more: usize) -> Result<(), Refusal> {
         let state = self.store.state();
         let entries = state.internal_under(PREFIX);
@@ -208,26 +258,45 @@ impl Index {
             .await
     }
 
-    /// Leaves an empty record if a lookup would otherwise fall back to a short name ([`super::short_names`]).
     async fn delete(
         &self,
         repository: &str,
         key: impl Fn(&str) -> String,
     ) -> Result<(), StoreError> {
+        let change = self.deletion(&self.store.state(), repository, key);
+        self.write(change.key, change.value).await
+    }
+
+    /// The change that deletes a record of `state`. It leaves an empty record if a lookup would otherwise fall back to a
+    /// short name ([`super::short_names`]).
+    pub(super) fn deletion(
+        &self,
+        state: &State,
+        repository: &str,
+        key: impl Fn(&str) -> String,
+    ) -> InternalChange {
         let short = short_name(repository).filter(|short| self.has(&key(short)));
-        let left = short.map(|_| Bytes::from_static(b"null"));
-        self.write(key(repository), left).await
+        let key = key(repository);
+        InternalChange {
+            value: short.map(|_| Bytes::from_static(b"null")),
+            expect: state.internal(&key).map_or(0, |(_, index)| index),
+            key,
+        }
     }
 
     pub(super) async fn write(&self, key: String, value: Option<Bytes>) -> Result<(), StoreError> {
+        self.apply(Op::put_raw(key, value)).await.map(drop)
+    }
+
+    /// Commits `op`, and returns whether its condition held.
+    pub(super) async fn apply(&self, op: Op) -> Result<bool, StoreError> {
         let begun = clock::now();
         loop {
-            let op = Op::put_raw(key.clone(), value.clone());
-            match self.store.write(op).await {
-                Ok(_) => return Ok(()),
-                Err(error) if clock::now() - begun >= WRITTEN_WITHIN => return Err(error),
-                Err(_) => tokio::time::sleep(AGAIN_AFTER).await,
+            match self.store.compare_and_set(op.clone()).await {
+                Err(_) if clock::now() - begun < WRITTEN_WITHIN => {}
+                result => return result,
             }
+            tokio::time::sleep(AGAIN_AFTER).await;
         }
     }
 }

@@ -1,9 +1,11 @@
 //! Manifests, and what refers to them.
 
+use std::collections::BTreeMap;
+
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
 use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue};
-use hyper::{Method, Request, Response, StatusCode};
+use hyper::{HeaderMap, Method, Request, Response, StatusCode};
 use serde_json::{Value, json};
 use swarmer_api::digest::digest_of;
 use swarmer_plan::registry::{Algorithm, Digest, Manifest, ManifestRecord, TagRecord, is_tag};
@@ -90,6 +92,7 @@ impl Images {
         let name = (repository, tags.first().map(String::as_str));
         Box::pin(self.admit_manifest(limits, name, &digest, &bytes)).await?;
         self.copy(&manifest.needs).await?;
+        let parts = Box::pin(self.secure_parts(repository, &manifest, limits)).await?;
         let record = ManifestRecord::new(manifest, bytes.len(), clock::unix_millis() / 1000);
         self.store(&digest, bytes).await?;
         let tags = tags.into_iter().map(|tag| {
@@ -98,12 +101,65 @@ impl Images {
         });
         let tags = tags.collect();
         self.index.put(repository, &digest, &record, tags).await?;
+        for (part, record) in parts {
+            self.index.renew(repository, &part, record).await?;
+        }
+        self.index
+            .renew(repository, &digest, record.clone())
+            .await?;
         let mut answer = created(repository, "manifests", &digest)?;
         if let Some(subject) = &record.subject {
             let subject = HeaderValue::try_from(subject.as_str()).map_err(Refusal::manifest)?;
             answer.headers_mut().insert(SUBJECT, subject);
         }
         Ok(answer)
+    }
+
+    /// Returns the records of the manifests that an index lists. A client does not push a part that the registry has, so
+    /// a part that was removed since the client asked is recorded again.
+    async fn secure_parts(
+        &self,
+        repository: &str,
+        index: &Manifest,
+        limits: &Limits,
+    ) -> Result<BTreeMap<Digest, ManifestRecord>, Refusal> {
+        let mut records = BTreeMap::new();
+        let mut next = index.parts.clone();
+        while let Some((digest, media_type)) = next.pop() {
+            if records.contains_key(&digest) {
+                continue;
+            }
+            let bytes = self.read_manifest(&digest).await?;
+            let Ok(part) = Manifest::parse(&bytes, &media_type) else {
+                continue;
+            };
+            self.copy(&part.needs).await?;
+            next.extend(part.parts.iter().cloned());
+            let record = ManifestRecord::new(part, bytes.len(), clock::unix_millis() / 1000);
+            if self.index.manifest(repository, digest.as_str()).is_none() {
+                self.admit_manifest(limits, (repository, None), &digest, &bytes)
+                    .await?;
+                self.index
+                    .put(repository, &digest, &record, Vec::new())
+                    .await?;
+            }
+            records.insert(digest, record);
+        }
+        Ok(records)
+    }
+
+    /// Reads content that a client has called a manifest, and that may be a large layer.
+    async fn read_manifest(&self, digest: &Digest) -> Result<Vec<u8>, Refusal> {
+        let mut body = self.blob(digest, &HeaderMap::new()).await?.into_body();
+        let mut bytes = Vec::new();
+        while let Some(frame) = body.frame().await {
+            let frame = frame.map_err(|error| Refusal::unavailable(error.to_string()))?;
+            bytes.extend_from_slice(&frame.into_data().unwrap_or_default());
+            if bytes.len() > MOST_BYTES {
+                return Err(Refusal::manifest(format!("its part {digest} is too large")));
+            }
+        }
+        Ok(bytes)
     }
 
     async fn delete_manifest(&self, repository: &str, reference: &str) -> Answer {

@@ -1,6 +1,7 @@
 //! Removes images: at once, or by the cluster's policy. An image that a service uses stays, since another
 //! node may need it at any moment.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,12 +11,13 @@ use swarmer_cluster::store::{Store, StoreError};
 use swarmer_core::model::{NewEvent, Op, REGISTRY_SERVICE, Requester, Subject};
 use swarmer_plan::deploys::histories;
 use swarmer_plan::registry::{
-    Digest, ImageName, ImageSummary, Repository, Retention, Unwanted, removed, under_short_names,
+    Digest, ImageName, ImageSummary, RemovalStep, Retention, Unwanted, removed, under_short_names,
     unwanted,
 };
 use swarmer_plan::spec::image_copy::is_copy_repository;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 
+use super::deletion::RemovalPlan;
 use super::images::Images;
 use crate::docker::{EngineError, LocalEngine};
 
@@ -63,13 +65,13 @@ impl Images {
         Some((digest, String::from_utf8_lossy(&content).into_owned()))
     }
 
-    /// Removes an image by its tag or digest, or a whole repository. Returns what went.
-    pub async fn remove(
+    /// Plans the removal of an image by its tag or digest, or of a whole repository.
+    pub async fn plan_removal(
         &self,
         image: &ImageName,
         engine: Option<&LocalEngine>,
         force: bool,
-    ) -> Result<Vec<ImageSummary>, RemoveError> {
+    ) -> Result<RemovalPlan, RemoveError> {
         let digest = image.digest.as_ref().map(Digest::as_str);
         match digest.or(image.tag.as_deref()) {
             Some(reference) => drop(self.find(&image.repository, reference).await),
@@ -77,67 +79,88 @@ impl Images {
         }
         let name = &image.repository;
         let missing = || RemoveError::Missing(name.clone());
+        let listed = self.index.position();
         let repository = self.index.repository(name).ok_or_else(missing)?;
         let gone = removed(&repository, image);
         if gone == Unwanted::default() {
             return Err(missing());
         }
         if !force {
-            let used = self.in_use(engine).await?;
+            let mut used = in_use(engine).await?;
+            used.extend(under_short_names(&used, &self.index.repositories()));
             let mut used = used.iter().filter(|used| used.repository == *name);
             let used = used.find(|used| {
-                let is_gone = |tag| gone.tags.iter().any(|gone| gone == tag);
                 let digest = used.digest.as_ref();
-                used.tag().is_some_and(is_gone)
-                    || digest.is_some_and(|digest| gone.manifests.contains(digest))
+                used.tag().is_some_and(|tag| gone.has_tag(tag))
+                    || digest.is_some_and(|digest| gone.has_manifest(digest))
             });
             if let Some(used) = used {
                 let tag = used.tag().unwrap_or("its digest");
                 return Err(RemoveError::InUse(format!("{name}:{tag}")));
             }
         }
-        Ok(self.delete_all(name, &repository, gone).await?)
+        let unwanted = BTreeMap::from([(name.clone(), gone)]);
+        Ok(RemovalPlan { listed, unwanted })
     }
 
-    /// Removes what these rules let go; with `only_say` it only says what that is.
-    pub async fn prune(
+    /// Plans the removal of the images that these rules do not keep.
+    pub async fn plan_prune(
         &self,
         rules: &[Retention],
         engine: Option<&LocalEngine>,
-        only_say: bool,
-    ) -> Result<Vec<ImageSummary>, RemoveError> {
+    ) -> Result<RemovalPlan, RemoveError> {
         self.index.refresh().await;
-        let mut used = self.in_use(engine).await?;
+        let mut plan = RemovalPlan {
+            listed: self.index.position(),
+            unwanted: BTreeMap::new(),
+        };
+        let mut used = in_use(engine).await?;
         used.extend(self.of_deploys());
+        let repositories = self.index.repositories();
+        used.extend(under_short_names(&used, &repositories));
+        let mut used_in: BTreeMap<String, Vec<ImageName>> = BTreeMap::new();
+        for image in used {
+            used_in
+                .entry(image.repository.clone())
+                .or_default()
+                .push(image);
+        }
         let now = clock::unix_millis() / 1000;
-        let mut all = Vec::new();
-        for (name, repository) in self.index.repositories() {
+        for (name, repository) in repositories {
             // Copies of outside images expire by their own rule.
             let rule = rules.iter().find(|rule| rule.is_about(&name));
             let Some(rule) = rule.filter(|_| !is_copy_repository(&name)) else {
                 continue;
             };
+            let used = used_in.remove(&name).unwrap_or_default();
             let gone = unwanted(&name, &repository, rule, &used, now);
-            all.extend(if only_say {
-                summaries(&name, &repository, &gone)
-            } else {
-                self.delete_all(&name, &repository, gone).await?
-            });
+            plan.unwanted.insert(name, gone);
         }
-        Ok(all)
+        Ok(plan)
     }
 
-    /// The images of the Swarm's services. `engine`: this server's; `None`: it has nothing to do with it.
-    async fn in_use(&self, engine: Option<&LocalEngine>) -> Result<Vec<ImageName>, RemoveError> {
-        let Some(engine) = engine else {
-            return Ok(Vec::new());
-        };
-        let used = engine.service_images().await?;
-        let used = used.ok_or(RemoveError::NoManager)?;
-        let used = used.iter().filter_map(|name| ImageName::parse(name));
-        let mut used: Vec<ImageName> = used.collect();
-        used.extend(under_short_names(&used, &self.index.repositories()));
-        Ok(used)
+    /// The images that a plan would remove.
+    #[must_use]
+    pub fn planned(&self, plan: &RemovalPlan) -> Vec<ImageSummary> {
+        let deletions = self.index.deletions(plan).into_iter();
+        deletions.map(|(image, _)| image).collect()
+    }
+
+    /// Carries out a plan for about `time_limit`. An event with the remark `seen` records what was removed, also if a
+    /// write has failed.
+    pub async fn remove(
+        &self,
+        plan: &RemovalPlan,
+        time_limit: Duration,
+        by: Requester,
+        seen: &str,
+    ) -> (RemovalStep, Result<(), StoreError>) {
+        let (step, result) = self.index.carry_out(plan, time_limit).await;
+        if !step.removed.is_empty() {
+            let event = removal(&step.removed, seen);
+            self.peers.store().add_event(by, event).await;
+        }
+        (step, result)
     }
 
     /// The images that somebody may want to go back to.
@@ -145,41 +168,25 @@ impl Images {
         let state = self.peers.store().state();
         let deploys = histories(&state).flat_map(|(_, history)| history.deploys);
         let images = deploys.flat_map(|deploy| deploy.images.into_values());
-        let mut images: Vec<ImageName> =
-            images.filter_map(|name| ImageName::parse(&name)).collect();
-        images.extend(under_short_names(&images, &self.index.repositories()));
-        images
-    }
-
-    pub(super) async fn delete_all(
-        &self,
-        name: &str,
-        repository: &Repository,
-        gone: Unwanted,
-    ) -> Result<Vec<ImageSummary>, StoreError> {
-        let summaries = summaries(name, repository, &gone);
-        for tag in &gone.tags {
-            self.index.delete_tag(name, tag).await?;
-        }
-        for digest in &gone.manifests {
-            self.index.delete_manifest(name, digest).await?;
-        }
-        Ok(summaries)
+        images.filter_map(|name| ImageName::parse(&name)).collect()
     }
 }
 
-fn summaries(name: &str, repository: &Repository, gone: &Unwanted) -> Vec<ImageSummary> {
-    let mut images = repository.images(name);
-    images.retain(|image| match &image.tag {
-        Some(tag) => gone.tags.contains(tag),
-        None => gone.manifests.contains(&image.digest),
-    });
-    images
+/// The images of the Swarm's services. `engine`: this server's; `None`: it has nothing to do with it.
+async fn in_use(engine: Option<&LocalEngine>) -> Result<Vec<ImageName>, RemoveError> {
+    let Some(engine) = engine else {
+        return Ok(Vec::new());
+    };
+    let used = engine.service_images().await?;
+    let used = used.ok_or(RemoveError::NoManager)?;
+    Ok(used
+        .iter()
+        .filter_map(|name| ImageName::parse(name))
+        .collect())
 }
 
 /// The event that says which images were removed.
-#[must_use]
-pub fn removal(gone: &[ImageSummary], seen: &str) -> NewEvent {
+fn removal(gone: &[ImageSummary], seen: &str) -> NewEvent {
     let name = |image: &ImageSummary| match &image.tag {
         Some(tag) => format!("{}:{tag}", image.repository),
         None => format!("{} without a tag", image.repository),
@@ -225,6 +232,22 @@ impl PolicyLoop {
         let this = Self { images, engine };
         Box::pin(Looper::new("images-policy", TICK, shutdown).run(this))
     }
+
+    async fn apply(&self, rules: &[Retention]) -> Result<(), RemoveError> {
+        let images = &self.images;
+        let plan = images.plan_prune(rules, self.engine.as_deref()).await?;
+        let seen = "the images were deleted by the cluster's retention policy";
+        let (step, result) = images
+            .remove(&plan, Duration::MAX, Requester::Agent, seen)
+            .await;
+        if !step.removed.is_empty() {
+            tracing::info!(
+                images = step.removed.len(),
+                "removed images according to the retention policy"
+            );
+        }
+        Ok(result?)
+    }
 }
 
 impl Round for PolicyLoop {
@@ -236,21 +259,8 @@ impl Round for PolicyLoop {
         if rules.is_empty() || store.contact().leader != Some(self.images.peers.me()) {
             return Ok(Next::OnTick);
         }
-        let engine = self.engine.as_deref();
-        match self.images.prune(&rules, engine, false).await {
-            Ok(gone) if gone.is_empty() => {}
-            Ok(gone) => {
-                tracing::info!(
-                    images = gone.len(),
-                    "removed images according to the retention policy"
-                );
-                let event = removal(
-                    &gone,
-                    "the images were deleted by the cluster's retention policy",
-                );
-                store.add_event(Requester::Agent, event).await;
-            }
-            Err(error) => tracing::warn!(%error, "cannot apply the image retention policy"),
+        if let Err(error) = self.apply(&rules).await {
+            tracing::warn!(%error, "cannot apply the image retention policy");
         }
         Ok(Next::OnTick)
     }

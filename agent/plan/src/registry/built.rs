@@ -54,7 +54,8 @@ pub fn expired_builds(
     in_use: &[ImageName],
     before: u64,
 ) -> Unwanted {
-    let used = || in_use.iter().filter(|image| image.repository == name);
+    let used = in_use.iter().filter(|image| image.repository == name);
+    let used: Vec<&ImageName> = used.collect();
     let is_old = |built: Option<u64>| built.is_some_and(|built| built < before);
     let mut newest: Vec<_> = repository.tags.iter().collect();
     newest.sort_by_key(|(_, record)| Reverse(record.built));
@@ -65,7 +66,7 @@ pub fn expired_builds(
         let count = counts.entry(&record.digest).or_default();
         *count += 1;
         // Without the tag of its present context, an unchanged project would be built again.
-        let is_used = used().any(|image| {
+        let is_used = used.iter().any(|image| {
             let is_same = image.digest.as_ref() == Some(&record.digest);
             image.tag() == Some(tag) || (is_same && *count <= TAGS_PER_IMAGE)
         });
@@ -78,7 +79,7 @@ pub fn expired_builds(
     let manifests = || repository.manifests.iter();
     let others = manifests().filter(|(_, record)| !is_old(record.built));
     roots.extend(others.map(|(digest, _)| digest));
-    roots.extend(used().filter_map(|image| image.digest.as_ref()));
+    roots.extend(used.iter().filter_map(|image| image.digest.as_ref()));
     let stays = wanted(repository, roots.into_iter());
     let manifests = manifests().filter(|(digest, _)| !stays.contains(digest));
     let manifests = manifests.map(|(digest, _)| digest.clone()).collect();

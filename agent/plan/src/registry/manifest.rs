@@ -12,7 +12,9 @@ pub struct Manifest {
     pub subject: Option<Digest>,
     /// Configuration, layers and other manifests. Without all of them an image can't be pulled.
     pub needs: Vec<Digest>,
-    /// How much that is, in bytes, as the manifest says.
+    /// Those of `needs` that are manifests, each with its media type.
+    pub parts: Vec<(Digest, String)>,
+    /// The size of all that it needs, in bytes, as the manifest says.
     pub content: u64,
 }
 
@@ -56,6 +58,11 @@ impl Descriptor {
         Digest::parse(&self.digest).ok_or_else(|| ManifestError::Digest(self.digest.clone()))
     }
 
+    /// BuildKit's cache is an index that lists layers.
+    fn is_manifest(&self) -> bool {
+        self.media_type.contains(".manifest.") || self.media_type.contains(".index.")
+    }
+
     /// Windows' base layers come from their maker only.
     fn is_elsewhere(&self) -> bool {
         self.media_type.contains("nondistributable") || self.media_type.contains("foreign")
@@ -77,8 +84,14 @@ impl Manifest {
         let layers = content.layers.iter().filter(|layer| !layer.is_elsewhere());
         let needs = layers.chain(&content.manifests).chain(&content.config);
         let sizes = needs.clone().map(|needed| needed.size);
+        let parts = content.manifests.iter().filter(|part| part.is_manifest());
+        let parts = parts.map(|part| {
+            part.digest()
+                .map(|digest| (digest, part.media_type.clone()))
+        });
         Ok(Self {
             media_type,
+            parts: parts.collect::<Result<_, _>>()?,
             subject: content.subject.map(|of| of.digest()).transpose()?,
             content: sizes.fold(0, u64::saturating_add),
             needs: needs.map(Descriptor::digest).collect::<Result<_, _>>()?,

@@ -25,6 +25,6 @@ pub use names::{ImageName, belongs_to_stack, is_repository, is_tag};
 pub use records::{
     ImageRecord, ImageSummary, ManifestRecord, PREFIX, Repository, TagRecord, manifest_key, tag_key,
 };
-pub use retention::{Retention, Unwanted, removed, unwanted, wanted};
+pub use retention::{RemovalStep, Retention, Unwanted, removed, unwanted, wanted};
 pub use short_names::{short_name, under_short_names};
 pub use target::Target;

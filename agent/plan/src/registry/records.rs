@@ -2,7 +2,7 @@
 //! They have no version: a new field has a default, and what older programs would misread gets another
 //! key.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -132,13 +132,12 @@ impl Repository {
         };
         let tags = self.tags.iter();
         let tagged = tags.map(|(tag, record)| image(Some(tag), &record.digest, record.pushed));
+        let parts = self.manifests.values().flat_map(|record| &record.needs);
+        let parts = parts.filter(|part| self.manifests.contains_key(part));
+        let with_tag = self.tags.values().map(|record| &record.digest);
+        let listed: BTreeSet<&Digest> = with_tag.chain(parts).collect();
         let manifests = self.manifests.iter();
-        let others = manifests.filter(|(digest, _)| {
-            let mut tags = self.tags.values();
-            let mut lists = self.manifests.values();
-            !tags.any(|tag| tag.digest == **digest)
-                && !lists.any(|list| list.needs.contains(digest))
-        });
+        let others = manifests.filter(|(digest, _)| !listed.contains(digest));
         let others = others.map(|(digest, record)| image(None, digest, record.pushed));
         tagged.chain(others).collect()
     }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::digest::Digest;
 use super::names::ImageName;
-use super::records::Repository;
+use super::records::{ImageSummary, Repository};
 
 /// For this many seconds, a manifest without a tag may belong to a push that is still running.
 const PUSH: u64 = 3600;
@@ -46,10 +46,98 @@ impl Retention {
     }
 }
 
+/// Both lists are sorted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Unwanted {
     pub tags: Vec<String>,
     pub manifests: Vec<Digest>,
+}
+
+/// The answer to one request of a removal that takes several.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct RemovalStep {
+    pub removed: Vec<ImageSummary>,
+    /// The number of images that remain to be removed.
+    pub left: usize,
+    /// The parameter `step` of the next request. It is the Raft index at which the removal began.
+    pub next: u64,
+}
+
+impl Unwanted {
+    /// All tags and manifests of a repository.
+    #[must_use]
+    pub fn all(repository: &Repository) -> Self {
+        Self {
+            tags: repository.tags.keys().cloned().collect(),
+            manifests: repository.manifests.keys().cloned().collect(),
+        }
+    }
+
+    #[must_use]
+    pub fn has_tag(&self, tag: &str) -> bool {
+        let found = self.tags.binary_search_by(|other| other.as_str().cmp(tag));
+        found.is_ok()
+    }
+
+    #[must_use]
+    pub fn has_manifest(&self, digest: &Digest) -> bool {
+        self.manifests.binary_search(digest).is_ok()
+    }
+
+    /// Spares the manifests that the remaining tags and manifests need.
+    #[must_use]
+    pub fn without_needed(mut self, repository: &Repository) -> Self {
+        let tags = repository.tags.iter().filter(|(tag, _)| !self.has_tag(tag));
+        let by_tag = tags.map(|(_, record)| &record.digest);
+        let manifests = repository.manifests.keys();
+        let others = manifests.filter(|digest| !self.has_manifest(digest));
+        let stays = wanted(repository, by_tag.chain(others));
+        self.manifests.retain(|digest| !stays.contains(digest));
+        self
+    }
+
+    /// The images that are removed from the repository `name`, each with the manifests that no later image needs. An
+    /// index comes before its parts, so a removal that stops anywhere leaves only complete images.
+    #[must_use]
+    pub fn by_image(
+        &self,
+        name: &str,
+        repository: &Repository,
+    ) -> Vec<(ImageSummary, Vec<Digest>)> {
+        let mut images = repository.images(name);
+        images.retain(|image| match &image.tag {
+            Some(tag) => self.has_tag(tag),
+            None => self.has_manifest(&image.digest),
+        });
+        let needs = |digest: &Digest| {
+            let record = repository.manifests.get(digest);
+            record.map_or(&[][..], |record| &record.needs[..])
+        };
+        let mut references: BTreeMap<&Digest, usize> = BTreeMap::new();
+        let parts = self.manifests.iter().flat_map(needs);
+        for digest in images.iter().map(|image| &image.digest).chain(parts) {
+            if self.has_manifest(digest) {
+                *references.entry(digest).or_default() += 1;
+            }
+        }
+        let mut found = Vec::new();
+        for image in &images {
+            let mut freed = Vec::new();
+            let mut next = vec![&image.digest];
+            while let Some(digest) = next.pop() {
+                let Some(count) = references.get_mut(digest) else {
+                    continue;
+                };
+                *count -= 1;
+                if *count == 0 {
+                    freed.push(digest.clone());
+                    next.extend(needs(digest));
+                }
+            }
+            found.push((image.clone(), freed));
+        }
+        found
+    }
 }
 
 /// Returns what the rule removes from the repository `name`; `now` is in Unix seconds. The images of `in_use`
@@ -67,31 +155,31 @@ pub fn unwanted(
     }
     let used = in_use.iter().filter(|image| image.repository == name);
     let used: Vec<&ImageName> = used.collect();
+    let used_tags: BTreeSet<&str> = used.iter().filter_map(|image| image.tag()).collect();
     let is_old = |pushed: u64, age: u64| now.saturating_sub(pushed) >= age;
     let mut newest: Vec<_> = repository.tags.iter().collect();
     newest.sort_by_key(|(tag, record)| (std::cmp::Reverse(record.pushed), *tag));
     let tags = newest.into_iter().skip(rule.keep.unwrap_or_default());
     let tags = tags.filter(|(tag, record)| {
-        let mut used = used.iter();
         is_old(record.pushed, rule.older_than.unwrap_or_default())
-            && !used.any(|image| image.tag() == Some(tag))
+            && !used_tags.contains(tag.as_str())
     });
     let mut tags: Vec<String> = tags.map(|(tag, _)| tag.clone()).collect();
     tags.sort_unstable();
     let left = repository
         .tags
         .iter()
-        .filter(|(tag, _)| !tags.contains(tag));
+        .filter(|(tag, _)| tags.binary_search(tag).is_err());
     let by_tag = left.map(|(_, record)| &record.digest);
     let by_digest = used.iter().filter_map(|image| image.digest.as_ref());
     let wanted = wanted(repository, by_tag.chain(by_digest));
     let attestations = attestations(repository);
+    // A manifest that has a tag was pushed completely.
+    let tagged: BTreeSet<&Digest> = repository.tags.values().map(|tag| &tag.digest).collect();
     let manifests = repository.manifests.iter();
     let manifests = manifests.filter(|(digest, record)| {
         let age = PUSH.max(rule.older_than.unwrap_or_default());
-        // A manifest that has a tag was pushed completely.
-        let had_tag = || repository.tags.values().any(|tag| tag.digest == **digest);
-        !wanted.contains(*digest) && (is_old(record.pushed, age) || had_tag())
+        !wanted.contains(*digest) && (is_old(record.pushed, age) || tagged.contains(*digest))
     });
     let mut manifests: BTreeSet<&Digest> = manifests.map(|(digest, _)| digest).collect();
     // Without its index, an attestation would look like a signature, and stay as long as its subject.
@@ -101,7 +189,7 @@ pub fn unwanted(
     let orphaned: Vec<&Digest> = orphaned.map(|(attestation, _)| *attestation).collect();
     manifests.extend(orphaned);
     let manifests = manifests.into_iter().cloned().collect();
-    Unwanted { tags, manifests }
+    Unwanted { tags, manifests }.without_needed(repository)
 }
 
 /// Returns what is removed with an image, given by its tag or digest, or with a whole repository. Manifests
@@ -113,29 +201,21 @@ pub fn removed(repository: &Repository, image: &ImageName) -> Unwanted {
         (None, Some(removed)) => removed == digest,
         (None, None) => true,
     };
-    let (gone, left): (Vec<_>, Vec<_>) = repository
-        .tags
-        .iter()
-        .partition(|(tag, record)| means(tag, &record.digest));
+    let tags = repository.tags.iter();
+    let gone: Vec<_> = tags
+        .filter(|(tag, record)| means(tag, &record.digest))
+        .collect();
     let all = repository.manifests.keys();
     let named = all.filter(|digest| image.tag.is_none() && means("", digest));
     let removed = wanted(
         repository,
         gone.iter().map(|(_, tag)| &tag.digest).chain(named),
     );
-    let others = repository.manifests.keys();
-    let others = others.filter(|digest| !removed.contains(digest));
-    let stays = wanted(
-        repository,
-        left.iter().map(|(_, tag)| &tag.digest).chain(others),
-    );
-    Unwanted {
+    let unwanted = Unwanted {
         tags: gone.into_iter().map(|(tag, _)| tag.clone()).collect(),
-        manifests: removed
-            .difference(&stays)
-            .map(|digest| (*digest).clone())
-            .collect(),
-    }
+        manifests: removed.into_iter().cloned().collect(),
+    };
+    unwanted.without_needed(repository)
 }
 
 /// Finds the manifests that an index lists together with their subject, as BuildKit does with attestations, and
@@ -163,6 +243,14 @@ pub fn wanted<'a>(
     from: impl Iterator<Item = &'a Digest>,
 ) -> BTreeSet<&'a Digest> {
     let attestations = attestations(repository);
+    let mut referrers: BTreeMap<&Digest, Vec<&Digest>> = BTreeMap::new();
+    for (digest, record) in &repository.manifests {
+        if let Some(subject) = &record.subject
+            && !attestations.contains_key(digest)
+        {
+            referrers.entry(subject).or_default().push(digest);
+        }
+    }
     let mut found = BTreeSet::new();
     let mut next: Vec<&Digest> = from.collect();
     while let Some(digest) = next.pop() {
@@ -171,10 +259,7 @@ pub fn wanted<'a>(
         };
         if found.insert(digest) {
             next.extend(&record.needs);
-            let others = repository.manifests.iter();
-            let referrers = others.filter(|(_, other)| other.subject.as_ref() == Some(digest));
-            let referrers = referrers.map(|(digest, _)| digest);
-            next.extend(referrers.filter(|digest| !attestations.contains_key(digest)));
+            next.extend(referrers.get(digest).into_iter().flatten().copied());
         }
     }
     found
@@ -290,6 +375,37 @@ mod tests {
         for now in [0, 10 * DAY] {
             assert_eq!(unwanted("app", &repository, &rule, &[], now), gone);
         }
+    }
+
+    #[test]
+    fn an_index_that_is_being_pushed_keeps_its_old_parts() {
+        let mut repository = repository(2);
+        let index = repository.manifests.get_mut(&digest(8)).unwrap();
+        index.needs = vec![digest(2)];
+        let rule = Retention {
+            keep: Some(0),
+            ..Retention::default()
+        };
+        let gone = unwanted("app", &repository, &rule, &[], 8 * DAY);
+        assert_eq!(gone.tags, ["1", "2"]);
+        assert_eq!(gone.manifests, [digest(1)]);
+    }
+
+    #[test]
+    fn a_shared_part_is_removed_with_the_last_image_that_needs_it() {
+        let mut repository = repository(3);
+        for index in [1, 2] {
+            let record = repository.manifests.get_mut(&digest(index)).unwrap();
+            record.needs = vec![digest(8)];
+        }
+        repository
+            .tags
+            .insert("4".into(), TagRecord::new(digest(3), 0));
+        let images = Unwanted::all(&repository).by_image("app", &repository);
+        let freed: Vec<Vec<Digest>> = images.into_iter().map(|(_, freed)| freed).collect();
+        let expected = [vec![1], vec![2, 8], vec![], vec![3], vec![9]];
+        let expected = expected.map(|numbers| Vec::from_iter(numbers.into_iter().map(digest)));
+        assert_eq!(freed, expected);
     }
 
     #[test]

@@ -11,10 +11,11 @@ pub(crate) use swarmer_core::model::duration::parse_with_days as age;
 use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
 use crate::terminal::consent::Yes;
-use crate::terminal::output;
+use crate::terminal::signals::interruptible;
 use crate::terminal::table::Table;
+use crate::terminal::{output, progress};
 pub(crate) use swarmer_core::model::size;
-use swarmer_plan::registry::{ImageName, ImageSummary, Retention};
+use swarmer_plan::registry::{ImageName, ImageSummary, RemovalStep, Retention};
 use swarmer_runtime::http_client::{Request, escape, escape_path};
 use swarmer_runtime::task::clock;
 
@@ -22,6 +23,8 @@ const IMAGES: &str = "/v1/swarmer/images";
 const POLICY: &str = "/v1/swarmer/images-policy";
 /// How many images a question lists.
 const NAMED: usize = 20;
+/// The response timeout of a removal. The agent waits up to a minute for a leader.
+const STEP_WITHIN: Duration = Duration::from_mins(2);
 const SHORT: usize = "sha256:".len() + 12;
 
 /// The images in the cluster's registry.
@@ -119,18 +122,22 @@ pub(crate) async fn run(command: &RegistryCommand, connect: &Connect<'_>) -> Res
                 let images = named(images, image);
                 confirm(&format!("Remove {image}"), &images, yes)?;
             }
-            let force = if *force { "?force" } else { "" };
-            let path = format!("{IMAGES}/{}{force}", escape_path(image));
-            let gone = ask(connect, Request::delete(&path)).await?;
+            let force = if *force { "force&" } else { "" };
+            let path = format!("{IMAGES}/{}?{force}", escape_path(image));
+            let gone = remove("DELETE", &path, connect).await?;
             show(gone, "nothing was removed", connect)
         }
         RegistryCommand::Prune { rule, dry_run, yes } => {
             let rule = rule.retention();
             if !dry_run && yes.is_needed() {
-                let images = prune(&rule, true, connect).await?;
+                let images = prunable(&rule, connect).await?;
                 confirm("Remove these images", &images, yes)?;
             }
-            let gone = prune(&rule, *dry_run, connect).await?;
+            let gone = if *dry_run {
+                prunable(&rule, connect).await?
+            } else {
+                remove("PUT", &prune_path(&rule), connect).await?
+            };
             show(gone, "there are no old, unused images to remove", connect)
         }
         RegistryCommand::Policy { change } => policy(change.as_ref(), connect).await,
@@ -240,25 +247,69 @@ fn confirm(act: &str, images: &[ImageSummary], yes: &Yes) -> Result<(), Failure>
     yes.to(act, &costs)
 }
 
-async fn prune(
-    rule: &Retention,
-    dry_run: bool,
-    connect: &Connect<'_>,
-) -> Result<Vec<ImageSummary>, Failure> {
+/// Ends with `&`, so that another parameter can follow.
+fn prune_path(rule: &Retention) -> String {
     let numbers = [
         ("keep", rule.keep.map(|keep| keep as u64)),
         ("older_than", rule.older_than),
-        ("dry_run", dry_run.then_some(1)),
     ];
     let numbers = numbers
         .into_iter()
-        .filter_map(|(key, value)| Some(format!("&{key}={}", value?)));
-    let path = format!(
-        "{IMAGES}-prune?repository={}{}",
+        .filter_map(|(key, value)| Some(format!("{key}={}&", value?)));
+    format!(
+        "{IMAGES}-prune?repository={}&{}",
         escape(&rule.repository),
         numbers.collect::<String>()
-    );
+    )
+}
+
+/// The images that the rule would remove.
+async fn prunable(rule: &Retention, connect: &Connect<'_>) -> Result<Vec<ImageSummary>, Failure> {
+    let path = format!("{}dry_run=1", prune_path(rule));
     ask(connect, Request::put(&path, "")).await
+}
+
+/// Repeats a request that removes images until none is left, and returns them. `path` ends with `?` or `&`.
+async fn remove(
+    method: &str,
+    path: &str,
+    connect: &Connect<'_>,
+) -> Result<Vec<ImageSummary>, Failure> {
+    let client = connect.operator()?.with_timeout(STEP_WITHIN);
+    let mut removed = Vec::new();
+    let mut left = 0;
+    let work = async {
+        progress::set("Removing images");
+        let mut next = 0;
+        loop {
+            let path = format!("{path}step={next}");
+            let request = Request::new(method, &path, "".into());
+            let answer = connect::ask(&client, request).await?;
+            // An agent before version 0.8.0 removes all images at once.
+            if let Ok(all) = answer.json::<Vec<ImageSummary>>() {
+                removed.extend(all);
+                return Ok(());
+            }
+            let step: RemovalStep = connect::parse(&answer)?;
+            removed.extend(step.removed);
+            left = step.left;
+            next = step.next;
+            if left == 0 {
+                return Ok(());
+            }
+            let count = removed.len();
+            progress::set(&format!("Removed {count} of {} images", count + left));
+        }
+    };
+    let Err(failure) = interruptible(work).await else {
+        return Ok(removed);
+    };
+    // The agent completes a step even if its answer is lost.
+    let done = match removed.len() {
+        0 => "Some images may have been removed: `swarmer events` reports them.".to_owned(),
+        count => format!("At least {count} of {} images were removed.", count + left),
+    };
+    Err(failure.after_partial_work(!removed.is_empty(), &done))
 }
 
 async fn policy(change: Option<&PolicyChange>, connect: &Connect<'_>) -> Result<(), Failure> {
@@ -266,7 +317,7 @@ async fn policy(change: Option<&PolicyChange>, connect: &Connect<'_>) -> Result<
     let (changed, new) = match change {
         Some(PolicyChange::Set { rule, yes }) => {
             if yes.is_needed() {
-                let images = prune(&rule.retention(), true, connect).await?;
+                let images = prunable(&rule.retention(), connect).await?;
                 confirm(
                     "Set this retention rule and let it remove these images within an hour",
                     &images,

@@ -10,6 +10,11 @@ use crate::http::swarmer::{
     swarm_tasks, zone,
 };
 
+const REMOVAL_STEP: (&str, &str) = (
+    "step",
+    "Delete for about a second, and respond with `removed`, `left` and `next`. Begin with 0, and send `next` until `left` is 0",
+);
+
 /// The parameters of an undo. A plain change has all but the first.
 pub(super) const ACCEPT: (&str, &str) = (
     "accept",
@@ -139,7 +144,7 @@ pub(super) fn swarm_and_images() -> Vec<Endpoint> {
             .lists("Lists the stacks, with the newest deploy of each"),
         operator("/v1/swarmer/images/{name}")
             .on("GET", images::show).restricted().description("Returns an image's manifest")
-            .on("DELETE", images::remove).description("Deletes an image from the registry").query(&[("force", "Delete the image even if a service uses it")])
+            .on("DELETE", images::remove).description("Deletes an image from the registry").query(&[("force", "Delete the image even if a service uses it"), REMOVAL_STEP])
             .lists("Lists the images in the registry"),
         operator("/v1/swarmer/images-prune")
             .on("PUT", images::prune).description("Deletes old images from the registry").query(&[
@@ -147,6 +152,7 @@ pub(super) fn swarm_and_images() -> Vec<Endpoint> {
                 ("keep", "Number of newest tags to keep in each repository"),
                 ("older_than", "Delete only images that are older than this many seconds"),
                 ("dry_run", "Only list the images that would be deleted"),
+                REMOVAL_STEP,
             ]),
         operator("/v1/swarmer/images-policy")
             .on("GET", images::policy).viewers().description("Returns the retention policy, which deletes old images automatically")

@@ -1,12 +1,18 @@
 //! `/v1/swarmer/images` and what removes some of them, for `swarmer registry`.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 use swarmer_core::model::Requester;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
-use swarmer_plan::registry::{ImageName, ImageSummary, Retention, belongs_to_stack};
+use swarmer_plan::registry::{ImageName, Retention, belongs_to_stack};
+use swarmer_runtime::task;
 
 use crate::http::Api;
-use crate::registry::{self, RemoveError, removal, set_policy};
+use crate::registry::{self, RemovalPlan, RemoveError, set_policy};
+
+/// For how long a request with the parameter `step` removes images.
+const STEP: Duration = Duration::from_secs(1);
 
 impl From<RemoveError> for Problem {
     fn from(error: RemoveError) -> Self {
@@ -56,14 +62,18 @@ pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
     let image = image(&request)?;
     let force = request.query.has("force");
     let engine = api.parts().manager().ok();
-    let gone = api.parts().images()?.remove(&image, engine, force).await?;
+    let images = api.parts().images()?;
+    let plan = match images.plan_removal(&image, engine, force).await {
+        // Another client has finished the removal.
+        Err(RemoveError::Missing(_)) if step(&request)? > Some(0) => RemovalPlan::default(),
+        plan => plan?,
+    };
     let seen = if force {
         "the deletion was forced, even for images that a service uses"
     } else {
         ""
     };
-    record_event(&api, &request, &gone, seen).await;
-    Ok(Reply::json(request.pretty(), &gone))
+    carry_out(&api, &request, plan, seen).await
 }
 
 pub(crate) async fn prune(api: Api, request: Request) -> Outcome {
@@ -79,20 +89,44 @@ pub(crate) async fn prune(api: Api, request: Request) -> Outcome {
         let why = "specify how many images to keep, or the minimum age of the images to delete";
         return Err(Problem::Bad(why.into()));
     }
-    let only_say = request.query.has("dry_run");
     let engine = api.parts().manager().ok();
-    let gone = images.prune(&[rule], engine, only_say).await?;
-    if !only_say {
-        record_event(&api, &request, &gone, "").await;
+    let plan = images.plan_prune(&[rule], engine).await?;
+    if request.query.has("dry_run") {
+        return Ok(Reply::json(request.pretty(), &images.planned(&plan)));
     }
-    Ok(Reply::json(request.pretty(), &gone))
+    carry_out(&api, &request, plan, "").await
 }
 
-async fn record_event(api: &Api, request: &Request, gone: &[ImageSummary], seen: &str) {
-    if !gone.is_empty() {
-        let by = Requester::Operator(request.caller.operator());
-        api.store().add_event(by, removal(gone, seen)).await;
+fn step(request: &Request) -> Result<Option<u64>, Problem> {
+    request.query.some("step").map(parse_uint).transpose()
+}
+
+/// Removes the images of a plan: all of them, or those of one step.
+async fn carry_out(
+    api: &Api,
+    request: &Request,
+    mut plan: RemovalPlan,
+    seen: &'static str,
+) -> Outcome {
+    let step = step(request)?;
+    if let Some(began @ 1..) = step {
+        plan.listed = plan.listed.min(began);
     }
+    let time_limit = step.map_or(Duration::MAX, |_| STEP);
+    let images = api.parts().images()?.clone();
+    let by = Requester::Operator(request.caller.operator());
+    // The task continues if the client disconnects.
+    let work = async move { images.remove(&plan, time_limit, by, seen).await };
+    let ended = task::spawn("image removal", work).join().await;
+    let (done, result) = ended.map_err(|error| Problem::Failed(error.to_string()))?;
+    // A step reports its progress even after a failed write, which the next step repeats.
+    if step.is_none() || done.removed.is_empty() {
+        result.map_err(Problem::Store)?;
+    }
+    Ok(match step {
+        Some(_) => Reply::json(request.pretty(), &done),
+        None => Reply::json(request.pretty(), &done.removed),
+    })
 }
 
 pub(crate) async fn policy(api: Api, request: Request) -> Outcome {
