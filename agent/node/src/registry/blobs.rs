@@ -9,6 +9,7 @@ use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -55,6 +56,7 @@ pub(super) struct Blobs {
     /// The content that clients have deleted since [`Self::begin_replication`]. The lock is also held while content is
     /// marked as wanted, and while it is decided whether to delete it.
     deleted: Arc<Mutex<BTreeSet<Digest>>>,
+    losses: AtomicU64,
 }
 
 fn sync_directory(path: &Path) -> io::Result<()> {
@@ -99,6 +101,7 @@ impl Blobs {
             _only: only,
             open: Mutex::default(),
             deleted: Arc::default(),
+            losses: AtomicU64::new(0),
         })
     }
 
@@ -145,7 +148,14 @@ impl Blobs {
         let mut deleted = self.deleted.lock();
         deleted.insert(digest.clone());
         let found = self.get(digest);
-        found.is_some_and(|(file, _)| file.set_modified(HIDDEN).is_ok())
+        let was_here = found.is_some_and(|(file, _)| file.set_modified(HIDDEN).is_ok());
+        self.losses.fetch_add(1, Ordering::SeqCst);
+        was_here
+    }
+
+    /// How often content was hidden, or deleted because it was damaged. An image may need such content.
+    pub(super) fn losses(&self) -> u64 {
+        self.losses.load(Ordering::SeqCst)
     }
 
     /// Must be called before the list of needed content is read. [`Purpose::Replication`] then restores nothing that a
@@ -207,6 +217,7 @@ impl Blobs {
         }
         tracing::warn!(%digest, %found, "an image blob is damaged on this disk: deleting it");
         fs::remove_file(path)?;
+        self.losses.fetch_add(1, Ordering::SeqCst);
         Ok(false)
     }
 

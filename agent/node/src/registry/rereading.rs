@@ -10,19 +10,23 @@ use futures_util::future::BoxFuture;
 use swarmer_plan::registry::Digest;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
 
-use super::blobs::{Purpose, blocking};
+use super::blobs::{Blobs, Purpose, blocking};
 use super::images::Images;
 
 /// Bytes a second: 100 GB take a day.
 const RATE: u32 = 1024 * 1024;
 const TICK: Duration = Duration::from_mins(1);
-const BETWEEN: Duration = Duration::from_millis(100);
+/// The number of blobs that a round reads, and the pause after it.
+const BLOBS_PER_ROUND: usize = 50;
+const BETWEEN: Duration = Duration::from_secs(5);
+/// The pause between rounds keeps smaller reads below the [`RATE`].
+const SMALL_READ: usize = 64 * 1024;
 
 pub struct RereadLoop {
     images: Images,
     shutdown: Shutdown,
-    /// What was read last.
-    last: Option<Digest>,
+    /// The blobs that this pass has yet to read.
+    unread: Vec<Digest>,
 }
 
 impl RereadLoop {
@@ -30,7 +34,7 @@ impl RereadLoop {
         let this = Self {
             images,
             shutdown: shutdown.clone(),
-            last: None,
+            unread: Vec::new(),
         };
         Box::pin(Looper::new("images-check", TICK, shutdown).run(this))
     }
@@ -57,42 +61,55 @@ impl Round for RereadLoop {
 
     async fn round(&mut self) -> Result<Next, Infallible> {
         let blobs = Arc::clone(&self.images.blobs);
-        let last = self.last.take();
+        let mut unread = std::mem::take(&mut self.unread);
         let shutdown = self.shutdown.clone();
-        let slowly = move |read: usize| {
-            std::thread::sleep(Duration::from_secs(read as u64) / RATE);
-            let ends = shutdown.is_begun();
-            if ends {
-                Err(io::ErrorKind::Interrupted.into())
-            } else {
-                Ok(())
-            }
-        };
         let read = blocking(move || {
-            let all = blobs.list()?;
-            let next = all.into_iter().find(|digest| Some(digest) > last.as_ref());
-            let good = match &next {
-                Some(next) => blobs.check(next, slowly)?,
-                None => true,
-            };
-            Ok((next, good))
+            if unread.is_empty() {
+                unread = blobs.list()?;
+            }
+            let damaged = find_damaged(&blobs, &mut unread, &shutdown)?;
+            Ok((unread, damaged))
         });
         match read.await {
-            Ok((next, good)) => {
-                if let Some(damaged) = next.as_ref()
-                    && !good
-                {
-                    self.replace(damaged).await;
+            Ok((unread, damaged)) => {
+                self.unread = unread;
+                if let Some(damaged) = damaged {
+                    self.replace(&damaged).await;
+                    if !self.unread.is_empty() {
+                        return Ok(Next::After(Duration::ZERO));
+                    }
                 }
-                self.last = next;
             }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => tracing::warn!(%error, "cannot read the images on this disk"),
         }
-        // After the last one, from the beginning.
-        Ok(match self.last {
-            Some(_) => Next::After(BETWEEN),
-            None => Next::OnTick,
+        Ok(if self.unread.is_empty() {
+            Next::OnTick
+        } else {
+            Next::After(BETWEEN)
         })
     }
+}
+
+/// Reads the blobs of one round, and stops at the first that is damaged. Blocks.
+fn find_damaged(
+    blobs: &Blobs,
+    unread: &mut Vec<Digest>,
+    shutdown: &Shutdown,
+) -> io::Result<Option<Digest>> {
+    let slowly = |read: usize| -> io::Result<()> {
+        if read >= SMALL_READ {
+            std::thread::sleep(Duration::from_secs(read as u64) / RATE);
+        }
+        if shutdown.is_begun() {
+            return Err(io::ErrorKind::Interrupted.into());
+        }
+        Ok(())
+    };
+    for digest in std::iter::from_fn(|| unread.pop()).take(BLOBS_PER_ROUND) {
+        if !blobs.check(&digest, slowly)? {
+            return Ok(Some(digest));
+        }
+    }
+    Ok(None)
 }

@@ -40,6 +40,8 @@ pub struct UpkeepLoop {
     cleaned: Instant,
     /// In Unix milliseconds.
     missing_since: Option<u64>,
+    /// The version of the records and the number of losses, when this server last had all content.
+    complete_at: Option<((usize, u64), u64)>,
 }
 
 /// The content that this server still has to replicate.
@@ -70,6 +72,7 @@ impl UpkeepLoop {
             grace,
             cleaned: clock::now(),
             missing_since: None,
+            complete_at: None,
         };
         let looper = Looper::new("images", TICK.min(grace), shutdown);
         Box::pin(async move {
@@ -188,16 +191,24 @@ impl Round for UpkeepLoop {
             // A record that this server has not received yet may need content that looks unused.
             return Ok(Next::After(AFTER_CHANGE));
         }
-        let needed = self.images.index.needed();
-        let lost = self.report_lost(&needed).await;
-        let left = self.fetch(&(&needed - &lost)).await;
         let interval = if self.images.blobs.is_low() {
             TICK
         } else {
             CLEAN_EVERY
         };
+        let is_cleaning_due = clock::now() - self.cleaned >= interval.min(self.grace);
+        let version = (self.images.index.version(), self.images.blobs.losses());
+        let is_recovering = AfterRecovery::of(&self.images.peers.store().state()).is_some();
+        // Looking for every file is too costly for each round of an idle server.
+        if self.complete_at == Some(version) && !is_cleaning_due && !is_recovering {
+            return Ok(Next::OnTick);
+        }
+        let needed = self.images.index.needed();
+        let lost = self.report_lost(&needed).await;
+        let left = self.fetch(&(&needed - &lost)).await;
+        self.complete_at = (left == 0 && lost.is_empty()).then_some(version);
         // The content of an unfinished import looks unused.
-        if imported.is_ok() && clock::now() - self.cleaned >= interval.min(self.grace) {
+        if imported.is_ok() && is_cleaning_due {
             self.cleaned = clock::now();
             self.clean(needed).await;
         }

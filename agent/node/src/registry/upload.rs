@@ -91,11 +91,12 @@ pub(super) fn hash(
         Algorithm::Sha256 => &SHA256,
         Algorithm::Sha512 => &SHA512,
     });
-    if file.seek(SeekFrom::End(0))? == 0 {
+    let length = file.seek(SeekFrom::End(0))?;
+    if length == 0 {
         return Ok(hash);
     }
     file.rewind()?;
-    let mut buffer = vec![0; BUFFER];
+    let mut buffer = vec![0; length.min(BUFFER as u64) as usize];
     loop {
         match file.read(&mut buffer)? {
             0 => return Ok(hash),
