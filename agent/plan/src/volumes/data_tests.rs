@@ -250,8 +250,10 @@ fn v10_the_volume_of_a_single_replica_is_pinned_unless_it_is_a_cache() {
     let volume = |replicas| spec(("volume", "data"), replicas, &[]);
     let mut cache = volume(1);
     cache["Labels"] = json!({ "swarmer.cache": "/data" });
+    let renamed = spec(("volume", "data"), 1, &["node.labels.volume.old == here"]);
     for (wanted, is_protected, is_pinned) in [
         (volume(1), false, true),
+        (renamed, false, false),
         (volume(1), true, false),
         (volume(2), false, false),
         (cache, false, false),

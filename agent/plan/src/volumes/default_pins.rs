@@ -35,7 +35,8 @@ pub fn label_caches(stack: &mut Stack) {
 impl StackPins<'_> {
     /// The volumes with data that neither the cluster nor the stack pins. A volume of a global service, or of one
     /// with several replicas, is left out, because its pin would gather all their tasks on one node. So is one of a
-    /// `protected` service, which the deploy may not change.
+    /// `protected` service, which the deploy may not change. A service whose constraint names a volume that the stack
+    /// does not mount was probably renamed, and a pin would let it start on an empty volume.
     #[must_use]
     pub fn unpinned_data(&self, stack: &Stack, protected: &BTreeSet<String>) -> BTreeSet<String> {
         let services: Vec<_> = ServiceVolumes::of_stack(stack).collect();
@@ -47,7 +48,10 @@ impl StackPins<'_> {
             writers.flat_map(|service| service.writes.clone()).collect();
         volumes.retain(|volume| !self.volumes.volumes.contains_key(volume));
         for (service, spec) in services.iter().zip(stack.services.values()) {
-            let is_exempt = !has_one_task(service, spec) || protected.contains(&service.name);
+            let is_mounted = |pin| services.iter().any(|other| other.mounts.contains(pin));
+            let is_exempt = !has_one_task(service, spec)
+                || protected.contains(&service.name)
+                || !service.pins.iter().all(is_mounted);
             volumes.retain(|volume| {
                 !(service.pins.contains(volume) || is_exempt && service.mounts.contains(volume))
             });
