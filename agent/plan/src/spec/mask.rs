@@ -46,16 +46,19 @@ struct Patterns {
     mount_options: Regex,
     /// `PASSWORD: value` and `password=value`, but not the end of a path.
     password: Regex,
+    /// A line of `env` has no quotes, so its value may contain spaces.
+    variable_line: Regex,
 }
 
 static PATTERNS: LazyLock<Option<Patterns>> = LazyLock::new(|| {
-    let password = r#"(?i)((?:^|[\s"'{,;(\[])(?:[\w.-]*(?:passw(?:or)?d|passphrase)\d*\\?["']? ?[:=][ \t]*|pass\d*=))("[^"\n]*"|\S+)"#;
+    let password = r#"(?i)((?:^|[\s"'{,;(\[])(?:[\w.-]*(?:passw(?:or)?d|passphrase)\d*\\?["']? ?[:=][ \t]*|pass\d*=))("[^"\n]*"|'[^'\n]*'|\\"[^"\n]*"|\S+)"#;
     Some(Patterns {
         url_user: Regex::new(r#"://[^\s"/]+@"#).ok()?,
-        url_user_with_slash: Regex::new(r#"://[^\s"/:@]*:([^\s"@]*/[^\s"@]*)@"#).ok()?,
+        url_user_with_slash: Regex::new(r#"://[^\s"/:]*:([^\s"]*/[^\s"]*)@"#).ok()?,
         url_query: Regex::new(r#"(://[^\s"?]+)\?[^\s"]*[^\s":,.)]"#).ok()?,
         mount_options: Regex::new(r#"(mount [^\n"]*?, data: )[^\n"]*: "#).ok()?,
         password: Regex::new(password).ok()?,
+        variable_line: Regex::new(r"(?m)^([A-Z0-9_]*PASS(?:W(?:OR)?D|PHRASE)?\d*=).+").ok()?,
     })
 });
 
@@ -268,6 +271,9 @@ pub(crate) fn mask_passwords(text: &str) -> String {
     let text = patterns
         .mount_options
         .replace_all(text, format!("${{1}}{HIDDEN}: "));
+    let text = patterns
+        .variable_line
+        .replace_all(&text, format!("${{1}}{HIDDEN}"));
     let masked = patterns
         .password
         .replace_all(&text, |found: &Captures<'_>| {
@@ -289,16 +295,16 @@ pub(crate) fn mask_urls(text: &str) -> String {
         return HIDDEN.to_owned();
     };
     let hidden_user = format!("://{HIDDEN}@");
-    let text = patterns.url_user.replace_all(text, &hidden_user);
     let text = patterns
         .url_user_with_slash
-        .replace_all(&text, |found: &Captures<'_>| {
+        .replace_all(text, |found: &Captures<'_>| {
             if begins_with_port(&found[1]) {
                 found[0].to_owned()
             } else {
                 hidden_user.clone()
             }
         });
+    let text = patterns.url_user.replace_all(&text, &hidden_user);
     // The parenthesis of a value that is masked already would be left behind.
     let text = patterns
         .url_query
@@ -324,6 +330,10 @@ mod tests {
                 r#"{"db_password": (hidden), "n": 1}"#,
             ),
             ("user=a,pass=b", "user=a,pass=(hidden)"),
+            ("password='a b' host=db", "password=(hidden) host=db"),
+            ("DB_PASSWORD=a b c\nA=1", "DB_PASSWORD=(hidden)\nA=1"),
+            ("redis://app:a@b/c@db:6379/0", "redis://(hidden)@db:6379/0"),
+            ("smtp://me@x.org:a/b@mail", "smtp://(hidden)@mail"),
             ("redis://app:a/b+c@db:6379/0", "redis://(hidden)@db:6379/0"),
             (
                 "mount //nas/a:/var/lib/x, data: user=a,password2=b c,vers=3.0: no such device",
