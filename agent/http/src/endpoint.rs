@@ -84,9 +84,9 @@ pub fn api(path: &'static str) -> Endpoint {
     }
 }
 
-/// Like [`api`], for an endpoint that returns values which programs have stored.
-pub(crate) fn keys(path: &'static str) -> Endpoint {
-    let access = Access::Keys;
+/// Like [`api`], for an endpoint that returns stored values, or the findings, events or metrics of all stacks.
+pub fn beyond_catalog(path: &'static str) -> Endpoint {
+    let access = Access::BeyondCatalog;
     Endpoint {
         access,
         ..api(path)
@@ -424,7 +424,7 @@ fn refusal(caller: &Caller) -> Problem {
         });
     }
     let why = match (caller.via, caller.role) {
-        (Via::Container(ContainerAccess::Catalog), _) => "this container can only read the catalog, because a token has deployed it; to let it read keys, an operator must deploy its service with the label `swarmer.api: read`".into(),
+        (Via::Container(ContainerAccess::Catalog), _) => "this container can only read the catalog, because a token has deployed it; to let it read keys, the status, events and metrics, an operator must deploy its service with the label `swarmer.api: read`".into(),
         (Via::Container(ContainerAccess::Off), _) => "this container may not use the API; to allow reads, give its service the label `swarmer.api: read`, or set `http: {containers: read}` for all of this node's containers. While any service has that label, a container that the agent cannot identify is refused too".into(),
         (Via::Container(ContainerAccess::Read), _) => "this container has read-only access; to let it register services and write keys, give its service the label `swarmer.api: full`, or set `http: {containers: full}` for all of this node's containers".into(),
         (Via::Elsewhere, _) => "this port only serves this host and its containers; use the TLS port from other machines".into(),

@@ -28,7 +28,7 @@ async fn missing(request: Request) -> Outcome {
 #[rustfmt::skip] // A line is an endpoint.
 pub fn keys() -> Vec<Endpoint> {
     vec![
-        endpoint::keys("/v1/kv/{key}").relays_reads().up_to(VALUE_LIMIT).on("GET", kv::get).on("PUT", kv::put).on("DELETE", kv::delete),
+        endpoint::beyond_catalog("/v1/kv/{key}").relays_reads().up_to(VALUE_LIMIT).on("GET", kv::get).on("PUT", kv::put).on("DELETE", kv::delete),
         api("/v1/txn").up_to(TXN_LIMIT).on("PUT", txn::run),
         api("/v1/session/create").on("PUT", session::create),
         api("/v1/session/destroy/{id}").on("PUT", session::destroy),
@@ -37,7 +37,7 @@ pub fn keys() -> Vec<Endpoint> {
         api("/v1/session/node/{node}").relayed().on("GET", session::of_node),
         api("/v1/session/list").relayed().on("GET", session::list),
         api("/v1/event/fire/{name}").on("PUT", user_events::fire),
-        endpoint::keys("/v1/event/list").relayed().on("GET", user_events::list),
+        endpoint::beyond_catalog("/v1/event/list").relayed().on("GET", user_events::list),
     ]
 }
 

@@ -137,12 +137,12 @@ impl Caller {
             {
                 false
             }
-            (Access::Keys, Via::Container(ContainerAccess::Catalog)) => false,
+            (Access::BeyondCatalog, Via::Container(ContainerAccess::Catalog)) => false,
             (
-                Access::Api | Access::Keys,
+                Access::Api | Access::BeyondCatalog,
                 Via::Host | Via::Container(_) | Via::Socket | Via::Rpc,
             ) => true,
-            (Access::Api | Access::Keys, Via::Tls) => self.role.is_some(),
+            (Access::Api | Access::BeyondCatalog, Via::Tls) => self.role.is_some(),
             // Never on plain HTTP and never for another node, whatever its role.
             (Access::Operator, Via::Host | Via::Container(_) | Via::Rpc) => false,
             (Access::Operator, Via::Tls | Via::Socket) => self.role == Some(Role::Operator),
@@ -181,7 +181,7 @@ pub enum Access {
     /// Programs on this host, containers as configured, members and operators.
     Api,
     /// Like [`Self::Api`], but without the containers that may read only the catalog.
-    Keys,
+    BeyondCatalog,
     /// Programs on this host, containers as configured, and operators.
     ThisAgent,
     /// Operators: their certificate or token on the TLS port, or root on this host.

@@ -2,7 +2,7 @@
 
 use swarmer_core::model::grant::RestrictedRole::{Maintainer, Viewer};
 use swarmer_http::base::limits::{SNAPSHOT_LIMIT, VALUE_LIMIT};
-use swarmer_http::endpoint::{Endpoint, STALE, api, nodes, open, operator};
+use swarmer_http::endpoint::{Endpoint, STALE, api, beyond_catalog, nodes, open, operator};
 
 use crate::http::swarmer::{
     cluster_status, identity, logins, members, openapi, recover, site, snapshots, this_agent,
@@ -24,14 +24,14 @@ const FORCE: &[(&str, &str)] = &[(
 #[rustfmt::skip]
 pub(super) fn swarmers() -> Vec<Endpoint> {
     vec![
-        api("/v1/swarmer/status")
+        beyond_catalog("/v1/swarmer/status")
             .on("GET", cluster_status::status).restricted().description("Returns the cluster's members and any problems found"),
         api("/v1/swarmer/services").relayed_unless_stale()
             .on("GET", cluster_status::services).viewers().description("Lists all services, with the node and health of each instance").query(&[
                 ("index", "Block until the result has changed since this X-Consul-Index"),
                 ("wait", "Maximum time to block, such as 20s"),
             ]),
-        api("/v1/swarmer/events").relayed()
+        beyond_catalog("/v1/swarmer/events").relayed()
             .on("GET", cluster_status::events).roles(&[Viewer, Maintainer]).description("Lists cluster events and their causes, newest first").query(&[
                 ("subject", "Return only the events of this node or service, and the events that caused them"),
                 ("limit", "Maximum number of events (default: 200)"),
@@ -39,7 +39,7 @@ pub(super) fn swarmers() -> Vec<Endpoint> {
         api("/v1/swarmer/ca").relayed()
             .on("GET", cluster_status::ca).restricted().description("Returns the certificate of the cluster's certificate authority"),
         open("/v1/swarmer/token-ca")
-            .on("GET", identity::token_ca).description("Returns the certificate of the cluster's certificate authority as plain text; a client compares it with the fingerprint in its viewer or deployer token"),
+            .on("GET", identity::token_ca).description("Returns the certificate of the cluster's certificate authority as plain text; a client compares it with the fingerprint in its restricted token"),
         api("/v1/swarmer/whoami")
             .on("GET", identity::whoami).restricted().description("Returns the caller's role, its token's stacks, and when the caller's token expires"),
         api("/v1/swarmer/openapi.json")

@@ -3,7 +3,7 @@
 use swarmer_http::base::limits::SNAPSHOT_LIMIT;
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
 use swarmer_http::consul::{agent_checks, agent_info, agent_services, autopilot, machine, status};
-use swarmer_http::endpoint::{Endpoint, api, here, open, operator};
+use swarmer_http::endpoint::{Endpoint, api, beyond_catalog, here, open, operator};
 
 use crate::http::Api;
 use crate::http::swarmer::{members, metrics, metrics_json, proxy, snapshots, this_agent, ui};
@@ -17,7 +17,7 @@ pub(super) fn agent() -> Vec<Endpoint> {
         api("/v1/agent/version").on("GET", agent_info::version),
         api("/v1/agent/members").on("GET", agent_info::members),
         api("/v1/agent/host").on("GET", machine::host),
-        api("/v1/agent/metrics").on("GET", metrics_json::serve),
+        beyond_catalog("/v1/agent/metrics").on("GET", metrics_json::serve),
         operator("/v1/agent/monitor").on("GET", this_agent::monitor),
         operator("/v1/agent/reload").on("PUT", this_agent::reload),
         api("/v1/agent/join/{address}").on("PUT", agent_info::join),
@@ -57,7 +57,7 @@ pub(super) fn others_of_consul() -> Vec<Endpoint> {
         api("/v1/agent/connect/{anything}").on(ALL, no_connect),
         api("/v1/config").on("PUT", no_connect),
         api("/v1/config/{anything}").on("GET,DELETE", no_connect),
-        api("/metrics").on("GET", metrics::serve).viewers().on("HEAD", metrics::serve).viewers(),
+        beyond_catalog("/metrics").on("GET", metrics::serve).viewers().on("HEAD", metrics::serve).viewers(),
         open("/healthz").on("GET,HEAD", metrics::healthz),
         open("/.well-known/acme-challenge/{token}").relayed().on("GET", proxy::challenge),
         open("/ui/{file}").on("GET,HEAD", ui::serve),

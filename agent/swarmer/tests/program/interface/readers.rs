@@ -13,8 +13,12 @@ pub(crate) fn http(endpoints: &[String]) -> Offers {
     for line in endpoints {
         let [path, methods, caller]: [&str; 3] =
             line.split(' ').collect::<Vec<_>>().try_into().unwrap();
-        // Keys are closed only to the containers that a token has deployed.
-        let caller = if caller == "Keys" { "Api" } else { caller };
+        // These paths are closed only to the containers that a token has deployed.
+        let caller = if caller == "BeyondCatalog" {
+            "Api"
+        } else {
+            caller
+        };
         let widest = CALLERS.iter().position(|known| *known == caller).unwrap();
         for method in methods.split(',') {
             offers.add(&format!("{method} {path}"), CALLERS[..=widest].to_vec());
