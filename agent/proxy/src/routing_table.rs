@@ -252,6 +252,13 @@ impl RoutingTable {
         others.peek().is_some() && others.all(|id| self.unreachable.contains(id))
     }
 
+    /// Whether this proxy cannot reach most servers. The Swarm starts no task without them.
+    pub(crate) fn lacks_quorum(&self) -> bool {
+        let servers = || self.peers.iter().filter(|(_, peer)| peer.is_server);
+        let lost = servers().filter(|(id, _)| self.unreachable.contains(id));
+        2 * lost.count() > servers().count()
+    }
+
     /// Whether the site has a task on this node, or is likely to get one soon.
     pub(crate) fn expects_local_task(&self, site: &str) -> bool {
         self.instances.contains_key(site) || self.vacated.get(site).is_some_and(is_recent)
@@ -326,8 +333,13 @@ mod tests {
         let peers = |web| {
             let name = "s2".to_owned();
             let address = [10, 0, 0, 2].into();
-            let peer = (peer, Peer { name, address, web });
-            AgentMessage::Peers([peer].into())
+            let node = Peer {
+                name,
+                address,
+                web,
+                is_server: false,
+            };
+            AgentMessage::Peers([(peer, node)].into())
         };
         let serve = |web| {
             let trusted = Vec::new();
@@ -359,5 +371,24 @@ mod tests {
         assert_eq!(fail(), 2);
         assert_eq!(left(AgentMessage::Peers(BTreeMap::new())), 1);
         assert_eq!(left(serve(false)), 0);
+    }
+
+    #[test]
+    fn the_quorum_is_lost_when_most_servers_are_unreachable() {
+        let id = NodeId::from_u128;
+        let peer = |number| Peer {
+            name: format!("n{number}"),
+            address: [10, 0, 0, 1].into(),
+            web: true,
+            is_server: number <= 3,
+        };
+        let shared = Shared::new();
+        let peers = (1..=5).map(|number| (id(number), peer(number)));
+        shared.take(AgentMessage::Peers(peers.collect()));
+        for (lost, expected) in [(&[1, 4, 5][..], false), (&[1, 2][..], true)] {
+            let mut table = RoutingTable::clone(&shared.now());
+            table.unreachable = BTreeSet::from_iter(lost.iter().copied().map(id)).into();
+            assert_eq!(table.lacks_quorum(), expected, "{lost:?}");
+        }
     }
 }

@@ -41,6 +41,8 @@ pub(crate) enum NoTask {
     Stopped,
     #[error("no task of the service can start, because the node with its data is unreachable")]
     Stranded,
+    #[error("no task of the service can start, because most servers are unreachable")]
+    NoQuorum,
     /// With the last error.
     #[error("no task of the service could be reached within 30 s: {0}")]
     TooLate(String),
@@ -236,8 +238,12 @@ fn check(view: &RoutingTable, site: &str) -> Result<(), NoTask> {
     if found.is_stranded && view.tasks(site).is_empty() {
         return Err(NoTask::Stranded);
     }
-    if view.is_cut_off() && !view.expects_local_task(site) {
+    if view.expects_local_task(site) {
+        Ok(())
+    } else if view.is_cut_off() {
         Err(NoTask::CutOff)
+    } else if view.lacks_quorum() && view.tasks(site).is_empty() {
+        Err(NoTask::NoQuorum)
     } else {
         Ok(())
     }

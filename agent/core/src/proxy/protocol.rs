@@ -92,6 +92,8 @@ pub struct Peer {
     pub address: IpAddr,
     /// The proxy is enabled on the node. Only such nodes may open tunnels to others.
     pub web: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_server: bool,
 }
 
 /// The proxy's report, which it sends whenever it changes.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::membership::authority::Authority;
 use swarmer_cluster::store::Store;
-use swarmer_core::model::{Member, NodeId, Topic};
+use swarmer_core::model::{Member, NodeId, Role, Topic};
 use swarmer_core::proxy::protocol::{Keys, Peer};
 use swarmer_core::state::State;
 use swarmer_plan::proxy::{Ask, CHALLENGES, DRAINING, News, Setting};
@@ -155,6 +155,7 @@ fn peers(state: &State, setting: Option<&Setting>) -> std::collections::BTreeMap
             name: member.name.to_string(),
             address: member.address,
             web: setting.is_some_and(|setting| setting.serves(member)),
+            is_server: member.role == Role::Server,
         };
         (member.id, peer)
     };

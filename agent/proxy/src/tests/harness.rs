@@ -361,6 +361,7 @@ impl Proxy {
                     name: format!("s{number}"),
                     address,
                     web: true,
+                    is_server: false,
                 },
             );
         }
