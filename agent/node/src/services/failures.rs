@@ -43,7 +43,7 @@ impl Round for Failures {
 
     async fn wake(&mut self) {
         self.changes.changed().await;
-        // Each look goes through the whole catalog.
+        // Each look goes through all checks.
         tokio::time::sleep(PAUSE).await;
     }
 
@@ -54,11 +54,13 @@ impl Round for Failures {
             self.pending.clear();
             return Ok(Next::OnTick);
         }
-        self.report.set(SERVICES_FAIL, ongoing(state.events()));
+        let ongoing = ongoing(state.events());
         let failing: Vec<FailingService> = failing(&state);
-        let names = state.catalog().service_names().map(|(name, _)| name);
-        let known: BTreeSet<&str> = names.collect();
+        let is_registered = |name: &&str| state.catalog().services_named(name).next().is_some();
+        let names = ongoing.keys().map(String::as_str);
+        let known: BTreeSet<&str> = names.filter(is_registered).collect();
         let news = news(&failing, &known, state.events(), clock::unix_millis());
+        self.report.set(SERVICES_FAIL, ongoing);
         self.pending
             .retain(|what, _| news.iter().any(|event| event.what == *what));
         let mut pause = TICK;

@@ -47,7 +47,7 @@ pub struct Begun {
 #[must_use]
 pub fn failing(state: &State) -> Vec<FailingService> {
     let catalog = state.catalog();
-    let names = catalog.service_names().map(|(name, _)| name);
+    let names = catalog.services_with_critical_checks();
     let services = names.filter(|name| !is_reserved(name)).map(|name| {
         let mut service = FailingService {
             name: name.to_owned(),
@@ -115,7 +115,8 @@ pub fn ongoing(events: &Events) -> BTreeMap<String, Begun> {
         .collect()
 }
 
-/// The events that must be added so that they tell what is so now. `known`: the names of all services.
+/// The events that must be added so that they tell what is so now. `known`: the services with an ongoing failure that are still
+/// registered.
 #[must_use]
 pub fn news(
     failing: &[FailingService],

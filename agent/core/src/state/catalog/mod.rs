@@ -20,7 +20,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::normalize::{lowercase, normalize_address};
-use crate::model::{Amount, CheckRow, NodeId, NodeRow, ServiceRow};
+use crate::model::{Amount, CheckRow, CheckStatus, NodeId, NodeRow, ServiceRow};
 pub use follow::CatalogRow;
 use host::Host;
 pub use indexes::Counters;
@@ -145,6 +145,25 @@ impl Catalog {
             let tags = rows.flat_map(|row| row.tags.iter().map(String::as_str));
             (service.name.as_ref(), tags.collect())
         })
+    }
+
+    /// The names of the services that have a critical check, or an instance on a node with one. They are sorted like
+    /// [`Self::service_names`].
+    pub fn services_with_critical_checks(&self) -> impl Iterator<Item = &str> {
+        let mut keys = BTreeSet::new();
+        for host in self.hosts.values() {
+            let checks = host.checks.values();
+            for check in checks.filter(|check| check.status == CheckStatus::Critical) {
+                if check.service_id.is_empty() {
+                    keys.extend(host.services.values().map(|row| lowercase(&row.name)));
+                } else {
+                    let row = host.services.get(lowercase(&check.service_id).as_ref());
+                    keys.extend(row.map(|row| lowercase(&row.name)));
+                }
+            }
+        }
+        let services = keys.into_iter();
+        services.filter_map(|key| Some(self.services.get(key.as_ref())?.name.as_ref()))
     }
 
     /// The instances of a service, sorted by node and id. Ignores case.
