@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 
 use swarmer_core::model::event_code::{
-    FAILURE_BEGAN, FAILURE_ENDED, HOST_BOOTED, SERVICE_FAILS_EVERYWHERE, SERVICE_GONE,
-    SERVICE_PASSES,
+    FAILURE_BEGAN, FAILURE_ENDED, HOST_BOOTED, SERVICE_FAILS_EVERYWHERE, SERVICE_FAILS_PARTLY,
+    SERVICE_GONE, SERVICE_PASSES,
 };
 use swarmer_core::model::{Change, Event, EventSummary, Subject};
 
 /// The checks of a service and the status notice one failure within this many milliseconds of each other.
 const SAME_FAILURE: u64 = 15_000;
+/// The findings about a service's tasks and about its requests may begin this many milliseconds apart.
+const SAME_OUTAGE: u64 = 45_000;
 
 /// `events` are in the order of their indexes. The result has the oldest first.
 #[must_use]
@@ -61,8 +63,39 @@ pub fn in_order(events: &[&Event]) -> Vec<EventSummary> {
         }
     }
     all.sort_by_key(|event| (event.time, event.index));
+    join_failures(&mut all);
     join_checks(&mut all);
     all
+}
+
+fn is_service_failure(event: &EventSummary) -> bool {
+    event.code == FAILURE_BEGAN && event.kind == "service"
+}
+
+/// Makes the failures of a service that begin together parts of the first one, which ends with the last of them.
+fn join_failures(all: &mut [EventSummary]) {
+    let mut newest: BTreeMap<String, usize> = BTreeMap::new();
+    let mut joined: BTreeMap<u64, u64> = BTreeMap::new();
+    for at in 0..all.len() {
+        let (earlier, later) = all.split_at_mut(at);
+        let event = &mut later[0];
+        if !is_service_failure(event) {
+            event.part_of = event.part_of.map(|own| *joined.get(&own).unwrap_or(&own));
+            continue;
+        }
+        let first = newest.get(&event.subject).map(|first| &mut earlier[*first]);
+        let first = first.filter(|first| {
+            event.time <= first.time + SAME_OUTAGE
+                && first.ended.is_none_or(|ended| event.time <= ended)
+        });
+        if let Some(first) = first {
+            first.ended = first.ended.zip(event.ended).map(|(a, b)| a.max(b));
+            event.part_of = Some(first.index);
+            joined.insert(event.index, first.index);
+        } else {
+            newest.insert(event.subject.clone(), at);
+        }
+    }
 }
 
 /// Makes the events about a service's checks a part of the failure that the status has had at that time.
@@ -70,7 +103,7 @@ fn join_checks(all: &mut [EventSummary]) {
     let mut failures: BTreeMap<String, Vec<(u64, u64, u64)>> = BTreeMap::new();
     for failure in all
         .iter()
-        .filter(|event| event.code == FAILURE_BEGAN && event.kind == "service")
+        .filter(|event| is_service_failure(event) && event.part_of.is_none())
     {
         let until = failure
             .ended
@@ -87,11 +120,13 @@ fn join_checks(all: &mut [EventSummary]) {
             .push(period);
     }
     for event in all {
-        if [SERVICE_FAILS_EVERYWHERE, SERVICE_PASSES, SERVICE_GONE].contains(&event.code.as_str()) {
+        let begins =
+            [SERVICE_FAILS_EVERYWHERE, SERVICE_FAILS_PARTLY].contains(&event.code.as_str());
+        if begins || [SERVICE_PASSES, SERVICE_GONE].contains(&event.code.as_str()) {
             let periods = failures.get(&event.subject).into_iter().flatten();
             let mut around =
                 periods.filter(|(from, until, _)| (*from..=*until).contains(&event.time));
-            let failure = if event.code == SERVICE_FAILS_EVERYWHERE {
+            let failure = if begins {
                 around.next_back()
             } else {
                 around.next()
@@ -119,6 +154,8 @@ mod tests {
             (100, node(), Change::Silent, None),
             (105, web(), reported(SERVICE_FAILS_EVERYWHERE, None), None),
             (112, web(), reported(FAILURE_BEGAN, Some(99_000)), None),
+            // The service's requests fail as well, and for longer.
+            (120, web(), reported(FAILURE_BEGAN, Some(108_000)), None),
             (130, node(), Change::Failed, None),
             (140, node(), Change::Returned { restarted: true }, None),
             (143, node(), reported(HOST_BOOTED, Some(135_000)), None),
@@ -127,6 +164,12 @@ mod tests {
                 web(),
                 reported(FAILURE_ENDED, Some(145_000)),
                 Some(112),
+            ),
+            (
+                170,
+                web(),
+                reported(FAILURE_ENDED, Some(150_000)),
+                Some(120),
             ),
         ];
         let stored = stored.map(|(index, subject, change, cause)| Event {
@@ -143,7 +186,7 @@ mod tests {
         assert_eq!(
             Vec::from_iter(entries),
             [
-                (FAILURE_BEGAN, 99_000, Some(145_000)),
+                (FAILURE_BEGAN, 99_000, Some(150_000)),
                 ("node_unreachable", 100_000, Some(140_000))
             ]
         );

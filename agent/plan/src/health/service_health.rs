@@ -24,6 +24,8 @@ const SCHEDULING_GRACE: u64 = 10_000;
 const PINNED_SCHEDULING_GRACE: u64 = 30_000;
 /// A crash loop is a finding after this many exits. Two exits may be two reboots.
 const REPORTED_EXITS: usize = 3;
+/// The clocks of a node and of the Swarm's leader may differ by this many milliseconds.
+const CLOCK_MARGIN: u64 = 5000;
 /// For this many milliseconds after a task has started, the failed requests may be those of its predecessor.
 const REQUESTS_GRACE: u64 = 30_000;
 
@@ -250,16 +252,23 @@ impl Slot<'_> {
 
     /// The unbroken series of exits before the present task, newest first.
     fn recent_exits(&self, now: u64) -> Vec<&Task> {
-        let is_recent_exit = |task: &&Task| {
+        let is_recent_exit = |(task, successor): &(&Task, &Task)| {
             let window = if task.has_failed() {
                 CRASH_LOOP_WINDOW
             } else {
                 CLEAN_EXIT_WINDOW
             };
-            task.has_exited() && !task.is_lost() && now.saturating_sub(task.since) < window
+            // A node that returns from a power cut reports the exit of a task that was replaced long before.
+            let died_with_node = successor.created + CLOCK_MARGIN < task.since;
+            task.has_exited()
+                && !task.is_lost()
+                && !died_with_node
+                && now.saturating_sub(task.since) < window
         };
-        let earlier = self.earlier.iter().copied();
-        earlier.take_while(is_recent_exit).collect()
+        let earlier = || self.earlier.iter().copied();
+        let pairs = earlier().zip([self.task].into_iter().chain(earlier()));
+        let exits = pairs.take_while(is_recent_exit);
+        exits.map(|(task, _)| task).collect()
     }
 
     /// A crash loop is over when the task has run for twice as long as its predecessor lived.

@@ -217,3 +217,23 @@ fn a_service_whose_requests_fail_is_not_healthy() {
         assert_eq!(service.verdict(NOW).health, expected, "{task}");
     }
 }
+
+#[test]
+fn power_cuts_are_no_crash_loop() {
+    let kind = |tasks| service(Mode::Replicated, 1, tasks).exit_kind(NOW);
+    let crashes = [
+        "1 w1 running running 100 5",
+        "1 w1 shutdown failed 200 100",
+        "1 w1 shutdown failed 300 200",
+        "1 w1 shutdown failed 400 300",
+    ];
+    assert_eq!(kind(&crashes), Some(ExitKind::CrashLoop));
+    // Each task was replaced 30 s before its node returned.
+    let power_cuts = [
+        "1 w1 running running 100 5",
+        "1 w1 shutdown failed 200 70",
+        "1 w1 shutdown failed 300 170",
+        "1 w1 shutdown failed 400 270",
+    ];
+    assert_eq!(kind(&power_cuts), None);
+}
