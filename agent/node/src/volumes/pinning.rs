@@ -149,7 +149,7 @@ pub(crate) async fn progress(
         .get(&VolumeJobKind::Pin)
         .map(|failure| &failure.why);
     if let Some(reason) = volume.blocked.as_ref().or(failure).cloned() {
-        return Ok(PinProgress::Blocked { reason });
+        return Ok(PinProgress::blocked(reason));
     }
     let (Some(owner), Some(state)) = (&volume.owner, pins.state(name, &volume)) else {
         return Ok(PinProgress::Pinning);

@@ -83,7 +83,7 @@ impl UiAddress {
             needs: Some(site::FORMAT),
             timeout: Some(TIMEOUT),
             protocol: BackendProtocol::Https,
-            // The indexes of blocking queries must not go back, as they may between servers.
+            // The indexes of blocking queries must not decrease, as they may between servers.
             sticky: true,
             skips_check: true,
             ..Site::default()

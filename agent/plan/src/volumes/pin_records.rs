@@ -65,10 +65,26 @@ pub struct StrayTask {
 #[serde(tag = "state", rename_all = "snake_case")]
 pub enum PinProgress {
     Pinning,
-    Pinned { node: String },
-    Blocked { reason: String },
+    Pinned {
+        node: String,
+    },
+    Blocked {
+        reason: String,
+        /// The volume has a driver or options, so waiting does not help.
+        #[serde(default)]
+        is_final: bool,
+    },
     Unpinning,
     Unpinned,
+}
+
+impl PinProgress {
+    /// `reason` is stored in the volume's record, which has no code for it.
+    #[must_use]
+    pub fn blocked(reason: String) -> Self {
+        let is_final = reason.contains(NOT_PINNABLE);
+        Self::Blocked { reason, is_final }
+    }
 }
 
 impl Pins {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::Value;
-use swarmer_plan::volumes::{NOT_PINNABLE, PinProgress, Summary};
+use swarmer_plan::volumes::{PinProgress, Summary};
 use swarmer_runtime::http_client::{AgentClient, Request};
 
 use crate::client::connect;
@@ -55,8 +55,8 @@ pub(crate) async fn pin_in_use(client: &AgentClient, volumes: &[String]) -> Resu
 /// Waits for the pin.
 async fn pinned(client: &AgentClient, volume: &str) -> Result<PinProgress, Failure> {
     match settled(client, volume).await? {
-        PinProgress::Blocked { reason } => {
-            if reason.contains(NOT_PINNABLE) {
+        PinProgress::Blocked { reason, is_final } => {
+            if is_final {
                 connect::ask(client, Request::delete(&path("-pin", volume))).await?;
                 settled(client, volume).await?;
             }
