@@ -81,12 +81,13 @@ export function Images({ at }: { at: string }) {
             row={(image, at) => {
               const used = users(image, services.value);
               const kept = stale.value || (used.length ? `This image is in use by ${used.join(", ")}` : "");
+              const unknown = !services.value && <span class="dim">unknown</span>;
               return (
                 <tr key={nameOf(image)}>
                   <td class={found[at - 1]?.repository === image.repository ? "again" : ""}>{image.repository}</td>
                   <td data-of="Tag">{image.tag ?? <span class="dim">none</span>}</td>
                   <td class="only-wide"><Copy dim text={short(image.digest)} /></td>
-                  <td data-of={used.length ? "Used by" : undefined}>{used.map((name) => <a key={name} class="tag" href={`#/services/${encodeURIComponent(name)}`}>{name}</a>)}</td>
+                  <td data-of={used.length || unknown ? "Used by" : undefined}>{unknown}{used.map((name) => <a key={name} class="tag" href={`#/services/${encodeURIComponent(name)}`}>{name}</a>)}</td>
                   <td class="num only-wide">{size(image.bytes)}</td>
                   <td class="num dim" data-of="Pushed">{ago(Math.max(0, now.value - image.pushed * 1000))}</td>
                   <td class="num">{operator && <button class="btn small" disabled={!!kept} title={kept} aria-label={`Remove ${nameOf(image)}`} onClick={() => remove(image)}>Remove…</button>}</td>
