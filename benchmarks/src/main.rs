@@ -10,6 +10,7 @@ mod failure;
 mod figures;
 mod formation;
 mod go_clients;
+mod growth;
 mod grpc;
 mod http;
 mod kv;
@@ -36,7 +37,7 @@ bench: measures Swarmer beside its peers, where those are installed
 
   --quick           medians of 3, short loads
   --rounds N        medians of N (default 5)
-  --only LIST       of: formation,failure,disk,puts,gets,dns,idle,sizes,memory,watchers,
+  --only LIST       of: formation,failure,disk,puts,gets,dns,idle,sizes,growth,memory,watchers,
                     slow-hosts,proxy,proxy-posts,proxy-websockets,applications,failover,release
                     (these seven need root)
   --counts LIST     only these numbers of clients, workers or services
@@ -127,7 +128,7 @@ fn main() -> ExitCode {
 fn run(options: Options) -> Result<()> {
     let mut bench = options.bench;
     type Section = fn(&mut Bench) -> Result<()>;
-    let sections: [(&str, Section); 17] = [
+    let sections: [(&str, Section); 18] = [
         ("formation", formation::measure),
         ("failure", failure::measure),
         ("slow-hosts", slow_hosts::measure),
@@ -137,6 +138,7 @@ fn run(options: Options) -> Result<()> {
         ("dns", dns_load::measure),
         ("idle", sizes::measure_idle),
         ("sizes", sizes::measure),
+        ("growth", growth::measure),
         ("memory", memory::measure),
         ("watchers", watchers::measure),
         ("proxy", proxy::measure_cpu_time),

@@ -14,7 +14,7 @@ use crate::{Bench, http};
 const SECTION: &str = "Sizes (the leader of three servers)";
 const MIB: f64 = 1_048_576.0;
 /// A transaction has at most so many operations.
-const TOGETHER: usize = 64;
+pub(crate) const TOGETHER: usize = 64;
 
 pub(crate) fn address(number: usize) -> Ipv4Addr {
     Ipv4Addr::from_bits(Ipv4Addr::new(198, 18, 0, 1).to_bits() + number as u32)

@@ -70,7 +70,7 @@ fn engine_beside(agent: i32) -> Result<Vec<i32>> {
     Ok(found)
 }
 
-fn own_time(pid: i32) -> Result<Duration> {
+pub(crate) fn own_time(pid: i32) -> Result<Duration> {
     Ok(clock_getcpuclockid(Pid::from_raw(pid))?.now()?.into())
 }
 
