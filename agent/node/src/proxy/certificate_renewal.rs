@@ -186,10 +186,11 @@ impl CertificateRenewal {
             index,
         };
         let obtained = tokio::select! {
-            obtained = self.obtain(setting, &mut attempt) => obtained,
+            biased;
             // The order is stored, so the next leader continues it.
             () = self.until_superseded(&setting.ca) => return Ok(()),
             () = self.shutdown.begun() => return Ok(()),
+            obtained = self.obtain(setting, &mut attempt) => obtained,
         };
         let Attempt { record, index, .. } = attempt;
         match obtained {
@@ -284,6 +285,13 @@ impl Round for CertificateRenewal {
             return Ok(Next::OnTick);
         }
         let next = match inventory.due() {
+            // The cluster's own CA signs at once. During an order, another name may become more urgent.
+            Due::Now(_) if setting.directory().is_none() => {
+                for name in Vec::from_iter(inventory.due_names()) {
+                    self.renew(&state, &setting, name).await?;
+                }
+                return Ok(AT_ONCE);
+            }
             Due::Now(name) => return self.renew(&state, &setting, &name).await.map(|()| AT_ONCE),
             Due::At(at) => Next::After(Duration::from_secs(at.saturating_sub(inventory.now))),
             Due::Never => Next::OnTick,

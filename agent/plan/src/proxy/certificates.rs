@@ -3,6 +3,7 @@
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::Included;
 
 use serde::{Deserialize, Serialize};
 use swarmer_core::state::Record;
@@ -172,11 +173,13 @@ impl Inventory {
     /// that is still valid.
     #[must_use]
     pub fn has_upload_for(&self, host: &str) -> bool {
-        self.certificates.iter().any(|(name, certificate)| {
+        let wildcard = wildcard_of(host);
+        let names = [host].into_iter().chain(wildcard.as_deref());
+        let mut covering = names.filter_map(|name| self.certificates.get(name));
+        covering.any(|certificate| {
             certificate.by == BY_HAND
                 && certificate.is_valid(self.now)
                 && !(is_public(&self.ca) && certificate.expires_soon(self.now))
-                && covers(name, host)
         })
     }
 
@@ -210,8 +213,18 @@ impl Inventory {
     /// Whether a service depends on the certificate that is stored under `name`.
     #[must_use]
     pub fn is_in_use(&self, name: &str) -> bool {
-        let mut hosts = self.wanted.iter();
-        hosts.any(|host| covers(name, host)) && !self.is_replaced(name)
+        self.hosts_covered_by(name).next().is_some() && !self.is_replaced(name)
+    }
+
+    /// The wanted host names for which a certificate for `name` is valid. Only a wildcard needs a search.
+    fn hosts_covered_by(&self, name: &str) -> impl Iterator<Item = &String> {
+        let candidates = if name.starts_with("*.") {
+            self.wanted.range::<str, _>(..)
+        } else {
+            self.wanted
+                .range::<str, _>((Included(name), Included(name)))
+        };
+        candidates.filter(move |host| covers(name, host))
     }
 
     /// When the next order for `name` starts, or `None` if the cluster does not manage that name.
@@ -261,7 +274,7 @@ impl Inventory {
         let is_usable = |own: &Certificate| {
             own.is_valid(self.now) && (is_public(&own.by) || own.is_issued_by(&self.ca))
         };
-        let mut covered = self.wanted.iter().filter(|host| covers(name, host));
+        let mut covered = self.hosts_covered_by(name);
         covered.any(|host| !self.certificates.get(host).is_some_and(is_usable))
     }
 
