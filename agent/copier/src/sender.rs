@@ -22,8 +22,9 @@ use super::change::{Change, FileId, FileKind, RawPath, VERSION};
 use super::scan::{Entry, Stamp, changed_paths};
 use super::tree::{naming, open_in, split_path};
 
-/// Changes are sent in batches of about this many bytes.
-const BATCH: usize = 512 * 1024;
+/// Changes are sent in batches of about this many bytes. An encoded batch must fit into a buffer below 512 kB, or
+/// the allocator maps new pages for each one (see `swarmer.service`).
+const BATCH: usize = 3 * BLOCK;
 /// A ctime is trusted only if it is this many milliseconds older than the last sync. Timestamps are coarse, and a
 /// write sets the time before it changes the content.
 const MARGIN: i64 = 1000;

@@ -20,8 +20,8 @@ use super::blobs::{Purpose, blocking};
 use super::images::Images;
 use super::peers::{Peer, Peers};
 
-/// Read from the disk at once.
-const PIECE: u64 = 512 * 1024;
+/// Read from the disk at once. With the settings of `swarmer.service`, a buffer of 512 kB would get new pages each time.
+const PIECE: u64 = 256 * 1024;
 /// After so long without a byte another server is asked for the rest.
 const STALLED: Duration = Duration::from_millis(500);
 /// A server that was unreachable for so long is not asked again.
