@@ -219,9 +219,9 @@ fn next_of(error: &ClientError) -> Option<&'static str> {
             "On the node, check the agent with `systemctl status swarmer` and `journalctl -u swarmer`.\n  `swarmer use` shows your default cluster. To reach another, run `swarmer login ADDRESS`, or add --cluster STACK:DC or --http ADDR.",
         ),
         ClientError::Late { .. } => Some(CHECK_LEADER),
-        ClientError::Broken { .. } => {
-            Some("Check the port: the agent serves HTTP on 8500, and HTTPS on 8501 (https://ADDR).")
-        }
+        ClientError::Broken { .. } => Some(
+            "Check that the agent is running. It serves HTTP on port 8500, and HTTPS on 8501 (https://ADDR).",
+        ),
         ClientError::Request { .. } => None,
     }
 }

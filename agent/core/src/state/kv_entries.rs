@@ -93,7 +93,7 @@ impl Entries {
             current = next;
         }
         // The last span may reach beyond the prefix.
-        last_write.max(scan(&**current.0, None))
+        last_write.max(scan(current.0, None))
     }
 
     fn span_of(&self, key: &str) -> (Arc<str>, Span) {

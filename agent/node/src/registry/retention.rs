@@ -11,8 +11,8 @@ use swarmer_cluster::store::{Store, StoreError};
 use swarmer_core::model::{NewEvent, Op, REGISTRY_SERVICE, Requester, Subject};
 use swarmer_plan::deploys::histories;
 use swarmer_plan::registry::{
-    Digest, ImageName, ImageSummary, RemovalStep, Retention, Unwanted, removed, under_short_names,
-    unwanted,
+    Digest, ImageName, ImageSummary, RemovalStep, Retention, Unwanted, removed, tag_key,
+    under_short_names, unwanted,
 };
 use swarmer_plan::spec::image_copy::is_copy_repository;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
@@ -103,15 +103,17 @@ impl Images {
         Ok(RemovalPlan { listed, unwanted })
     }
 
-    /// Plans the removal of the images that these rules do not keep.
+    /// Plans the removal of the images that these rules do not keep. `began` is the Raft index of an earlier listing.
     pub async fn plan_prune(
         &self,
         rules: &[Retention],
         engine: Option<&LocalEngine>,
+        began: Option<u64>,
     ) -> Result<RemovalPlan, RemoveError> {
         self.index.refresh().await;
+        let listed = self.index.position().min(began.unwrap_or(u64::MAX));
         let mut plan = RemovalPlan {
-            listed: self.index.position(),
+            listed,
             unwanted: BTreeMap::new(),
         };
         let mut used = in_use(engine).await?;
@@ -126,6 +128,7 @@ impl Images {
                 .push(image);
         }
         let now = clock::unix_millis() / 1000;
+        let state = self.index.store().state();
         for (name, repository) in repositories {
             // Copies of outside images expire by their own rule.
             let rule = rules.iter().find(|rule| rule.is_about(&name));
@@ -133,7 +136,11 @@ impl Images {
                 continue;
             };
             let used = used_in.remove(&name).unwrap_or_default();
-            let gone = unwanted(&name, &repository, rule, &used, now);
+            let written = |tag: &str| {
+                let (_, index) = state.internal(&tag_key(&name, tag))?;
+                (index <= listed).then_some(index)
+            };
+            let gone = unwanted(&name, &repository, rule, &used, now, written);
             plan.unwanted.insert(name, gone);
         }
         Ok(plan)
@@ -235,7 +242,9 @@ impl PolicyLoop {
 
     async fn apply(&self, rules: &[Retention]) -> Result<(), RemoveError> {
         let images = &self.images;
-        let plan = images.plan_prune(rules, self.engine.as_deref()).await?;
+        let plan = images
+            .plan_prune(rules, self.engine.as_deref(), None)
+            .await?;
         let seen = "the images were deleted by the cluster's retention policy";
         let (step, result) = images
             .remove(&plan, Duration::MAX, Requester::Agent, seen)

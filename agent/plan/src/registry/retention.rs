@@ -1,5 +1,6 @@
 //! Decides which tags and manifests of a repository are removed.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
@@ -142,6 +143,9 @@ impl Unwanted {
 
 /// Returns what the rule removes from the repository `name`; `now` is in Unix seconds. The images of `in_use`
 /// stay, and so do the parts and referrers of all images that stay.
+///
+/// `written` gives a tag's Raft index, which orders the pushes of one second. It is `None` for a tag that was pushed
+/// after the removal began. Such a tag stays, and does not take the place of an older one.
 #[must_use]
 pub fn unwanted(
     name: &str,
@@ -149,6 +153,7 @@ pub fn unwanted(
     rule: &Retention,
     in_use: &[ImageName],
     now: u64,
+    written: impl Fn(&str) -> Option<u64>,
 ) -> Unwanted {
     if rule.keep.is_none() && rule.older_than.is_none() {
         return Unwanted::default();
@@ -158,7 +163,8 @@ pub fn unwanted(
     let used_tags: BTreeSet<&str> = used.iter().filter_map(|image| image.tag()).collect();
     let is_old = |pushed: u64, age: u64| now.saturating_sub(pushed) >= age;
     let mut newest: Vec<_> = repository.tags.iter().collect();
-    newest.sort_by_key(|(tag, record)| (std::cmp::Reverse(record.pushed), *tag));
+    newest.retain(|(tag, _)| written(tag).is_some());
+    newest.sort_by_cached_key(|(tag, record)| Reverse((record.pushed, written(tag))));
     let tags = newest.into_iter().skip(rule.keep.unwrap_or_default());
     let tags = tags.filter(|(tag, record)| {
         is_old(record.pushed, rule.older_than.unwrap_or_default())
@@ -310,7 +316,7 @@ mod tests {
         };
         let in_use = in_use.iter().map(|name| ImageName::parse(name).unwrap());
         let in_use: Vec<ImageName> = in_use.collect();
-        let gone = unwanted("app", &repository(4), &rule, &in_use, 10 * DAY);
+        let gone = unwanted("app", &repository(4), &rule, &in_use, 10 * DAY, |_| Some(1));
         let numbers = (1..10).filter(|number| gone.manifests.contains(&digest(*number)));
         (gone.tags, numbers.collect())
     }
@@ -323,6 +329,21 @@ mod tests {
         assert_eq!(goes(None, Some(8), &[]), (tags(&["1", "2"]), vec![1, 2]));
         assert_eq!(goes(Some(3), Some(8), &[]), (tags(&["1"]), vec![1]));
         assert_eq!(goes(Some(4), Some(1), &[]), (vec![], vec![8]));
+    }
+
+    #[test]
+    fn the_newest_tags_are_the_last_ones_before_the_removal_began() {
+        let mut repository = repository(4);
+        for record in repository.tags.values_mut() {
+            record.pushed = DAY;
+        }
+        let rule = Retention {
+            keep: Some(1),
+            ..Retention::default()
+        };
+        let written = |tag: &str| tag.parse().ok().filter(|index| *index <= 3);
+        let gone = unwanted("app", &repository, &rule, &[], DAY, written);
+        assert_eq!(gone.tags, ["1", "2"]);
     }
 
     #[test]
@@ -373,7 +394,10 @@ mod tests {
         };
         // At the time 0, everything has just been pushed.
         for now in [0, 10 * DAY] {
-            assert_eq!(unwanted("app", &repository, &rule, &[], now), gone);
+            assert_eq!(
+                unwanted("app", &repository, &rule, &[], now, |_| Some(1)),
+                gone
+            );
         }
     }
 
@@ -386,7 +410,7 @@ mod tests {
             keep: Some(0),
             ..Retention::default()
         };
-        let gone = unwanted("app", &repository, &rule, &[], 8 * DAY);
+        let gone = unwanted("app", &repository, &rule, &[], 8 * DAY, |_| Some(1));
         assert_eq!(gone.tags, ["1", "2"]);
         assert_eq!(gone.manifests, [digest(1)]);
     }

@@ -117,30 +117,49 @@ pub(crate) async fn run(command: &RegistryCommand, connect: &Connect<'_>) -> Res
             output::json(&ask::<Value>(connect, Request::get(&path)).await?)
         }
         RegistryCommand::Rm { image, force, yes } => {
+            let mut shown = Listing::default();
             if yes.is_needed() {
-                let images: Vec<ImageSummary> = ask(connect, Request::get(IMAGES)).await?;
-                let images = named(images, image);
+                shown = Listing::read(Request::get(IMAGES), connect).await?;
+                let images = named(shown.images, image);
                 confirm(&format!("Remove {image}"), &images, yes)?;
             }
             let force = if *force { "force&" } else { "" };
             let path = format!("{IMAGES}/{}?{force}", escape_path(image));
-            let gone = remove("DELETE", &path, connect).await?;
+            let gone = remove("DELETE", &path, shown.index, connect).await?;
             show(gone, "nothing was removed", connect)
         }
         RegistryCommand::Prune { rule, dry_run, yes } => {
             let rule = rule.retention();
-            if !dry_run && yes.is_needed() {
-                let images = prunable(&rule, connect).await?;
-                confirm("Remove these images", &images, yes)?;
+            let mut shown = Listing::default();
+            if *dry_run || yes.is_needed() {
+                shown = prunable(&rule, connect).await?;
             }
             let gone = if *dry_run {
-                prunable(&rule, connect).await?
+                shown.images
             } else {
-                remove("PUT", &prune_path(&rule), connect).await?
+                confirm("Remove these images", &shown.images, yes)?;
+                remove("PUT", &prune_path(&rule), shown.index, connect).await?
             };
             show(gone, "there are no old, unused images to remove", connect)
         }
         RegistryCommand::Policy { change } => policy(change.as_ref(), connect).await,
+    }
+}
+
+/// Images, and the Raft index at which they were listed.
+#[derive(Default)]
+struct Listing {
+    images: Vec<ImageSummary>,
+    index: u64,
+}
+
+impl Listing {
+    async fn read(request: Request<'_>, connect: &Connect<'_>) -> Result<Self, Failure> {
+        let answer = connect::ask(&connect.operator()?, request).await?;
+        Ok(Self {
+            images: connect::parse(&answer)?,
+            index: answer.index.unwrap_or_default(),
+        })
     }
 }
 
@@ -264,15 +283,17 @@ fn prune_path(rule: &Retention) -> String {
 }
 
 /// The images that the rule would remove.
-async fn prunable(rule: &Retention, connect: &Connect<'_>) -> Result<Vec<ImageSummary>, Failure> {
+async fn prunable(rule: &Retention, connect: &Connect<'_>) -> Result<Listing, Failure> {
     let path = format!("{}dry_run=1", prune_path(rule));
-    ask(connect, Request::put(&path, "")).await
+    Listing::read(Request::put(&path, ""), connect).await
 }
 
 /// Repeats a request that removes images until none is left, and returns them. `path` ends with `?` or `&`.
+/// What was pushed after the Raft index `confirmed` stays. With 0, the removal begins now.
 async fn remove(
     method: &str,
     path: &str,
+    confirmed: u64,
     connect: &Connect<'_>,
 ) -> Result<Vec<ImageSummary>, Failure> {
     let client = connect.operator()?.with_timeout(STEP_WITHIN);
@@ -280,7 +301,7 @@ async fn remove(
     let mut left = 0;
     let work = async {
         progress::set("Removing images");
-        let mut next = 0;
+        let mut next = confirmed;
         loop {
             let path = format!("{path}step={next}");
             let request = Request::new(method, &path, "".into());
@@ -306,7 +327,8 @@ async fn remove(
     };
     // The agent completes a step even if its answer is lost.
     let done = match removed.len() {
-        0 => "Some images may have been removed: `swarmer events` reports them.".to_owned(),
+        0 => "Some images may have been removed: `swarmer registry ls` shows what is left."
+            .to_owned(),
         count => format!("At least {count} of {} images were removed.", count + left),
     };
     Err(failure.after_partial_work(!removed.is_empty(), &done))
@@ -317,7 +339,7 @@ async fn policy(change: Option<&PolicyChange>, connect: &Connect<'_>) -> Result<
     let (changed, new) = match change {
         Some(PolicyChange::Set { rule, yes }) => {
             if yes.is_needed() {
-                let images = prunable(&rule.retention(), connect).await?;
+                let images = prunable(&rule.retention(), connect).await?.images;
                 confirm(
                     "Set this retention rule and let it remove these images within an hour",
                     &images,

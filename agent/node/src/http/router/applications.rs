@@ -12,7 +12,7 @@ use crate::http::swarmer::{
 
 const REMOVAL_STEP: (&str, &str) = (
     "step",
-    "Delete for about a second, and respond with `removed`, `left` and `next`. Begin with 0, and send `next` until `left` is 0",
+    "Delete for about a second, and respond with `removed`, `left` and `next`. Begin with 0 or the X-Consul-Index of a listing, and send `next` until `left` is 0",
 );
 
 /// The parameters of an undo. A plain change has all but the first.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use swarmer_core::model::Requester;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
-use swarmer_plan::registry::{ImageName, Retention, belongs_to_stack};
+use swarmer_plan::registry::{ImageName, ImageSummary, Retention, belongs_to_stack};
 use swarmer_runtime::task;
 
 use crate::http::Api;
@@ -44,8 +44,9 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
     };
     if request.tail().is_empty() {
         let mut all = images?.list().await;
+        let listed = api.store().state().index();
         all.retain(|image| is_visible(&image.repository));
-        return Ok(Reply::json(request.pretty(), &all));
+        return Ok(listing(&request, &all, listed));
     }
     let image = image(&request)?;
     let missing = || Problem::Missing("there is no such image".into());
@@ -90,11 +91,17 @@ pub(crate) async fn prune(api: Api, request: Request) -> Outcome {
         return Err(Problem::Bad(why.into()));
     }
     let engine = api.parts().manager().ok();
-    let plan = images.plan_prune(&[rule], engine).await?;
+    let began = step(&request)?.filter(|index| *index > 0);
+    let plan = images.plan_prune(&[rule], engine, began).await?;
     if request.query.has("dry_run") {
-        return Ok(Reply::json(request.pretty(), &images.planned(&plan)));
+        return Ok(listing(&request, &images.planned(&plan), plan.listed));
     }
     carry_out(&api, &request, plan, "").await
+}
+
+/// A removal that sends the index as its first `step` spares what was pushed after this listing.
+fn listing(request: &Request, images: &[ImageSummary], index: u64) -> Reply {
+    Reply::json(request.pretty(), &images).with("x-consul-index", index.to_string())
 }
 
 fn step(request: &Request) -> Result<Option<u64>, Problem> {
