@@ -17,7 +17,6 @@ use swarmer_core::model::Role;
 use swarmer_plan::access::TokenRefusal;
 use swarmer_plan::audit::{ActorRole, Interface};
 use swarmer_runtime::pki::Token;
-use swarmer_runtime::rpc;
 use swarmer_runtime::task::{AcceptLoop, Chain, ListenerSet, Place, Shutdown};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
@@ -106,7 +105,7 @@ impl Front {
         shutdown: Shutdown,
     ) {
         let _ = stream.set_nodelay(true);
-        let accept = TlsAcceptor::from(Arc::clone(&self.tls)).accept(rpc::buffered(stream));
+        let accept = TlsAcceptor::from(Arc::clone(&self.tls)).accept(stream);
         let tls = match tokio::time::timeout(HANDSHAKE, accept).await {
             Ok(Ok(tls)) => tls,
             Ok(Err(error)) => {

@@ -23,7 +23,7 @@ use swarmer_core::model::{Member, MemberStatus, NodeId, REGISTRY_SERVICE, Role, 
 use swarmer_core::state::State;
 use swarmer_plan::losses::AfterRecovery;
 use swarmer_plan::registry::Digest;
-use swarmer_runtime::{http_client, rpc};
+use swarmer_runtime::http_client;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc::Receiver;
 use tokio_rustls::TlsConnector;
@@ -232,9 +232,7 @@ impl Peers {
             let stream = http_client::tcp(peer.address, None).await?;
             notice_silence(&stream)?;
             let tls = TlsConnector::from(Arc::clone(&self.tls));
-            let stream = tls
-                .connect(peer.name.clone(), rpc::buffered(stream))
-                .await?;
+            let stream = tls.connect(peer.name.clone(), stream).await?;
             let connection = http_client::handshake(stream).await;
             connection.map_err(io::Error::other)
         };

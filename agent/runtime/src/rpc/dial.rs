@@ -11,7 +11,7 @@ use tokio_rustls::TlsConnector;
 
 use super::RpcError;
 use super::send_timeout::{self, SendTimeout};
-use super::serve::{Socket, buffered, channel_binding, tune};
+use super::serve::{Socket, channel_binding, tune};
 use crate::task::clock;
 
 /// The timeout of the TLS handshake. It allows for a reachable peer that is overloaded or distant.
@@ -66,7 +66,7 @@ async fn handshake(
 ) -> Result<Dialed, RpcError> {
     let name = ServerName::IpAddress(address.ip().into());
     let tls = TlsConnector::from(config)
-        .connect(name, buffered(tcp))
+        .connect(name, tcp)
         .await
         .map_err(|error| failed(address, &error))?;
     let (tcp, session) = tls.get_ref();
@@ -76,7 +76,7 @@ async fn handshake(
         address,
         certificates,
         exporter,
-        send_timeout: SendTimeout::of(tcp.get_ref()),
+        send_timeout: SendTimeout::of(tcp),
         socket: Box::new(tls),
     })
 }

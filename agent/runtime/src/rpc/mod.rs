@@ -23,7 +23,7 @@ pub use calls::Calls;
 pub use dial::{Dialed, dial, dial_lasting};
 pub use frame::{MAX_FRAME, MAX_PAYLOAD};
 pub use peer_limits::PeerLimits;
-pub use serve::{Handler, Incoming, Peer, PickConfig, buffered, serve};
+pub use serve::{Handler, Incoming, Peer, PickConfig, serve};
 pub use stream::{FrameSink, FrameSource, FrameStream};
 
 use std::net::SocketAddr;

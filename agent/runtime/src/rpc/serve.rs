@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use rustls::pki_types::CertificateDer;
 use rustls::server::ClientHello;
 use rustls::{ConnectionCommon, ServerConfig};
-use tokio::io::{BufReader, ReadHalf, WriteHalf};
+use tokio::io::{ReadHalf, WriteHalf};
 use tokio::net::TcpStream;
 use tokio_rustls::LazyConfigAcceptor;
 
@@ -18,9 +18,6 @@ use super::peer_limits::PeerLimits;
 use super::send_timeout::{self, SendTimeout};
 use super::stream::{Duplex, FrameStream};
 use crate::task::{AcceptLoop, ListenerSet, Place, Shutdown};
-
-/// The size of a TLS record. Idle connections have this buffer too.
-const READ_BUFFER: usize = 16 * 1024;
 
 /// New nodes connect without a certificate, so one client must not be able to take all such connections.
 const ACCEPT_LOOP: AcceptLoop = AcceptLoop {
@@ -171,7 +168,7 @@ async fn secure(
 ) -> std::io::Result<(Peer, Incoming)> {
     let refuse = |why: &str| std::io::Error::new(std::io::ErrorKind::InvalidData, why.to_owned());
     tune(&tcp);
-    let start = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), buffered(tcp)).await?;
+    let start = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), tcp).await?;
     let hello = start.client_hello();
     let offered = hello.alpn().into_iter().flatten();
     let offered = offered.map(<[u8]>::to_vec).collect();
@@ -189,7 +186,7 @@ async fn secure(
     let (limits, send_timeout) = if peer.certificates.is_empty() {
         (PeerLimits::unauthenticated(), SendTimeout::default())
     } else {
-        (PeerLimits::authenticated(), SendTimeout::of(tcp.get_ref()))
+        (PeerLimits::authenticated(), SendTimeout::of(tcp))
     };
     let (reader, writer) = tokio::io::split(Box::new(tls) as Socket);
     let mut reader = FrameReader::with_limits(reader, limits);
@@ -205,11 +202,6 @@ async fn secure(
         address,
     };
     Ok((peer, incoming))
-}
-
-/// Prepares a connection for TLS. Without a buffer, rustls makes a system call for every 4 kB that it reads.
-pub fn buffered(tcp: TcpStream) -> BufReader<TcpStream> {
-    BufReader::with_capacity(READ_BUFFER, tcp)
 }
 
 /// Sends small frames at once (no Nagle) and detects dead peers.
