@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use swarmer_core::config::{Config, Site};
+use swarmer_core::config::{Config, SiteSettings};
 use swarmer_plan::spec::json::items;
 use swarmer_plan::spec::views::ListedContainerView;
 use swarmer_plan::support::{self, CONTAINER_FIELDS, DOCKER_FIELDS, SWARM_FIELDS, choose};
@@ -74,7 +74,7 @@ impl HostReport {
         report.add(AGENT_LOG, agent_log);
         report.add("proxy.log", proxy_log);
         report.add("docker.log", docker_log);
-        if Path::new(Site::PATH).exists() {
+        if Path::new(SiteSettings::PATH).exists() {
             report.add("site.log", site_log);
             report.add("floating-ip.log", floating_log);
         }

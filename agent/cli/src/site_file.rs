@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use swarmer_api::responses::SiteStatus;
-use swarmer_core::config::Site;
+use swarmer_core::config::SiteSettings;
 use swarmer_runtime::http_client::AgentClient;
 use swarmer_runtime::site::{parse, parse_without_files};
 
@@ -13,12 +13,12 @@ use crate::text_file;
 
 pub(crate) const ROUTE: &str = "/v1/swarmer/site";
 
-pub(crate) fn read(file: &Path) -> Result<Site, Failure> {
+pub(crate) fn read(file: &Path) -> Result<SiteSettings, Failure> {
     parse(file, &text_file::read_yaml(file)?).map_err(Failure::Config)
 }
 
 /// The settings of the node that answers.
-pub(crate) async fn fetch(node: &AgentClient) -> Result<Site, Failure> {
+pub(crate) async fn fetch(node: &AgentClient) -> Result<SiteSettings, Failure> {
     let status: SiteStatus = connect::read(node, ROUTE).await?;
     let document = status.document.ok_or_else(|| {
         Failure::new(

@@ -1,8 +1,10 @@
 //! vSphere's guestinfo: values that the host and this VM exchange through the programs of open-vm-tools.
 
-use std::process::{Output, Stdio};
+use std::io::ErrorKind;
+use std::process::Output;
 use std::time::Duration;
 
+use swarmer_runtime::subprocess;
 use tokio::process::Command;
 
 use super::ProviderError;
@@ -86,14 +88,12 @@ async fn run_one(call: &'static str, tool: Tool, request: &str) -> Result<Output
     };
     let mut command = Command::new(tool.program);
     command.args(tool.options).arg(request);
-    command.stdin(Stdio::null()).kill_on_drop(true);
-    let output = tokio::time::timeout(ANSWER, command.output())
-        .await
-        .map_err(|_| failed(format!("timed out after {} s", ANSWER.as_secs())))?;
-    output.map_err(|error| {
-        failed(format!(
+    let output = subprocess::output(&mut command, ANSWER).await;
+    output.map_err(|error| match error.kind() {
+        ErrorKind::TimedOut => failed(error.to_string()),
+        _ => failed(format!(
             "{error}; check that open-vm-tools is installed and that this is a vSphere VM"
-        ))
+        )),
     })
 }
 

@@ -11,6 +11,8 @@ use serde_json::error::Category;
 
 use super::ProviderError;
 use swarmer_runtime::http_client::{HttpClient, Proxies};
+use swarmer_runtime::retry_after;
+use swarmer_runtime::task::clock;
 
 /// Ten times what a page of 1,000 machines takes.
 const MAX_ANSWER: usize = 32 * 1024 * 1024;
@@ -71,8 +73,8 @@ pub(super) fn json<T: DeserializeOwned>(
 
 /// Of a cloud's message, in characters.
 const MAX_MESSAGE: usize = 240;
-/// In seconds. After this the cloud is asked again even if it wanted a longer pause.
-const MAX_RETRY_AFTER: u64 = 600;
+/// After this the cloud is asked again even if it wanted a longer pause.
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(600);
 
 /// A cloud's message on one line, without control characters, cut where it gets long.
 pub(super) fn one_line(text: &str) -> String {
@@ -92,11 +94,9 @@ pub(super) fn one_line(text: &str) -> String {
     line
 }
 
-/// `Retry-After` in seconds (RFC 9110 section 10.2.3); dates are ignored.
 pub(super) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?;
-    let seconds: u64 = text.trim().parse().ok()?;
-    Some(Duration::from_secs(seconds.min(MAX_RETRY_AFTER)))
+    Some(retry_after::parse(text, clock::wall())?.min(MAX_RETRY_AFTER))
 }
 
 #[cfg(test)]

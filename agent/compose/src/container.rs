@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
+use swarmer_core::config::decode;
 use swarmer_core::config::diagnostics::Diagnostics;
 use swarmer_core::config::error::Problem;
 use swarmer_core::config::field::Field;
@@ -261,10 +262,9 @@ type Pairs = Vec<(String, Option<String>)>;
 
 /// An `env_file`: Docker takes its lines as they are, with all quotes. An error has its line.
 fn lines(content: &[u8]) -> Result<Pairs, (usize, &'static str)> {
-    let content = content.strip_prefix(b"\xef\xbb\xbf").unwrap_or(content);
+    let text = decode(content).map_err(|why| (why.line, "text that is not valid UTF-8"))?;
     let mut pairs = Vec::new();
-    for (number, line) in (1..).zip(content.split(|byte| *byte == b'\n')) {
-        let line = str::from_utf8(line).map_err(|_| (number, "text that is not valid UTF-8"))?;
+    for (number, line) in (1..).zip(text.lines()) {
         let line = line.trim_start().trim_end_matches('\r');
         if line.is_empty() || line.starts_with('#') {
             continue;

@@ -16,9 +16,9 @@ mod container;
 mod depends_on;
 mod deploy;
 pub mod export;
+mod interpolation;
 mod keys;
 mod mounts;
-mod paths;
 mod ports;
 mod project;
 mod sections;
@@ -50,6 +50,7 @@ use swarmer_core::config::diagnostics::Diagnostics;
 use swarmer_core::config::error::{ConfigErrors, Problem};
 use swarmer_core::config::field::Field;
 use swarmer_core::config::yaml::{self, Node, Value};
+use swarmer_core::paths;
 use swarmer_plan::spec::stack::{KeyPath, Stack};
 
 /// The command whose rules apply to a file.

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use swarmer_core::config::field::Field;
+use swarmer_core::paths;
 
 use super::Dialect;
 use super::keys::Keys;
@@ -181,16 +182,5 @@ fn absolute(path: &str, directory: Option<&str>, home: Option<String>) -> Option
         Some(_) => return None,
         None => (directory?.to_owned(), path),
     };
-    let mut parts: Vec<&str> = directory
-        .split('/')
-        .filter(|part| !part.is_empty())
-        .collect();
-    for part in path.split('/') {
-        match part {
-            "" | "." => {}
-            ".." => drop(parts.pop()),
-            _ => parts.push(part),
-        }
-    }
-    Some(format!("/{}", parts.join("/")))
+    Some(paths::absolute(&directory, &format!("./{path}")))
 }

@@ -135,6 +135,7 @@ fn lines_of_an_env_file_are_dockers() {
     };
     let crlf = b"\xef\xbb\xbfA=1\r\nB=\"x y\"\r\n# no\nNOT_HERE\nHERE\n";
     assert_eq!(env(crlf).unwrap(), r#"["A=1","B=\"x y\"","HERE=1"]"#);
+    assert_eq!(env(b"\xff\xfeA\0=\0b\0").unwrap(), r#"["A=b"]"#);
     for (line, why) in [
         (
             &b"A=1\nexport B=2"[..],

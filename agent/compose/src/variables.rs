@@ -1,19 +1,15 @@
 //! Variables (`${IMAGE:-nginx}`) and merged maps (`<<: *common`), before anything else is read.
 
-use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::mem;
 
 use swarmer_core::config::diagnostics::Diagnostics;
-use swarmer_core::config::error::Problem;
 use swarmer_core::config::field::Field;
 use swarmer_core::config::yaml::{Node, Value};
 use swarmer_plan::spec::stack::KeyPath;
 
-type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
-
-const EXPECTED: &str =
-    "$NAME, ${NAME}, ${NAME:-default} or ${NAME:?message}; write $$ for a literal dollar sign";
+use super::Dialect;
+use super::interpolation::{Lookup, fill_as};
 
 /// Docker replaces variables in these sections, and only in values.
 const SECTIONS: [&str; 5] = ["services", "networks", "volumes", "configs", "secrets"];
@@ -102,19 +98,13 @@ fn replace(
 ) -> Vec<KeyPath> {
     let mut filled = Vec::new();
     match &mut node.value {
-        Value::Text(text) if text.contains('$') => {
-            let has_value = Cell::new(false);
-            let observed = |name: &str| {
-                let value = variable(name);
-                has_value.set(has_value.get() || value.as_ref().is_some_and(|it| !it.is_empty()));
-                value
-            };
-            match substitute(text, &observed) {
-                Ok(replaced) => *text = replaced,
-                Err(problem) => errors.add(node.number, path, problem),
+        Value::Text(text) if text.contains('$') => match fill_as(Dialect::Stack, text, variable) {
+            Ok(replaced) => {
+                *text = replaced.text;
+                filled.extend(replaced.has_value.then(KeyPath::new));
             }
-            filled.extend(has_value.get().then(KeyPath::new));
-        }
+            Err(problem) => errors.add(node.number, path, problem),
+        },
         Value::List(items) => {
             let has_pairs = matches!(path.rsplit('.').next(), Some("environment" | "labels"));
             for (at, item) in items.iter_mut().enumerate() {
@@ -140,64 +130,4 @@ fn replace(
         _ => {}
     }
     filled
-}
-
-fn substitute(text: &str, variable: Lookup<'_>) -> Result<String, Problem> {
-    let wrong = || Problem::wrong(format!("{text:?}"), EXPECTED);
-    let mut filled = String::new();
-    let mut rest = text;
-    while let Some((before, after)) = rest.split_once('$') {
-        filled.push_str(before);
-        if let Some(after) = after.strip_prefix('$') {
-            filled.push('$');
-            rest = after;
-        } else if let Some(after) = after.strip_prefix('{') {
-            let (inner, after) = after.split_once('}').ok_or_else(wrong)?;
-            let (name, otherwise) = inner.split_at(name_length(inner));
-            if name.is_empty() {
-                return Err(wrong());
-            }
-            filled.push_str(&value(name, otherwise, variable)?.ok_or_else(wrong)?);
-            rest = after;
-        } else {
-            let (name, after) = after.split_at(name_length(after));
-            if name.is_empty() {
-                return Err(wrong());
-            }
-            filled.push_str(&value(name, "", variable)?.ok_or_else(wrong)?);
-            rest = after;
-        }
-    }
-    filled.push_str(rest);
-    Ok(filled)
-}
-
-pub(super) fn name_length(text: &str) -> usize {
-    let ends = |(at, c): &(usize, char)| {
-        !(c.is_ascii_alphabetic() || *c == '_' || (*at > 0 && c.is_ascii_digit()))
-    };
-    let end = text.char_indices().find(ends);
-    end.map_or(text.len(), |(at, _)| at)
-}
-
-/// `None`: `otherwise`, what follows the name, is none of the known forms.
-fn value(name: &str, otherwise: &str, variable: Lookup<'_>) -> Result<Option<String>, Problem> {
-    let found = variable(name);
-    let filled = found.clone().filter(|value| !value.is_empty());
-    let missing = |why: &str| Problem::Variable {
-        name: name.to_owned(),
-        why: why.to_owned(),
-    };
-    let form = otherwise
-        .split_at_checked(2)
-        .filter(|(form, _)| form.starts_with(':'))
-        .or_else(|| otherwise.split_at_checked(1));
-    match form {
-        None => found.map(Some).ok_or_else(|| missing("")),
-        Some((":-", default)) => Ok(Some(filled.unwrap_or_else(|| default.to_owned()))),
-        Some(("-", default)) => Ok(Some(found.unwrap_or_else(|| default.to_owned()))),
-        Some((":?", why)) => filled.map(Some).ok_or_else(|| missing(why)),
-        Some(("?", why)) => found.map(Some).ok_or_else(|| missing(why)),
-        Some(_) => Ok(None),
-    }
 }

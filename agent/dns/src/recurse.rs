@@ -1,14 +1,16 @@
 //! Forwards queries for names that are not ours to the configured upstream servers, one after the
-//! other.
+//! other. Answers are passed on as bytes. Decision 38 says why this is not hickory's resolver.
 
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use hickory_proto::op::Message;
 use hickory_proto::rr::{RData, RecordType};
 use swarmer_core::model::any_address_for;
+use swarmer_runtime::task::spawn;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
@@ -22,6 +24,9 @@ use super::stats::{DnsStats, Transport};
 
 /// The timeout for each upstream server (Consul's `recursor_timeout`).
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// After this many unanswered queries in a row, a server counts as dead. A single lost packet must not change the order, because
+/// the first server may know names that the others do not.
+pub(super) const MAX_UNANSWERED: u32 = 3;
 /// The limit on concurrent queries. Each query holds a socket.
 const MAX_IN_FLIGHT: usize = 1024;
 const MAX_UDP: usize = 65_535;
@@ -29,8 +34,16 @@ const MAX_UDP: usize = 65_535;
 const MAX_ADDRESSES: usize = 64;
 
 pub(super) struct Upstreams {
-    servers: Vec<SocketAddr>,
+    servers: Vec<Arc<Recursor>>,
     slots: Semaphore,
+    stats: Arc<DnsStats>,
+}
+
+struct Recursor {
+    address: SocketAddr,
+    unanswered_in_a_row: AtomicU32,
+    /// Allows one probe at a time.
+    probe_slot: Semaphore,
     stats: Arc<DnsStats>,
 }
 
@@ -50,8 +63,14 @@ pub(super) enum UpstreamError {
 
 impl Upstreams {
     pub(super) fn new(servers: Vec<SocketAddr>, stats: Arc<DnsStats>) -> Self {
+        let recursor = |address| Recursor {
+            address,
+            unanswered_in_a_row: AtomicU32::new(0),
+            probe_slot: Semaphore::new(1),
+            stats: Arc::clone(&stats),
+        };
         Self {
-            servers,
+            servers: servers.into_iter().map(recursor).map(Arc::new).collect(),
             slots: Semaphore::new(MAX_IN_FLIGHT),
             stats,
         }
@@ -63,7 +82,7 @@ impl Upstreams {
 
     /// Forwards `query` over the transport that the client used, and returns the first usable answer
     /// with the client's own id. `question_end`: where the query's question ends. `None`: no upstream
-    /// gave an answer, or there are too many concurrent queries.
+    /// gave an answer, or there are too many concurrent queries. Dead servers are asked last.
     pub(super) async fn forward(
         &self,
         query: &[u8],
@@ -75,16 +94,20 @@ impl Upstreams {
             return None;
         };
         self.stats.forwarded();
-        for server in &self.servers {
-            match ask(*server, query, question_end, transport).await {
-                Ok(mut answer) => {
-                    put_id(&mut answer, query.get(..2)?);
-                    return Some(answer);
-                }
-                Err(error) => {
-                    self.stats.upstream_failed();
-                    tracing::debug!(%server, %error, "a query to an upstream DNS server failed");
-                }
+        let (alive, dead): (Vec<_>, Vec<_>) =
+            self.servers.iter().partition(|server| server.is_alive());
+        if !alive.is_empty() {
+            for server in &dead {
+                spawn(
+                    "dns-probe",
+                    Arc::clone(server).probe(query.to_vec(), question_end, transport),
+                );
+            }
+        }
+        for server in alive.into_iter().chain(dead) {
+            if let Some(mut answer) = server.ask(query, question_end, transport).await {
+                put_id(&mut answer, query.get(..2)?);
+                return Some(answer);
             }
         }
         None
@@ -110,6 +133,38 @@ impl Upstreams {
                 _ => None,
             });
         records.take(MAX_ADDRESSES).collect()
+    }
+}
+
+impl Recursor {
+    fn is_alive(&self) -> bool {
+        self.unanswered_in_a_row.load(Ordering::Relaxed) < MAX_UNANSWERED
+    }
+
+    /// Sends a copy of a client's query to a dead server, which gets its place back if it answers.
+    async fn probe(self: Arc<Self>, query: Vec<u8>, question_end: usize, transport: Transport) {
+        if let Ok(_slot) = self.probe_slot.try_acquire() {
+            self.ask(&query, question_end, transport).await;
+        }
+    }
+
+    async fn ask(
+        &self,
+        query: &[u8],
+        question_end: usize,
+        transport: Transport,
+    ) -> Option<Vec<u8>> {
+        let answer = ask(self.address, query, question_end, transport).await;
+        if let Ok(_) | Err(UpstreamError::Code(_)) = answer {
+            self.unanswered_in_a_row.store(0, Ordering::Relaxed);
+        } else {
+            self.unanswered_in_a_row.fetch_add(1, Ordering::Relaxed);
+        }
+        if let Err(error) = &answer {
+            self.stats.upstream_failed();
+            tracing::debug!(server = %self.address, %error, "a query to an upstream DNS server failed");
+        }
+        answer.ok()
     }
 }
 

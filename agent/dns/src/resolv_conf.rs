@@ -2,6 +2,8 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use swarmer_core::config::decode_lossy;
+
 const RESOLV_CONF: &str = "/etc/resolv.conf";
 /// The servers behind systemd-resolved's stub: systemd-resolved.service(8).
 const BEHIND_STUB: &str = "/run/systemd/resolve/resolv.conf";
@@ -13,7 +15,7 @@ pub const STUB: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 53));
 /// loop.
 #[must_use]
 pub fn nameservers(own: &[IpAddr]) -> Vec<SocketAddr> {
-    let read = |path| std::fs::read_to_string(path).unwrap_or_default();
+    let read = |path| decode_lossy(&std::fs::read(path).unwrap_or_default());
     behind_stub(&read(RESOLV_CONF), || read(BEHIND_STUB), own)
 }
 

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use procfs::{Current, Meminfo};
 use rustix::process::{Signal, kill_process};
 use swarmer_core::model::size;
 use swarmer_plan::build_memory::NodeMemory;
@@ -77,9 +78,13 @@ impl Steps {
         for process in self.groups.values().flat_map(Group::processes) {
             let _ = fs::write(format!("/proc/{process}/oom_score_adj"), "1000");
         }
-        let meminfo = fs::read_to_string("/proc/meminfo").unwrap_or_default();
-        if let Some(memory) = NodeMemory::parse(&meminfo) {
-            self.keep_reserve(memory);
+        if let Ok(memory) = Meminfo::current()
+            && let Some(available) = memory.mem_available
+        {
+            self.keep_reserve(NodeMemory {
+                total: memory.mem_total,
+                available: available + memory.swap_free,
+            });
         }
         self
     }

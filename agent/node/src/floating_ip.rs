@@ -10,7 +10,7 @@ use if_addrs::IfAddr;
 use ipnet::{IpNet, Ipv4Net};
 use swarmer_cluster::store::Store;
 use swarmer_cluster::store::report::Report;
-use swarmer_core::config::{FLOATING_LABEL, Site};
+use swarmer_core::config::{FLOATING_LABEL, SiteSettings};
 use swarmer_core::model::NodeId;
 use swarmer_plan::facts;
 use swarmer_plan::floating_ip::{
@@ -86,7 +86,7 @@ pub async fn is_in_use(address: Ipv4Addr) -> bool {
 /// Gives the address to another server, if this one holds it, and returns when it has gone or after a deadline.
 pub(crate) async fn release(node: NodeId, store: &Store, data_dir: &Path) -> Result<(), DiskError> {
     let has_other_server = store.state().has_other_live_server(node);
-    if !has_other_server || !Path::new(Site::PATH).exists() {
+    if !has_other_server || !Path::new(SiteSettings::PATH).exists() {
         return Ok(());
     }
     disk::replace(

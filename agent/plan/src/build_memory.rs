@@ -3,8 +3,6 @@
 //! The kernel's OOM killer acts too late for that. It first evicts the programs of all services from the page cache,
 //! and on a slow disk the node then stands still until Swarm replaces its containers.
 
-use crate::stats::kernel::field;
-
 const MIB: u64 = 1024 * 1024;
 /// The reserve is this much and a tenth of the node's memory.
 const BASE_RESERVE: u64 = 64 * MIB;
@@ -19,16 +17,6 @@ pub struct NodeMemory {
 }
 
 impl NodeMemory {
-    /// `meminfo` is the text of `/proc/meminfo`.
-    #[must_use]
-    pub fn parse(meminfo: &str) -> Option<Self> {
-        let swap = field(meminfo, "SwapFree").unwrap_or_default();
-        Some(Self {
-            total: field(meminfo, "MemTotal")? * 1024,
-            available: (field(meminfo, "MemAvailable")? + swap) * 1024,
-        })
-    }
-
     /// What builds must leave for the page cache of the running programs.
     fn reserve(self) -> u64 {
         (BASE_RESERVE + self.total / 10).min(MAX_RESERVE)
@@ -62,11 +50,10 @@ mod tests {
     use super::*;
 
     fn node(total: u64, available: u64, swap: u64) -> NodeMemory {
-        let [total, available, swap] = [total, available, swap].map(|mib| mib * 1024);
-        let meminfo = format!(
-            "MemTotal: {total} kB\nMemFree: 1 kB\nMemAvailable: {available} kB\nSwapTotal: 9999999 kB\nSwapFree: {swap} kB\n"
-        );
-        NodeMemory::parse(&meminfo).unwrap()
+        NodeMemory {
+            total: total * MIB,
+            available: (available + swap) * MIB,
+        }
     }
 
     #[test]

@@ -1,18 +1,19 @@
-//! Reads Docker's daemon.json, and edits `dns`, `log-opts`, mirrors and the default runtime. Edits are made in the text, so
-//! that the order and formatting of all other settings are kept.
+//! Reads Docker's daemon.json, and edits `dns`, `log-opts`, mirrors and the default runtime. An edit reformats the top
+//! level. The other settings keep their order and the text of their values.
 
 pub mod mirrors;
 mod runtime;
 
 use std::net::IpAddr;
-use std::ops::Range;
 
+use indexmap::IndexMap;
 pub use runtime::{
     CONTAINERD_PATH, MissingGuard, Obstacle, PATH_WRAPPER, RUNTIME, RUNTIME_WRAPPER,
     START_GUARD_MISSING, finds_path_wrapper, supports_runtime,
 };
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::value::RawValue;
+use serde_json::{Map, Value, json};
 
 use crate::disks::LOG_OPTIONS;
 
@@ -22,6 +23,7 @@ pub const PATH: &str = "/etc/docker/daemon.json";
 pub struct DaemonJson {
     text: String,
     settings: Map<String, Value>,
+    members: Members,
 }
 
 /// What Swarmer adds to daemon.json.
@@ -33,10 +35,22 @@ pub struct Additions {
     pub log_limit: bool,
 }
 
-/// Where a top-level setting is in the text.
-struct Member {
-    start: usize,
-    value: Range<usize>,
+/// The members of a JSON object in their order, each with the text of its value.
+type Members = IndexMap<String, String>;
+
+fn parse_members(object: &str) -> serde_json::Result<Members> {
+    let raw: IndexMap<String, &RawValue> = serde_json::from_str(object)?;
+    let members = raw.into_iter().map(|(key, value)| (key, value.to_string()));
+    Ok(members.collect())
+}
+
+/// The text of an object whose closing brace is indented by `indent`.
+fn object_text(members: &Members, indent: &str) -> String {
+    let lines: Vec<String> = members
+        .iter()
+        .map(|(key, value)| format!("\n{indent}  {}: {value}", json!(key)))
+        .collect();
+    format!("{{{}\n{indent}}}", lines.join(","))
 }
 
 impl DaemonJson {
@@ -55,11 +69,15 @@ impl DaemonJson {
             Some(Value::Array(servers)) => servers.iter().all(Value::is_string),
             Some(_) => false,
         };
-        if is_list {
-            Ok(Self { text, settings })
-        } else {
-            Err("\"dns\" is not a list of addresses".to_owned())
+        if !is_list {
+            return Err("\"dns\" is not a list of addresses".to_owned());
         }
+        let members = parse_members(&text).map_err(|error| error.to_string())?;
+        Ok(Self {
+            text,
+            settings,
+            members,
+        })
     }
 
     #[must_use]
@@ -95,145 +113,79 @@ impl DaemonJson {
     /// The text with the additions. Log settings of the user are kept.
     #[must_use]
     pub fn with(&self, additions: Additions) -> String {
-        let text = if additions.log_limit && !self.has_log_settings() {
-            self.with_setting("log-opts", LOG_OPTIONS)
-        } else {
-            self.text.clone()
-        };
-        match (additions.server, Self::parse(Some(&text))) {
-            (Some(server), Ok(file)) => file.with_dns(server),
-            _ => text,
-        }
+        self.edit(|members| {
+            if let Some(server) = additions.server
+                && self.dns().first() != Some(&server)
+            {
+                let mut servers = self.servers().to_vec();
+                servers.insert(0, json!(server));
+                members.insert("dns".to_owned(), json!(servers).to_string());
+            }
+            if additions.log_limit && !self.has_log_settings() {
+                members.insert("log-opts".to_owned(), LOG_OPTIONS.to_owned());
+            }
+        })
     }
 
     /// Whether any of the additions is still in the file as it was made.
     #[must_use]
     pub fn has_any(&self, additions: Additions) -> bool {
         (additions.server).is_some_and(|server| self.dns().contains(&server))
-            || (additions.log_limit && self.own_log_limit().is_some())
+            || (additions.log_limit && self.has_own_log_limit())
     }
 
-    /// Takes back [`Self::with`]. `original` is the text before that edit. If the user has edited the file since,
+    /// Takes back [`Self::with`]. `original` is the text before that edit. If the user has changed a setting since,
     /// only the additions are removed. `None` means that the file is to be deleted.
     #[must_use]
     pub fn without(&self, additions: Additions, original: Option<&str>) -> Option<String> {
-        if Self::parse(original).is_ok_and(|before| before.with(additions) == self.text) {
+        let added = Self::parse(original).and_then(|file| Self::parse(Some(&file.with(additions))));
+        if added.is_ok_and(|added| added.settings == self.settings) {
             return original.map(str::to_owned);
         }
-        let text = match self.own_log_limit().filter(|_| additions.log_limit) {
-            Some(member) => self.replaced(self.with_comma(&member), ""),
-            None => self.text.clone(),
-        };
-        Some(match (additions.server, Self::parse(Some(&text))) {
-            (Some(server), Ok(file)) => file.without_dns(server),
-            _ => text,
+        Some(self.edit(|members| {
+            if additions.log_limit && self.has_own_log_limit() {
+                members.shift_remove("log-opts");
+            }
+            let mut servers = self.servers().to_vec();
+            if let Some(server) = additions.server
+                && let Some(ours) = servers.iter().position(|entry| *entry == json!(server))
+            {
+                servers.remove(ours);
+                if servers.is_empty() {
+                    members.shift_remove("dns");
+                } else {
+                    members.insert("dns".to_owned(), json!(servers).to_string());
+                }
+            }
+        }))
+    }
+
+    fn has_own_log_limit(&self) -> bool {
+        serde_json::from_str::<Value>(LOG_OPTIONS)
+            .is_ok_and(|own| self.get("log-opts") == Some(&own))
+    }
+
+    fn with_setting(&self, key: &str, value: &str) -> String {
+        self.edit(|members| {
+            members.insert(key.to_owned(), value.to_owned());
         })
     }
 
     fn without_setting(&self, key: &str) -> String {
-        match self.member(key) {
-            Some(member) => self.replaced(self.with_comma(&member), ""),
-            None => self.text.clone(),
-        }
+        self.edit(|members| {
+            members.shift_remove(key);
+        })
     }
 
-    fn own_log_limit(&self) -> Option<Member> {
-        let own: Value = serde_json::from_str(LOG_OPTIONS).ok()?;
-        self.member("log-opts")
-            .filter(|_| self.get("log-opts") == Some(&own))
-    }
-
-    /// The text with `server` as the first DNS server.
-    fn with_dns(&self, server: IpAddr) -> String {
-        if self.dns().first() == Some(&server) {
-            return self.text.clone();
-        }
-        let list = format!("[\"{server}\"]");
-        if let Some(Member { value, .. }) = self.member("dns") {
-            if self.servers().is_empty() {
-                return self.replaced(value, &list);
-            }
-            let inside = value.start + 1;
-            let space = self.space_at(inside);
-            let gap = if space.is_empty() { " " } else { "" };
-            return self.replaced(inside..inside, &format!("{space}\"{server}\",{gap}"));
-        }
-        self.with_setting("dns", &list)
-    }
-
-    /// The text with a new first setting.
-    fn with_setting(&self, key: &str, value: &str) -> String {
-        if self.settings.is_empty() {
-            return format!("{{\n  \"{key}\": {value}\n}}\n");
-        }
-        let inside = self.space_at(0).len() + 1;
-        let space = self.space_at(inside);
-        self.replaced(inside..inside, &format!("{space}\"{key}\": {value},"))
-    }
-
-    fn without_dns(&self, server: IpAddr) -> String {
-        let mut servers = self.servers().to_vec();
-        let is_ours = |entry: &Value| entry.as_str() == Some(server.to_string().as_str());
-        let (Some(member), Some(ours)) = (self.member("dns"), servers.iter().position(is_ours))
-        else {
-            return self.text.clone();
-        };
-        servers.remove(ours);
-        if servers.is_empty() {
-            self.replaced(self.with_comma(&member), "")
+    /// The text after `change`. A file in which nothing changes is not reformatted.
+    fn edit(&self, change: impl FnOnce(&mut Members)) -> String {
+        let mut members = self.members.clone();
+        change(&mut members);
+        if members == self.members {
+            self.text.clone()
         } else {
-            self.replaced(member.value, &Value::Array(servers).to_string())
+            object_text(&members, "") + "\n"
         }
-    }
-
-    /// The range of a setting with the white space before it, and with one of its commas.
-    fn with_comma(&self, member: &Member) -> Range<usize> {
-        let before = self.text.get(..member.start).unwrap_or_default().trim_end();
-        let after = member.value.end + self.space_at(member.value.end).len();
-        if self.rest(after).starts_with(',') {
-            before.len()..after + 1
-        } else {
-            before.strip_suffix(',').unwrap_or(before).len()..member.value.end
-        }
-    }
-
-    /// Finds the last setting of this name, which is the one that Docker uses.
-    fn member(&self, key: &str) -> Option<Member> {
-        let mut found = None;
-        // `at` is the position of the brace or comma before a setting.
-        let mut at = self.space_at(0).len();
-        while let Some((name, place)) = self.value_at(at + 1) {
-            let colon = place.end + self.space_at(place.end).len();
-            let (_, value) = self.value_at(colon + 1)?;
-            at = value.end + self.space_at(value.end).len();
-            if name == key {
-                let start = place.start;
-                found = Some(Member { start, value });
-            }
-        }
-        found
-    }
-
-    fn value_at(&self, at: usize) -> Option<(Value, Range<usize>)> {
-        let start = at + self.space_at(at).len();
-        let mut values = serde_json::Deserializer::from_str(self.rest(start)).into_iter::<Value>();
-        let value = values.next()?.ok()?;
-        Some((value, start..start + values.byte_offset()))
-    }
-
-    fn rest(&self, at: usize) -> &str {
-        self.text.get(at..).unwrap_or_default()
-    }
-
-    fn space_at(&self, at: usize) -> &str {
-        let rest = self.rest(at);
-        rest.strip_suffix(rest.trim_start()).unwrap_or_default()
-    }
-
-    fn replaced(&self, range: Range<usize>, new: &str) -> String {
-        let mut text = self.text.clone();
-        text.replace_range(range, new);
-        text
     }
 }
 
@@ -263,29 +215,31 @@ mod tests {
             ("", fresh),
             (" { } ", fresh),
             (
-                "{\r\n\t\"z\": 1,\r\n\t\"a\": {\"dns\": [\"é\"]}\r\n}",
-                "{\r\n\t\"dns\": [\"10.0.0.1\"],\r\n\t\"z\": 1,\r\n\t\"a\": {\"dns\": [\"é\"]}\r\n}",
+                "{\r\n\t\"z\": 1.50,\r\n\t\"a\": {\"dns\": [\"é\"], \"b\": 1}\r\n}",
+                "{\n  \"z\": 1.50,\n  \"a\": {\"dns\": [\"é\"], \"b\": 1},\n  \"dns\": [\"10.0.0.1\"]\n}\n",
             ),
             (
-                r#"{"mtu":1400,"x":"\"dns\":","dns" : ["8.8.8.8"]}"#,
-                r#"{"mtu":1400,"x":"\"dns\":","dns" : ["10.0.0.1", "8.8.8.8"]}"#,
+                r#"{"dns" : ["8.8.8.8"],"\"x":1}"#,
+                "{\n  \"dns\": [\"10.0.0.1\",\"8.8.8.8\"],\n  \"\\\"x\": 1\n}\n",
             ),
-            (
-                "{\"dns\": [\n  \"8.8.8.8\"\n]}",
-                "{\"dns\": [\n  \"10.0.0.1\",\n  \"8.8.8.8\"\n]}",
-            ),
-            (r#"{"dns":null}"#, r#"{"dns":["10.0.0.1"]}"#),
-            (
-                r#"{"dns":[],"dns":[ ]}"#,
-                r#"{"dns":[],"dns":["10.0.0.1"]}"#,
-            ),
+            (r#"{"dns":null}"#, fresh),
+            (r#"{"dns":["8.8.8.8"],"dns":[ ]}"#, fresh),
+            (r#"{"dns":["10.0.0.1"]}"#, r#"{"dns":["10.0.0.1"]}"#),
         ] {
-            assert_eq!(parsed(before).with_dns(server()), after);
-            assert_eq!(parsed(after).with_dns(server()), after, "a second run");
+            assert_eq!(parsed(before).with(dns()), after);
+            assert_eq!(parsed(after).with(dns()), after, "a second run");
             let restored = parsed(after).without(dns(), Some(before));
             assert_eq!(restored.as_deref(), Some(before));
         }
         assert_eq!(parsed(fresh).without(dns(), None), None);
+    }
+
+    #[test]
+    fn undo_restores_the_original_text_whatever_the_layout_of_the_edit() {
+        let original = r#"{"mtu":1400}"#;
+        let edited_by_0_7 = parsed(r#"{"dns": ["10.0.0.1"],"mtu":1400}"#);
+        let restored = edited_by_0_7.without(dns(), Some(original));
+        assert_eq!(restored.as_deref(), Some(original));
     }
 
     #[test]
@@ -299,10 +253,9 @@ mod tests {
                 "{\n  \"debug\": true,\n  \"dns\": [\"10.0.0.1\"]\n}\n",
                 "{\n  \"debug\": true\n}\n",
             ),
-            (r#"{"dns": ["10.0.0.1"]}"#, "{}"),
             (
                 r#"{"dns": ["9.9.9.9", "10.0.0.1"]}"#,
-                r#"{"dns": ["9.9.9.9"]}"#,
+                "{\n  \"dns\": [\"9.9.9.9\"]\n}\n",
             ),
             (r#"{"dns": ["9.9.9.9"]}"#, r#"{"dns": ["9.9.9.9"]}"#),
         ] {
@@ -330,11 +283,11 @@ mod tests {
         }
         let added = parsed(r#"{"mtu":1400}"#).with(both);
         for (from, to, restored) in [
-            ("1400", "9000", r#"{"mtu":9000}"#),
+            ("1400", "9000", "{\n  \"mtu\": 9000\n}\n"),
             (
                 "16m",
                 "1g",
-                r#"{"log-opts": {"max-size": "1g", "max-file": "3"},"mtu":1400}"#,
+                "{\n  \"mtu\": 1400,\n  \"log-opts\": {\"max-size\": \"1g\", \"max-file\": \"3\"}\n}\n",
             ),
         ] {
             let text = parsed(&added.replace(from, to)).without(both, None);

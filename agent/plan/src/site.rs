@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use swarmer_core::config::{AdminNetwork, Config, HttpProxy, Site};
+use swarmer_core::config::{AdminNetwork, Config, HttpProxy, SiteSettings};
 use swarmer_core::model::{Fact, PRIVATE_NETWORKS};
 
 use crate::spec::views::InfoView;
@@ -60,7 +60,7 @@ pub struct SiteHost<'h> {
 
 /// Every file that Swarmer owns for the site settings, by its path.
 #[must_use]
-pub fn files(site: &Site, host: &SiteHost<'_>) -> BTreeMap<String, SiteFile> {
+pub fn files(site: &SiteSettings, host: &SiteHost<'_>) -> BTreeMap<String, SiteFile> {
     let mut files = BTreeMap::new();
     let mut add = |path: &str, text: Option<String>, is_private, reload| {
         let file = SiteFile {
@@ -196,7 +196,7 @@ fn covers(exception: &str, host: &str) -> bool {
 
 /// Whether Docker must restart to change from one site to the other. It reads these settings only at its start.
 #[must_use]
-pub fn restarts_docker(before: &Site, after: &Site) -> bool {
+pub fn restarts_docker(before: &SiteSettings, after: &SiteSettings) -> bool {
     before.proxy != after.proxy
         || before.ca_certificates != after.ca_certificates
         || before.registry_mirrors != after.registry_mirrors
@@ -204,7 +204,7 @@ pub fn restarts_docker(before: &Site, after: &Site) -> bool {
 
 /// The keys of the settings that a running engine does not have. `info` is Docker's `/info`.
 #[must_use]
-pub fn missing_in_engine(site: &Site, info: &Value) -> Vec<String> {
+pub fn missing_in_engine(site: &SiteSettings, info: &Value) -> Vec<String> {
     let lacks_proxy = site
         .proxy
         .iter()

@@ -14,8 +14,8 @@ use std::time::{Duration, SystemTime};
 use hyper::body::Body;
 use hyper::header::{HOST, HeaderName, HeaderValue, REFERER, USER_AGENT};
 use hyper::{Request, Response, Version};
+use jiff::Timestamp;
 use parking_lot::Mutex;
-use time::OffsetDateTime;
 
 use swarmer_runtime::task::clock;
 
@@ -25,9 +25,6 @@ pub(crate) const CHECK_AGENT: &str = "swarmer-check";
 const MAX_BUFFERED: usize = 4 * 1024 * 1024;
 /// The shortest time between two writes.
 const WRITE_INTERVAL: Duration = Duration::from_millis(50);
-const MONTHS: [&str; 12] = [
-    "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
-];
 
 pub(crate) struct AccessLog {
     buffer: Arc<Mutex<Buffer>>,
@@ -219,18 +216,11 @@ fn push_time(text: &mut Vec<u8>, time: SystemTime) {
     let seconds = Some(since_epoch.unwrap_or_default().as_secs());
     FORMATTED.with_borrow_mut(|formatted| {
         if formatted.0 != seconds {
-            *formatted = (seconds, format_time(time.into()));
+            let time = Timestamp::try_from(time).unwrap_or_default();
+            *formatted = (seconds, time.strftime("%d/%b/%Y:%T +0000").to_string());
         }
         text.extend_from_slice(formatted.1.as_bytes());
     });
-}
-
-fn format_time(time: OffsetDateTime) -> String {
-    let month = MONTHS[usize::from(u8::from(time.month())) - 1];
-    let day = time.day();
-    let year = time.year();
-    let (hour, minute, second) = time.to_hms();
-    format!("{day:02}/{month}/{year}:{hour:02}:{minute:02}:{second:02} +0000")
 }
 
 #[cfg(test)]

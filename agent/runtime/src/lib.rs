@@ -5,6 +5,7 @@
 //! * [`pki`]: tokens, keys, certificates and TLS configurations.
 //! * [`rpc`]: calls and streams between agents.
 //! * [`http_client`]: the HTTP client.
+//! * [`subprocess`]: other programs, with a time limit.
 //! * [`metrics`] and [`notify`]: Prometheus metrics and systemd notifications.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
@@ -19,7 +20,9 @@ pub mod nat;
 #[cfg(target_os = "linux")]
 pub mod notify;
 pub mod pki;
+pub mod retry_after;
 pub mod rpc;
 pub mod site;
+pub mod subprocess;
 pub mod task;
 pub mod task_network;

@@ -3,36 +3,34 @@
 use std::io;
 use std::path::Path;
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
+use pem::{EncodeConfig, LineEnding, Pem};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
-use swarmer_core::config::{ConfigErrors, Problem, Site, decode};
+use swarmer_core::config::{ConfigErrors, Problem, SiteSettings, decode, decode_lossy};
 
 use crate::disk::bounded::{self, DEFAULT_LIMIT};
 
 pub(crate) const BEGIN: &str = "-----BEGIN ";
-const PEM_WIDTH: usize = 64;
 
 /// Parses the document of this `file`, to whose directory the names of certificate files are relative.
-pub fn parse(file: &Path, text: &str) -> Result<Site, ConfigErrors> {
+pub fn parse(file: &Path, text: &str) -> Result<SiteSettings, ConfigErrors> {
     let load = |entry: &str| certificates(file, entry);
-    Site::parse(&file.display().to_string(), text, &load)
+    SiteSettings::parse(&file.display().to_string(), text, &load)
 }
 
 /// Parses a document from another machine, which has its certificates as text.
-pub fn parse_without_files(text: &str) -> Result<Site, ConfigErrors> {
-    Site::parse("site.yaml", text, &from_pem)
+pub fn parse_without_files(text: &str) -> Result<SiteSettings, ConfigErrors> {
+    SiteSettings::parse("site.yaml", text, &from_pem)
 }
 
 /// This host's settings, which are empty if it has no file.
-pub fn of_this_host() -> Result<Site, ConfigErrors> {
-    match bounded::read(Site::PATH, DEFAULT_LIMIT).and_then(|bytes| Ok(decode(&bytes)?)) {
-        Ok(text) => parse(Path::new(Site::PATH), &text),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Site::default()),
+pub fn of_this_host() -> Result<SiteSettings, ConfigErrors> {
+    match bounded::read(SiteSettings::PATH, DEFAULT_LIMIT).and_then(|bytes| Ok(decode(&bytes)?)) {
+        Ok(text) => parse(Path::new(SiteSettings::PATH), &text),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(SiteSettings::default()),
         Err(error) => {
             let problem = Problem::Unusable(error.to_string());
-            Err(ConfigErrors::of_file(Site::PATH, None, problem))
+            Err(ConfigErrors::of_file(SiteSettings::PATH, None, problem))
         }
     }
 }
@@ -55,7 +53,7 @@ pub fn certificates(document: &Path, entry: &str) -> Result<Vec<String>, String>
     let bytes = bounded::read(&path, DEFAULT_LIMIT)
         .map_err(|error| format!("cannot read {name}: {error}"))?;
     // The comments between certificates may have any encoding.
-    let text = decode(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned());
+    let text = decode_lossy(&bytes);
     let found = if text.contains(BEGIN) {
         from_pem(&text)
     } else {
@@ -82,13 +80,8 @@ pub(crate) fn from_pem(text: &str) -> Result<Vec<String>, String> {
 fn to_pem(der: &[u8]) -> Result<String, String> {
     x509_parser::parse_x509_certificate(der)
         .map_err(|_| "found no X.509 certificate in PEM or DER")?;
-    let encoded = BASE64_STANDARD.encode(der);
-    let lines = encoded.as_bytes().chunks(PEM_WIDTH);
-    let lines: Vec<_> = lines.map(String::from_utf8_lossy).collect();
-    Ok(format!(
-        "{BEGIN}CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n",
-        lines.join("\n")
-    ))
+    let config = EncodeConfig::new().set_line_ending(LineEnding::LF);
+    Ok(pem::encode_config(&Pem::new("CERTIFICATE", der), config))
 }
 
 #[cfg(test)]

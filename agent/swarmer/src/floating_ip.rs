@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 use rustix::process::{Pid, Signal, kill_process_group};
 use swarmer_cli::client::connect::NODE_CONFIG;
 use swarmer_cli::text_file;
-use swarmer_core::config::{Config, FLOATING_LABEL, Site};
+use swarmer_core::config::{Config, FLOATING_LABEL, SiteSettings};
 use swarmer_core::model::Role;
 use swarmer_node::floating_ip::{is_held, own_networks};
 use swarmer_node::public_zone::is_proxy_healthy;
@@ -19,6 +19,7 @@ use swarmer_plan::floating_ip::{
     HANDOVER_TABLE, RELEASE_FILE, RUN_DIRECTORY, handover_table, keepalived_configuration,
 };
 use swarmer_runtime::site::of_this_host;
+use swarmer_runtime::subprocess;
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
@@ -116,7 +117,7 @@ async fn supervise(config: &Config, running: &mut Option<Keepalived>) -> Result 
 }
 
 fn modified() -> Option<SystemTime> {
-    fs::metadata(Site::PATH)
+    fs::metadata(SiteSettings::PATH)
         .and_then(|file| file.modified())
         .ok()
 }
@@ -212,11 +213,11 @@ async fn remove_address() {
 }
 
 async fn run(program: &str, arguments: &[&str]) {
-    let status = Command::new(program)
-        .args(arguments)
-        .kill_on_drop(true)
-        .status();
-    if !matches!(timeout(STOP_TIMEOUT, status).await, Ok(Ok(status)) if status.success()) {
-        tracing::warn!("`{program}` has failed while the address was moving");
-    }
+    let cause = match subprocess::output(Command::new(program).args(arguments), STOP_TIMEOUT).await
+    {
+        Ok(output) if output.status.success() => return,
+        Ok(output) => String::from_utf8_lossy(output.stderr.trim_ascii()).into_owned(),
+        Err(error) => error.to_string(),
+    };
+    tracing::warn!("`{program}` has failed while the address was moving: {cause}");
 }

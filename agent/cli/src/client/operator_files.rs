@@ -19,6 +19,7 @@ use swarmer_runtime::pki::{CertStore, NodeKey, RestrictedToken, Token, tls};
 use super::restricted::{self, Verified};
 use super::{connect, login};
 use crate::failure::Failure;
+use crate::text_file;
 
 const CA: &str = "ca.pem";
 const CERTIFICATE: &str = "cert.pem";
@@ -154,8 +155,7 @@ impl OperatorFiles {
     }
 
     fn read(&self, name: &str) -> Result<String, Failure> {
-        let path = self.path(name);
-        fs::read_to_string(&path).map_err(|error| Failure::file("read", path.display(), error))
+        text_file::read(&self.path(name))
     }
 
     /// The CA's certificate, PEM.

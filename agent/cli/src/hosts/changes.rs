@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
-use swarmer_core::config::{Config, Site};
+use swarmer_core::config::{Config, SiteSettings};
 use swarmer_plan::daemon_json::{self, Additions, DaemonJson};
 use swarmer_plan::node_checks::config_file;
 
@@ -86,7 +86,11 @@ impl fmt::Display for Change {
             Self::OpenUfw { rules } | Self::OpenUfwForSwarm { rules } => {
                 write!(f, "Allow in ufw: {}", ufw::summary(rules))
             }
-            Self::ApplySite => write!(f, "Apply the site settings, and write {}", Site::PATH),
+            Self::ApplySite => write!(
+                f,
+                "Apply the site settings, and write {}",
+                SiteSettings::PATH
+            ),
             Self::InstallTools { packages } => write!(f, "Install {}", packages.join(", ")),
             Self::ConfigureDocker(Additions { server, log_limit }) => {
                 let dns = server.map(|dns| format!("{dns} as the containers' DNS server"));
@@ -243,11 +247,10 @@ pub(super) fn restarted_engine<'a>(facts: &'a Facts, setup: &Setup) -> Option<&'
 }
 
 fn site_concerns_docker(setup: &Setup) -> bool {
-    let site = setup
-        .site
-        .as_deref()
-        .and_then(|text| Site::parse(Site::PATH, text, &|pem| Ok(vec![pem.to_owned()])).ok());
-    site.is_some_and(|site| swarmer_plan::site::restarts_docker(&Site::default(), &site))
+    let site = setup.site.as_deref().and_then(|text| {
+        SiteSettings::parse(SiteSettings::PATH, text, &|pem| Ok(vec![pem.to_owned()])).ok()
+    });
+    site.is_some_and(|site| swarmer_plan::site::restarts_docker(&SiteSettings::default(), &site))
 }
 
 /// The flag of dockerd that keeps `dns` in daemon.json from working. Docker does not start if a

@@ -6,7 +6,7 @@ use clap::Args;
 use serde_json::json;
 use swarmer_api::join_client::{JoinChannel, JoinError};
 use swarmer_api::responses::{CreatedToken, TokenSummary};
-use swarmer_core::config::{Secret, Site};
+use swarmer_core::config::{Secret, SiteSettings};
 use swarmer_core::model::{ClusterStatus, MemberStatus, MemberSummary, Role, text};
 use swarmer_plan::network::NetworkSettings;
 use swarmer_plan::{facts, health};
@@ -242,7 +242,7 @@ async fn prepare(
     Ok(Some((plan, status, encryption)))
 }
 
-fn existing(status: &ClusterStatus, site: Site) -> Existing {
+fn existing(status: &ClusterStatus, site: SiteSettings) -> Existing {
     let mut alive: Vec<_> = status
         .members
         .iter()

@@ -1,7 +1,7 @@
 //! `swarmer init`.
 
 use clap::Args;
-use swarmer_core::config::Site;
+use swarmer_core::config::SiteSettings;
 use swarmer_core::model::{Name, Role};
 use swarmer_runtime::pki::Token;
 
@@ -67,7 +67,7 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         .map_err(report::unfinished)
 }
 
-fn site_text(site: &Site) -> String {
+fn site_text(site: &SiteSettings) -> String {
     let mut lines = site.summary();
     if site.address_pool.is_none() {
         lines.push("address_pool: 10.228.0.0/14, or the nearest network that no route of the first server uses".to_owned());

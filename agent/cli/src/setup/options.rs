@@ -7,7 +7,7 @@ use std::str::FromStr;
 
 use clap::Args;
 use ipnet::IpNet;
-use swarmer_core::config::Site;
+use swarmer_core::config::SiteSettings;
 use swarmer_core::model::Name;
 
 use crate::failure::Failure;
@@ -78,10 +78,10 @@ pub(super) struct SiteOption {
 }
 
 impl SiteOption {
-    pub(super) fn read(&self) -> Result<Site, Failure> {
+    pub(super) fn read(&self) -> Result<SiteSettings, Failure> {
         self.site
             .as_deref()
-            .map_or_else(|| Ok(Site::default()), site_file::read)
+            .map_or_else(|| Ok(SiteSettings::default()), site_file::read)
     }
 }
 

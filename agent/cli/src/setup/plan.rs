@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use futures_util::future::join_all;
 use ipnet::IpNet;
-use swarmer_core::config::Site;
+use swarmer_core::config::SiteSettings;
 use swarmer_core::model::{Role, is_public};
 use swarmer_plan::floating_ip;
 
@@ -37,7 +37,7 @@ pub(super) struct Existing {
     pub(super) clock_offset: Option<i64>,
     /// Whether the cluster comes from a backup.
     pub(super) is_restored: bool,
-    pub(super) site: Site,
+    pub(super) site: SiteSettings,
 }
 
 /// Hosts that have been inspected, each with the address that it will use.

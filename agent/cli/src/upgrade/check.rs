@@ -1,8 +1,11 @@
 //! The user's own gate: a URL that must answer well, or a command that must succeed.
 
-use std::process::Stdio;
+use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use swarmer_runtime::http_client::{HttpClient, Proxies, without_password};
+use swarmer_runtime::subprocess;
 use tokio::process::Command;
 
 /// For one run.
@@ -11,30 +14,40 @@ const WITHIN: Duration = Duration::from_secs(30);
 /// Why it fails; `None`: it does not.
 pub(super) async fn fails(check: Option<&str>) -> Option<String> {
     let check = check?;
-    let is_url = check.starts_with("http://") || check.starts_with("https://");
-    let (program, options) = if is_url {
-        ("curl", "--silent --show-error --fail --output /dev/null")
+    let (shown, result) = if check.starts_with("http://") || check.starts_with("https://") {
+        (without_password(check), get(check).await)
     } else {
-        ("sh", "-c")
-    };
-    let mut command = Command::new(program);
-    command.args(options.split(' ')).arg(check);
-    command
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .kill_on_drop(true);
-    let said = match tokio::time::timeout(WITHIN, command.output()).await {
-        Err(_) => format!("timed out after {} s", WITHIN.as_secs()),
-        Ok(Err(error)) => error.to_string(),
-        Ok(Ok(output)) if output.status.success() => return None,
-        Ok(Ok(output)) => {
-            let text = String::from_utf8_lossy(&output.stderr);
-            let line = text.lines().last().unwrap_or_default().trim().to_owned();
-            format!("{} {line}", output.status)
-        }
+        (check.to_owned(), run(check).await)
     };
     Some(format!(
-        "the health check `{check}` (--check) failed: {}",
-        said.trim()
+        "the health check `{shown}` (--check) failed: {}",
+        result.err()?.trim()
     ))
+}
+
+async fn get(url: &str) -> Result<(), String> {
+    let client = HttpClient::new()
+        .with_timeouts(WITHIN / 2, WITHIN / 2)
+        .with_proxies(Arc::new(Proxies::from_environment()));
+    let request = hyper::Request::get(url).body(Bytes::new());
+    let response = client
+        .open(request.map_err(|error| error.to_string())?)
+        .await;
+    let status = response.map_err(|error| error.cause.to_string())?.status();
+    if status.as_u16() < 400 {
+        Ok(())
+    } else {
+        Err(format!("the server responded with {status}"))
+    }
+}
+
+async fn run(script: &str) -> Result<(), String> {
+    let output = subprocess::output(Command::new("sh").args(["-c", script]), WITHIN).await;
+    let output = output.map_err(|error| error.to_string())?;
+    if output.status.success() {
+        return Ok(());
+    }
+    let text = String::from_utf8_lossy(&output.stderr);
+    let line = text.lines().last().unwrap_or_default().trim();
+    Err(format!("{} {line}", output.status))
 }

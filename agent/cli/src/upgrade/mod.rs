@@ -20,7 +20,7 @@ use node_actions::NodeActions;
 use rolling::Orchestrator;
 use state_store::StateStore;
 use swarmer_api::responses::UpgradeFinished;
-use swarmer_core::config::Site;
+use swarmer_core::config::SiteSettings;
 use swarmer_core::model::{ClusterStatus, MemberStatus, MemberSummary};
 use swarmer_plan::upgrade::rolling::{
     Driver, Machine, RollingUpgrade, UpgradeRequest, UpgradeState, UpgradeStep,
@@ -111,7 +111,7 @@ impl Wanted {
     fn options(&self) -> Result<rolling::Options<'_>, Failure> {
         let site = self.site.as_deref().map(site_file::read).transpose()?;
         Ok(rolling::Options {
-            site: site.as_ref().map(Site::to_yaml),
+            site: site.as_ref().map(SiteSettings::to_yaml),
             replace: self.replace.as_deref(),
             in_place: self.in_place.as_deref(),
             check: self.check.as_deref(),

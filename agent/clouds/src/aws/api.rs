@@ -7,20 +7,20 @@ use bytes::Bytes;
 use hyper::header::CONTENT_TYPE;
 use hyper::http::request::Builder;
 use hyper::{Request, Response};
+use reqsign_aws_v4::{Credential, RequestSigner};
 use serde_json::Value;
 use tokio::sync::OnceCell;
 
 use super::KIND;
 use super::calls::Call;
-use super::credentials::{Credentials, CredentialsCache};
+use super::credentials::{CredentialsCache, redact};
 use super::endpoint::{self, Service};
 use super::environment::{AwsEnvironment, Variables};
 use super::error::AwsError;
 use super::region;
 use super::service::{FORM, ServiceEndpoint, form, text};
-use super::sign::{Scope, sign};
+use super::sign::sign;
 use crate::ProviderError;
-use swarmer_runtime::task::clock;
 
 const JSON: &str = "application/x-amz-json-1.1";
 
@@ -53,7 +53,12 @@ impl Api {
         let arg = |key: &str| args.get(key).map(String::as_str);
         let wrong = |key, expected: &str| ProviderError::argument(KIND, key, expected);
         let given = match (arg("access_key_id"), arg("secret_access_key")) {
-            (Some(id), Some(secret)) => Some(Credentials::new(id, secret, arg("session_token"))),
+            (Some(id), Some(secret)) => Some(Credential {
+                access_key_id: id.to_owned(),
+                secret_access_key: secret.to_owned(),
+                session_token: args.get("session_token").cloned(),
+                expires_in: None,
+            }),
             (None, None) if arg("session_token").is_none() => None,
             (None, _) => {
                 return Err(wrong(
@@ -136,14 +141,10 @@ impl Api {
         let given = inner.given_ec2.as_deref();
         let given = given.filter(|_| call.service == Service::Ec2);
         let service = ServiceEndpoint::of(call, region, given, &env.variables)?;
-        let credentials = inner.cache.take(call.action, region, env).await?;
-        let scope = Scope {
-            region,
-            service: call.service.name(),
-            at: clock::wall(),
-        };
-        let mut request = service.request(request, body)?;
-        sign(&mut request, &credentials, &scope).map_err(|_| ProviderError::Credentials {
+        let credential = Box::pin(inner.cache.take(call.action, region, env)).await?;
+        let signer = RequestSigner::new(call.service.name(), region);
+        let request = sign(service.request(request, body)?, &credential, &signer).await;
+        let request = request.map_err(|_| ProviderError::Credentials {
             call: call.action,
             tried: "the credentials that were found contain invalid characters".to_owned(),
         })?;
@@ -152,7 +153,7 @@ impl Api {
             return Ok(answer);
         }
         let body = String::from_utf8_lossy(answer.body());
-        let message = AwsError::read(&credentials.redact(&body));
+        let message = AwsError::read(&redact(&credential, &body));
         if message.is_stale() {
             inner.cache.forget().await;
         }

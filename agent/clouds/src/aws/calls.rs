@@ -41,12 +41,6 @@ pub(super) const RECORD_LIFECYCLE_ACTION_HEARTBEAT: Call = Call {
     needs: "the role needs autoscaling:RecordLifecycleActionHeartbeat on its autoscaling group",
 };
 
-pub(super) const ASSUME_ROLE_WITH_WEB_IDENTITY: Call = Call {
-    service: Service::Sts,
-    action: "AssumeRoleWithWebIdentity",
-    needs: "the role's trust policy must name the token's issuer and subject",
-};
-
 pub(super) const GET_PARAMETER: Call = Call {
     service: Service::Ssm,
     action: "GetParameter",
@@ -64,7 +58,6 @@ impl Call {
     pub(super) const fn version(self) -> &'static str {
         match self.service {
             Service::Ec2 => "2016-11-15",
-            Service::Sts => "2011-06-15",
             Service::AutoScaling | Service::SecretsManager | Service::Ssm => "2011-01-01",
         }
     }

@@ -12,7 +12,6 @@ pub(super) enum Service {
     Ec2,
     SecretsManager,
     Ssm,
-    Sts,
 }
 
 impl Service {
@@ -23,7 +22,6 @@ impl Service {
             Self::Ec2 => "ec2",
             Self::SecretsManager => "secretsmanager",
             Self::Ssm => "ssm",
-            Self::Sts => "sts",
         }
     }
 
@@ -33,7 +31,6 @@ impl Service {
             Self::Ec2 => "AWS_ENDPOINT_URL_EC2",
             Self::SecretsManager => "AWS_ENDPOINT_URL_SECRETS_MANAGER",
             Self::Ssm => "AWS_ENDPOINT_URL_SSM",
-            Self::Sts => "AWS_ENDPOINT_URL_STS",
         }
     }
 }
@@ -114,12 +111,15 @@ mod tests {
         let variables = Variables::these(&[
             ("AWS_ENDPOINT_URL", "http://all:1"),
             ("AWS_ENDPOINT_URL_SSM", "http://one:2"),
-            ("AWS_ENDPOINT_URL_STS", "nonsense"),
+            ("AWS_ENDPOINT_URL_AUTO_SCALING", "nonsense"),
         ]);
         let of = |service| from_environment(service, &variables);
         assert_eq!(of(Service::Ec2), Ok(Some("http://all:1".to_owned())));
         assert_eq!(of(Service::Ssm), Ok(Some("http://one:2".to_owned())));
-        assert_eq!(of(Service::Sts), Err("AWS_ENDPOINT_URL_STS"));
+        assert_eq!(
+            of(Service::AutoScaling),
+            Err("AWS_ENDPOINT_URL_AUTO_SCALING")
+        );
         let none = Variables::these(&[]);
         assert_eq!(from_environment(Service::Ec2, &none), Ok(None));
         let at = |region| public(Service::Ec2, region);

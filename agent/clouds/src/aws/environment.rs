@@ -1,25 +1,38 @@
 //! The process's environment, as AWS's SDKs use it.
 
+use std::collections::HashMap;
 use std::fmt;
 use std::path::PathBuf;
-use std::sync::Arc;
+
+use reqsign_core::StaticEnv;
 
 use super::imds::Imds;
 use swarmer_runtime::http_client::HttpClient;
 
 /// Environment variables; empty ones count as missing.
 #[derive(Clone)]
-pub(super) struct Variables(Arc<Lookup>);
-
-type Lookup = dyn Fn(&str) -> Option<String> + Send + Sync;
+pub(super) struct Variables(HashMap<String, String>);
 
 impl Variables {
+    fn new(pairs: impl Iterator<Item = (String, String)>) -> Self {
+        Self(pairs.filter(|(_, value)| !value.is_empty()).collect())
+    }
+
     pub(super) fn of_this_process() -> Self {
-        Self(Arc::new(|name| std::env::var(name).ok()))
+        Self::new(std::env::vars_os().filter_map(|(name, value)| {
+            Some((name.into_string().ok()?, value.into_string().ok()?))
+        }))
     }
 
     pub(super) fn get(&self, name: &str) -> Option<String> {
-        (self.0)(name).filter(|value| !value.is_empty())
+        self.0.get(name).cloned()
+    }
+
+    pub(super) fn for_reqsign(&self) -> StaticEnv {
+        StaticEnv {
+            home_dir: self.get("HOME").map(PathBuf::from),
+            envs: self.0.clone(),
+        }
     }
 
     /// The file that the variable names, or the default one in the home directory.
@@ -30,11 +43,11 @@ impl Variables {
 
     #[cfg(test)]
     pub(super) fn these(pairs: &[(&str, &str)]) -> Self {
-        let pairs = pairs.iter().map(|(name, value)| (*name, *value));
-        let map: std::collections::BTreeMap<String, String> = pairs
-            .map(|(name, value)| (name.to_owned(), value.to_owned()))
-            .collect();
-        Self(Arc::new(move |name| map.get(name).cloned()))
+        Self::new(
+            pairs
+                .iter()
+                .map(|&(name, value)| (name.into(), value.into())),
+        )
     }
 }
 

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use hyper::header::HeaderValue;
 use hyper::{Request, Response, StatusCode};
 use tokio::sync::Mutex;
 
 use super::KIND;
 use super::endpoint;
 use super::environment::Variables;
-use super::sign::hidden;
 use crate::ProviderError;
 use swarmer_core::config::Secret;
 use swarmer_runtime::http_client::HttpClient;
@@ -34,7 +34,8 @@ const NOT_THERE: &str = "check that this is an EC2 instance, that its metadata s
 /// A client for the metadata service. Clones share its token.
 #[derive(Clone)]
 pub struct Imds {
-    http: HttpClient,
+    /// Uses no proxy.
+    pub(super) http: HttpClient,
     base: Base,
     token: Arc<Mutex<Option<Token>>>,
 }
@@ -79,16 +80,23 @@ impl Imds {
         }
     }
 
+    /// The service's URL. `None`: the environment disables the service.
+    pub(super) fn base(&self) -> Result<Option<&str>, ProviderError> {
+        match &self.base {
+            Base::At(base) => Ok(Some(base)),
+            Base::Off => Ok(None),
+            Base::Wrong => {
+                let key = "AWS_EC2_METADATA_SERVICE_ENDPOINT";
+                Err(ProviderError::argument(KIND, key, endpoint::EXPECTED))
+            }
+        }
+    }
+
     /// A value below `latest/meta-data/`, such as `instance-id`. `None`: it does not exist (404), or
     /// the environment disables the service.
     pub async fn get(&self, path: &str) -> Result<Option<String>, ProviderError> {
-        let base = match &self.base {
-            Base::At(base) => base,
-            Base::Off => return Ok(None),
-            Base::Wrong => {
-                let key = "AWS_EC2_METADATA_SERVICE_ENDPOINT";
-                return Err(ProviderError::argument(KIND, key, endpoint::EXPECTED));
-            }
+        let Some(base) = self.base()? else {
+            return Ok(None);
         };
         let uri = format!("{base}/latest/meta-data/{path}");
         let mut answer = self.ask(&uri, base).await?;
@@ -108,9 +116,10 @@ impl Imds {
 
     async fn ask(&self, uri: &str, base: &str) -> Result<Response<Bytes>, ProviderError> {
         let token = self.token(base).await?;
-        let value = hidden(token.expose()).map_err(|_| {
+        let mut value = HeaderValue::from_str(token.expose()).map_err(|_| {
             ProviderError::unreadable(CALL, "the token is not a valid HTTP header value")
         })?;
+        value.set_sensitive(true);
         let request = Request::get(uri).header("x-aws-ec2-metadata-token", value);
         self.send(request).await
     }

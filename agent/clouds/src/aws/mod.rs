@@ -6,6 +6,7 @@
 
 mod api;
 mod calls;
+mod context;
 mod credentials;
 mod endpoint;
 mod environment;
@@ -13,7 +14,6 @@ mod error;
 mod imds;
 mod instances;
 mod lifecycle;
-mod profile;
 mod provider;
 mod region;
 mod secret;

@@ -1,7 +1,9 @@
 //! Finding the region.
 
+use reqsign_aws_v4::SharedConfig;
+
+use super::context::context;
 use super::environment::AwsEnvironment;
-use super::profile::{self, Profile};
 use crate::ProviderError;
 
 pub(super) const EXPECTED: &str = "a region's name, such as eu-central-1";
@@ -19,12 +21,16 @@ pub(super) async fn find(
     given: Option<&str>,
     env: &AwsEnvironment,
 ) -> Result<String, ProviderError> {
-    let variables = &env.variables;
-    let named = given
-        .map(str::to_owned)
-        .or_else(|| variables.get("AWS_REGION"))
-        .or_else(|| variables.get("AWS_DEFAULT_REGION"))
-        .or_else(|| from_files(env));
+    let context = context(env.variables.for_reqsign(), env.http.clone());
+    let named = match given {
+        Some(given) => Some(given.to_owned()),
+        // The search for credentials reports an invalid file.
+        None => SharedConfig::new()
+            .resolve_region(&context)
+            .await
+            .ok()
+            .flatten(),
+    };
     let found = match named {
         Some(region) => Some(region),
         None => env.imds.get("placement/region").await.map_err(none)?,
@@ -51,9 +57,4 @@ fn none(error: ProviderError) -> ProviderError {
         message: format!("no region was found: {error}"),
         hint: Some(HINT),
     }
-}
-
-fn from_files(env: &AwsEnvironment) -> Option<String> {
-    let profile = profile::load(&env.variables).ok()?;
-    profile.as_ref().and_then(Profile::region)
 }

@@ -10,6 +10,7 @@ use ring::signature::{RSA_PKCS1_SHA256, RsaKeyPair};
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::pki_types::pem::PemObject as _;
 use serde::Deserialize;
+use swarmer_core::config::decode;
 
 use crate::ProviderError;
 use crate::oauth::{TokenResponse, request_token};
@@ -42,9 +43,10 @@ impl Account {
             call: TOKEN,
             tried: format!("{}: {why}", path.display()),
         };
-        let text = std::fs::read(path).map_err(|error| bad(error.to_string()))?;
+        let bytes = std::fs::read(path).map_err(|error| bad(error.to_string()))?;
+        let text = decode(&bytes).map_err(|error| bad(error.to_string()))?;
         // serde's error may quote the key.
-        serde_json::from_slice(&text)
+        serde_json::from_str(&text)
             .map_err(|_| bad("the file is not a service account key in JSON format".to_owned()))
     }
 

@@ -10,6 +10,7 @@ use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, ClientConfig, Error, RootCertStore};
+use swarmer_core::config::decode_lossy;
 
 use crate::ProviderError;
 use swarmer_runtime::http_client::host_authorities;
@@ -100,8 +101,8 @@ fn signed_by_file(path: &str) -> Result<Rule, ProviderError> {
         let expected = format!("a file with PEM certificates ({path}: {why})");
         wrong("ca_file", &expected)
     };
-    let text = std::fs::read(path).map_err(|error| bad(error.to_string()))?;
-    let given: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
+    let text = decode_lossy(&std::fs::read(path).map_err(|error| bad(error.to_string()))?);
+    let given: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     let given = given.map_err(|error| bad(error.to_string()))?;
     let mut roots = RootCertStore::empty();
     let (usable, _) = roots.add_parsable_certificates(given.iter().cloned());

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::dockerignore::{Dockerignore, clean};
+use crate::interpolation::fill;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Dockerfile {
@@ -97,7 +98,7 @@ fn bound(flag: &str) -> Option<String> {
 fn instructions(text: &str) -> Vec<String> {
     let mut all = Vec::new();
     let mut current = String::new();
-    let mut lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    let mut lines = text.lines().map(str::trim);
     while let Some(line) = lines.next() {
         if line.is_empty() || line.starts_with('#') {
             continue;
@@ -119,20 +120,13 @@ fn instructions(text: &str) -> Vec<String> {
     all
 }
 
-/// Removes quotes, and replaces `$NAME`, `${NAME}` and `${NAME:-default}`.
+/// Removes quotes, and fills in variables. A word with a form that only BuildKit knows ends at its first `$`.
 fn expand(word: &str, variables: &BTreeMap<String, String>) -> String {
     let word = word.replace(['"', '\''], "");
-    let mut parts = word.split('$');
-    let mut result = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let braced = part.strip_prefix('{').and_then(|it| it.split_once('}'));
-        let end = part.find(|letter: char| !letter.is_alphanumeric() && letter != '_');
-        let (name, rest) = braced.unwrap_or_else(|| part.split_at(end.unwrap_or(part.len())));
-        let (name, default) = name.split_once(":-").unwrap_or((name, ""));
-        result.push_str(variables.get(name).map_or(default, String::as_str));
-        result.push_str(rest);
+    match fill(&word, &|name| variables.get(name).cloned()) {
+        Ok(filled) => filled.text,
+        Err(_) => word.split('$').next().unwrap_or_default().to_owned(),
     }
-    result
 }
 
 #[cfg(test)]

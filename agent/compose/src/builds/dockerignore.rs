@@ -38,7 +38,7 @@ struct Pattern {
 
 impl Dockerignore {
     pub fn parse(text: &str) -> Result<Self, DockerignoreError> {
-        let lines = (1..).zip(text.trim_start_matches('\u{feff}').lines());
+        let lines = (1..).zip(text.lines());
         let lines = lines.filter(|(_, text)| !text.starts_with('#') && !text.trim().is_empty());
         if let Some((line, _)) = lines.clone().nth(MAX_PATTERNS) {
             return Err(DockerignoreError::TooMany { line });
@@ -136,16 +136,7 @@ pub fn literal(path: &str) -> String {
 
 /// Resolves `.` and `..`, and removes leading, trailing and repeated slashes.
 pub(super) fn clean(path: &str) -> String {
-    let mut parts: Vec<&str> = Vec::new();
-    for part in path.split('/') {
-        match part {
-            "" | "." => {}
-            ".." if parts.last().is_some_and(|last| *last != "..") => drop(parts.pop()),
-            ".." if path.starts_with('/') => {}
-            part => parts.push(part),
-        }
-    }
-    parts.join("/")
+    swarmer_core::paths::components(path).join("/")
 }
 
 /// Translates a pattern into a regular expression.
@@ -211,7 +202,6 @@ mod tests {
             (".", "a", false),
             ("# a\n\n  b  \r\n", "b", true),
             ("#a", "#a", false),
-            ("\u{feff}a", "a", true),
             ("*\n!src", "src/main.rs", false),
             ("*\n! src", "other", true),
             ("docs\n!docs/keep", "docs/keep", false),

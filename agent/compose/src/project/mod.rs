@@ -3,7 +3,6 @@
 
 mod dotenv;
 pub mod environment;
-mod interpolation;
 mod loader;
 mod merging;
 mod normalization;
@@ -28,7 +27,7 @@ use self::loader::Loader;
 use self::selection::Selection;
 use self::sources::Sources;
 use super::budget::Budget;
-use super::paths;
+use super::{interpolation, paths};
 
 pub use self::dotenv::{read_env_file, write_env_file};
 

@@ -2,7 +2,8 @@
 //!
 //! A volume is found again by its name, so **changing these functions separates stacks from their data**.
 
-use super::super::paths::{absolute, components};
+pub(super) use swarmer_core::paths::normalized;
+use swarmer_core::paths::{absolute, components};
 
 /// Docker allows 64 characters in a config's name, and the deploy appends a version such as `_12`.
 const CONFIG_PREFIX: usize = 48;
@@ -29,7 +30,8 @@ pub fn mount_key(path: &str, project_directory: &str, home: Option<&str>) -> Str
 
 /// Writes an absolute path as seen from `directory`.
 pub(super) fn relative(path: &str, directory: &str) -> String {
-    let path = components(path);
+    let path = normalized(path);
+    let path = components(&path);
     let directory = components(directory);
     let common = path.iter().zip(&directory).take_while(|(a, b)| a == b);
     let common = common.count();
@@ -39,11 +41,6 @@ pub(super) fn relative(path: &str, directory: &str) -> String {
     };
     parts.extend(&path[common..]);
     parts.join("/")
-}
-
-/// Returns an absolute path without `.`, `..`, and repeated or trailing slashes.
-pub(super) fn normalized(path: &str) -> String {
-    absolute("/", path)
 }
 
 /// Returns the part of `path` below `directory`, which is empty if they are the same.

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use serde_json::Value;
 
-use crate::config::{Config, Machine, Secret, Servers, Site};
+use crate::config::{Config, Machine, Secret, Servers, SiteSettings};
 use crate::model::Role;
 
 pub(super) fn render(
@@ -38,7 +38,7 @@ pub(super) fn render(
     // The agent may start as soon as its own file exists.
     if !servers.site.is_empty() {
         text.push_str(&private_file(
-            Site::PATH,
+            SiteSettings::PATH,
             &one_line(&servers.site.clone().into()),
         ));
     }

@@ -31,7 +31,7 @@ mod yaml_errors;
 #[cfg(test)]
 mod tests;
 
-pub use encoding::{NotText, decode, encode_like};
+pub use encoding::{NotText, decode, decode_lossy};
 pub use error::{ConfigError, ConfigErrors, Place, Problem};
 pub use join::{DEFAULT_RPC_PORT, JoinSource};
 pub use network::{AdminNetwork, FLOATING_LABEL};
@@ -39,7 +39,7 @@ pub use own_settings::Block;
 pub use secret::{Secret, SecretError, SecretSource, SecretStore};
 pub use servers_yml::{Machine, Servers, servers_schema};
 pub use service_file::{fold_key, unknown_check_keys, unknown_service_keys};
-pub use site::{HttpProxy, LoadCertificates, Site, site_schema};
+pub use site::{HttpProxy, LoadCertificates, SiteSettings, site_schema};
 pub use storage::{S3, Storage};
 pub use swarmer_yaml::{
     Config, ContainerAccess, Dns, Docker, Firewall, Http, Listen, Log, LogFormat, LogLevel,

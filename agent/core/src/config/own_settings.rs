@@ -10,9 +10,10 @@ use super::error::Problem;
 use super::field::Field;
 use super::key::Key;
 use super::section::{Section as _, empty_schema};
-use super::site::Site;
+use super::site::SiteSettings;
 use super::swarmer_yaml::Config;
 use super::yaml::{self, Node, Value};
+use crate::paths::normalized;
 
 /// The keys of a block with their values, in alphabetical order. The values may be secrets.
 pub type Block = Map<String, Json>;
@@ -56,7 +57,7 @@ pub(super) fn cloud_config() -> Key<Block> {
 }
 
 pub(super) fn site() -> Key<Block> {
-    block(Site::schema())
+    block(SiteSettings::schema())
 }
 
 fn agent_keys() -> impl Iterator<Item = &'static str> {
@@ -115,9 +116,10 @@ fn check_cloud_config(_: &Block, block: &Field<'_>, errors: &mut Diagnostics) {
     let files = block.get("write_files").and_then(|files| files.items());
     for file in files.unwrap_or_default() {
         let path = file.get("path").and_then(|path| path.text());
+        // cloud-init runs in the root directory.
         match path.map(normalized) {
             None => file.wrong_key("path", "the file's path", errors),
-            Some(path) if [Config::PATH, Site::PATH].contains(&path.as_str()) => {
+            Some(path) if [Config::PATH, SiteSettings::PATH].contains(&path.as_str()) => {
                 let expected = "another file: the blocks agent and site fill Swarmer's own files";
                 file.wrong_key("path", expected, errors);
             }
@@ -128,19 +130,6 @@ fn check_cloud_config(_: &Block, block: &Field<'_>, errors: &mut Diagnostics) {
             file.wrong_key("permissions", "a mode in quotes, like \"0644\"", errors);
         }
     }
-}
-
-/// The absolute path, without `.`, `..` and repeated slashes. cloud-init runs in the root directory.
-fn normalized(path: &str) -> String {
-    let mut parts = Vec::new();
-    for part in path.split('/') {
-        match part {
-            "" | "." => {}
-            ".." => drop(parts.pop()),
-            name => parts.push(name),
-        }
-    }
-    format!("/{}", parts.join("/"))
 }
 
 fn to_block(map: &Field<'_>, errors: &mut Diagnostics) -> Block {

@@ -4,10 +4,10 @@
 use serde_json::json;
 
 use super::diagnostics::Diagnostics;
-use super::error::{ConfigError, ConfigErrors, Problem};
+use super::error::{ConfigErrors, Problem};
 use super::field::Field;
 use super::yaml::{self, Value};
-use super::yaml_errors::{NO_DOCUMENT, lookalike};
+use super::yaml_errors::NO_DOCUMENT;
 
 /// A map with known keys.
 pub(super) trait Section: Sized {
@@ -83,27 +83,6 @@ pub(super) fn parse_file<S: Section>(
 
 /// Like [`parse_file`], with another YAML reader.
 pub(super) fn parse_file_with<S: Section>(
-    file_name: &str,
-    text: &str,
-    read: yaml::Reader,
-    check: impl FnOnce(&mut S, &Field<'_>, &mut Diagnostics),
-) -> Result<S, ConfigErrors> {
-    // Some editors begin the file with a byte order mark.
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    parse_text(file_name, text, read, check).map_err(|mut errors| {
-        let lookalike = lookalike(text, &errors.0);
-        let found = lookalike.map(|(place, problem)| ConfigError {
-            file: file_name.to_owned(),
-            place: Some(place),
-            key: String::new(),
-            problem,
-        });
-        errors.0.splice(..0, found);
-        errors
-    })
-}
-
-fn parse_text<S: Section>(
     file_name: &str,
     text: &str,
     read: yaml::Reader,

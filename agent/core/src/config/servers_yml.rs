@@ -13,7 +13,7 @@ use super::key::{Key, choice, list, name, number, section, text};
 use super::own_settings::{self, Block};
 use super::secret::Secret;
 use super::section::{Section as _, file_schema, parse_file_with, section};
-use super::site::{LoadCertificates, Site};
+use super::site::{LoadCertificates, SiteSettings};
 use super::swarmer_yaml::MAX_EXPECT;
 use super::{yaml, yaml_1_1};
 use crate::model::{Name, Role};
@@ -92,7 +92,7 @@ impl Servers {
     /// Whether a document lists machines, and so is no node's configuration.
     #[must_use]
     pub fn is_document(text: &str) -> bool {
-        let root = yaml::read(text.trim_start_matches('\u{feff}'));
+        let root = yaml::read(text);
         root.is_ok_and(|root| Field::root(&root).get("servers").is_some())
     }
 
@@ -139,7 +139,7 @@ impl Servers {
         if errors.has(&block.path) {
             return;
         }
-        let mut site = Site::read(block, errors);
+        let mut site = SiteSettings::read(block, errors);
         site.load_certificates(block, load, errors);
         if let Some(entries) = self.site.get_mut("ca_certificates") {
             *entries = site.ca_certificates.into();

@@ -23,7 +23,7 @@ pub type LoadCertificates<'l> = &'l dyn Fn(&str) -> Result<Vec<String>, String>;
 
 section! {
     #[derive(Clone, Debug, Default, PartialEq, Eq)]
-    pub struct Site {
+    pub struct SiteSettings {
         /// The HTTP proxy through which the nodes reach the Internet.
         pub proxy: Option<HttpProxy> = proxy(),
         /// Further certificate authorities that the nodes trust, each as PEM text or as a file's name.
@@ -53,7 +53,7 @@ section! {
     }
 }
 
-impl Site {
+impl SiteSettings {
     /// Where a node keeps its settings. Only root may read the file.
     pub const PATH: &str = "/etc/swarmer/site.yaml";
 
@@ -71,7 +71,7 @@ impl Site {
     /// Whether a document's first-level keys show that it has site settings, and is no node's configuration.
     #[must_use]
     pub fn is_document(text: &str) -> bool {
-        yaml::read(text.trim_start_matches('\u{feff}')).is_ok_and(|root| {
+        yaml::read(text).is_ok_and(|root| {
             let map = Field::root(&root);
             map.get("stack").is_none() && Self::KEYS.iter().any(|key| map.get(key).is_some())
         })
@@ -205,7 +205,7 @@ impl HttpProxy {
 #[must_use]
 pub fn site_schema() -> Value {
     let description = "The settings that all nodes of a Swarmer cluster need at their site.";
-    file_schema::<Site>("site.yaml", description)
+    file_schema::<SiteSettings>("site.yaml", description)
 }
 
 fn without_empty(mut object: Value) -> Value {

@@ -1,5 +1,7 @@
 //! Suggests the key that an unknown one may be a misspelling of.
 
+pub use strsim::osa_distance as distance;
+
 use super::error::Problem;
 
 /// Formats a list of alternatives as `a, b or c`.
@@ -37,38 +39,6 @@ pub(crate) fn is_showable(name: &str) -> bool {
             .all(|b| b.is_ascii_alphanumeric() || b == b'_' || b == b'-')
 }
 
-/// The Levenshtein distance, over bytes, except that swapped letters count as one edit.
-pub fn distance(a: &str, b: &str) -> usize {
-    let sorted = |text: &str| {
-        let mut bytes = text.as_bytes().to_vec();
-        bytes.sort_unstable();
-        bytes
-    };
-    if a != b && sorted(a) == sorted(b) {
-        return 1;
-    }
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.bytes().enumerate() {
-        let mut last = i + 1;
-        let mut diagonal = i;
-        for (j, y) in b.bytes().enumerate() {
-            let above = row.get(j + 1).copied().unwrap_or(usize::MAX - 1);
-            let cost = (diagonal + usize::from(x != y))
-                .min(above + 1)
-                .min(last + 1);
-            if let Some(cell) = row.get_mut(j) {
-                *cell = last;
-            }
-            diagonal = above;
-            last = cost;
-        }
-        if let Some(cell) = row.last_mut() {
-            *cell = last;
-        }
-    }
-    row.last().copied().unwrap_or(0)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -103,15 +73,8 @@ mod tests {
     }
 
     #[test]
-    fn distance_is_the_number_of_edits() {
-        let cases = [
-            ("", "", 0),
-            ("", "abc", 3),
-            ("abc", "", 3),
-            ("kitten", "sitting", 3),
-        ];
-        for (a, b, edits) in cases {
-            assert_eq!(distance(a, b), edits, "{a} {b}");
-        }
+    fn an_anagram_is_no_misspelling() {
+        let error = unknown_key("kcats", &["stack"], true).to_string();
+        assert_eq!(error, "unknown key \"kcats\", expected stack");
     }
 }

@@ -143,7 +143,7 @@ fn read_with(text: &str, parser: &mut Parser) -> Result<Node, SyntaxError> {
         let place = place_of(&error);
         match parser.error.take() {
             Some(problem) => (place, problem),
-            None => syntax::problem(text, place, &error.to_string()),
+            None => syntax::problem(place, &error.to_string()),
         }
     })
 }

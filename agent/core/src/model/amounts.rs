@@ -3,14 +3,17 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use unit_prefix::{NumberPrefix, Prefix};
 
 /// Formats a number of bytes with decimal units, as Docker does.
 #[must_use]
 pub fn size(bytes: u64) -> String {
-    match bytes {
-        0..1_000_000 => format!("{} kB", bytes.div_ceil(1000)),
-        1_000_000..1_000_000_000 => format!("{} MB", bytes / 1_000_000),
-        _ => format!("{}.{} GB", bytes / 1_000_000_000, bytes / 100_000_000 % 10),
+    match NumberPrefix::decimal(bytes as f64) {
+        NumberPrefix::Standalone(_) | NumberPrefix::Prefixed(Prefix::Kilo, _) => {
+            format!("{} kB", bytes.div_ceil(1000))
+        }
+        NumberPrefix::Prefixed(Prefix::Mega, number) => format!("{number:.0} MB"),
+        NumberPrefix::Prefixed(prefix, number) => format!("{number:.1} {prefix}B"),
     }
 }
 
@@ -143,5 +146,24 @@ impl Amounts {
             Resource::Sessions => &mut self.sessions,
             Resource::Services => &mut self.services,
         } = amount;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_are_rounded_instead_of_truncated() {
+        for (bytes, text) in [
+            (0, "0 kB"),
+            (1, "1 kB"),
+            (1_999_999, "2 MB"),
+            (3 << 20, "3 MB"),
+            (1_999_999_999, "2.0 GB"),
+            (2_500_000_000_000, "2.5 TB"),
+        ] {
+            assert_eq!(size(bytes), text);
+        }
     }
 }

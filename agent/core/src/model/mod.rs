@@ -5,6 +5,7 @@ pub mod duration;
 pub mod grant;
 pub mod termination;
 pub mod text;
+pub mod url;
 
 mod address;
 mod amounts;

@@ -14,7 +14,7 @@ pub struct TokenId(pub [u8; 8]);
 
 impl fmt::Display for TokenId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(self.0))
     }
 }
 
@@ -27,16 +27,9 @@ impl fmt::Debug for TokenId {
 impl std::str::FromStr for TokenId {
     type Err = String;
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || format!("{text:?} is not a token id: expected 16 hexadecimal digits");
-        if text.len() != 16 || !text.is_ascii() {
-            return Err(wrong());
-        }
-        let mut id = [0u8; 8];
-        for (byte, digits) in id.iter_mut().zip(text.as_bytes().chunks(2)) {
-            let pair = std::str::from_utf8(digits).map_err(|_| wrong())?;
-            *byte = u8::from_str_radix(pair, 16).map_err(|_| wrong())?;
-        }
-        Ok(Self(id))
+        hex::FromHex::from_hex(text)
+            .map(Self)
+            .map_err(|_| format!("{text:?} is not a token id: expected 16 hexadecimal digits"))
     }
 }
 

@@ -2,15 +2,19 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use futures_util::future::join_all;
 use hickory_proto::op::{Message, MessageType, ResponseCode};
-use hickory_proto::rr::rdata::A;
+use hickory_proto::rr::rdata::{A, NULL};
 use hickory_proto::rr::{RData, Record, RecordType};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, UdpSocket};
 
 use super::server::{Server, config, unused_ports};
 use super::world::{World, query, shown};
+use crate::recurse::MAX_UNANSWERED;
 use swarmer_runtime::task::spawn;
+
+const UNKNOWN_TYPE: RecordType = RecordType::Unknown(65_280);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Manner {
@@ -21,6 +25,8 @@ pub(super) enum Manner {
     ServFail,
     NxDomain,
     Cut,
+    /// A signed NXDOMAIN, over both transports.
+    Signed,
 }
 
 pub(super) struct Upstream {
@@ -50,7 +56,12 @@ impl Upstream {
                 let length = stream.read_u16().await.unwrap();
                 let mut packet = vec![0; usize::from(length)];
                 stream.read_exact(&mut packet).await.unwrap();
-                let answer = answer(Manner::Good, &packet).to_vec().unwrap();
+                let manner = if manner == Manner::Signed {
+                    manner
+                } else {
+                    Manner::Good
+                };
+                let answer = answer(manner, &packet).to_vec().unwrap();
                 stream
                     .write_u16(u16::try_from(answer.len()).unwrap())
                     .await
@@ -86,6 +97,17 @@ fn answer(manner: Manner, packet: &[u8]) -> Message {
         Manner::ServFail => message.metadata.response_code = ResponseCode::ServFail,
         Manner::NxDomain => message.metadata.response_code = ResponseCode::NXDomain,
         Manner::Cut => message.metadata.truncation = true,
+        Manner::Signed => {
+            let name = message.queries[0].name().clone();
+            let record = |code| {
+                let rdata = NULL::with(vec![1, 2, 3]);
+                Record::from_rdata(name.clone(), 60, RData::Unknown { code, rdata })
+            };
+            message.metadata.response_code = ResponseCode::NXDomain;
+            message.metadata.authentic_data = true;
+            message.authorities = vec![record(RecordType::NSEC), record(RecordType::RRSIG)];
+            message.additionals = vec![record(UNKNOWN_TYPE)];
+        }
         _ => {
             let name = message.queries[0].name().clone();
             message.add_answer(Record::from_rdata(name, 60, RData::A(A::new(192, 0, 2, 1))));
@@ -177,6 +199,49 @@ async fn the_next_upstream_is_asked_when_one_is_unreachable_or_fails() {
     assert_eq!(shown(&answer), GOOD);
     assert!(upstreams.iter().all(|upstream| upstream.times() == 1));
     assert_eq!(server.count("swarmer_dns_upstream_failures_total"), 2);
+}
+
+#[tokio::test]
+async fn a_dead_upstream_delays_few_lookups_and_is_first_again_once_it_answers() {
+    let (_tcp, first) = listen().await;
+    let second = Upstream::start(Manner::NxDomain).await;
+    let recursors = vec![first.local_addr().unwrap(), second.address];
+    let server = Server::start(&World::new(), config("127.0.0.1", recursors));
+    let question = query("go.dev.", RecordType::A, None);
+    let mut packet = [0; 512];
+    join_all((0..MAX_UNANSWERED).map(|_| server.udp(&question))).await;
+    for _ in 0..MAX_UNANSWERED {
+        first.recv(&mut packet).await.unwrap();
+    }
+
+    // The first server answers only after the client has its answer, so the lookup has not waited for a timeout.
+    let nxdomain = server.udp(&question).await;
+    assert_eq!(nxdomain.metadata.response_code, ResponseCode::NXDomain);
+    let failures = server.count("swarmer_dns_upstream_failures_total");
+    assert_eq!(failures, u64::from(MAX_UNANSWERED));
+    spawn("upstream-udp", async move {
+        loop {
+            let (length, client) = first.recv_from(&mut packet).await.unwrap();
+            let answer = answer(Manner::Good, &packet[..length]).to_vec().unwrap();
+            first.send_to(&answer, client).await.unwrap();
+        }
+    });
+    for _ in 0..100 {
+        if shown(&server.udp(&question).await) == GOOD {
+            return;
+        }
+    }
+    panic!("the first upstream has not got its place back");
+}
+
+#[tokio::test]
+async fn an_answer_keeps_its_flags_and_records_over_both_transports() {
+    let (server, _upstreams) = server(&[Manner::Signed]).await;
+    let packet = query("go.dev.", UNKNOWN_TYPE, Some(1232));
+    let expected = answer(Manner::Signed, &packet).to_vec().unwrap();
+    let expected = Message::from_vec(&expected).unwrap();
+    assert_eq!(server.udp(&packet).await, expected);
+    assert_eq!(server.tcp(&[packet]).await, [expected]);
 }
 
 #[tokio::test]

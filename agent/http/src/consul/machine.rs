@@ -1,8 +1,7 @@
 //! `/v1/agent/host`: this machine's memory, CPUs and disk, limited to what the kernel reports in a few small files
 //! (<https://developer.hashicorp.com/consul/api-docs/agent#retrieve-host-information>).
 
-use std::collections::BTreeMap;
-
+use procfs::{CpuInfo, Current, Meminfo, Uptime};
 use serde_json::{Value, json};
 use swarmer_runtime::disk::{Space, space};
 use swarmer_runtime::task::clock;
@@ -17,12 +16,10 @@ fn read(path: &str) -> String {
 
 pub async fn host(request: Request) -> Outcome {
     let now = clock::unix_millis();
-    let uptime = read("/proc/uptime");
-    let uptime = uptime.split('.').next().and_then(|text| text.parse().ok());
-    let uptime: u64 = uptime.unwrap_or_default();
+    let uptime = Uptime::current().map_or(0, |found| found.uptime_duration().as_secs());
     let answer = json!({
-        "Memory": memory(&read("/proc/meminfo")),
-        "CPU": processors(&read("/proc/cpuinfo")),
+        "Memory": Meminfo::current().ok().as_ref().map(memory),
+        "CPU": CpuInfo::current().ok().as_ref().map(processors),
         "Host": {
             "hostname": read("/proc/sys/kernel/hostname"),
             "uptime": uptime,
@@ -38,38 +35,26 @@ pub async fn host(request: Request) -> Outcome {
     Ok(Reply::json(request.pretty(), &answer))
 }
 
-/// Converts the content of `/proc/meminfo` into the response's `Memory` object, with sizes in bytes.
-fn memory(text: &str) -> Value {
-    let lines = text.lines().filter_map(|line| line.split_once(':'));
-    let sizes: BTreeMap<&str, u64> = lines
-        .filter_map(|(key, value)| {
-            let kib: u64 = value.split_whitespace().next()?.parse().ok()?;
-            Some((key, kib.saturating_mul(1024)))
-        })
-        .collect();
-    let of = |key| sizes.get(key).copied().unwrap_or_default();
-    let total = of("MemTotal");
-    let available = of("MemAvailable");
+/// Returns the response's `Memory` object, with sizes in bytes.
+fn memory(sizes: &Meminfo) -> Value {
+    let total = sizes.mem_total;
+    let available = sizes.mem_available.unwrap_or_default();
     json!({
         "total": total,
         "available": available,
         "used": total.saturating_sub(available),
         "usedPercent": percent(total.saturating_sub(available), total),
-        "free": of("MemFree"),
-        "buffers": of("Buffers"),
-        "cached": of("Cached"),
-        "swapTotal": of("SwapTotal"),
-        "swapFree": of("SwapFree"),
+        "free": sizes.mem_free,
+        "buffers": sizes.buffers,
+        "cached": sizes.cached,
+        "swapTotal": sizes.swap_total,
+        "swapFree": sizes.swap_free,
     })
 }
 
-fn processors(text: &str) -> Vec<Value> {
-    let one = |text: &str| {
-        let of = |key: &str| {
-            let lines = text.lines().filter_map(|line| line.split_once(':'));
-            let mut values = lines.filter(|(name, _)| name.trim() == key);
-            values.next().map_or("", |(_, value)| value.trim())
-        };
+fn processors(info: &CpuInfo) -> Vec<Value> {
+    let processor = |index| {
+        let of = |key| info.get_field(index, key).unwrap_or_default();
         json!({
             "cpu": of("processor").parse().unwrap_or(0_u32),
             "vendorId": of("vendor_id"),
@@ -78,7 +63,7 @@ fn processors(text: &str) -> Vec<Value> {
             "cores": 1,
         })
     };
-    text.split("\n\n").map(one).collect()
+    (0..info.num_cores()).map(processor).collect()
 }
 
 fn disk(path: &str) -> Value {
@@ -103,20 +88,20 @@ fn percent(part: u64, whole: u64) -> f64 {
 
 #[cfg(test)]
 mod tests {
+    use procfs::FromRead;
+
     use super::*;
 
     #[test]
     fn sizes_are_in_bytes_and_each_processor_is_an_entry() {
-        let memory = memory("MemTotal:  4 kB\nMemFree: 1 kB\nMemAvailable:  3 kB\nHuge: x\n");
-        assert_eq!(
-            (&memory["total"], &memory["used"]),
-            (&json!(4096), &json!(1024))
-        );
-        assert_eq!(memory["usedPercent"], 25.0);
-        let found = processors("processor\t: 0\nmodel name\t: A: b\n\nprocessor\t: 1\n");
-        assert_eq!(
-            (&found[0]["modelName"], &found[1]["cpu"]),
-            (&json!("A: b"), &json!(1))
-        );
+        let memory = memory(&Meminfo::current().unwrap());
+        let bytes = |key| memory[key].as_u64().unwrap();
+        assert!(bytes("total") > 1 << 27);
+        assert_eq!(bytes("used") + bytes("available"), bytes("total"));
+        let text = "processor\t: 0\nmodel name\t: A\n\nprocessor\t: 1\n\n";
+        let found = processors(&CpuInfo::from_read(text.as_bytes()).unwrap());
+        assert_eq!(found.len(), 2);
+        assert_eq!(found[0]["modelName"], "A");
+        assert_eq!(found[1]["cpu"], 1);
     }
 }

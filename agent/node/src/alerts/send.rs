@@ -15,8 +15,6 @@ use swarmer_plan::outbound::{CA_ADVICE, Obstacle, PROXY_LOGIN_ADVICE, advised};
 use swarmer_runtime::http_client::{Cause, HttpClient, HttpError, Proxies};
 use swarmer_runtime::pki::DataKey;
 use swarmer_runtime::task::clock;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc2822;
 use tokio::time::timeout;
 
 use super::smtp;
@@ -204,16 +202,8 @@ fn refusal(status: StatusCode, body: &[u8]) -> String {
     }
 }
 
-/// `Retry-After` is a number of seconds or a date (RFC 9110, section 10.2.3).
 fn retry_after(value: &str, now: SystemTime) -> Option<Duration> {
-    let delay = match value.trim().parse::<f64>() {
-        Ok(seconds) => Duration::try_from_secs_f64(seconds).ok()?,
-        Err(_) => {
-            let date = OffsetDateTime::parse(value, &Rfc2822).ok()?;
-            SystemTime::from(date).duration_since(now).ok()?
-        }
-    };
-    Some(delay.min(MAX_RETRY_AFTER))
+    Some(swarmer_runtime::retry_after::parse(value, now)?.min(MAX_RETRY_AFTER))
 }
 
 #[cfg(test)]

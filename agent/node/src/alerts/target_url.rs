@@ -2,6 +2,7 @@
 
 use hyper::Uri;
 use lettre::Address;
+use swarmer_core::model::url::{self, ParseError, Position, Url};
 use swarmer_plan::alerts::targets::Format;
 use swarmer_runtime::http_client::{host_and_port, unescape};
 
@@ -49,38 +50,22 @@ pub(super) struct MailSettings {
     pub(super) helo: String,
 }
 
-/// The parts of `SCHEME://USER@HOST/PATH?QUERY`, still percent-encoded.
-#[derive(Clone, Copy)]
-struct Parts<'a> {
-    user: &'a str,
-    host: &'a str,
-    path: &'a str,
-    /// With its question mark.
-    query: &'a str,
-}
-
 impl TargetUrl {
     pub(crate) fn parse(url: &str) -> Result<Self, UrlError> {
         if url.len() > MAX_LENGTH {
             return Err(UrlError("it is longer than 2048 characters"));
         }
-        let (scheme, rest) = url.split_once("://").ok_or(SCHEME)?;
-        if rest.contains(|character: char| !character.is_ascii_graphic() || character == '#') {
+        if url.contains(|character: char| !character.is_ascii_graphic() || character == '#') {
             return Err(ENCODING);
         }
-        let (rest, query) = rest.split_at(rest.find('?').unwrap_or(rest.len()));
-        let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-        let (user, host) = authority.rsplit_once('@').unwrap_or(("", authority));
-        let parts = Parts {
-            user,
-            host,
-            path,
-            query,
-        };
-        match scheme.to_ascii_lowercase().as_str() {
-            "smtp" => mail(parts, false),
-            "smtps" => mail(parts, true),
-            scheme => http(scheme, parts),
+        let url = url::parse(url).map_err(|error| match error {
+            ParseError::RelativeUrlWithoutBase => SCHEME,
+            _ => ENCODING,
+        })?;
+        match url.scheme() {
+            "smtp" => mail(&url, false),
+            "smtps" => mail(&url, true),
+            _ => http(&url),
         }
     }
 
@@ -98,32 +83,36 @@ fn decode(text: &str) -> Result<String, UrlError> {
     String::from_utf8(unescape(text).ok_or(ENCODING)?).map_err(|_| ENCODING)
 }
 
-fn http(scheme: &str, parts: Parts<'_>) -> Result<TargetUrl, UrlError> {
-    let Parts {
-        user,
-        host,
-        path,
-        query,
-    } = parts;
-    let (prefix, scheme) = scheme.split_once('+').unwrap_or(("", scheme));
+/// The URL's `HOST:PORT`.
+fn address(url: &Url, default_port: u16) -> Result<String, UrlError> {
+    let host = &url[Position::BeforeHost..Position::AfterPort];
+    host_and_port(host, default_port).map_err(|_| ENCODING)
+}
+
+fn http(url: &Url) -> Result<TargetUrl, UrlError> {
+    let (prefix, scheme) = url.scheme().split_once('+').unwrap_or(("", url.scheme()));
     let port = match scheme {
         "http" => 80,
         "https" => 443,
         _ => return Err(SCHEME),
     };
-    let address = host_and_port(host, port).map_err(|_| ENCODING)?;
-    let uri = |user: &str, path: &str| {
-        let separator = if user.is_empty() { "" } else { "@" };
+    let address = address(url, port)?;
+    // The user and the password, followed by `@`, if there are any.
+    let login = &url[Position::BeforeUsername..Position::BeforeHost];
+    let host = &url[Position::BeforeHost..Position::AfterPort];
+    let path = url.path();
+    let query = &url[Position::AfterPath..];
+    let uri = |login: &str, path: &str| {
         let path = if path.is_empty() { "/" } else { path };
-        let text = format!("{scheme}://{user}{separator}{host}{path}{query}");
+        let text = format!("{scheme}://{login}{host}{path}{query}");
         text.parse::<Uri>().map_err(|_| ENCODING)
     };
     let trimmed = path.trim_end_matches('/');
     let protocol = match (prefix, host.to_ascii_lowercase().as_str()) {
         ("" | "slack", "discord.com" | "discordapp.com") => {
-            Protocol::Slack(uri(user, &discord_path(trimmed))?)
+            Protocol::Slack(uri(login, &discord_path(trimmed))?)
         }
-        ("slack", _) | ("", "hooks.slack.com") => Protocol::Slack(uri(user, path)?),
+        ("slack", _) | ("", "hooks.slack.com") => Protocol::Slack(uri(login, path)?),
         ("ntfy", _) | ("", "ntfy.sh") => {
             let (root, topic) = trimmed.rsplit_once('/').unwrap_or_default();
             let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
@@ -133,16 +122,16 @@ fn http(scheme: &str, parts: Parts<'_>) -> Result<TargetUrl, UrlError> {
                 ));
             }
             // ntfy accepts an access token as the password of an empty user name.
-            let is_token = !user.is_empty() && !user.contains(':');
-            let user = format!("{}{user}", if is_token { ":" } else { "" });
-            let root = uri(&user, &format!("{root}/"))?;
+            let is_token = !login.is_empty() && url.password().is_none();
+            let login = format!("{}{login}", if is_token { ":" } else { "" });
+            let root = uri(&login, &format!("{root}/"))?;
             let topic = topic.to_owned();
             Protocol::Ntfy { root, topic }
         }
-        ("", _) => Protocol::Webhook(uri(user, path)?),
+        ("", _) => Protocol::Webhook(uri(login, path)?),
         _ => return Err(SCHEME),
     };
-    let words = [user, path, query].into_iter();
+    let words = [login.trim_end_matches('@'), path, query].into_iter();
     let words = words.flat_map(|part| part.split([':', '/', '?', '&', '=']));
     let secrets = words.flat_map(|word| [word.to_owned(), decode(word).unwrap_or_default()]);
     Ok(TargetUrl {
@@ -163,17 +152,17 @@ fn discord_path(path: &str) -> String {
     }
 }
 
-fn mail(parts: Parts<'_>, implicit_tls: bool) -> Result<TargetUrl, UrlError> {
+fn mail(url: &Url, implicit_tls: bool) -> Result<TargetUrl, UrlError> {
     let default_port = if implicit_tls {
         IMPLICIT_TLS_PORT
     } else {
         STARTTLS_PORT
     };
-    let host = host_and_port(parts.host, default_port).map_err(|_| ENCODING)?;
+    let host = address(url, default_port)?;
     let (server, port) = host.rsplit_once(':').ok_or(ENCODING)?;
     let port: u16 = port.parse().map_err(|_| ENCODING)?;
     match (implicit_tls, port) {
-        _ if parts.path.len() > 1 => return Err(ENCODING),
+        _ if url.path().len() > 1 => return Err(ENCODING),
         (false, IMPLICIT_TLS_PORT) => {
             return Err(UrlError("port 465 uses implicit TLS, so use smtps://"));
         }
@@ -182,15 +171,15 @@ fn mail(parts: Parts<'_>, implicit_tls: bool) -> Result<TargetUrl, UrlError> {
         }
         _ => {}
     }
-    let login = match parts.user.split_once(':') {
-        Some((user, password)) if !password.is_empty() => Some((decode(user)?, decode(password)?)),
-        _ if parts.user.is_empty() => None,
+    let login = match (url.username(), url.password()) {
+        (user, Some(password)) => Some((decode(user)?, decode(password)?)),
+        ("", None) => None,
         _ => return Err(UrlError("it has a user name, but no password")),
     };
     let mut from = None;
     let mut to = Vec::new();
     let mut helo = None;
-    let pairs = parts.query.trim_start_matches('?').split('&');
+    let pairs = url.query().unwrap_or_default().split('&');
     for pair in pairs.filter(|pair| !pair.is_empty()) {
         match pair.split_once('=') {
             Some(("from", value)) => from = Some(mail_address(&decode(value)?)?),
@@ -284,6 +273,7 @@ mod tests {
             ("https://ntfy.sh/shop", "ntfy https://ntfy.sh/ shop"),
             ("ntfy+https://tk_1@a.test/sub/shop/", "ntfy https://:tk_1@a.test/sub/ shop"),
             ("smtp://me@a.test:p%2F+@@mx.test?to=b+c@b.test,d@b.test", "mx.test 587 me@a.test:p/+@ me@a.test b+c@b.test d@b.test a.test"),
+            ("smtp://me:p/1@mx.test?from=a@a.test&to=b@b.test", "mx.test 587 me:p/1 a@a.test b@b.test a.test"),
             ("smtps://[::1]/?from=a@a.test&to=b@b.test&helo=c.test", "::1 465 : a@a.test b@b.test c.test"),
         ] {
             assert_eq!(describe(url), expected);
@@ -300,7 +290,6 @@ mod tests {
             ("https://a.test/secret\r\nX: y", "percent-encode"),
             ("https://me:secret", "host and port"),
             ("https://ntfy.sh", "topic"),
-            ("smtp://me:secret/1@mx.test?from=a@a.test&to=b@b.test", "%2F"),
             ("smtp://me:12/secret@mx.test?from=a@a.test&to=b@b.test", "%2F"),
             ("smtp://me:secret#1@mx.test?from=a@a.test&to=b@b.test", "%23"),
             ("smtp://me:@mx.test?from=a@a.test&to=b@b.test", "no password"),

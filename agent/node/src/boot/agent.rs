@@ -105,8 +105,8 @@ impl Agent {
         let engine = Arc::new(LocalEngine::new(&config.docker.socket));
         let engine_unit = docker_setup::engine_unit(&config, &node, &store, &disk, &engine);
         let manager = docker_setup::manager(&config, &engine);
-        let parts = Parts::new(node.role, machine_stop.clone(), engine_unit, manager);
-        let _ = parts.config.set(Config::clone(&config));
+        let stop = machine_stop.clone();
+        let parts = Parts::new(node.role, Some(config.clone()), stop, engine_unit, manager);
         let proxy_metrics = Arc::new(ProxyMetrics::default());
         let waits = WaitStatus::default();
         let api = Api::new(

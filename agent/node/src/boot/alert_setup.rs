@@ -3,17 +3,15 @@
 use std::sync::Arc;
 
 use futures_util::FutureExt as _;
+use swarmer_cluster::membership::authority::Authority;
 
 use super::member::Joined;
 use crate::alerts::{Context, Monitor, QuorumWatch, Recorder};
 use crate::http;
 
-pub(super) fn start(joined: &Joined<'_>) {
+pub(super) fn start(joined: &Joined<'_>, authority: &Authority) {
     let agent = joined.agent;
     let api = joined.agent.api.clone();
-    let Some(authority) = agent.api.parts().authority.get() else {
-        return;
-    };
     let context = Context {
         node: agent.node.id,
         store: Arc::clone(&agent.store),

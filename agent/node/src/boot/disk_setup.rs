@@ -6,14 +6,13 @@ use super::docker_setup;
 use super::member::Joined;
 use crate::build_memory::BuildMemoryGuard;
 use crate::disks::{Collector, EngineDisk, Monitor};
-use crate::registry::ExpiryLoop;
+use crate::registry::{ExpiryLoop, Images};
 
-pub(super) fn start(joined: &Joined<'_>) {
+pub(super) fn start(joined: &Joined<'_>, images: Option<&Images>) {
     let agent = joined.agent;
     let config = &agent.config;
     let tasks = &agent.tasks;
     let shutdown = agent.tasks.shutdown();
-    let images = agent.api.parts().images.get();
     let grace = config.timing.cleanup;
     if let (Some(images), Ok(engine)) = (images, docker_setup::manager(config, &agent.engine)) {
         let expiry = ExpiryLoop::run(images.clone(), engine, grace, shutdown);

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use futures_util::FutureExt as _;
 use swarmer_api::credentials::NodeCredentials;
 use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::membership::authority::Authority;
 use swarmer_cluster::membership::swarm_status::SwarmStatus;
 use swarmer_cluster::store::Store;
 use swarmer_core::config::ContainerAccess;
@@ -174,7 +175,7 @@ fn fetcher(joined: &Joined<'_>) -> deploys::Fetch {
 }
 
 /// Stores and executes deploys, schedules jobs, and cleans up after `swarmer run`.
-pub(super) fn deploys(joined: &Joined<'_>, server: &RaftServer) {
+pub(super) fn deploys(joined: &Joined<'_>, server: &RaftServer) -> Arc<Deploys> {
     let agent = joined.agent;
     let deploys = Deploys::new(
         agent.node.id,
@@ -183,7 +184,6 @@ pub(super) fn deploys(joined: &Joined<'_>, server: &RaftServer) {
         server.stored_deploys(agent),
         fetcher(joined),
     );
-    let _ = agent.api.parts().deploys.set(Arc::clone(&deploys));
     let shutdown = agent.tasks.shutdown().clone();
     let runner = Runner {
         store: Arc::clone(&agent.store),
@@ -219,7 +219,7 @@ pub(super) fn deploys(joined: &Joined<'_>, server: &RaftServer) {
             store: Arc::clone(&store),
             engine: Arc::clone(&engine),
             report: Arc::clone(&joined.report),
-            deploys,
+            deploys: Arc::clone(&deploys),
             asked: BTreeSet::new(),
             settled: None,
             activity: SwarmActivity::default(),
@@ -238,6 +238,7 @@ pub(super) fn deploys(joined: &Joined<'_>, server: &RaftServer) {
         let cleanup = RunCleanup { store, engine }.run(agent.tasks.shutdown().clone());
         agent.tasks.critical("cleanup of runs", Box::pin(cleanup));
     }
+    deploys
 }
 
 /// Lets the server that plans a deploy ask each node which images it has.
@@ -268,7 +269,10 @@ pub(super) fn join_info(joined: &Joined<'_>) -> Arc<dyn JoinInfo> {
 
 /// Runs this node's checks, some of them in containers, and registers its containers as services. Returns
 /// the Swarm's tasks on this node.
-pub(super) fn checks_and_registrator(joined: &Joined<'_>) -> watch::Receiver<Option<Vec<Task>>> {
+pub(super) fn checks_and_registrator(
+    joined: &Joined<'_>,
+    authority: Option<&Authority>,
+) -> watch::Receiver<Option<Vec<Task>>> {
     let agent = joined.agent;
     let tasks = &joined.agent.tasks;
     let docker = &agent.config.docker;
@@ -297,12 +301,16 @@ pub(super) fn checks_and_registrator(joined: &Joined<'_>) -> watch::Receiver<Opt
         let registrator = registrator.reporting(found.clone(), Arc::clone(&agent.container_policy));
         tasks.critical("registrator", registrator.run(tasks.shutdown()));
     }
-    proxy(joined, found.subscribe());
+    proxy(joined, authority, found.subscribe());
     found.subscribe()
 }
 
 /// Configures this node's proxy. A Swarm manager also finds the tasks that all proxies must drain.
-fn proxy(joined: &Joined<'_>, tasks: watch::Receiver<Option<Vec<Task>>>) {
+fn proxy(
+    joined: &Joined<'_>,
+    authority: Option<&Authority>,
+    tasks: watch::Receiver<Option<Vec<Task>>>,
+) {
     let agent = joined.agent;
     let node = Arc::clone(&agent.node);
     let store = Arc::clone(&agent.store);
@@ -312,7 +320,7 @@ fn proxy(joined: &Joined<'_>, tasks: watch::Receiver<Option<Vec<Task>>>) {
         let draining = DrainLoop::run(node, store, engine, agent.tasks.shutdown());
         agent.tasks.critical("task draining", draining);
     }
-    let source = match agent.api.parts().authority.get() {
+    let source = match authority {
         Some(authority) => Source::Here(ProxyConfigServer {
             node: Arc::clone(&node),
             store,
@@ -334,13 +342,12 @@ fn proxy(joined: &Joined<'_>, tasks: watch::Receiver<Option<Vec<Task>>>) {
     agent.tasks.critical("entry", link.run(shutdown));
 }
 
-/// Serves the Docker Engine's API to operators, and the CPU and memory usage of its tasks to servers.
-pub(super) fn engine_proxy(joined: &Joined<'_>, listener: TcpListener) -> Result<(), AgentError> {
+/// Serves the Docker Engine's API to operators. Returns the reader of its tasks' CPU and memory usage.
+pub(super) fn engine_proxy(
+    joined: &Joined<'_>,
+    listener: TcpListener,
+) -> Result<UsageReader, AgentError> {
     let agent = joined.agent;
-    let _ = agent.api.parts().usage.set(UsageReader {
-        engine: Arc::clone(&agent.engine),
-        tls: tls::https_node_client_config(Arc::clone(&agent.certificates))?,
-    });
     let proxy = EngineProxy::new(
         tls::https_server_config(Arc::clone(&agent.certificates))?,
         admit_operators(joined),
@@ -355,7 +362,10 @@ pub(super) fn engine_proxy(joined: &Joined<'_>, listener: TcpListener) -> Result
     );
     let serving = proxy.run(listener, agent.tasks.shutdown().clone());
     agent.tasks.critical("engine proxy", serving);
-    Ok(())
+    Ok(UsageReader {
+        engine: Arc::clone(&agent.engine),
+        tls: tls::https_node_client_config(Arc::clone(&agent.certificates))?,
+    })
 }
 
 /// Admits operators for as long as their certificates are accepted.

@@ -44,7 +44,6 @@ pub(super) fn start(agent: &Agent) {
             firewall::dead_nodes::run(Arc::clone(&agent.store), agent.tasks.shutdown().clone()),
         );
     }
-    let _ = agent.api.parts().firewall.set(config.firewall.clone());
     if !config.firewall.enabled {
         return;
     }

@@ -18,7 +18,7 @@ const FORCED: Duration = Duration::from_mins(5);
 pub(super) async fn run(joined: &Joined<'_>, reason: LeaveReason) -> Option<LeaveReason> {
     let agent = joined.agent;
     let has_other_server = agent.store.state().has_other_live_server(agent.node.id);
-    let (Some(images), true) = (agent.api.parts().images.get(), has_other_server) else {
+    let (Ok(images), true) = (agent.api.parts().images(), has_other_server) else {
         return Some(reason);
     };
     let request = &agent.api.parts().leave;

@@ -7,6 +7,7 @@ use futures_util::FutureExt as _;
 use rustls::pki_types::CertificateDer;
 use swarmer_api::credentials::NodeCredentials;
 use swarmer_cluster::leases::machine_facts;
+use swarmer_cluster::membership::authority::Authority;
 use swarmer_cluster::membership::certificate::Certificates;
 use swarmer_cluster::membership::leave::{self, LeaveReason, LeaveResult, Workload};
 use swarmer_cluster::membership::swarm_status::SwarmStatus;
@@ -33,11 +34,16 @@ use super::{
     alert_setup, disk_setup, docker_setup, first_server, offsite_setup, recovery_setup,
     registry_setup, stats_setup, stopping_containers, volume_setup,
 };
+use crate::deploys::Deploys;
 use crate::floating_ip::{self, FloatingIp};
+use crate::http::parts::{MemberParts, ServerOnly};
 use crate::machine::boot_status;
+use crate::machine::package::Package;
 use crate::node_checks::{NodeChecks, OverlayProbes};
 use crate::proxy::ProxyLeave;
+use crate::registry::Serves;
 use crate::services::{cloud_machine, sync};
+use crate::swarm::copies::StoredCopies;
 use crate::volumes::Host;
 
 /// The agent of a node that has joined.
@@ -55,6 +61,13 @@ pub(super) struct Joined<'a> {
     /// `None` without Docker.
     pub(super) volumes: Option<Arc<Host>>,
     pub(super) proxy_leave: ProxyLeave,
+}
+
+/// What the later steps of a server's start need from the first ones.
+pub(super) struct StartedServer {
+    pub(super) authority: Authority,
+    pub(super) deploys: Arc<Deploys>,
+    pub(super) swarm_copies: StoredCopies,
 }
 
 /// Runs until the shutdown begins, a critical task fails, or the node has left.
@@ -108,31 +121,39 @@ fn start_parts(
     let agent = joined.agent;
     let node = &agent.node;
     let tasks = &agent.tasks;
-    match &joined.server {
-        Some(server) => {
-            raft_setup::serve_members(joined, server);
-            raft_setup::run_leader_tasks(joined, server);
-            docker_setup::deploys(joined, server);
-            alert_setup::start(joined);
-            first_server::remember_others(agent);
-            serve_zone(agent);
-            watch_floating_ip(agent);
-        }
-        None => raft_setup::follow(joined),
+    let server = joined.server.as_ref();
+    let server = server.map(|server| start_server(joined, server));
+    if server.is_none() {
+        raft_setup::follow(joined);
     }
+    let authority = server.as_ref().map(|server| &server.authority);
     raft_setup::keep_lease(joined);
     raft_setup::measure_latency(joined);
     raft_setup::renew_certificate(joined);
     raft_setup::announce_address(joined);
-    if let Some(listener) = listeners.registry {
-        registry_setup::start(joined, listener)?;
-    }
+    let start_registry = |listener| registry_setup::start(joined, listener, server.as_ref());
+    let registry = listeners.registry.map(start_registry).transpose()?;
+    let images = match &registry {
+        Some(Serves::Images(images)) => Some(images.clone()),
+        _ => None,
+    };
     docker_setup::inventory(joined)?;
     let swarm = docker_setup::swarm(joined);
-    if let Some(listener) = listeners.docker {
-        docker_setup::engine_proxy(joined, listener)?;
-    }
-    serve_https(joined, listeners.https)?;
+    let start_engine_proxy = |listener| docker_setup::engine_proxy(joined, listener);
+    let stats = stats_setup::collector(agent)?;
+    let rings = Arc::clone(&stats.rings);
+    let parts = MemberParts {
+        server: server.as_ref().map(|server| ServerOnly {
+            swarm_copies: server.swarm_copies.clone(),
+            deploys: Arc::clone(&server.deploys),
+            public_dns: agent.public_dns.clone(),
+        }),
+        images: images.clone(),
+        package: registry.map(|registry| Package::new(agent.disk.clone(), registry)),
+        usage: listeners.docker.map(start_engine_proxy).transpose()?,
+        stats,
+    };
+    serve_https(joined, listeners.https, parts)?;
     let services = &agent.services;
     let shutdown = tasks.shutdown();
     let sync = sync::run(
@@ -141,11 +162,14 @@ fn start_parts(
         shutdown.clone(),
     );
     tasks.critical("services", sync);
-    stats_setup::start(agent, docker_setup::checks_and_registrator(joined))?;
-    joined.volumes = volume_setup::start(joined)?;
-    volume_setup::check_losses(joined);
-    offsite_setup::start(joined);
-    disk_setup::start(joined);
+    let local_tasks = docker_setup::checks_and_registrator(joined, authority);
+    stats_setup::start(agent, rings, local_tasks);
+    joined.volumes = volume_setup::start(joined, authority, images.clone())?;
+    if let Some(server) = &server {
+        volume_setup::check_losses(joined, &server.authority, images.clone());
+        offsite_setup::start(joined, server, images.clone());
+    }
+    disk_setup::start(joined, images.as_ref());
     let sources = agent.sources.clone();
     let services = Arc::clone(services);
     let machine = cloud_machine::learn(sources, services, node.boot, shutdown.clone());
@@ -176,6 +200,22 @@ fn start_parts(
     }
     tracing::info!(cluster = %joined.credentials.cluster, "this node is a member of the cluster");
     Ok(swarm)
+}
+
+fn start_server(joined: &Joined<'_>, server: &RaftServer) -> StartedServer {
+    let agent = joined.agent;
+    let authority = raft_setup::serve_members(joined, server);
+    raft_setup::run_leader_tasks(joined, server);
+    let deploys = docker_setup::deploys(joined, server);
+    alert_setup::start(joined, &authority);
+    first_server::remember_others(agent);
+    serve_zone(agent);
+    watch_floating_ip(agent);
+    StartedServer {
+        authority,
+        deploys,
+        swarm_copies: server.swarm_copies(agent),
+    }
 }
 
 fn report_machine_image(report: &Report) {
@@ -253,7 +293,6 @@ impl Joined<'_> {
 }
 
 fn serve_zone(agent: &Agent) {
-    let _ = agent.api.parts().public_dns.set(agent.public_dns.clone());
     let server = crate::public_zone::ZoneServer {
         node: Arc::clone(&agent.node),
         store: Arc::clone(&agent.store),
@@ -285,8 +324,13 @@ fn watch_floating_ip(agent: &Agent) {
     agent.tasks.spawn("floating IP", watcher.run(shutdown));
 }
 
-fn serve_https(joined: &Joined<'_>, listener: ListenerSet) -> Result<(), AgentError> {
+fn serve_https(
+    joined: &Joined<'_>,
+    listener: ListenerSet,
+    parts: MemberParts,
+) -> Result<(), AgentError> {
     let agent = joined.agent;
+    let _ = agent.api.parts().member.set(parts);
     let certificates = joined.certificates();
     let certificate = Arc::new(move |chain: &[CertificateDer<'_>]| {
         let identity = certificates.identify(chain.first()?).ok()?;

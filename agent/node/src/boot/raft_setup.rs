@@ -162,7 +162,7 @@ async fn wait_for_proposer(raft: Raft) {
 }
 
 /// Answers the other members' calls, and nodes that want to join.
-pub(super) fn serve_members(joined: &Joined<'_>, server: &RaftServer) {
+pub(super) fn serve_members(joined: &Joined<'_>, server: &RaftServer) -> Authority {
     let agent = joined.agent;
     let cluster = joined.credentials.cluster;
     let raft = server.raft.clone();
@@ -174,8 +174,6 @@ pub(super) fn serve_members(joined: &Joined<'_>, server: &RaftServer) {
         Arc::new(move || raft.view().voters),
     );
     let _ = agent.api.parts().authority.set(authority.clone());
-    let copies = server.swarm_copies(agent);
-    let _ = agent.api.parts().swarm_copies.set(copies);
     let entry = ProxyConfigServer {
         node: Arc::clone(&agent.node),
         store: Arc::clone(&agent.store),
@@ -222,7 +220,8 @@ pub(super) fn serve_members(joined: &Joined<'_>, server: &RaftServer) {
         }),
     };
     agent.rpc_server.set_services(Arc::new(services));
-    agent.rpc_server.set_host(Arc::new(authority));
+    agent.rpc_server.set_host(Arc::new(authority.clone()));
+    authority
 }
 
 /// These tasks run on every server; most act only while it leads.

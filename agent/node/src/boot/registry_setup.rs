@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use rustls::pki_types::CertificateDer;
 use swarmer_cluster::local_node::LocalNode;
+use swarmer_cluster::membership::authority::Authority;
 use swarmer_cluster::membership::restricted_tokens;
 use swarmer_core::config::Storage;
 use swarmer_core::model::Role;
@@ -13,15 +14,18 @@ use swarmer_runtime::task::ListenerSet;
 
 use super::docker_setup::manager;
 use super::error::AgentError;
-use super::member::Joined;
-use crate::machine::package::Package;
+use super::member::{Joined, StartedServer};
 use crate::registry::{
     Admission, Authorizer, Bucket, BucketLoop, Credential, Front, ImageCopier, ImageCopyLoop,
     Images, Peers, PolicyLoop, RereadLoop, Serves, UpkeepLoop,
 };
 
 /// Serves the registry's port: a server stores images, a worker asks the servers.
-pub(super) fn start(joined: &Joined<'_>, listener: ListenerSet) -> Result<(), AgentError> {
+pub(super) fn start(
+    joined: &Joined<'_>,
+    listener: ListenerSet,
+    server: Option<&StartedServer>,
+) -> Result<Serves, AgentError> {
     let agent = joined.agent;
     let shutdown = joined.agent.tasks.shutdown();
     let certificates = &agent.certificates;
@@ -36,26 +40,28 @@ pub(super) fn start(joined: &Joined<'_>, listener: ListenerSet) -> Result<(), Ag
         None => tls::https_server_config(Arc::clone(certificates))?,
     };
     let serves = match agent.node.role {
-        Role::Server => Serves::Images(images(joined, peers)?),
+        Role::Server => Serves::Images(images(joined, peers, server)?),
         _ => Serves::Servers(peers),
     };
-    let package = Package::new(agent.disk.clone(), serves.clone());
-    let _ = agent.api.parts().package.set(package);
     let engine = manager(&agent.config, &agent.engine).ok();
     let front = Front::new(
         tls,
-        registry_authorizer(joined),
-        serves,
+        registry_authorizer(joined, server.map(|server| server.authority.clone())),
+        serves.clone(),
         engine,
         Arc::clone(agent.api.audit()),
     );
     let serving = front.run(listener, shutdown.clone());
     agent.tasks.critical("registry", serving);
-    Ok(())
+    Ok(serves)
 }
 
 /// This server's images, and what looks after them.
-fn images(joined: &Joined<'_>, peers: Peers) -> Result<Images, AgentError> {
+fn images(
+    joined: &Joined<'_>,
+    peers: Peers,
+    server: Option<&StartedServer>,
+) -> Result<Images, AgentError> {
     let agent = joined.agent;
     let tasks = &joined.agent.tasks;
     let directory = agent.config.images();
@@ -81,13 +87,13 @@ fn images(joined: &Joined<'_>, peers: Peers) -> Result<Images, AgentError> {
     let policy = PolicyLoop::run(images.clone(), engine.ok(), tasks.shutdown());
     tasks.critical("images' policy", policy);
     if let Ok(engine) = manager(&agent.config, &agent.engine)
-        && let Some(deploys) = agent.api.parts().deploys.get().cloned()
+        && let Some(server) = server
     {
+        let deploys = Arc::clone(&server.deploys);
         deploys.copy_images_with(ImageCopier::starter(images.clone(), Arc::clone(&engine)));
         let copies = ImageCopyLoop::run(images.clone(), engine, deploys, tasks.shutdown().clone());
         tasks.critical("copies of images", Box::pin(copies));
     }
-    let _ = agent.api.parts().images.set(images.clone());
     Ok(images)
 }
 
@@ -104,7 +110,7 @@ pub(super) fn front_certificate(node: &LocalNode) -> Result<Option<FrontCertific
 }
 
 /// Members and operators authenticate with their certificate, people with a token.
-fn registry_authorizer(joined: &Joined<'_>) -> Authorizer {
+fn registry_authorizer(joined: &Joined<'_>, authority: Option<Authority>) -> Authorizer {
     let agent = joined.agent;
     let certificates = joined.certificates();
     let api = agent.api.clone();
@@ -123,7 +129,7 @@ fn registry_authorizer(joined: &Joined<'_>) -> Authorizer {
             }
         }
         Credential::Token(text) => {
-            let authority = api.parts().authority.get();
+            let authority = authority.as_ref();
             let granted = authority.and_then(|authority| authority.granted(text));
             granted.map_or(Admission::Refused, |(role, _)| Admission::Granted(role))
         }

@@ -10,16 +10,15 @@ use super::agent::Agent;
 use super::error::AgentError;
 use crate::stats::{Collector, Rings, Sampler};
 
-pub(super) fn start(
-    agent: &Agent,
-    tasks: watch::Receiver<Option<Vec<Task>>>,
-) -> Result<(), AgentError> {
-    let rings = Arc::new(Rings::new(agent.disk.path("stats")));
-    let _ = agent.api.parts().stats.set(Collector {
+pub(super) fn collector(agent: &Agent) -> Result<Collector, AgentError> {
+    Ok(Collector {
         node: agent.node.id,
-        rings: Arc::clone(&rings),
+        rings: Arc::new(Rings::new(agent.disk.path("stats"))),
         tls: tls::https_node_client_config(Arc::clone(&agent.certificates))?,
-    });
+    })
+}
+
+pub(super) fn start(agent: &Agent, rings: Arc<Rings>, tasks: watch::Receiver<Option<Vec<Task>>>) {
     let sampler = Sampler {
         rings,
         tasks,
@@ -34,5 +33,4 @@ pub(super) fn start(
     agent
         .tasks
         .spawn("samples", sampler.run(agent.tasks.shutdown().clone()));
-    Ok(())
 }

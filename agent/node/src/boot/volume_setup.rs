@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use swarmer_cluster::membership::authority::Authority;
 use swarmer_cluster::membership::leave::LeaveReason;
 use swarmer_core::config::SwarmMode;
 use swarmer_runtime::pki::tls;
@@ -15,6 +16,7 @@ use super::error::AgentError;
 use super::member::Joined;
 use crate::docker::RuntimeLoop;
 use crate::losses::LossesLoop;
+use crate::registry::Images;
 use crate::services;
 use crate::swarm::{BeforeRestore, HeartbeatLoop};
 use crate::volumes::backup_state::BackupReporter;
@@ -24,8 +26,12 @@ use crate::volumes::{self, Context, Coordinator, Host, LocalRestic};
 /// Whoever forces a node to leave may have no Swarm any more that could move anything.
 const FORCED: Duration = Duration::from_mins(5);
 
-/// Starts the volume tasks, which need the registry to be started first. Returns `None` if Docker is disabled.
-pub(super) fn start(joined: &Joined<'_>) -> Result<Option<Arc<Host>>, AgentError> {
+/// Starts the volume tasks. Returns `None` if Docker is disabled.
+pub(super) fn start(
+    joined: &Joined<'_>,
+    authority: Option<&Authority>,
+    images: Option<Images>,
+) -> Result<Option<Arc<Host>>, AgentError> {
     let agent = joined.agent;
     let tasks = &joined.agent.tasks;
     if !agent.config.docker.enabled {
@@ -38,8 +44,6 @@ pub(super) fn start(joined: &Joined<'_>) -> Result<Option<Arc<Host>>, AgentError
         "volumes",
         services::volumes::run(engine(), report(), shutdown()),
     );
-    let parts = agent.api.parts();
-    let images = parts.images.get().cloned();
     let host = Host::new(
         Arc::clone(&agent.node),
         Arc::clone(&agent.store),
@@ -65,7 +69,7 @@ pub(super) fn start(joined: &Joined<'_>) -> Result<Option<Arc<Host>>, AgentError
         let heartbeat = HeartbeatLoop::run(agent.node.id, store, engine(), shutdown());
         tasks.critical("Swarm heartbeat", heartbeat.boxed());
     }
-    if let (Some(authority), true) = (parts.authority.get(), agent.config.manages_swarm()) {
+    if let (Some(authority), true) = (authority, agent.config.manages_swarm()) {
         let context = Context {
             node: agent.node.id,
             store: Arc::clone(&agent.store),
@@ -86,19 +90,14 @@ pub(super) fn start(joined: &Joined<'_>) -> Result<Option<Arc<Host>>, AgentError
     Ok(Some(host))
 }
 
-/// On a server, checks the backups after a recovery. Call this after [`start`].
-pub(super) fn check_losses(joined: &Joined<'_>) {
+/// Checks the backups after a recovery.
+pub(super) fn check_losses(joined: &Joined<'_>, authority: &Authority, images: Option<Images>) {
     let agent = joined.agent;
-    let parts = joined.agent.api.parts();
-    let Some(authority) = parts.authority.get() else {
-        return;
-    };
     let restic = LocalRestic {
         node: agent.node.id,
         store: Arc::clone(&agent.store),
         key: authority.data_key(),
     };
-    let images = parts.images.get().cloned();
     let report = Arc::clone(&joined.report);
     let work = LossesLoop::run(restic, images, report, agent.tasks.shutdown().clone());
     agent.tasks.spawn("losses", work.boxed());

@@ -16,11 +16,12 @@ use swarmer_plan::spec::container::Container;
 use swarmer_plan::spec::latency::Latency;
 use swarmer_plan::spec::swarm::SwarmService;
 use swarmer_plan::spec::views::ListedContainerView;
-use swarmer_runtime::http_client::{Request, escape_path};
+use swarmer_runtime::http_client::Request;
 use swarmer_runtime::task::clock;
 
 use super::container_files::secrets_of;
 use super::error::EngineError;
+use super::lists::Filter;
 use super::local::{LocalEngine, bounded};
 use super::read;
 use super::specs::parse;
@@ -134,8 +135,7 @@ impl Containers for LocalEngine {
 
     fn running(&self) -> BoxFuture<'_, Result<Vec<String>, EngineError>> {
         Box::pin(async {
-            // bollard would refuse the whole list because of one container with an unusual value.
-            let listed = self.get_all("container ls", "/containers/json").await?;
+            let listed = self.running_containers(Filter::ALL).await?;
             Ok(listed
                 .iter()
                 .map(|found| ListedContainerView(found).id().to_owned())
@@ -145,8 +145,7 @@ impl Containers for LocalEngine {
 
     fn inspect<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<Option<Container>, EngineError>> {
         Box::pin(async move {
-            let path = format!("/containers/{}/json", escape_path(id));
-            let found = EngineError::optional(self.get("container inspect", &path).await)?;
+            let found = EngineError::optional(self.container_json(id).await)?;
             Ok(found.and_then(|found| read::inspected(id, found)))
         })
     }
@@ -181,11 +180,7 @@ impl Containers for LocalEngine {
     ) -> BoxFuture<'a, Result<Ended, EngineError>> {
         Box::pin(async move {
             let act = "exec";
-            let secrets = secrets_of(
-                &self
-                    .get(act, &format!("/containers/{}/json", escape_path(container)))
-                    .await?,
-            );
+            let secrets = secrets_of(&self.container_json(container).await?);
             let made = self
                 .call(act, limit, async |docker| {
                     let command = CreateExecOptions {

@@ -79,6 +79,12 @@ impl EngineError {
                 status: status_code,
                 message: without_tokens(&message),
             },
+            // A pull or a push that fails late has already sent the status 200.
+            Bollard::DockerStreamError { error } => Self::Api {
+                act,
+                status: 500,
+                message: without_tokens(&error),
+            },
             cause => match io_kind(&cause) {
                 Some(io::ErrorKind::NotFound) => Self::NoSocket(socket),
                 Some(io::ErrorKind::ConnectionRefused) => Self::Refused(socket),

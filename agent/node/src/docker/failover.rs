@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::Value;
-use swarmer_plan::spec::json::{string, unix_millis};
+use swarmer_plan::spec::json::unix_millis;
 use swarmer_plan::spec::replicas::{PASSING, Replicas, TEMPORARY_REPLICAS, is_half_way};
 use swarmer_plan::spec::task::TaskView;
 use swarmer_plan::spec::views::{ListedContainerView, PortView, ServiceView, SpecView, spec_of};
@@ -16,11 +16,9 @@ use swarmer_plan::swarm::{
 };
 use swarmer_runtime::http_client::Request;
 use swarmer_runtime::task::clock;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use super::error::EngineError;
-use super::lists::{Filter, parse_list};
+use super::lists::{Filter, RUNNING_CONTAINERS, parse_list};
 use super::local::{LocalEngine, QUORUM_TIMEOUT};
 use super::sequence::Outdated as _;
 use super::specs::update_path;
@@ -55,7 +53,7 @@ impl LocalEngine {
     }
 
     pub(super) async fn read_task_volumes(&self) -> Result<BTreeMap<String, bool>, EngineError> {
-        let request = Request::get("/containers/json");
+        let request = Request::get(RUNNING_CONTAINERS);
         let body = self.send("container ls", request).await?;
         let fact = self.polled.task_volumes.parse(body, |body| {
             let containers = parse_list("container ls", body)?;
@@ -170,8 +168,8 @@ impl ReplicatedServices {
 }
 
 pub(super) fn is_old(timestamp: &Value) -> bool {
-    let at = OffsetDateTime::parse(string(timestamp), &Rfc3339);
-    at.is_ok_and(|at| at + ACTS_WITHIN < clock::wall())
+    let at = unix_millis(timestamp);
+    at > 0 && Duration::from_millis(clock::unix_millis().saturating_sub(at)) > ACTS_WITHIN
 }
 
 fn set(spec: &mut Value, replicas: Replicas) {

@@ -3,12 +3,12 @@
 //! The containerd image store does not download a layer that it has already unpacked from a differently compressed
 //! archive, and Docker's API has no way to fetch it later.
 
-use bollard::query_parameters::CreateImageOptionsBuilder;
+use bollard::query_parameters::{CreateImageOptionsBuilder, RemoveContainerOptionsBuilder};
 use futures_util::TryStreamExt as _;
 use serde_json::{Value, json};
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::json::{items, string};
-use swarmer_runtime::http_client::{Request, escape, escape_path};
+use swarmer_runtime::http_client::{escape, escape_path};
 
 use super::error::EngineError;
 use super::image_copies::TRANSFER_TIMEOUT;
@@ -59,7 +59,6 @@ impl LocalEngine {
             .repo(name)
             .build();
         self.call("import", TRANSFER_TIMEOUT, async |docker| {
-            let docker = docker.with_timeout(TRANSFER_TIMEOUT);
             let archive = docker
                 .export_container(container)
                 .map_err(std::io::Error::other);
@@ -80,8 +79,11 @@ impl LocalEngine {
     }
 
     async fn remove_stopped(&self, container: &str) {
-        let path = format!("/containers/{container}?v=true");
-        if let Err(error) = self.ask("container rm", Request::delete(&path)).await {
+        let options = RemoveContainerOptionsBuilder::new().v(true).build();
+        let remove = self.call("container rm", self.timeout, async |docker| {
+            docker.remove_container(container, Some(options)).await
+        });
+        if let Err(error) = remove.await {
             tracing::warn!(container, %error, "cannot remove a temporary container");
         }
     }

@@ -4,16 +4,19 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use bytes::Bytes;
+use bollard::query_parameters::{
+    CreateImageOptionsBuilder, PushImageOptionsBuilder, RemoveImageOptions, TagImageOptionsBuilder,
+};
+use futures_util::TryStreamExt as _;
+use hyper::header::HeaderValue;
 use serde_json::{Value, json};
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::views::{InfoView, SpecView};
-use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};
+use swarmer_runtime::http_client::escape_path;
 
-use super::error::{EngineError, without_tokens};
+use super::error::EngineError;
 use super::local::LocalEngine;
-use super::stacks::NO_LOGIN;
 
 pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_mins(30);
 /// A deploy waits for the nodes' answers, so a slow answer counts as a good one.
@@ -35,8 +38,7 @@ impl LocalEngine {
 
     /// Returns `None` if this engine lacks the image.
     pub(crate) async fn inspect_image(&self, image: &str) -> Option<Value> {
-        let path = format!("/images/{}/json", escape_path(image));
-        self.get("image inspect", &path).await.ok()
+        self.image_json(image).await.ok()
     }
 
     /// Why this engine cannot pull the image from its registry.
@@ -90,12 +92,9 @@ impl LocalEngine {
             return Err(TAG_HAS_MOVED.to_owned());
         }
         let earlier = self.inspect_image(tagged).await;
-        let path = format!(
-            "/images/create?fromImage={}&platform=linux%2F{}",
-            escape(tagged),
-            escape(architecture)
-        );
-        let progress = self.transfer("pull", &path, login).await?;
+        let platform = format!("linux/{architecture}");
+        let pull = self.pull_image(tagged, &platform, login, TRANSFER_TIMEOUT);
+        let progress = pull.await.map_err(EngineError::reason)?;
         let pulled = if progress.contains(&format!("Digest: {digest}")) {
             self.tag(tagged, target).await
         } else {
@@ -117,65 +116,66 @@ impl LocalEngine {
 
     async fn push_and_untag(&self, target: &str, architecture: &str) -> Result<(), String> {
         let platform = json!({ "os": "linux", "architecture": architecture });
-        let path = format!(
-            "/images/{}/push?tag={}&platform={}",
-            escape_path(ImageRef(target).repository()),
-            escape(ImageRef(target).tag().unwrap_or_default()),
-            escape(&platform.to_string())
-        );
-        let pushed = self.transfer("push", &path, Some(NO_LOGIN)).await;
+        let repository = escape_path(ImageRef(target).repository());
+        let options = PushImageOptionsBuilder::new()
+            .tag(ImageRef(target).tag().unwrap_or_default())
+            .platform(&platform.to_string())
+            .build();
+        let push = self.call("push", TRANSFER_TIMEOUT, async |docker| {
+            let progress = docker.push_image(&repository, Some(options), None);
+            progress.try_collect::<Vec<_>>().await
+        });
+        let pushed = push.await;
         self.untag(target).await;
-        pushed.map(drop)
+        pushed.map(drop).map_err(EngineError::reason)
     }
 
     async fn tag(&self, image: &str, name: &str) -> Result<(), String> {
-        let path = format!(
-            "/images/{}/tag?repo={}&tag={}",
-            escape_path(image),
-            escape(ImageRef(name).repository()),
-            escape(ImageRef(name).tag().unwrap_or_default())
-        );
-        let request = Request::new("POST", &path, Bytes::new());
-        let tagged = self.ask("image tag", request).await;
-        tagged.map(drop).map_err(EngineError::reason)
+        let options = TagImageOptionsBuilder::new()
+            .repo(ImageRef(name).repository())
+            .tag(ImageRef(name).tag().unwrap_or_default())
+            .build();
+        let tag = self.call("image tag", self.timeout, async |docker| {
+            docker.tag_image(&escape_path(image), Some(options)).await
+        });
+        tag.await.map_err(EngineError::reason)
     }
 
     /// Docker keeps an image that has another name, or that a container uses.
     pub(super) async fn untag(&self, name: &str) {
-        let path = format!("/images/{}", escape_path(name));
-        if let Err(error) = self.ask("image rm", Request::delete(&path)).await {
+        let options = None::<RemoveImageOptions>;
+        let remove = self.call("image rm", self.timeout, async |docker| {
+            docker.remove_image(&escape_path(name), options, None).await
+        });
+        if let Err(error) = remove.await {
             tracing::debug!(image = name, %error, "cannot remove a temporary name of an image");
         }
     }
 
-    /// Returns the progress messages of a pull or a push. Docker reports a late error in the last of them.
-    async fn transfer(
+    /// Returns Docker's progress messages. An empty `platform` means the engine's own.
+    pub(super) async fn pull_image(
         &self,
-        act: &'static str,
-        path: &str,
+        image: &str,
+        platform: &str,
         login: Option<&str>,
-    ) -> Result<String, String> {
-        let request = Request {
-            login,
-            ..Request::new("POST", path, Bytes::new())
-        };
-        let client = AgentClient::new(Target::Socket(self.socket.clone()));
-        let answer = client.with_timeout(TRANSFER_TIMEOUT).send(request).await;
-        let answer =
-            answer.map_err(|cause| EngineError::of_client(act, &self.socket, cause).reason())?;
-        let text = answer.text();
-        let last = text.lines().last().unwrap_or_default();
-        let last: Value = serde_json::from_str(last).unwrap_or_default();
-        let error = [
-            &last["errorDetail"]["message"],
-            &last["error"],
-            &last["message"],
-        ];
-        match error.into_iter().find_map(Value::as_str) {
-            Some(why) => Err(without_tokens(why)),
-            None if answer.is_success() => Ok(text),
-            None => Err(format!("Docker answered the {act} with {}", answer.status)),
-        }
+        limit: Duration,
+    ) -> Result<Vec<String>, EngineError> {
+        let options = CreateImageOptionsBuilder::new().from_image(image);
+        let options = options.platform(platform).build();
+        // bollard would encode a login in standard base64, but Docker reads only the URL-safe alphabet.
+        let login = login.and_then(|login| HeaderValue::from_str(login).ok());
+        let pull = self.call("pull", limit, async |docker| {
+            let docker = docker.with_request_modifier(move |mut request| {
+                if let Some(login) = login.clone() {
+                    request.headers_mut().insert("x-registry-auth", login);
+                }
+                request
+            });
+            let progress = docker.create_image(Some(options), None, None);
+            progress.try_collect::<Vec<_>>().await
+        });
+        let progress = pull.await?.into_iter();
+        Ok(progress.filter_map(|step| step.status).collect())
     }
 }
 

@@ -1,21 +1,30 @@
-//! Reads single containers, and single services, as raw JSON.
+//! Reads single objects as raw JSON. bollard's types would drop fields, or refuse an object with an unknown value.
 
 use serde_json::Value;
 
 use super::error::EngineError;
 use super::local::LocalEngine;
-use swarmer_runtime::http_client::{Request, escape_path};
+use swarmer_runtime::http_client::escape_path;
 
 impl LocalEngine {
+    pub(super) async fn container_json(&self, id: &str) -> Result<Value, EngineError> {
+        let path = format!("/containers/{}/json", escape_path(id));
+        self.get("container inspect", &path).await
+    }
+
     /// Returns null if the container does not exist.
     pub async fn inspect_container(&self, id: &str) -> Result<Value, EngineError> {
-        let path = format!("/containers/{}/json", escape_path(id));
-        let found = EngineError::optional(self.get("container inspect", &path).await)?;
-        Ok(found.unwrap_or_default())
+        Ok(EngineError::optional(self.container_json(id).await)?.unwrap_or_default())
+    }
+
+    pub(super) async fn image_json(&self, image: &str) -> Result<Value, EngineError> {
+        let path = format!("/images/{}/json", escape_path(image));
+        self.get("image inspect", &path).await
     }
 
     pub(crate) async fn ping(&self) -> Result<(), EngineError> {
-        self.send("ping", Request::get("/_ping")).await.map(drop)
+        let answer = self.call("ping", self.timeout, async |docker| docker.ping().await);
+        answer.await.map(drop)
     }
 
     pub async fn inspect_service(&self, name: &str) -> Result<Value, EngineError> {

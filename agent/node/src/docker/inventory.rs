@@ -11,7 +11,7 @@ use swarmer_runtime::http_client::{Request, escape};
 use swarmer_runtime::task::clock;
 
 use super::error::EngineError;
-use super::lists::parse_list;
+use super::lists::{RUNNING_CONTAINERS, parse_list};
 use super::local::LocalEngine;
 use super::real_mounts::{RealMounts, classify};
 use super::volumes::{LocalVolume, SERVICE, local};
@@ -27,7 +27,7 @@ impl LocalEngine {
     pub async fn inventory(&self) -> Result<Inventory, EngineError> {
         let volumes = self.get("volume ls", "/volumes").await;
         let act = "container ls";
-        let body = self.send(act, Request::get("/containers/json")).await?;
+        let body = self.send(act, Request::get(RUNNING_CONTAINERS)).await?;
         let containers = self
             .polled
             .containers

@@ -1,4 +1,5 @@
-//! Lists the Swarm's services, tasks and nodes as Docker's JSON. Only a manager can answer.
+//! Lists containers, and the Swarm's services, tasks and nodes, as Docker's JSON. bollard would refuse a whole list
+//! because of one object with a value that it does not know. Only a manager can list the Swarm's objects.
 //!
 //! An unparsable response is an error, because an empty list would make volumes and images look unused.
 
@@ -11,6 +12,9 @@ use swarmer_runtime::http_client::{Request, escape};
 use super::error::EngineError;
 use super::local::LocalEngine;
 use super::specs::parse;
+
+pub(super) const RUNNING_CONTAINERS: &str = "/containers/json";
+pub(super) const ALL_CONTAINERS: &str = "/containers/json?all=true";
 
 /// Selects the objects that have one of the values of each key. A key without values selects nothing.
 pub struct Filter(BTreeMap<&'static str, Vec<String>>);
@@ -46,7 +50,7 @@ impl Filter {
         self.and("desired-state", states)
     }
 
-    fn and(mut self, key: &'static str, values: &[&str]) -> Self {
+    pub(super) fn and(mut self, key: &'static str, values: &[&str]) -> Self {
         let values = values.iter().map(|value| (*value).to_owned());
         self.0.insert(key, values.collect());
         self
@@ -56,12 +60,19 @@ impl Filter {
         if self.0.is_empty() {
             list.to_owned()
         } else {
-            format!("{list}?filters={}", escape(&json!(self.0).to_string()))
+            let separator = if list.contains('?') { '&' } else { '?' };
+            let filters = escape(&json!(self.0).to_string());
+            format!("{list}{separator}filters={filters}")
         }
     }
 }
 
 impl LocalEngine {
+    pub async fn running_containers(&self, filter: Filter) -> Result<Vec<Value>, EngineError> {
+        let path = filter.path(RUNNING_CONTAINERS);
+        self.get_all("container ls", &path).await
+    }
+
     pub async fn list_services(&self, filter: Filter) -> Result<Vec<Value>, EngineError> {
         self.get_all("service ls", &filter.path("/services")).await
     }

@@ -139,6 +139,7 @@ impl LocalEngine {
         client.map_err(|cause| EngineError::of(act, &self.socket, cause))
     }
 
+    /// Runs a bollard call, with `limit` instead of bollard's own timeout. bollard does not escape names in paths.
     pub(super) async fn call<T, F>(
         &self,
         act: &'static str,
@@ -149,7 +150,8 @@ impl LocalEngine {
         F: Future<Output = Result<T, bollard::errors::Error>>,
     {
         let failed = |cause| EngineError::of(act, &self.socket, cause);
-        (self.after_ping(act, limit, |client| ask(client).map_err(failed))).await
+        let ask = |client: Docker| ask(client.with_timeout(Duration::MAX)).map_err(failed);
+        self.after_ping(act, limit, ask).await
     }
 
     /// Runs a bollard or raw JSON call once the engine has answered a ping, with a timeout, and records its latency.

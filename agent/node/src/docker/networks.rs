@@ -9,9 +9,8 @@ use rustix::net::sockopt;
 use serde_json::{Value, json};
 use swarmer_plan::network::encryption::{MTU, mtu_of};
 use swarmer_plan::network::firewall::Observation;
-use swarmer_plan::spec::json::{entries, items};
+use swarmer_plan::spec::json::items;
 use swarmer_plan::spec::views::{ClusterView, NetworkView};
-use swarmer_runtime::http_client::{Request, escape};
 use swarmer_runtime::task::clock;
 use swarmer_runtime::task_network::GATEWAY_BRIDGE;
 
@@ -19,6 +18,7 @@ use super::engine::Engine as _;
 use super::error::EngineError;
 use super::lists::Filter;
 use super::local::LocalEngine;
+use super::stacks::NETWORKS;
 
 const RECREATED_WITHIN: Duration = Duration::from_secs(30);
 const RETRY: Duration = Duration::from_millis(200);
@@ -46,9 +46,7 @@ pub fn mtu_at(address: IpAddr) -> Option<u32> {
 impl LocalEngine {
     /// Returns the names and subnets of the Swarm's networks. Only managers know them all.
     pub async fn swarm_networks(&self) -> Result<Vec<(String, Ipv4Net)>, EngineError> {
-        let filter = json!({ "scope": ["swarm"] });
-        let path = format!("/networks?filters={}", escape(&filter.to_string()));
-        Ok(subnets(&self.get_all("network ls", &path).await?.into()))
+        Ok(subnets(&self.get_all("network ls", NETWORKS).await?.into()))
     }
 
     /// Returns what this engine knows about the nodes of its Swarm.
@@ -78,10 +76,15 @@ impl LocalEngine {
 
     /// A manager lists all overlay networks, and a worker those that its containers use.
     pub(crate) async fn overlay_networks(&self) -> Result<Value, EngineError> {
-        let filter = escape(&json!({ "driver": ["overlay"] }).to_string());
-        self.get_all("network ls", &format!("/networks?filters={filter}"))
-            .await
-            .map(Value::from)
+        let path = Filter::ALL.and("driver", &["overlay"]).path("/networks");
+        Ok(self.get_all("network ls", &path).await?.into())
+    }
+
+    pub(super) async fn remove_network(&self, id: &str) -> Result<(), EngineError> {
+        self.call("network rm", self.timeout, async |docker| {
+            docker.remove_network(id).await
+        })
+        .await
     }
 
     /// Recreates the network ingress if its MTU is larger than `mtu`. Docker creates it with 1500, and cannot change
@@ -92,8 +95,7 @@ impl LocalEngine {
         let Some(old) = items(&networks).map(NetworkView).find(is_too_large) else {
             return Ok(());
         };
-        let path = format!("/networks/{}", old.id());
-        self.ask("network rm", Request::delete(&path)).await?;
+        self.remove_network(old.id()).await?;
         let new = json!({
             "Name": old.name(), "Driver": "overlay", "Ingress": true,
             "IPAM": { "Config": old.pools() }, "Options": { MTU: mtu.to_string() },
@@ -112,19 +114,20 @@ impl LocalEngine {
 
     /// The containers' addresses on [`GATEWAY_BRIDGE`], by container ID.
     pub async fn on_bridge(&self) -> Result<BTreeMap<String, IpAddr>, EngineError> {
-        let path = format!("/networks/{GATEWAY_BRIDGE}");
+        let found = self.call("network inspect", self.timeout, async |docker| {
+            docker.inspect_network(GATEWAY_BRIDGE, None).await
+        });
         // Docker creates the bridge when the engine joins a Swarm.
-        let found = EngineError::optional(self.get("network inspect", &path).await)?;
-        Ok(found.as_ref().map(containers).unwrap_or_default())
+        let containers = EngineError::optional(found.await)?.and_then(|bridge| bridge.containers);
+        let addresses = containers
+            .into_iter()
+            .flatten()
+            .filter_map(|(id, endpoint)| {
+                let address: Ipv4Net = endpoint.ipv4_address?.parse().ok()?;
+                Some((id, IpAddr::V4(address.addr())))
+            });
+        Ok(addresses.collect())
     }
-}
-
-pub(super) fn containers(network: &Value) -> BTreeMap<String, IpAddr> {
-    let found = entries(NetworkView(network).containers()).filter_map(|(id, container)| {
-        let address = container["IPv4Address"].as_str()?.split('/').next()?;
-        Some((id.to_owned(), address.parse().ok()?))
-    });
-    found.collect()
 }
 
 fn subnets(networks: &Value) -> Vec<(String, Ipv4Net)> {

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::one_off::{RUN_LABEL, RUN_STACK_LABEL};
 use swarmer_plan::spec::views::{ContainerView, ServiceView};
-use swarmer_runtime::http_client::{Request, escape_path};
+use swarmer_runtime::http_client::Request;
 
 use super::error::EngineError;
 use super::lists::Filter;
@@ -42,6 +42,7 @@ impl LocalEngine {
         if let Some(address) = self.known_address(id).await? {
             return Ok(address);
         }
+        // bollard lacks `CheckDuplicate`, without which Docker 20.10 creates a second network of this name.
         let network = json!({
             "Name": FORWARD_NETWORK, "CheckDuplicate": true, "Driver": "bridge", "Internal": true,
             "Options": { "com.docker.network.bridge.enable_icc": "false" },
@@ -71,8 +72,7 @@ impl LocalEngine {
         if let Some(address) = self.on_bridge().await?.get(id) {
             return Ok(Some(*address));
         }
-        let path = format!("/containers/{}/json", escape_path(id));
-        let container = self.get("container inspect", &path).await?;
+        let container = self.container_json(id).await?;
         let networks = ContainerView(&container).networks();
         if networks["host"].is_object() {
             return Ok(Some(Ipv4Addr::LOCALHOST.into()));

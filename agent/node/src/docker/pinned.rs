@@ -1,23 +1,23 @@
 //! The engine calls for pinned volumes: containers on any node, and node labels and tasks on a manager.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use bollard::query_parameters::{CreateImageOptionsBuilder, StopContainerOptionsBuilder};
-use futures_util::TryStreamExt as _;
-use serde_json::{Value, json};
+use bollard::models::{Volume, VolumeCreateRequest};
+use bollard::query_parameters::StopContainerOptionsBuilder;
+use serde_json::Value;
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::json::TasksByService;
 use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::pins::{HERE, ServiceVolumes, Tasks, constraint, label, set_pin};
 use swarmer_plan::spec::task::{TaskState, TaskView};
-use swarmer_plan::spec::views::{ListedContainerView, ServiceView, SpecView, VolumeView, spec_of};
+use swarmer_plan::spec::views::{ListedContainerView, ServiceView, SpecView, spec_of};
 use swarmer_plan::stacks::retired_jobs;
 use swarmer_runtime::http_client::{Request, escape, escape_path};
 
 use super::error::EngineError;
-use super::lists::{Filter, parse_list};
+use super::lists::{ALL_CONTAINERS, Filter, parse_list};
 use super::local::LocalEngine;
 use super::volumes::SERVICE;
 
@@ -38,42 +38,49 @@ pub struct VolumeUser {
 impl LocalEngine {
     /// Creates the volume if it is missing. Returns its directory, or `None` if it is not on this machine's disk.
     pub async fn local_volume(&self, name: &str) -> Result<Option<PathBuf>, EngineError> {
-        let wanted = json!({ "Name": name });
-        let found = self
-            .post("volume create", "/volumes/create", &wanted)
-            .await?;
-        let found = VolumeView(&found);
-        Ok(found.is_plain().then(|| found.mountpoint().into()))
+        let volume = self.create_volume(name, HashMap::new()).await?;
+        let is_plain = volume.driver == "local" && volume.options.is_empty();
+        Ok(is_plain.then(|| volume.mountpoint.into()))
     }
 
+    /// bollard cannot read a volume whose driver reports a status.
     pub async fn inspect_volume(&self, name: &str) -> Result<Option<Value>, EngineError> {
         let path = format!("/volumes/{}", escape_path(name));
         EngineError::optional(self.get("volume inspect", &path).await)
     }
 
     /// Creates a local volume with these labels, and returns it. An existing volume is returned unchanged.
-    pub async fn create_volume(&self, name: &str, labels: &Value) -> Result<Value, EngineError> {
-        let wanted = json!({ "Name": name, "Labels": labels });
-        self.post("volume create", "/volumes/create", &wanted).await
+    pub async fn create_volume(
+        &self,
+        name: &str,
+        labels: HashMap<String, String>,
+    ) -> Result<Volume, EngineError> {
+        let request = VolumeCreateRequest {
+            name: Some(name.to_owned()),
+            labels: Some(labels),
+            ..VolumeCreateRequest::default()
+        };
+        self.call("volume create", self.timeout, async |docker| {
+            docker.create_volume(request).await
+        })
+        .await
     }
 
     /// Waits for the containers with this volume that are being started. Docker lists such a container as running
     /// only some time after it has mounted the volume, but it delays an inspection until the start has ended.
     pub async fn wait_for_starts(&self, volume: &str) -> Result<(), EngineError> {
-        let filter = escape(&json!({ "volume": [volume], "status": ["created"] }).to_string());
-        let path = format!("/containers/json?all=1&filters={filter}");
+        let filter = Filter::ALL.and("volume", &[volume]);
+        let path = filter.and("status", &["created"]).path(ALL_CONTAINERS);
         for container in self.get_all("container ls", &path).await? {
-            let id = escape_path(ListedContainerView(&container).id());
-            let path = format!("/containers/{id}/json");
-            EngineError::optional(self.get("container inspect", &path).await)?;
+            let id = ListedContainerView(&container).id();
+            self.inspect_container(id).await?;
         }
         Ok(())
     }
 
     pub async fn users_of(&self, volume: &str) -> Result<Vec<VolumeUser>, EngineError> {
-        let filter = escape(&json!({ "volume": [volume] }).to_string());
-        let path = format!("/containers/json?filters={filter}");
-        let all = self.get_all("container ls", &path).await?;
+        let filter = Filter::ALL.and("volume", &[volume]);
+        let all = self.running_containers(filter).await?;
         let users = all.iter().map(ListedContainerView).map(|user| VolumeUser {
             id: user.id().to_owned(),
             name: user.names().next().unwrap_or_default().replace('/', ""),
@@ -86,15 +93,23 @@ impl LocalEngine {
     /// Repeats a pause if runc could not freeze a busy container in time.
     pub async fn set_paused(&self, container: &str, paused: bool) -> Result<(), EngineError> {
         let act = if paused { "pause" } else { "unpause" };
-        let path = format!("/containers/{}/{act}", escape_path(container));
-        let send = || self.ask(act, Request::new("POST", &path, bytes::Bytes::new()));
+        let container = &escape(container);
+        let send = || {
+            self.call(act, self.timeout, async |docker| {
+                if paused {
+                    docker.pause_container(container).await
+                } else {
+                    docker.unpause_container(container).await
+                }
+            })
+        };
         for _ in 1..PAUSE_ATTEMPTS {
             match send().await {
                 Err(error) if error.is_failed_freeze() => {}
-                result => return result.map(drop),
+                result => return result,
             }
         }
-        send().await.map(drop)
+        send().await
     }
 
     /// Sends the container its stop signal, and kills it after `grace` seconds.
@@ -103,7 +118,6 @@ impl LocalEngine {
         let limit = self.timeout + Duration::from_secs(grace);
         self.call("stop", limit, async |docker| {
             docker
-                .with_timeout(limit)
                 .stop_container(container, Some(options.build()))
                 .await
         })
@@ -112,17 +126,11 @@ impl LocalEngine {
 
     /// Pulls the image, unless the engine already has it.
     pub async fn pull(&self, image: &str) -> Result<(), EngineError> {
-        let options = CreateImageOptionsBuilder::new().from_image(image).build();
         // Without a tag, Docker would pull all tags.
-        let is_one = ImageRef(image).has_version();
-        self.call("pull", PULL, async |docker| {
-            if !is_one || docker.inspect_image(image).await.is_ok() {
-                return Ok(());
-            }
-            let progress = docker.create_image(Some(options), None, None);
-            progress.try_for_each(|_| std::future::ready(Ok(()))).await
-        })
-        .await
+        if ImageRef(image).has_version() && self.inspect_image(image).await.is_none() {
+            self.pull_image(image, "", None, PULL).await?;
+        }
+        Ok(())
     }
 
     pub async fn leads_swarm(&self, own_id: &str) -> bool {
@@ -258,6 +266,7 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use axum::http::StatusCode;
+    use serde_json::json;
 
     use super::*;
     use crate::docker::test_engine;

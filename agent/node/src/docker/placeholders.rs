@@ -5,11 +5,14 @@
 
 use std::collections::BTreeSet;
 
+use bollard::query_parameters::{CreateImageOptionsBuilder, RemoveVolumeOptions};
+use futures_util::TryStreamExt as _;
 use serde_json::json;
 use swarmer_plan::spec::views::ListedContainerView;
-use swarmer_runtime::http_client::{Request, escape, escape_path};
+use swarmer_runtime::http_client::{Request, escape};
 
 use super::error::EngineError;
+use super::lists::{ALL_CONTAINERS, Filter};
 use super::local::LocalEngine;
 
 /// The value of this container label is the volume's name.
@@ -21,17 +24,14 @@ const EMPTY_TAR: &[u8] = &[0; 1024];
 impl LocalEngine {
     /// Creates and removes placeholders until exactly these volumes have one.
     pub async fn set_placeholders(&self, volumes: &BTreeSet<String>) -> Result<(), EngineError> {
-        let filter = escape(&json!({ "label": [LABEL] }).to_string());
-        let path = format!("/containers/json?all=true&filters={filter}");
+        let path = Filter::label(LABEL).path(ALL_CONTAINERS);
         let body = self.send("container ls", Request::get(&path)).await?;
         let listed = self.polled.placeholders.list("container ls", body)?;
         let mut missing = volumes.clone();
         let mut result = Ok(());
         for container in listed.iter().map(ListedContainerView) {
             if !missing.remove(container.label(LABEL)) {
-                let path = format!("/containers/{}", escape_path(container.id()));
-                let removed = self.ask("container rm", Request::delete(&path)).await;
-                result = result.and(removed.map(drop));
+                result = result.and(self.remove_placeholder(container.id()).await);
             }
         }
         for volume in &missing {
@@ -42,14 +42,20 @@ impl LocalEngine {
 
     /// Deletes a volume with its placeholder. Docker refuses that while any other container has the volume.
     pub async fn remove_volume(&self, volume: &str) -> Result<(), EngineError> {
-        let volume = escape_path(volume);
-        for path in [
-            format!("/containers/{NAME}-{volume}"),
-            format!("/volumes/{volume}"),
-        ] {
-            EngineError::optional(self.ask("volume rm", Request::delete(&path)).await)?;
-        }
-        Ok(())
+        let name = escape(volume);
+        EngineError::optional(self.remove_placeholder(&format!("{NAME}-{name}")).await)?;
+        let options = None::<RemoveVolumeOptions>;
+        let remove = self.call("volume rm", self.timeout, async |docker| {
+            docker.remove_volume(&name, options).await
+        });
+        EngineError::optional(remove.await).map(drop)
+    }
+
+    async fn remove_placeholder(&self, container: &str) -> Result<(), EngineError> {
+        self.call("container rm", self.timeout, async |docker| {
+            docker.remove_container(container, None).await
+        })
+        .await
     }
 
     async fn create_placeholder(&self, volume: &str) -> Result<(), EngineError> {
@@ -70,10 +76,14 @@ impl LocalEngine {
             Err(EngineError::Api { status: 404, .. }) => {}
             other => return other.map(drop),
         }
-        let import = format!("/images/create?fromSrc=-&repo={NAME}&tag=1");
-        let request = Request::new("POST", &import, bytes::Bytes::from_static(EMPTY_TAR));
-        // The response is a stream of progress messages.
-        self.send("image import", request).await?;
+        let import = CreateImageOptionsBuilder::new().from_src("-");
+        let import = import.repo(NAME).tag("1").build();
+        self.call("image import", self.timeout, async |docker| {
+            let archive = bollard::body_full(EMPTY_TAR.into());
+            let progress = docker.create_image(Some(import), Some(archive), None);
+            progress.try_collect::<Vec<_>>().await
+        })
+        .await?;
         let created = self.post("container create", &path, &container).await;
         created.map(drop)
     }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, getuid, kill_process};
 use serde_json::Value;
 use swarmer_cluster::store::report::Report;
-use swarmer_core::config::{decode, encode_like};
+use swarmer_core::config::decode;
 use swarmer_plan::daemon_json::{
     self, CONTAINERD_PATH, DaemonJson, MissingGuard, Obstacle, PATH_WRAPPER, RUNTIME,
     RUNTIME_WRAPPER, START_GUARD_MISSING, finds_path_wrapper, supports_runtime,
@@ -214,8 +214,8 @@ impl RuntimeLoop {
         ] {
             let path = std::path::absolute(path)?.display().to_string();
             // The kernel adds this suffix when an upgrade has replaced the program.
-            let quoted = path.trim_end_matches(" (deleted)").replace('\'', r"'\''");
-            script = script.replace(placeholder, &format!("'{quoted}'"));
+            let quoted = shlex::try_quote(path.trim_end_matches(" (deleted)"));
+            script = script.replace(placeholder, &quoted.map_err(std::io::Error::other)?);
         }
         let path = Path::new(wrapper);
         let is_own = fs::symlink_metadata(path)
@@ -286,7 +286,7 @@ fn remove_path_wrapper() {
     let _ = fs::remove_file(PATH_WRAPPER);
 }
 
-/// Replaces the text of daemon.json, keeps its encoding, and returns the new text.
+/// Replaces the text of daemon.json, and returns the new text.
 fn edit_settings(
     edit: impl FnOnce(&DaemonJson) -> Result<String, Obstacle>,
 ) -> Result<String, Problem> {
@@ -298,8 +298,7 @@ fn edit_settings(
     let file = DaemonJson::parse(Some(&text)).map_err(Problem::of(Obstacle::InvalidFile))?;
     let wanted = edit(&file)?;
     if wanted != file.text() {
-        disk::edit(path, &encode_like(&bytes, &wanted))
-            .map_err(Problem::of(Obstacle::FileNotWritable))?;
+        disk::edit(path, wanted.as_bytes()).map_err(Problem::of(Obstacle::FileNotWritable))?;
     }
     Ok(wanted)
 }

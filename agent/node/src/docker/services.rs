@@ -2,7 +2,7 @@
 
 mod change;
 mod overview;
-pub mod usage;
+mod usage;
 
 use std::collections::{BTreeMap, HashMap};
 

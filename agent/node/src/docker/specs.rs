@@ -1,6 +1,8 @@
 //! Services' specifications as Docker's own JSON. Through bollard's types they would lose what it does
 //! not know, a service's health check for one.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures_util::TryFutureExt as _;
 use serde::de::DeserializeOwned;
@@ -56,11 +58,20 @@ impl LocalEngine {
         act: &'static str,
         request: Request<'_>,
     ) -> Result<Bytes, EngineError> {
+        self.send_within(act, self.timeout, request).await
+    }
+
+    pub(super) async fn send_within(
+        &self,
+        act: &'static str,
+        limit: Duration,
+        request: Request<'_>,
+    ) -> Result<Bytes, EngineError> {
         let client = AgentClient::new(Target::Socket(self.socket.clone()));
-        let client = client.with_timeout(self.timeout + MAX_EXTRA_TIME);
+        let client = client.with_timeout(limit + MAX_EXTRA_TIME);
         let failed = |cause| EngineError::of_client(act, &self.socket, cause);
         let sent = |_| client.send(request).map_err(failed);
-        let answer = Box::pin(self.after_ping(act, self.timeout, sent)).await?;
+        let answer = Box::pin(self.after_ping(act, limit, sent)).await?;
         if answer.is_success() {
             return Ok(answer.body);
         }

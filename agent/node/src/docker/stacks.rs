@@ -38,7 +38,6 @@ use swarmer_plan::stacks::stack_changes::{
 };
 use swarmer_runtime::http_client::escape_path;
 use validation::{Later, PublishedPort};
-pub(super) use writes::NO_LOGIN;
 
 use super::error::EngineError;
 use super::failover::as_asked;

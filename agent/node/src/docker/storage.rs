@@ -1,20 +1,22 @@
 //! Lists and deletes the engine's images and build cache, and notes what Swarmer adds to them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bollard::query_parameters::{PruneBuildOptionsBuilder, RemoveImageOptionsBuilder};
+use bytes::Bytes;
 use parking_lot::Mutex;
-use serde_json::{Value, json};
+use serde_json::Value;
 use swarmer_plan::disks::{Build, EngineImage, stopped_tasks};
-use swarmer_plan::spec::json::{items, string};
+use swarmer_plan::spec::json::items;
 use swarmer_plan::spec::views::{ListedContainerView, SpecView, both_specs};
-use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};
+use swarmer_runtime::http_client::{Request, escape_path};
 use swarmer_runtime::task::clock;
 use tokio::sync::Notify;
 
 use super::error::EngineError;
-use super::lists::{Filter, parse_list};
+use super::lists::{ALL_CONTAINERS, Filter, parse_list};
 use super::local::LocalEngine;
 use super::specs::parse;
 
@@ -107,8 +109,7 @@ impl LocalEngine {
 
     /// The IDs of the images of all containers, including stopped ones.
     pub(crate) async fn container_images(&self) -> Result<BTreeSet<String>, EngineError> {
-        let path = "/containers/json?all=true";
-        let listed = self.list_slowly("container ls", path).await?;
+        let listed = self.list_slowly("container ls -a", ALL_CONTAINERS).await?;
         let ids =
             items(&listed).map(|container| ListedContainerView(container).image_id().to_owned());
         Ok(ids.collect())
@@ -116,10 +117,11 @@ impl LocalEngine {
 
     /// Completes `docker swarm leave`. Volumes stay.
     pub(super) async fn remove_stopped_tasks(&self) -> Result<(), EngineError> {
-        let path = "/containers/json?all=true";
-        for id in stopped_tasks(&self.list_slowly("container ls", path).await?) {
-            let path = format!("/containers/{}", escape_path(id));
-            self.slowly("container rm", "DELETE", &path).await?;
+        for id in stopped_tasks(&self.list_slowly("container ls -a", ALL_CONTAINERS).await?) {
+            self.call("container rm", SLOW_TIMEOUT, async |docker| {
+                docker.remove_container(id, None).await
+            })
+            .await?;
         }
         Ok(())
     }
@@ -129,9 +131,12 @@ impl LocalEngine {
     pub(crate) async fn remove_image(&self, image: &EngineImage) -> Result<(), EngineError> {
         let by_id = image.references.is_empty().then_some(&image.id);
         for name in image.references.iter().chain(by_id) {
-            let path = format!("/images/{}?noprune=true", escape_path(name));
+            let options = Some(RemoveImageOptionsBuilder::new().noprune(true).build());
+            let remove = self.call("image rm", SLOW_TIMEOUT, async |docker| {
+                docker.remove_image(&escape_path(name), options, None).await
+            });
             // Docker removes a repository's digests with its last tag.
-            EngineError::optional(self.slowly("image rm", "DELETE", &path).await)?;
+            EngineError::optional(remove.await)?;
         }
         Ok(())
     }
@@ -139,38 +144,25 @@ impl LocalEngine {
     /// The answer of `docker system df` for these kinds of objects. Engines before version 23 measure all kinds.
     pub(crate) async fn disk_usage(&self, kinds: &[&str]) -> Result<Value, EngineError> {
         let path = format!("/system/df?verbose=true&type={}", kinds.join("&type="));
-        parse("system df", &self.slowly("system df", "GET", &path).await?)
+        parse("system df", &self.read_slowly("system df", &path).await?)
     }
 
     /// Deletes one record of the build cache, unless a build or another record needs it.
     pub(crate) async fn remove_cache(&self, id: &str) -> Result<(), EngineError> {
-        let filters = escape(&json!({ "id": [id] }).to_string());
-        let path = format!("/build/prune?all=true&filters={filters}");
-        self.slowly("builder prune", "POST", &path).await.map(drop)
+        let filters = HashMap::from([("id", vec![id])]);
+        let options = PruneBuildOptionsBuilder::new().all(true).filters(&filters);
+        let prune = self.call("builder prune", SLOW_TIMEOUT, async |docker| {
+            docker.prune_build(Some(options.build())).await
+        });
+        prune.await.map(drop)
     }
 
     async fn list_slowly(&self, act: &'static str, path: &str) -> Result<Value, EngineError> {
-        parse_list(act, &self.slowly(act, "GET", path).await?).map(Value::from)
+        parse_list(act, &self.read_slowly(act, path).await?).map(Value::from)
     }
 
-    async fn slowly(
-        &self,
-        act: &'static str,
-        method: &'static str,
-        path: &str,
-    ) -> Result<bytes::Bytes, EngineError> {
-        let client = AgentClient::new(Target::Socket(self.socket.clone()));
-        let request = Request::new(method, path, bytes::Bytes::new());
-        let answer = client.with_timeout(SLOW_TIMEOUT).send(request).await;
-        let answer = answer.map_err(|cause| EngineError::of_client(act, &self.socket, cause))?;
-        if answer.is_success() {
-            return Ok(answer.body);
-        }
-        let body: Value = answer.json().unwrap_or_default();
-        Err(EngineError::Api {
-            act,
-            status: answer.status,
-            message: string(&body["message"]).to_owned(),
-        })
+    async fn read_slowly(&self, act: &'static str, path: &str) -> Result<Bytes, EngineError> {
+        self.send_within(act, SLOW_TIMEOUT, Request::get(path))
+            .await
     }
 }

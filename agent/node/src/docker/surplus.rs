@@ -62,10 +62,9 @@ mod tests {
     use std::time::Duration;
 
     use axum::http::StatusCode;
+    use jiff::Timestamp;
     use serde_json::json;
     use swarmer_runtime::task::clock;
-    use time::OffsetDateTime;
-    use time::format_description::well_known::Rfc3339;
 
     use super::*;
     use crate::docker::{failover, test_engine};
@@ -80,11 +79,11 @@ mod tests {
             path if path.ends_with("/tasks") => (StatusCode::OK, tasks.clone()),
             _ => (StatusCode::OK, json!("OK")),
         });
-        let changed = OffsetDateTime::from(clock::wall() - Duration::from_secs(changed_ago));
+        let changed = Timestamp::try_from(clock::wall() - Duration::from_secs(changed_ago));
         let service = json!({
             "ID": "w",
             "Spec": { "Mode": { "Replicated": { "Replicas": 2 } } },
-            "UpdatedAt": changed.format(&Rfc3339).unwrap(),
+            "UpdatedAt": changed.unwrap().to_string(),
             "ServiceStatus": { "RunningTasks": 3, "DesiredTasks": 2 },
         });
         let mut found =

@@ -6,7 +6,7 @@ use bollard::models::EventMessage;
 use futures_util::stream::BoxStream;
 use swarmer_plan::spec::pins::is_name;
 use swarmer_plan::spec::views::{ContainerView, MountPointView, VolumeView};
-use swarmer_runtime::http_client::{Request, escape_path};
+use swarmer_runtime::http_client::escape;
 
 use super::error::EngineError;
 use super::local::LocalEngine;
@@ -42,13 +42,14 @@ impl LocalEngine {
 
     /// Kills the container. Returns false if it was not running.
     pub async fn kill_container(&self, id: &str) -> Result<bool, EngineError> {
-        let path = format!("/containers/{}/kill", escape_path(id));
-        let request = Request::new("POST", &path, bytes::Bytes::new());
-        match self.ask("kill", request).await {
+        let kill = self.call("kill", self.timeout, async |docker| {
+            docker.kill_container(&escape(id), None).await
+        });
+        match kill.await {
             Err(EngineError::Api {
                 status: 404 | 409, ..
             }) => Ok(false),
-            other => other.map(|_| true),
+            other => other.map(|()| true),
         }
     }
 

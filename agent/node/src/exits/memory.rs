@@ -7,11 +7,9 @@ use serde_json::Value;
 use swarmer_cluster::store::report::Report;
 use swarmer_plan::health::crashes::{KILLED, MEMORY_KILLS, MemoryKill};
 use swarmer_plan::spec::views::{ContainerView, ListedContainerView};
-use swarmer_runtime::http_client::escape_path;
 use swarmer_runtime::task::clock;
 
-use crate::docker::LocalEngine;
-use crate::docker::services::usage::usage;
+use crate::docker::{Filter, LocalEngine};
 
 const SERVICE_NAME: &str = "com.docker.swarm.service.name";
 const REMEMBERED: usize = 10;
@@ -59,28 +57,15 @@ fn read_kill(container: &Value) -> Option<MemoryKill> {
 }
 
 async fn largest(engine: &LocalEngine) -> Option<(String, u64)> {
-    let containers = engine
-        .get_all("container ls", "/containers/json")
-        .await
-        .ok()?;
+    let containers = engine.running_containers(Filter::ALL).await.ok()?;
     let mut measurements = Vec::new();
     for container in &containers {
         measurements.push(async move {
-            let id = escape_path(ListedContainerView(container).id());
-            let stats = engine
-                .get(
-                    "stats",
-                    &format!("/containers/{id}/stats?stream=false&one-shot=true"),
-                )
-                .await
-                .ok()?;
             let container = ListedContainerView(container);
+            let usage = engine.usage(container.id(), true).await?;
             let name = container.find_label(SERVICE_NAME);
             let name = name.or(container.names().next()).unwrap_or_default();
-            Some((
-                name.trim_start_matches('/').to_owned(),
-                usage(&stats).memory_bytes?,
-            ))
+            Some((name.trim_start_matches('/').to_owned(), usage.memory_bytes?))
         });
     }
     let measured: Vec<_> = stream::iter(measurements)

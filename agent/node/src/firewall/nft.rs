@@ -1,12 +1,12 @@
 //! Loads the agent's nftables tables with the program `nft`. The tables outlive the agent.
 
-use std::io::Read as _;
+use std::io::{ErrorKind, Read as _};
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
 use socket2::{Domain, Protocol, Socket, Type};
-use tokio::io::AsyncWriteExt as _;
+use swarmer_runtime::subprocess;
 use tokio::process::Command;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -48,29 +48,21 @@ impl Nft {
     }
 
     async fn run(&self, arguments: &[&str], script: &str) -> Result<String, NftError> {
-        let failed = |cause| NftError::Run {
-            program: self.program.clone(),
-            cause,
-        };
         let mut command = Command::new(&self.program);
         // After `su`, root's PATH may lack the directory of nft.
         let mut path = std::env::var_os("PATH").unwrap_or_else(|| "/usr/bin".into());
         path.push(":/usr/sbin:/sbin");
         command.env("PATH", path);
-        command.args(arguments).stdin(Stdio::piped());
-        command.stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = command.kill_on_drop(true).spawn().map_err(failed)?;
-        let done = async {
-            if let Some(mut input) = child.stdin.take() {
-                // If nft exits without reading, its exit status and message name the cause.
-                let _ = input.write_all(script.as_bytes()).await;
-            }
-            child.wait_with_output().await
-        };
-        let output = match tokio::time::timeout(TIMEOUT, done).await {
-            Ok(output) => output.map_err(failed)?,
-            Err(_) => return Err(NftError::Refused(format!("timed out after {TIMEOUT:?}"))),
-        };
+        command.args(arguments);
+        command.stdin(Stdio::piped()).kill_on_drop(true);
+        let output = subprocess::communicate(&mut command, script.as_bytes(), TIMEOUT).await;
+        let output = output.map_err(|cause| match cause.kind() {
+            ErrorKind::TimedOut => NftError::Refused(cause.to_string()),
+            _ => NftError::Run {
+                program: self.program.clone(),
+                cause,
+            },
+        })?;
         if output.status.success() {
             return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
         }

@@ -133,7 +133,7 @@ impl Api {
         stack: Option<&str>,
         output: &(impl Serialize + Sync),
     ) -> Reply {
-        let deploys = self.parts.deploys.get();
+        let deploys = self.parts.deploys().ok();
         let (Some(stack), Some(deploys), Some(_)) = (stack, deploys, &request.caller.grant) else {
             return Reply::json(request.pretty(), output);
         };

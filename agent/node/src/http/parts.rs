@@ -10,8 +10,9 @@ use swarmer_cluster::membership::authority::Authority;
 use swarmer_cluster::membership::leave::LeaveRequest;
 use swarmer_cluster::recovery::Recoveries;
 use swarmer_cluster::store::{Answer, Question, Store};
-use swarmer_core::config::{Config, Firewall};
+use swarmer_core::config::Config;
 use swarmer_core::model::{Role, TokenId};
+use swarmer_dns::PublicDns;
 use swarmer_http::base::api::Features;
 use swarmer_http::base::reply::Problem;
 use swarmer_runtime::pki::{Token, proof};
@@ -32,6 +33,8 @@ const ENGINE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A new service takes longer than this to start and print a secret.
 const REUSE_SERVICES: Duration = Duration::from_millis(500);
 
+/// The API answers from the agent's start, so three parts arrive later. The startup code only writes those cells: its
+/// steps get what they need as arguments.
 pub struct Parts {
     role: Role,
     pub(crate) machine_stop: MachineStop,
@@ -40,35 +43,42 @@ pub struct Parts {
     /// This node's engine if it manages the Swarm, or the reason why it does not.
     manager: Result<Arc<LocalEngine>, &'static str>,
     pub(crate) leave: LeaveRequest,
-    /// Set when this server has become a member: only then can it make and revoke tokens.
-    pub(crate) authority: OnceLock<Authority>,
-    /// The Swarm snapshots on this server. Set together with `authority`.
-    pub(crate) swarm_copies: OnceLock<StoredCopies>,
-    /// Set together with `authority`.
-    pub(crate) deploys: OnceLock<Arc<Deploys>>,
-    /// Set when this server's registry serves.
-    pub(crate) images: OnceLock<Images>,
-    /// Set once this node's registry port is served, because the agent downloads its package from the registry.
-    pub(crate) package: OnceLock<Package>,
-    /// Set when a node with a Docker Engine has become a member.
-    pub(crate) usage: OnceLock<UsageReader>,
-    /// Set when this node has become a member.
+    /// The configuration with which the agent has started. Unit tests have none, so that no handler touches their host.
+    config: Option<Config>,
+    /// Set when this node has joined, also if it then starts nothing else because it must join again.
     pub(crate) recoveries: OnceLock<Arc<Recoveries>>,
-    /// Set when this node has become a member.
-    pub(crate) stats: OnceLock<Collector>,
-    /// The settings of this node's members-only firewall.
-    pub(crate) firewall: OnceLock<Firewall>,
-    /// The configuration with which the agent has started.
-    pub(crate) config: OnceLock<Config>,
-    /// Only servers have it.
-    pub(crate) public_dns: OnceLock<swarmer_dns::PublicDns>,
+    /// Set before this server answers other members: only then can it make and revoke tokens.
+    pub(crate) authority: OnceLock<Authority>,
+    /// Set before this node serves HTTPS.
+    pub(crate) member: OnceLock<MemberParts>,
     /// Docker's last list of the Swarm's services, and when the engine last answered or failed.
     known_services: Mutex<(Arc<Value>, Option<Instant>)>,
+}
+
+/// What a node has once it is a member.
+pub(crate) struct MemberParts {
+    pub(crate) server: Option<ServerOnly>,
+    /// Only on servers with a registry.
+    pub(crate) images: Option<Images>,
+    /// Only with a registry port, because the agent downloads its package from the registry.
+    pub(crate) package: Option<Package>,
+    /// Only on nodes with a Docker Engine.
+    pub(crate) usage: Option<UsageReader>,
+    pub(crate) stats: Collector,
+}
+
+/// What a member has if it is a server.
+pub(crate) struct ServerOnly {
+    /// The Swarm snapshots on this server.
+    pub(crate) swarm_copies: StoredCopies,
+    pub(crate) deploys: Arc<Deploys>,
+    pub(crate) public_dns: PublicDns,
 }
 
 impl Parts {
     pub(crate) fn new(
         role: Role,
+        config: Option<Config>,
         machine_stop: MachineStop,
         engine_unit: Option<EngineUnit>,
         manager: Result<Arc<LocalEngine>, &'static str>,
@@ -79,48 +89,56 @@ impl Parts {
             engine_unit,
             manager,
             leave: LeaveRequest::default(),
-            authority: OnceLock::new(),
-            swarm_copies: OnceLock::new(),
-            deploys: OnceLock::new(),
-            images: OnceLock::new(),
-            public_dns: OnceLock::new(),
-            package: OnceLock::new(),
-            usage: OnceLock::new(),
+            config,
             recoveries: OnceLock::new(),
-            stats: OnceLock::new(),
-            firewall: OnceLock::new(),
-            config: OnceLock::new(),
+            authority: OnceLock::new(),
+            member: OnceLock::new(),
             known_services: Mutex::default(),
         }
     }
 
+    pub(crate) fn config(&self) -> Option<&Config> {
+        self.config.as_ref()
+    }
+
     pub(crate) fn authority(&self) -> Result<&Authority, Problem> {
-        self.of_member(&self.authority)
+        self.authority.get().ok_or_else(|| self.no_server())
+    }
+
+    pub(crate) fn server(&self) -> Result<&ServerOnly, Problem> {
+        let server = self.member.get().and_then(|member| member.server.as_ref());
+        server.ok_or_else(|| self.no_server())
     }
 
     pub(crate) fn deploys(&self) -> Result<&Deploys, Problem> {
-        self.of_member(&self.deploys).map(Arc::as_ref)
+        Ok(&self.server()?.deploys)
     }
 
     /// A server answers before it has read its log. Commands that wait through its restart try again after a 503.
-    fn of_member<'p, T>(&self, part: &'p OnceLock<T>) -> Result<&'p T, Problem> {
-        part.get().ok_or_else(|| match self.role {
+    fn no_server(&self) -> Problem {
+        match self.role {
             Role::Server => Problem::Starting,
             _ => Problem::bad(
                 "only a server can handle this request; send it to a server of the cluster",
             ),
-        })
+        }
+    }
+
+    pub(crate) fn usage(&self) -> Option<&UsageReader> {
+        self.member.get()?.usage.as_ref()
     }
 
     pub(crate) fn images(&self) -> Result<&Images, Problem> {
         let only =
             "only a server with a registry can handle this request; send it to such a server";
-        self.images.get().ok_or(Problem::Bad(only.into()))
+        let images = self.member.get().and_then(|member| member.images.as_ref());
+        images.ok_or(Problem::Bad(only.into()))
     }
 
     pub(crate) fn package(&self) -> Result<&Package, Problem> {
         let without = "this node cannot download packages: its registry is disabled (`registry: {enabled: false}`)";
-        self.package.get().ok_or(Problem::Bad(without.into()))
+        let package = self.member.get().and_then(|member| member.package.as_ref());
+        package.ok_or(Problem::Bad(without.into()))
     }
 
     pub(crate) fn manager(&self) -> Result<&LocalEngine, Problem> {

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use procfs::process::Process;
 use serde::{Deserialize, Serialize};
 use swarmer_cluster::local_node::boot_id;
 use swarmer_cluster::store::report::Report;
@@ -18,12 +19,10 @@ const FILE: &str = "last-boot.json";
 /// systemd-logind keeps this file while a shutdown is scheduled, as by `shutdown -r +1`.
 const SCHEDULED: &str = "/run/systemd/shutdown/scheduled";
 
-/// When the init process started, in clock ticks since the kernel's boot. This is field 22 of its `stat` file, and the
-/// command name in field 2 may contain spaces.
+/// When the init process started, in clock ticks since the kernel's boot.
 fn init_start_time() -> Option<String> {
-    let stat = std::fs::read_to_string("/proc/1/stat").ok()?;
-    let (_, after_name) = stat.rsplit_once(')')?;
-    after_name.split_whitespace().nth(19).map(str::to_owned)
+    let stat = Process::new(1).ok()?.stat().ok()?;
+    Some(stat.starttime.to_string())
 }
 
 /// A host that is a system container (LXC, systemd-nspawn) reboots without its kernel. A boot ID that the container

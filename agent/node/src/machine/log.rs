@@ -238,7 +238,8 @@ fn directives_for(level: LevelFilter) -> String {
         LevelFilter::DEBUG | LevelFilter::TRACE => {
             format!("{level},openraft=info,hyper=info,rustls=info,bollard=info,h2=info")
         }
-        _ => format!("{level},openraft=error"),
+        // hyper_util warns about the refused request with which `HttpClient` checks a connection.
+        _ => format!("{level},openraft=error,hyper_util=error"),
     }
 }
 

@@ -3,6 +3,7 @@
 use std::fs;
 use std::time::SystemTime;
 
+use swarmer_core::config::decode_lossy;
 use swarmer_plan::node_checks::{EngineDns, config_file};
 
 use crate::docker::dockerd::{self, PID_FILE};
@@ -45,5 +46,5 @@ fn resolv_conf() -> String {
 
 /// A file that cannot be read counts as empty.
 fn text(path: &str) -> String {
-    fs::read_to_string(path).unwrap_or_default()
+    decode_lossy(&fs::read(path).unwrap_or_default())
 }

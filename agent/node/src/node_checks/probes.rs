@@ -2,7 +2,6 @@
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
-use std::process::Stdio;
 use std::time::Duration;
 
 use hickory_proto::op::{Message, Query};
@@ -10,6 +9,7 @@ use hickory_proto::rr::{Name, RecordType};
 use socket2::SockRef;
 use swarmer_core::model::any_address_for;
 use swarmer_plan::node_checks::Rules;
+use swarmer_runtime::subprocess;
 use tokio::net::{TcpSocket, UdpSocket};
 use tokio::process::Command;
 use tokio::sync::oneshot;
@@ -91,10 +91,8 @@ fn half_open_socket(own: IpAddr) -> io::Result<TcpSocket> {
 /// The host's IPv4 filter rules. They are empty if iptables is missing, or is the legacy variant, which needs a
 /// capability that the agent does not have.
 pub(super) async fn firewall_rules() -> Rules {
-    let mut command = Command::new("iptables");
-    command.arg("-S").stdin(Stdio::null()).kill_on_drop(true);
-    match timeout(IPTABLES_TIMEOUT, command.output()).await {
-        Ok(Ok(output)) if output.status.success() => {
+    match subprocess::output(Command::new("iptables").arg("-S"), IPTABLES_TIMEOUT).await {
+        Ok(output) if output.status.success() => {
             Rules::parse(&String::from_utf8_lossy(&output.stdout))
         }
         _ => Rules::default(),
@@ -111,12 +109,10 @@ pub(super) fn interface_of(address: IpAddr) -> Option<String> {
 }
 
 pub(super) fn is_udp_port_bound(port: u16) -> bool {
-    let sockets = std::fs::read_to_string("/proc/net/udp").unwrap_or_default();
-    let suffix = format!(":{port:04X}");
-    let mut local = sockets
-        .lines()
-        .filter_map(|line| line.split_whitespace().nth(1));
-    local.any(|address| address.ends_with(&suffix))
+    let sockets = procfs::net::udp().unwrap_or_default();
+    sockets
+        .iter()
+        .any(|socket| socket.local_address.port() == port)
 }
 
 #[cfg(all(test, target_os = "linux"))]

@@ -14,7 +14,7 @@ use swarmer_cluster::VERSION;
 use swarmer_cluster::membership::new_cluster::CA_KEY;
 use swarmer_cluster::raft::snapshot;
 use swarmer_cluster::raft::types::SnapshotMeta;
-use swarmer_core::config::Site;
+use swarmer_core::config::SiteSettings;
 use swarmer_core::state::State;
 use swarmer_plan::offsite::{FileSum, Manifest};
 use swarmer_runtime::disk;
@@ -38,7 +38,7 @@ pub struct Contents {
     pub state: State,
     pub secrets: ServerSecrets,
     /// The settings of the server that made the backup.
-    pub site: Site,
+    pub site: SiteSettings,
     /// It has `swarm-copies` and `deploys` in the format of the data directory.
     pub directory: PathBuf,
 }
@@ -79,7 +79,7 @@ impl Files {
         Ok(())
     }
 
-    pub(super) fn add_site(&mut self, site: &Site) {
+    pub(super) fn add_site(&mut self, site: &SiteSettings) {
         if !site.is_empty() {
             self.0.insert(SITE.to_owned(), site.to_yaml().into_bytes());
         }
@@ -152,7 +152,7 @@ fn decrypt_all(directory: PathBuf, manifest: Manifest) -> Result<Contents> {
     let site = if manifest.files.contains_key(SITE) {
         parse_without_files(&String::from_utf8_lossy(&read(SITE)?)).map_err(refused)?
     } else {
-        Site::default()
+        SiteSettings::default()
     };
     Ok(Contents {
         manifest,

@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
@@ -18,9 +18,8 @@ use swarmer_plan::outbound::advised;
 use swarmer_plan::proxy::OrderFailure;
 use swarmer_runtime::http_client::{Cause, HttpClient, HttpError, Proxies, host_authorities};
 use swarmer_runtime::pki::tls::client_builder;
+use swarmer_runtime::retry_after;
 use swarmer_runtime::task::clock;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc2822;
 
 use super::records::ProxyError;
 use crate::outbound;
@@ -72,7 +71,8 @@ impl AcmeClient {
         let response = response.await.map_err(|error| Error::Other(error.into()))?;
         let header = response.headers().get(RETRY_AFTER);
         let header = header.and_then(|value| value.to_str().ok());
-        *self.retry_after.lock() = header.and_then(|value| parse_retry_after(value, clock::wall()));
+        let delay = header.and_then(|value| retry_after::parse(value, clock::wall()));
+        *self.retry_after.lock() = delay.map(|delay| delay.as_secs());
         match problem_of(&response, &url) {
             // `instant_acme` repeats the request with the nonce from this response.
             Some(problem) if !has_type(&problem, "badNonce") => Err(problem.into()),
@@ -123,14 +123,6 @@ pub(super) fn parse_roots(pem: &str) -> Result<RootCertStore, ProxyError> {
     } else {
         Ok(roots)
     }
-}
-
-/// Parses a number of seconds or an HTTP date (RFC 9110, section 10.2.3).
-fn parse_retry_after(value: &str, now: SystemTime) -> Option<u64> {
-    value.trim().parse().ok().or_else(|| {
-        let date = SystemTime::from(OffsetDateTime::parse(value.trim(), &Rfc2822).ok()?);
-        Some(date.duration_since(now).unwrap_or_default().as_secs())
-    })
 }
 
 /// The problem document of an error response. A load balancer in front of the CA may send HTML instead.
@@ -237,20 +229,6 @@ fn describe_connection(error: &HttpError) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn retry_after_is_seconds_or_a_date() {
-        let now = SystemTime::UNIX_EPOCH + Duration::from_secs(946_684_700);
-        for (value, seconds) in [
-            ("122400", Some(122_400)),
-            ("Fri, 31 Dec 1999 23:59:59 GMT", Some(99)),
-            ("Fri, 31 Dec 1999 00:00:00 GMT", Some(0)),
-            ("-1", None),
-            ("soon", None),
-        ] {
-            assert_eq!(parse_retry_after(value, now), seconds, "{value}");
-        }
-    }
 
     #[test]
     fn error_responses_keep_the_reason_of_the_ca() {

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use tokio::process::Command;
 
+use swarmer_runtime::subprocess;
 use swarmer_runtime::task_network::GATEWAY_BRIDGE;
 
 /// The number of the routing table, and the priority of its rule.
@@ -71,9 +72,12 @@ fn changes(wanted: &Routes, source: Option<IpAddr>, routes: &str, rules: &str) -
 async fn ip(arguments: &str) -> io::Result<String> {
     let mut command = Command::new("ip");
     command.arg("-4").args(arguments.split(' '));
-    let output = tokio::time::timeout(TIMEOUT, command.kill_on_drop(true).output()).await?;
+    let output = subprocess::output(&mut command, TIMEOUT).await;
     let failed = |cause: &str| io::Error::other(format!("`ip {arguments}` failed: {cause}"));
-    let output = output.map_err(|error| failed(&format!("{error}: install iproute2")))?;
+    let output = output.map_err(|error| match error.kind() {
+        io::ErrorKind::TimedOut => failed(&error.to_string()),
+        _ => failed(&format!("{error}: install iproute2")),
+    })?;
     if output.status.success() {
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     } else {

@@ -2,7 +2,6 @@
 //! says what the repositories' tags mean.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::fs::File;
 use std::io::{self, Read};
 use std::sync::Arc;
@@ -26,7 +25,7 @@ use swarmer_core::config::{S3, Secret, SecretError, SecretSource};
 use swarmer_core::model::ClusterId;
 use swarmer_plan::outbound::advised;
 use swarmer_plan::registry::{Digest, OldFile, Repository, blob_path};
-use swarmer_runtime::http_client::{HttpClient, Proxies};
+use swarmer_runtime::http_client::{Cause, HttpClient, Proxies};
 
 use super::takeover::{self, OldImage};
 use crate::outbound;
@@ -243,8 +242,8 @@ pub enum BucketError {
     Index(#[from] serde_json::Error),
 }
 
-/// The agent's own HTTP client.
-#[derive(Debug)]
+/// The agent's own HTTP client. That of `object_store` has other proxy rules, and its errors would name no remedy.
+#[derive(Clone, Copy, Debug)]
 struct Connector {
     /// Accepts any certificate.
     insecure: bool,
@@ -252,34 +251,28 @@ struct Connector {
 
 impl HttpConnector for Connector {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<StoreClient> {
-        let client = HttpClient::new().with_timeouts(CONNECT_TIMEOUT, TRANSFER_TIMEOUT);
-        let client = client.with_proxies(Arc::new(Proxies::from_environment()));
-        Ok(StoreClient::new(Service(if self.insecure {
-            client.with_tls(swarmer_runtime::pki::tls::any_server_config())
-        } else {
-            client
-        })))
+        Ok(StoreClient::new(*self))
     }
 }
 
-struct Service(HttpClient);
-
-impl fmt::Debug for Service {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Service")
-    }
-}
-
-impl Service {
-    async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+impl Connector {
+    async fn exchange(self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let mut client = HttpClient::new()
+            .with_timeouts(CONNECT_TIMEOUT, TRANSFER_TIMEOUT)
+            .with_proxies(Arc::new(Proxies::from_environment()));
+        if self.insecure {
+            client = client.with_tls(swarmer_runtime::pki::tls::any_server_config());
+        }
         let (parts, body) = request.into_parts();
         let body = body.collect().await?.to_bytes();
-        let sending = self.0.open(Request::from_parts(parts, body));
-        let answer = tokio::time::timeout(TRANSFER_TIMEOUT, sending).await;
-        let answer = answer.map_err(|late| HttpError::new(HttpErrorKind::Timeout, late))?;
+        let answer = client.open(Request::from_parts(parts, body)).await;
         let answer = answer.map_err(|error| {
             let text = advised(&error.to_string(), outbound::advice(&error));
-            HttpError::new(HttpErrorKind::Connect, io::Error::other(text))
+            let kind = match error.cause {
+                Cause::AnswerTimeout(_) => HttpErrorKind::Timeout,
+                _ => HttpErrorKind::Connect,
+            };
+            HttpError::new(kind, io::Error::other(text))
         })?;
         let (parts, body) = answer.into_parts();
         let body = body.map_err(|error| HttpError::new(HttpErrorKind::Interrupted, error));
@@ -287,7 +280,7 @@ impl Service {
     }
 }
 
-impl HttpService for Service {
+impl HttpService for Connector {
     fn call<'s, 'a>(
         &'s self,
         request: HttpRequest,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use swarmer_api::credentials::ServerSecrets;
 use swarmer_cluster::membership::new_cluster::{JOIN_KEY, founding_tokens};
-use swarmer_core::config::Site;
+use swarmer_core::config::SiteSettings;
 use swarmer_core::model::{Role, size};
 use swarmer_core::state::{ClusterInfo, State};
 use swarmer_plan::offsite::{Manifest, OffsiteBackup};
@@ -164,7 +164,7 @@ impl Download {
     }
 
     #[must_use]
-    pub fn site(&self) -> &Site {
+    pub fn site(&self) -> &SiteSettings {
         &self.contents.site
     }
 

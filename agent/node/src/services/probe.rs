@@ -7,17 +7,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
-use hyper::body::Incoming;
 use hyper::header::{ACCEPT, CONNECTION, HeaderName, HeaderValue, USER_AGENT};
-use hyper::{Request, Response, StatusCode, Uri};
+use hyper::{Request, Response, StatusCode};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
 use swarmer_cluster::store::Store;
-use swarmer_core::model::{CheckStatus, Ports, any_address_for};
+use swarmer_core::model::{CheckStatus, Ports, any_address_for, url};
 use swarmer_plan::services::checks::{CheckSpec, HttpProbe, Probe, cut_output};
 use swarmer_plan::spec::mask::{MARGIN, Secrets};
-use swarmer_runtime::http_client::{self, AddressFilter, Cause, HttpClient, without_password};
+use swarmer_runtime::http_client::{
+    self, AddressFilter, Body, Cause, HttpClient, without_password,
+};
 use swarmer_runtime::task::Chain;
 use tokio::net::UdpSocket;
 
@@ -232,13 +233,10 @@ async fn follow(
     spec: &CheckSpec,
     allowed: AddressFilter,
 ) -> Result<(StatusCode, Vec<u8>), String> {
-    let url: Uri = probe
-        .url
-        .parse()
-        .map_err(|_| Cause::Url(without_password(&probe.url)).to_string())?;
+    let url = url::parse(&probe.url).map_err(|_| Cause::Url.to_string())?;
     let mut request = Request::builder()
         .method(method(probe))
-        .uri(url)
+        .uri(url.as_str())
         .header(USER_AGENT, "Consul Health Check")
         .header(ACCEPT, "text/plain, text/*, */*")
         .header(CONNECTION, "close")
@@ -280,7 +278,7 @@ async fn follow(
 }
 
 /// The first bytes of a body; the rest is left unread.
-async fn read(response: Response<Incoming>, most: usize) -> Vec<u8> {
+async fn read(response: Response<Body>, most: usize) -> Vec<u8> {
     let mut body = response.into_body();
     let mut kept = Vec::new();
     while let Some(Ok(frame)) = body.frame().await {

@@ -12,7 +12,7 @@ pub(crate) use probes::authorities;
 pub use probes::problems;
 use serde_json::{Value, json};
 use swarmer_api::digest::digest_of;
-use swarmer_core::config::Site;
+use swarmer_core::config::SiteSettings;
 use swarmer_plan::registry::Algorithm;
 use swarmer_plan::site::{
     ENVIRONMENT_FILE, SiteReport, engine_proxy, missing_in_engine, parse_environment,
@@ -29,7 +29,7 @@ pub const FAILURE: &str = "/var/lib/swarmer/site-failure";
 const LOCAL_CERTIFICATES: &str = "/usr/local/share/ca-certificates";
 
 /// Asks the host to change its settings.
-pub(crate) fn request_change(site: &Site) -> Result<(), DiskError> {
+pub(crate) fn request_change(site: &SiteSettings) -> Result<(), DiskError> {
     disk::remove(Path::new(FAILURE))?;
     disk::replace(Path::new(WANTED), site.to_yaml().as_bytes(), 0o600)
 }

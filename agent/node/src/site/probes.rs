@@ -9,7 +9,7 @@ use hyper::{Request, StatusCode};
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
-use swarmer_core::config::Site;
+use swarmer_core::config::SiteSettings;
 use swarmer_plan::site::{environment, restarts_docker};
 use swarmer_runtime::http_client::{Cause, HttpClient, Proxies, host_authorities};
 use swarmer_runtime::pki::tls::client_builder;
@@ -22,7 +22,7 @@ const NTP_PORT: u16 = 123;
 const NTP_ATTEMPTS: u32 = 3;
 
 /// Says what is wrong with the settings in `site` that differ from the `present` ones.
-pub async fn problems(present: &Site, site: &Site) -> Vec<String> {
+pub async fn problems(present: &SiteSettings, site: &SiteSettings) -> Vec<String> {
     let client = client(present, site);
     let proxy = async {
         let is_new = site.proxy.is_some() && site.proxy != present.proxy;
@@ -43,7 +43,7 @@ pub async fn problems(present: &Site, site: &Site) -> Vec<String> {
     proxy.into_iter().chain(others).collect()
 }
 
-pub(crate) fn authorities(site: &Site) -> RootCertStore {
+pub(crate) fn authorities(site: &SiteSettings) -> RootCertStore {
     let all = site.ca_certificates.iter();
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(
@@ -53,7 +53,7 @@ pub(crate) fn authorities(site: &Site) -> RootCertStore {
 }
 
 /// The client trusts what the host would trust after the change.
-fn client(present: &Site, site: &Site) -> HttpClient {
+fn client(present: &SiteSettings, site: &SiteSettings) -> HttpClient {
     let removed = authorities(present).roots;
     let mut roots = host_authorities();
     roots.roots.retain(|root| !removed.contains(root));
@@ -74,7 +74,7 @@ fn client(present: &Site, site: &Site) -> HttpClient {
 
 async fn get(client: &HttpClient, url: &str) -> Result<StatusCode, Cause> {
     let request = Request::get(url).body(Bytes::new());
-    let request = request.map_err(|_| Cause::Url(url.to_owned()))?;
+    let request = request.map_err(|_| Cause::Url)?;
     let response = client.open(request).await.map_err(|error| error.cause)?;
     Ok(response.status())
 }

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use procfs::{CpuTime, Current, CurrentSI, KernelStats, Meminfo};
 use swarmer_plan::proxy::Task;
 use swarmer_plan::spec::one_off::without_run;
-use swarmer_plan::stats::kernel::{cpu_ticks, field};
 use swarmer_plan::stats::{Frame, NodeUsage, SAMPLE_INTERVAL, Usage};
 use swarmer_runtime::disk;
 use swarmer_runtime::task::{Looper, Next, RepeatedLog, Round, Shutdown, clock};
@@ -61,6 +60,14 @@ fn millionths(part: u64, whole: u128) -> u64 {
     u64::try_from(u128::from(part) * 1_000_000 / whole.max(1)).unwrap_or(0)
 }
 
+/// The ticks that all cores have been busy, and all their ticks. A core that waits for a disk is idle, and the time of
+/// guests is included in `user` and `nice`.
+fn cpu_ticks(time: &CpuTime) -> (u64, u64) {
+    let others: u64 = [time.irq, time.softirq, time.steal].iter().flatten().sum();
+    let busy = time.user + time.nice + time.system + others;
+    (busy, busy + time.idle + time.iowait.unwrap_or_default())
+}
+
 impl Counters {
     /// The usage since the last call, which the first call cannot know.
     fn measure(&mut self, tasks: &[Task], directories: &[PathBuf]) -> Option<Frame> {
@@ -110,10 +117,10 @@ impl Counters {
     }
 
     fn node(&mut self, directories: &[PathBuf]) -> Option<NodeUsage> {
-        let (busy, total) = cpu_ticks(&fs::read_to_string("/proc/stat").ok()?)?;
+        let (busy, total) = cpu_ticks(&KernelStats::current().ok()?.total);
         let before = std::mem::replace(&mut self.ticks, (busy, total));
-        let memory = fs::read_to_string("/proc/meminfo").ok()?;
-        let memory_size = field(&memory, "MemTotal")? * 1024;
+        let memory = Meminfo::current().ok()?;
+        let memory_size = memory.mem_total;
         let disks = directories
             .iter()
             .filter_map(|directory| disk::space(directory).ok());
@@ -124,7 +131,7 @@ impl Counters {
                 busy.saturating_sub(before.0),
                 total.saturating_sub(before.1).into(),
             ),
-            memory: Some(memory_size.saturating_sub(field(&memory, "MemAvailable")? * 1024)),
+            memory: Some(memory_size.saturating_sub(memory.mem_available?)),
         };
         Some(NodeUsage {
             usage,
@@ -218,11 +225,21 @@ impl Round for Running {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
     use std::process::Command;
 
+    use procfs::FromReadSI;
     use swarmer_core::proxy::requests::Requests;
+    use swarmer_plan::stats::kernel::field;
 
     use super::*;
+
+    #[test]
+    fn waiting_for_a_disk_is_idle_time_and_guests_count_once() {
+        let text = "cpu  10 1 4 80 5 0 0 0 3 0\nctxt 1\nbtime 1\nprocesses 1\n";
+        let stats = KernelStats::from_read(text.as_bytes(), procfs::current_system_info());
+        assert_eq!(cpu_ticks(&stats.unwrap().total), (15, 100));
+    }
 
     fn for_each_group(command: &str) {
         let line = format!(

@@ -7,6 +7,7 @@ use std::{fs, io};
 
 use serde_json::Value;
 use swarmer_cluster::store::StoreError;
+use swarmer_core::config::decode_lossy;
 use swarmer_core::model::Role;
 use swarmer_core::state::RecordError;
 use swarmer_plan::swarm::{LocalRecord, Records, Start, StoredCertificate, is_newest, may_start};
@@ -116,8 +117,8 @@ pub fn swarm_on_disk(data_dir: &Path) -> Option<String> {
 }
 
 fn root(record: Option<&LocalRecord>) -> PathBuf {
-    let config = fs::read(CONFIG).ok();
-    let config = config.and_then(|text| serde_json::from_slice::<Value>(&text).ok());
+    let config = decode_lossy(&fs::read(CONFIG).unwrap_or_default());
+    let config = serde_json::from_str::<Value>(&config).ok();
     let named = config
         .as_ref()
         .and_then(|config| config["data-root"].as_str());

@@ -1,12 +1,12 @@
 //! Finds the networks that are in use around this host. The Swarm's networks must not overlap them, because a
 //! container cannot reach a real host whose address is in one of the container's own networks.
 
-use std::fs;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ipnet::{IpNet, Ipv4Net};
+use procfs::net::RouteEntry;
 use swarmer_cluster::store::report::Report;
 use swarmer_core::config::{AdminNetwork, Docker};
 use swarmer_plan::facts;
@@ -16,7 +16,6 @@ use swarmer_runtime::task::Shutdown;
 
 use crate::docker::LocalEngine;
 
-const ROUTES: &str = "/proc/net/route";
 /// Routes and networks rarely change.
 const INTERVAL: Duration = Duration::from_secs(60);
 
@@ -60,7 +59,7 @@ pub async fn report_hidden(
 }
 
 fn in_use(admin: &AdminNetwork) -> Vec<Ipv4Net> {
-    let mut in_use = routes(&fs::read_to_string(ROUTES).unwrap_or_default());
+    let mut in_use = routes(&procfs::net::route().unwrap_or_default());
     if let AdminNetwork::Cidr(IpNet::V4(admin)) = admin {
         in_use.push(*admin);
     }
@@ -68,22 +67,18 @@ fn in_use(admin: &AdminNetwork) -> Vec<Ipv4Net> {
 }
 
 /// Returns the networks in the kernel's routing table, except the default route.
-fn routes(table: &str) -> Vec<Ipv4Net> {
-    let address = |text: &str| {
-        let number = u32::from_str_radix(text, 16).ok()?;
-        Some(Ipv4Addr::from(number.to_ne_bytes()))
-    };
-    let networks = table.lines().skip(1).filter_map(|line| {
-        let columns: Vec<&str> = line.split_whitespace().collect();
-        let to = address(columns.get(1)?)?;
-        let mask = address(columns.get(7)?)?;
-        Ipv4Net::with_netmask(to, mask).ok()
-    });
+fn routes(table: &[RouteEntry]) -> Vec<Ipv4Net> {
+    let networks = table
+        .iter()
+        .filter_map(|route| Ipv4Net::with_netmask(route.destination, route.mask).ok());
     networks.filter(|to| to.prefix_len() > 0).collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use procfs::FromRead;
+    use procfs::net::RouteEntries;
+
     use super::*;
 
     #[cfg(target_endian = "little")]
@@ -93,7 +88,8 @@ mod tests {
             eth0\t00000000\t0100000A\t0003\t0\t0\t100\t00000000\t0\t0\t0\n\
             eth0\t0002000A\t00000000\t0001\t0\t0\t100\t00FFFFFF\t0\t0\t0\n\
             docker0\t000011AC\t00000000\t0001\t0\t0\t0\t0000FFFF\t0\t0\t0\n";
-        let found: Vec<String> = routes(table).iter().map(ToString::to_string).collect();
+        let table = RouteEntries::from_read(table.as_bytes()).unwrap();
+        let found: Vec<String> = routes(&table.0).iter().map(ToString::to_string).collect();
         assert_eq!(found, ["10.0.2.0/24", "172.17.0.0/16"]);
     }
 }

@@ -3,7 +3,7 @@
 
 use swarmer_api::responses::{SiteCheck, SiteStatus};
 use swarmer_api::support::HostReport;
-use swarmer_core::config::Site;
+use swarmer_core::config::SiteSettings;
 use swarmer_node::site::{BEFORE, FAILURE, WANTED};
 use swarmer_plan::alerts::timeline::{Leaderless, TIMELINE};
 use swarmer_plan::{daemon_json, facts, floating_ip, site};
@@ -46,7 +46,13 @@ fn released_timeline_formats_are_unchanged() {
 fn released_site_formats_are_unchanged() {
     round_trips::<SiteStatus>("site status");
     round_trips::<SiteCheck>("site check");
-    let files = [Site::PATH, site::ENVIRONMENT_FILE, WANTED, BEFORE, FAILURE];
+    let files = [
+        SiteSettings::PATH,
+        site::ENVIRONMENT_FILE,
+        WANTED,
+        BEFORE,
+        FAILURE,
+    ];
     is_unchanged("files of the site settings", files);
     is_unchanged(
         "file that releases the floating IP address",

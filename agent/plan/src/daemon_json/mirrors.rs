@@ -25,12 +25,12 @@ impl DaemonJson {
     /// The text in which the list has exactly these entries.
     #[must_use]
     pub fn with_entries(&self, key: &str, entries: &[String]) -> String {
-        let list = Value::from(entries).to_string();
-        match self.member(key) {
-            _ if self.foreign_entries(key, &[]) == entries => self.text.clone(),
-            _ if entries.is_empty() => self.without_setting(key),
-            Some(member) => self.replaced(member.value, &list),
-            None => self.with_setting(key, &list),
+        if self.foreign_entries(key, &[]) == entries {
+            self.text.clone()
+        } else if entries.is_empty() {
+            self.without_setting(key)
+        } else {
+            self.with_setting(key, &Value::from(entries).to_string())
         }
     }
 }
@@ -46,7 +46,7 @@ mod tests {
         for (before, expected) in [
             ("{\n  \"debug\": true\n}\n", vec!["https://ours"]),
             (
-                r#"{"registry-mirrors": ["https://theirs"], "debug": true}"#,
+                "{\n  \"registry-mirrors\": [\"https://theirs\"],\n  \"debug\": true\n}\n",
                 vec!["https://ours", "https://theirs"],
             ),
         ] {

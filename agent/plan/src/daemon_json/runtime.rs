@@ -1,13 +1,12 @@
 //! The settings that make Docker start containers through the start guard's script.
 
-use std::ops::Range;
 use std::path::Path;
 use swarmer_core::model::Fact;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{DaemonJson, PATH};
+use super::{DaemonJson, Members, PATH, object_text, parse_members};
 use crate::node_checks::{config_file, options};
 
 /// The runtime that the agent points at its wrapper. Docker records a container's runtime by name. This name is built
@@ -108,16 +107,14 @@ impl DaemonJson {
         {
             return Err(Obstacle::Flag);
         }
-        let entry = format!(r#"{{"path": "{RUNTIME_WRAPPER}"}}"#);
-        match (self.runtime_path(), self.runtimes()) {
-            (Some(path), _) if path == RUNTIME_WRAPPER => Ok(self.text.clone()),
-            (Some(_), _) => Err(Obstacle::OtherRuntime),
-            (None, Some((range, runtimes))) => {
-                Ok(self.replaced(range, runtimes.with_setting(RUNTIME, &entry).trim_end()))
-            }
-            (None, None) if self.get("runtimes").is_some() => Err(Obstacle::InvalidFile),
-            (None, None) => {
-                Ok(self.with_setting("runtimes", &format!(r#"{{"{RUNTIME}": {entry}}}"#)))
+        match self.runtime_path() {
+            Some(path) if path == RUNTIME_WRAPPER => Ok(self.text.clone()),
+            Some(_) => Err(Obstacle::OtherRuntime),
+            None => {
+                let mut runtimes = self.runtimes().ok_or(Obstacle::InvalidFile)?;
+                let entry = format!(r#"{{"path": "{RUNTIME_WRAPPER}"}}"#);
+                runtimes.insert(RUNTIME.to_owned(), entry);
+                Ok(self.with_runtimes(&runtimes))
             }
         }
     }
@@ -153,10 +150,12 @@ impl DaemonJson {
             return None;
         }
         let file = edited(&self.without_default_runtime()).ok()?;
-        let (range, runtimes) = file.runtimes()?;
-        Some(match runtimes.settings.len() {
-            1 => file.without_setting("runtimes"),
-            _ => file.replaced(range, &runtimes.without_setting(RUNTIME)),
+        let mut runtimes = file.runtimes()?;
+        runtimes.shift_remove(RUNTIME);
+        Some(if runtimes.is_empty() {
+            file.without_setting("runtimes")
+        } else {
+            file.with_runtimes(&runtimes)
         })
     }
 
@@ -179,11 +178,13 @@ impl DaemonJson {
         Some(&self.get("runtimes")?.get(RUNTIME)?["path"])
     }
 
-    /// The object `runtimes`, and where it is in the text.
-    fn runtimes(&self) -> Option<(Range<usize>, Self)> {
-        let range = self.member("runtimes")?.value;
-        let runtimes = Self::parse(self.text.get(range.clone())).ok()?;
-        Some((range, runtimes))
+    /// The entries of `runtimes`, or `None` if that setting is not an object.
+    fn runtimes(&self) -> Option<Members> {
+        parse_members(self.members.get("runtimes").map_or("{}", String::as_str)).ok()
+    }
+
+    fn with_runtimes(&self, runtimes: &Members) -> String {
+        self.with_setting("runtimes", &object_text(runtimes, "  "))
     }
 }
 
@@ -203,7 +204,7 @@ mod tests {
     fn the_runtime_is_added_and_removed_without_touching_other_settings() {
         for before in [
             "{\n  \"mtu\": 1400\n}\n",
-            r#"{"mtu":1400,"runtimes": {"nvidia": {"path": "nvidia-container-runtime"}}}"#,
+            "{\n  \"runtimes\": {\n    \"nvidia\": {\"path\": \"nvidia-container-runtime\"}\n  },\n  \"mtu\": 1400\n}\n",
         ] {
             let after = parsed(&parsed(before).with_runtime(&["dockerd"]).unwrap());
             assert_eq!(after.settings["default-runtime"], RUNTIME);

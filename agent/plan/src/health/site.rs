@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarmer_core::config::Site;
+use swarmer_core::config::SiteSettings;
 use swarmer_core::model::{ClusterStatus, Finding, is_alive, list};
 
 use crate::codes;
@@ -61,7 +61,10 @@ fn invalid(node: &str, error: String) -> Finding {
     )
     .evidence(error)
     .cost("The node does not apply them.")
-    .next(format!("Check {} on that node. {CHANGE}", Site::PATH))
+    .next(format!(
+        "Check {} on that node. {CHANGE}",
+        SiteSettings::PATH
+    ))
 }
 
 /// Names the nodes that lack the setting, and each group of nodes that share a value.

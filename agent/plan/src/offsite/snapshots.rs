@@ -1,9 +1,8 @@
 //! Reads the list of backups from the snapshots of a repository. The repository is the only authority on which
 //! backups exist, so a restored cluster knows the backups that are newer than its own state.
 
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use super::manifest::Manifest;
 
@@ -43,8 +42,8 @@ impl Snapshot {
     /// The snapshot's time in Unix seconds.
     #[must_use]
     pub fn unix_seconds(&self) -> Option<u64> {
-        let time = OffsetDateTime::parse(&self.time, &Rfc3339).ok()?;
-        u64::try_from(time.unix_timestamp()).ok()
+        let time: Timestamp = self.time.parse().ok()?;
+        u64::try_from(time.as_second()).ok()
     }
 
     /// restic 0.14 reports only the first eight digits of a new snapshot's ID.

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use jiff::Timestamp;
 use swarmer_core::model::duration;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use super::stream::{Channel, Demultiplexer};
 
@@ -110,8 +109,7 @@ fn split_timestamp(message: &[u8]) -> Option<(&str, i128, &[u8])> {
 }
 
 fn rfc_3339(text: &str) -> Option<i128> {
-    let time = OffsetDateTime::parse(text, &Rfc3339).ok()?;
-    Some(time.unix_timestamp_nanos())
+    text.parse().ok().map(Timestamp::as_nanosecond)
 }
 
 /// Parses `--since` and `--until` into Unix nanoseconds. A time without a zone is in UTC.
@@ -124,7 +122,7 @@ pub fn parse_time(text: &str, now_millis: u64) -> Option<i128> {
         let age = i128::try_from(age.as_nanos()).ok()?;
         return Some((i128::from(now_millis) * 1_000_000 - age).max(0));
     }
-    let mut completions = ["", "Z", ":00Z", "T00:00:00Z"].iter();
+    let mut completions = ["", "Z", "T00:00:00Z"].iter();
     completions.find_map(|end| rfc_3339(&format!("{text}{end}")))
 }
 

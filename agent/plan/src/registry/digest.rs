@@ -1,6 +1,6 @@
 //! The name of content: what its bytes hash to.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
@@ -62,12 +62,7 @@ impl Digest {
 
     #[must_use]
     pub fn new(algorithm: Algorithm, hash: &[u8]) -> Self {
-        let mut text = format!("{}:", algorithm.as_str());
-        for byte in hash {
-            // Writing to a string can't fail.
-            let _ = write!(text, "{byte:02x}");
-        }
-        Self(text)
+        Self(format!("{}:{}", algorithm.as_str(), hex::encode(hash)))
     }
 
     #[must_use]

@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use swarmer_core::config::Site;
+use swarmer_core::config::SiteSettings;
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum SiteChoice {
@@ -10,14 +10,19 @@ pub enum SiteChoice {
     Given,
     /// The first host has settings, from its user data or from an earlier run of the command.
     OfHost,
-    OfBackup(Site),
+    OfBackup(SiteSettings),
     /// A rehearsal must not run on a host that would claim this floating address.
     Refused(Ipv4Addr),
 }
 
 /// `own` are the present settings of the first host.
 #[must_use]
-pub fn choose_site(own: &Site, backup: &Site, is_given: bool, is_rehearsal: bool) -> SiteChoice {
+pub fn choose_site(
+    own: &SiteSettings,
+    backup: &SiteSettings,
+    is_given: bool,
+    is_rehearsal: bool,
+) -> SiteChoice {
     match own.floating_ip {
         Some(address) if is_rehearsal => SiteChoice::Refused(address),
         _ if is_given => SiteChoice::Given,
@@ -28,7 +33,7 @@ pub fn choose_site(own: &Site, backup: &Site, is_given: bool, is_rehearsal: bool
 
 /// A rehearsal gets no floating address, because the original cluster still needs it.
 #[must_use]
-pub fn usable_site(mut site: Site, is_rehearsal: bool) -> Site {
+pub fn usable_site(mut site: SiteSettings, is_rehearsal: bool) -> SiteSettings {
     site.floating_ip.take_if(|_| is_rehearsal);
     site
 }
@@ -41,12 +46,12 @@ mod tests {
     #[test]
     fn e4_the_backup_has_the_default_settings_and_a_rehearsal_gets_no_floating_address() {
         let address = Ipv4Addr::new(10, 0, 0, 50);
-        let none = Site::default();
-        let plain = Site {
+        let none = SiteSettings::default();
+        let plain = SiteSettings {
             time_servers: vec!["ntp.example".to_owned()],
-            ..Site::default()
+            ..SiteSettings::default()
         };
-        let floating = Site {
+        let floating = SiteSettings {
             floating_ip: Some(address),
             ..plain.clone()
         };

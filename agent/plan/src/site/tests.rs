@@ -1,7 +1,7 @@
 use super::*;
 
-fn site(text: &str) -> Site {
-    Site::parse("site.yaml", text, &|entry| Ok(vec![entry.to_owned()])).unwrap()
+fn site(text: &str) -> SiteSettings {
+    SiteSettings::parse("site.yaml", text, &|entry| Ok(vec![entry.to_owned()])).unwrap()
 }
 
 fn config() -> Config {
@@ -21,7 +21,7 @@ fn without_settings_no_file_exists() {
         certificate_files: vec![old.clone()],
         ..SiteHost::default()
     };
-    let empty = files(&Site::default(), &host);
+    let empty = files(&SiteSettings::default(), &host);
     assert!(empty.values().all(|file| file.text.is_none()));
     assert!(empty.keys().eq(files(&site(FULL), &host).keys()));
     assert_eq!(empty[&old].reload, Reload::Certificates);
@@ -119,8 +119,14 @@ fn docker_restarts_only_for_its_own_settings() {
         ("registry_mirrors: 'https://a'", true),
         ("proxy: {url: 'http://a:1'}", true),
     ] {
-        assert_eq!(restarts_docker(&Site::default(), &site(text)), restarts);
-        assert_eq!(restarts_docker(&site(text), &Site::default()), restarts);
+        assert_eq!(
+            restarts_docker(&SiteSettings::default(), &site(text)),
+            restarts
+        );
+        assert_eq!(
+            restarts_docker(&site(text), &SiteSettings::default()),
+            restarts
+        );
     }
 }
 

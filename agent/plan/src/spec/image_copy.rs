@@ -37,7 +37,7 @@ fn stack_component(stack: &str) -> String {
     if stack.split(['-', '_']).all(is_word) {
         stack.to_owned()
     } else {
-        (stack.bytes()).fold("x.".to_owned(), |text, byte| format!("{text}{byte:02x}"))
+        format!("x.{}", hex::encode(stack))
     }
 }
 

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use jiff::Timestamp;
 use serde_json::Value;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use crate::spec::task::TaskView;
 use crate::spec::views::{ServiceView, SpecView};
@@ -33,8 +32,8 @@ pub fn string(value: &Value) -> &str {
 /// A timestamp in Unix milliseconds, or 0 if it is missing.
 #[must_use]
 pub fn unix_millis(timestamp: &Value) -> u64 {
-    let parsed = OffsetDateTime::parse(string(timestamp), &Rfc3339);
-    let millis = parsed.map_or(0, |time| time.unix_timestamp_nanos() / 1_000_000);
+    let parsed = string(timestamp).parse::<Timestamp>();
+    let millis = parsed.map_or(0, Timestamp::as_millisecond);
     u64::try_from(millis).unwrap_or(0)
 }
 

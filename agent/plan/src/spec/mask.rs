@@ -9,6 +9,7 @@ use percent_encoding::percent_decode_str;
 use regex::{Captures, Regex};
 use serde_json::Value;
 use swarmer_core::model::CheckDefinition;
+use swarmer_core::model::url::split_login;
 
 use super::credentials::{begins_with_port, is_credential, query, url_password};
 use super::json::{container_spec, entries, string};
@@ -201,6 +202,10 @@ impl Secrets {
         let is_secret = |(name, value): (&str, &str)| {
             value.len() >= SHORTEST_SECRET || is_credential(name, value)
         };
+        let url = &match split_login(url) {
+            (_, Some(login)) => url.replacen(&format!("{login}@"), &format!("{HIDDEN}@"), 1),
+            (url, None) => url,
+        };
         match url.split_once('?') {
             Some((path, _)) if query(url).any(is_secret) => format!("{}?{HIDDEN}", self.mask(path)),
             Some((path, query)) => format!("{}?{query}", self.mask(path)),
@@ -368,6 +373,14 @@ mod tests {
             "scanner (hidden) (hidden) (hidden) //nas/scans"
         );
         assert_eq!(Secrets::of_container(&inspect, None).mask("ok"), HIDDEN);
+    }
+
+    #[test]
+    fn a_check_s_definition_hides_a_password_with_reserved_characters() {
+        for url in ["http://user:pa/ss@host/", "http://user:pa?ss@host/"] {
+            let masked = Secrets::default().mask_check_url(url);
+            assert_eq!(masked, "http://(hidden)@host/");
+        }
     }
 
     #[test]

@@ -1,25 +1,12 @@
-//! Reads the texts in which Linux reports the usage of the machine and of a container's control group.
+//! Reads the texts in which Linux reports the usage of a container's control group.
 
-/// The first number after `name`, in a text such as `/proc/meminfo` or `memory.stat`.
+/// The first number after `name`, in a text such as `memory.stat`.
 #[must_use]
 pub fn field(text: &str, name: &str) -> Option<u64> {
     let line = text
         .lines()
         .find_map(|line| line.strip_prefix(name)?.strip_prefix([' ', ':']))?;
     line.split_whitespace().next()?.parse().ok()
-}
-
-/// The ticks that all cores have been busy, and all their ticks, from `/proc/stat`. A core that waits for a disk is idle.
-#[must_use]
-pub fn cpu_ticks(stat: &str) -> Option<(u64, u64)> {
-    let numbers = stat.lines().next()?.split_whitespace().skip(1);
-    // The two fields for guests are included in the first two.
-    let ticks: Vec<u64> = numbers
-        .take(8)
-        .map_while(|word| word.parse().ok())
-        .collect();
-    let total: u64 = ticks.iter().sum();
-    Some((total - ticks.get(3)? - ticks.get(4)?, total))
 }
 
 /// The ID of the container whose control group has this name, with either of Docker's cgroup drivers.

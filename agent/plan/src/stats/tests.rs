@@ -3,7 +3,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use swarmer_core::proxy::requests::Requests;
 
-use super::kernel::{Cgroups, container_of, cpu_ticks, field};
+use super::kernel::{Cgroups, container_of, field};
 use super::*;
 
 /// The start of a frame in all ranges.
@@ -143,8 +143,4 @@ fn the_kernels_texts_are_read() {
     };
     assert_eq!((v2.cpu(read), v2.memory(read)), (Some(77), Some(300)));
     assert_eq!(field("MemTotal:    2048 kB\n", "MemTotal"), Some(2048));
-    assert_eq!(
-        cpu_ticks("cpu  10 1 4 80 5 0 0 0 3 0\ncpu0 1\n"),
-        Some((15, 100))
-    );
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
+use swarmer_core::paths::normalized;
 
 use super::holdings::ImmovableMount;
 use crate::risks::{ANONYMOUS_DATA_LOST, DATA_PER_REPLICA, Risk};
@@ -21,12 +22,6 @@ pub type ImageVolumes = BTreeMap<String, BTreeSet<String>>;
 pub fn declared_volumes(config: &Value) -> BTreeSet<String> {
     let paths = config["Volumes"].as_object().into_iter().flatten();
     paths.map(|(path, _)| normalized(path)).collect()
-}
-
-/// Docker ignores repeated and trailing slashes when it compares mount points.
-fn normalized(path: &str) -> String {
-    let parts = path.split('/').filter(|part| !matches!(*part, "" | "."));
-    format!("/{}", parts.collect::<Vec<_>>().join("/"))
 }
 
 /// The services whose anonymous volumes matter. A job's are only scratch space.

@@ -5,12 +5,13 @@
 //! Swarm still wants one of the mount's other writers, so the overlap is intended. Otherwise they are predecessors.
 
 use std::collections::BTreeSet;
-use std::path::{Component, Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use swarmer_core::model::{NewEvent, Subject};
+use swarmer_core::paths;
 
 use crate::spec::json::string;
 use crate::spec::slow_stop::exclusive_data;
@@ -171,15 +172,8 @@ impl TaskContainer {
 
 /// Cleans a path as Docker does. The guard resolves links when the container starts.
 fn normalize(source: &str) -> PathBuf {
-    let mut path = PathBuf::new();
-    for component in Path::new(source).components() {
-        if component == Component::ParentDir {
-            path.pop();
-        } else {
-            path.push(component);
-        }
-    }
-    path
+    let root = if source.starts_with('/') { "/" } else { "" };
+    PathBuf::from(root).join(paths::components(source).join("/"))
 }
 
 impl GuardAction {

@@ -6,17 +6,22 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::header::{CONNECTION, CONTENT_TYPE, HOST, HeaderValue, UPGRADE};
+use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixStream;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
 use tokio_util::io::{InspectReader, InspectWriter};
 
 use super::answer::Answer;
-use super::client::{Cause, HttpClient, Io};
-use super::error::{ClientError, Failed};
+use super::connect::{handshake, tcp};
+use super::error::{Cause, ClientError, Failed};
 use super::target::Target;
 use super::url::escape;
+use crate::task::Chain;
 use swarmer_core::config::Secret;
 
 const CONNECT: Duration = Duration::from_secs(2);
@@ -25,6 +30,9 @@ const ANSWER: Duration = Duration::from_secs(30);
 
 /// The error code of a server whose Docker Engine is not available. That server has changed nothing.
 pub const NO_DOCKER_CODE: &str = "no_docker";
+
+trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
 #[derive(Clone, Debug)]
 pub struct Request<'a> {
@@ -84,22 +92,18 @@ pub struct AgentClient {
     token: Option<Secret>,
     datacenter: Option<String>,
     byte_counter: Option<Arc<AtomicU64>>,
-    http: HttpClient,
+    timeout: Duration,
 }
 
 impl AgentClient {
     #[must_use]
     pub fn new(target: Target) -> Self {
-        let mut http = HttpClient::new().with_timeouts(CONNECT, ANSWER);
-        if let Target::Tls { config, .. } = &target {
-            http = http.with_tls(Arc::clone(config));
-        }
         Self {
             target,
             token: None,
             datacenter: None,
             byte_counter: None,
-            http,
+            timeout: ANSWER,
         }
     }
 
@@ -119,7 +123,7 @@ impl AgentClient {
 
     #[must_use]
     pub fn with_timeout(mut self, answer: Duration) -> Self {
-        self.http = self.http.with_timeouts(CONNECT, answer);
+        self.timeout = answer;
         self
     }
 
@@ -181,10 +185,12 @@ impl AgentClient {
         request: Request<'_>,
     ) -> Result<(String, hyper::Response<Bytes>), ClientError> {
         let (at, stream, message) = self.reach(&request).await?;
-        match self.http.exchange(stream, message).await {
-            Ok(answer) => Ok((at, answer)),
-            Err(cause) => Err(interrupted(at, &cause)),
-        }
+        let work = async {
+            let (head, body) = exchange(stream, message).await?.into_parts();
+            let body = body.collect().await?.to_bytes();
+            Ok((at.clone(), hyper::Response::from_parts(head, body)))
+        };
+        self.in_time(&at, work).await
     }
 
     /// Returns the response before its body has arrived. `upgrade` asks Docker to hand over the connection.
@@ -199,8 +205,24 @@ impl AgentClient {
             headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
             headers.insert(UPGRADE, HeaderValue::from_static("tcp"));
         }
-        let response = self.http.begin(stream, message).await;
-        response.map_err(|cause| interrupted(at, &cause))
+        self.in_time(&at, exchange(stream, message)).await
+    }
+
+    async fn in_time<T>(
+        &self,
+        at: &str,
+        work: impl Future<Output = hyper::Result<T>>,
+    ) -> Result<T, ClientError> {
+        let at = at.to_owned();
+        let after = self.timeout;
+        match timeout(after, work).await {
+            Ok(Ok(answer)) => Ok(answer),
+            Ok(Err(error)) => {
+                let why = Chain(&error).to_string();
+                Err(ClientError::Broken { at, why })
+            }
+            Err(_) => Err(ClientError::Late { at, after }),
+        }
     }
 
     /// Connects to the first server that accepts, and returns its address with the message for it.
@@ -216,8 +238,8 @@ impl AgentClient {
         let mut failed = Vec::new();
         for at in addresses {
             let message = self.message(&at, request)?;
-            match self.connect(message).await {
-                Ok((stream, message)) => return Ok((at, self.counted(stream), message)),
+            match self.connect(&at).await {
+                Ok(stream) => return Ok((at, self.counted(stream), message)),
                 Err(cause) => failed.push(unreachable(at, &cause)),
             }
         }
@@ -231,8 +253,8 @@ impl AgentClient {
             Target::Socket(path) => path.display().to_string(),
             Target::Tls { servers, .. } => servers.first().cloned().unwrap_or_default(),
         };
-        match self.connect(self.message(&at, &Request::get("/"))?).await {
-            Ok((stream, _)) => Ok(stream),
+        match self.connect(&at).await {
+            Ok(stream) => Ok(stream),
             Err(cause) => Err(ClientError::Unreachable(vec![unreachable(at, &cause)])),
         }
     }
@@ -260,12 +282,12 @@ impl AgentClient {
             let joint = if path.contains('?') { '&' } else { '?' };
             path.push_str(&format!("{joint}dc={}", escape(datacenter)));
         }
-        let mut head = hyper::Request::builder().method(request.method);
-        head = match &self.target {
-            Target::Socket(_) => head.uri(&path).header(HOST, "localhost"),
-            Target::Plain(_) => head.uri(format!("http://{at}{path}")),
-            Target::Tls { .. } => head.uri(format!("https://{at}{path}")),
+        let host = match &self.target {
+            Target::Socket(_) => "localhost",
+            Target::Plain(_) | Target::Tls { .. } => at,
         };
+        let head = hyper::Request::builder().method(request.method);
+        let mut head = head.uri(&path).header(HOST, host);
         if let (Target::Tls { .. }, Some(token)) = (&self.target, &self.token) {
             head = head.header("X-Consul-Token", token.expose());
         }
@@ -285,26 +307,34 @@ impl AgentClient {
             })
     }
 
-    async fn connect(
-        &self,
-        message: hyper::Request<Bytes>,
-    ) -> Result<(Box<dyn Io>, hyper::Request<Bytes>), Cause> {
-        let Target::Socket(path) = &self.target else {
-            return self.http.connect(message).await;
-        };
-        let stream = UnixStream::connect(path).await.map_err(Cause::Connect)?;
-        Ok((Box::new(stream), message))
+    async fn connect(&self, at: &str) -> Result<Box<dyn Io>, Cause> {
+        let connected = timeout(CONNECT, self.dial(at)).await;
+        let connected = connected.map_err(|_| Cause::ConnectTimeout(CONNECT))?;
+        connected.map_err(Cause::Connect)
+    }
+
+    async fn dial(&self, at: &str) -> io::Result<Box<dyn Io>> {
+        match &self.target {
+            Target::Socket(path) => Ok(Box::new(UnixStream::connect(path).await?)),
+            Target::Plain(_) => Ok(Box::new(tcp(at, None).await?)),
+            Target::Tls { config, .. } => {
+                let host = at.rsplit_once(':').map_or(at, |(host, _)| host);
+                let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
+                let name = name.map_err(io::Error::other)?;
+                let stream = tcp(at, None).await?;
+                let tls = TlsConnector::from(Arc::clone(config));
+                Ok(Box::new(tls.connect(name, stream).await?))
+            }
+        }
     }
 }
 
-fn interrupted(at: String, cause: &Cause) -> ClientError {
-    match cause {
-        Cause::AnswerTimeout(after) => ClientError::Late { at, after: *after },
-        cause => ClientError::Broken {
-            at,
-            why: cause.to_string(),
-        },
-    }
+async fn exchange(
+    stream: Box<dyn Io>,
+    request: hyper::Request<Bytes>,
+) -> hyper::Result<hyper::Response<Incoming>> {
+    let mut sender = handshake(stream).await?;
+    sender.send_request(request.map(Full::new)).await
 }
 
 fn unreachable(at: String, cause: &Cause) -> Failed {

@@ -2,26 +2,25 @@
 //! checks and commands) send few requests.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::body::Incoming;
-use hyper::header::{AUTHORIZATION, COOKIE, HOST, HeaderValue, LOCATION, PROXY_AUTHORIZATION};
-use hyper::{Method, Request, Response, Uri};
+use http_body_util::{BodyExt as _, Limited};
+use hyper::header::{AUTHORIZATION, COOKIE, HOST, HeaderValue, LOCATION};
+use hyper::http::request::Parts;
+use hyper::{Method, Request, Response, Uri, Version};
+use reqwest::Body;
+use reqwest::redirect::Policy;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio_rustls::TlsConnector;
+use swarmer_core::model::url::{Position, Url, parse};
+use tokio::time::timeout;
 
-use super::connect::{AddressFilter, handshake, host_tls, tcp};
-use super::proxy::{Proxies, Proxy};
-use super::url::{basic_credentials, resolve, without_password};
-use crate::task::Chain;
-
-pub(super) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
+use super::connect::{AddressFilter, allowed_addresses, host_tls};
+use super::error::{Cause, HttpError, address};
+use super::proxy::{Proxies, invalid_proxy};
 
 /// An HTTP/1 client for `http://` and `https://`. Clones are cheap.
 #[derive(Clone)]
@@ -34,36 +33,6 @@ pub struct HttpClient {
     max_redirects: usize,
     proxies: Option<Arc<Proxies>>,
     allowed: Option<AddressFilter>,
-}
-
-#[derive(Debug, thiserror::Error)]
-#[error("{at}: {cause}")]
-pub struct HttpError {
-    /// Host and port.
-    pub at: String,
-    pub cause: Cause,
-}
-
-#[derive(Debug, thiserror::Error)]
-pub enum Cause {
-    #[error("{0:?} is not an http:// or https:// URL")]
-    Url(String),
-    #[error("the connection attempt timed out after {} s", .0.as_secs_f32())]
-    ConnectTimeout(Duration),
-    #[error("{0}")]
-    Connect(io::Error),
-    #[error("{0}")]
-    Tls(io::Error),
-    #[error("the proxy {0}")]
-    Proxy(String),
-    #[error("the request timed out after {} s", .0.as_secs_f32())]
-    AnswerTimeout(Duration),
-    #[error("{}", Chain(.0))]
-    Http(#[from] hyper::Error),
-    #[error("the response is larger than {0} bytes")]
-    TooLarge(usize),
-    #[error("stopped after {0} redirects")]
-    Redirects(usize),
 }
 
 impl HttpClient {
@@ -118,7 +87,7 @@ impl HttpClient {
         self
     }
 
-    /// Uses these proxies for public addresses.
+    /// Uses these proxies, except for `localhost` and for URLs whose host is a private address.
     #[must_use]
     pub fn with_proxies(mut self, proxies: Arc<Proxies>) -> Self {
         self.proxies = Some(proxies);
@@ -132,7 +101,7 @@ impl HttpClient {
         self
     }
 
-    /// Connects only to addresses that `allowed` accepts, also after a redirect.
+    /// Connects only to addresses that `allowed` accepts, also after a redirect. No proxy is used.
     #[must_use]
     pub fn restricted_to(mut self, allowed: AddressFilter) -> Self {
         self.allowed = Some(allowed);
@@ -141,209 +110,145 @@ impl HttpClient {
 
     /// Sends a request to its absolute URI, follows redirects, and reads the whole answer.
     pub async fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
-        let at = address(request.uri()).unwrap_or_default();
-        let failed = |cause| HttpError {
-            at: at.clone(),
-            cause,
+        let url = url_of(request.uri())?;
+        let work = async {
+            let (head, body) = self.open(request).await?.into_parts();
+            let whole = Limited::new(body, self.max_answer).collect().await;
+            let whole = whole.map_err(|error| match error.downcast::<reqwest::Error>() {
+                Ok(error) => Cause::of(*error, self.connect).at(&url),
+                Err(_) => Cause::TooLarge(self.max_answer).at(&url),
+            })?;
+            Ok(Response::from_parts(head, whole.to_bytes()))
         };
-        if self.max_redirects == 0 {
-            return self.fetch(request).await.map_err(failed);
-        }
-        let work = async { self.read(self.open(request).await?).await.map_err(failed) };
-        tokio::time::timeout(self.answer, work)
-            .await
-            .map_err(|_| failed(Cause::AnswerTimeout(self.answer)))?
-    }
-    async fn fetch(&self, request: Request<Bytes>) -> Result<Response<Bytes>, Cause> {
-        let (stream, request) = self.connect(request).await?;
-        self.exchange(stream, request).await
+        let answer = timeout(self.answer, work).await;
+        answer.map_err(|_| Cause::AnswerTimeout(self.answer).at(&url))?
     }
 
     /// Sends a request, follows redirects, and returns the last response with its body unread. The caller must apply
     /// its own timeout to reading the body.
-    pub async fn open(&self, request: Request<Bytes>) -> Result<Response<Incoming>, HttpError> {
+    pub async fn open(&self, request: Request<Bytes>) -> Result<Response<Body>, HttpError> {
         let (mut head, mut body) = request.into_parts();
+        let mut url = url_of(&head.uri)?;
+        let limit = self.connect.saturating_add(self.answer);
+        // The address filter must see each hop, so reqwest cannot follow the redirects.
         for _ in 0..=self.max_redirects {
-            let at = address(&head.uri).unwrap_or_default();
-            let failed = |cause| HttpError {
-                at: at.clone(),
-                cause,
-            };
-            let request = Request::from_parts(head.clone(), body.clone());
-            let answer = async {
-                let (stream, request) = self.connect(request).await?;
-                exchange(stream, request).await
-            };
-            let answer = answer.await.map_err(failed)?;
+            let answer = timeout(limit, Box::pin(self.hop(url.clone(), &head, body.clone()))).await;
+            let answer = answer.unwrap_or(Err(Cause::AnswerTimeout(limit)));
+            let answer = answer.map_err(|cause| cause.at(&url))?;
             let status = answer.status();
             let next = answer.headers().get(LOCATION);
             let next = next.and_then(|next| next.to_str().ok());
             let follow = status.is_redirection() && self.max_redirects > 0;
             let Some(next) = next.filter(|_| follow) else {
-                return Ok(answer);
+                return Ok(answer.into());
             };
-            let next = resolve(&head.uri.to_string(), next);
-            let next: Uri = next
-                .parse()
-                .map_err(|_| failed(Cause::Url(without_password(&next))))?;
-            if next.host() != head.uri.host() {
+            let next = url.join(next).ok().filter(is_http);
+            let invalid = || Cause::Http("the server redirects to an invalid URL".to_owned());
+            let next = next.ok_or_else(|| invalid().at(&url))?;
+            if next.host() != url.host() {
                 // These headers were meant for the original host, and must not leak to another.
                 for name in [HOST, AUTHORIZATION, COOKIE] {
                     head.headers.remove(name);
                 }
             }
-            head.uri = next;
+            url = next;
             if !matches!(status.as_u16(), 307 | 308) && head.method != Method::HEAD {
                 head.method = Method::GET;
                 body = Bytes::new();
             }
         }
-        Err(HttpError {
-            at: address(&head.uri).unwrap_or_default(),
-            cause: Cause::Redirects(self.max_redirects),
-        })
+        Err(Cause::Redirects(self.max_redirects).at(&url))
     }
 
     /// Opens the connection that a request to `uri` would use, with its TLS handshake, and sends no request.
     pub async fn check_connection(&self, uri: &Uri) -> Result<(), HttpError> {
         let mut request = Request::new(Bytes::new());
         *request.uri_mut() = uri.clone();
-        let connected = self.connect(request).await;
-        connected.map(drop).map_err(|cause| HttpError {
-            at: address(uri).unwrap_or_default(),
-            cause,
-        })
-    }
-
-    /// Opens a connection for the request. Returns it with the request in the form to send on that connection.
-    pub(super) async fn connect(
-        &self,
-        request: Request<Bytes>,
-    ) -> Result<(Box<dyn Io>, Request<Bytes>), Cause> {
-        tokio::time::timeout(self.connect, self.dial(request))
-            .await
-            .map_err(|_| Cause::ConnectTimeout(self.connect))?
-    }
-
-    async fn dial(
-        &self,
-        mut request: Request<Bytes>,
-    ) -> Result<(Box<dyn Io>, Request<Bytes>), Cause> {
-        let uri = request.uri().clone();
-        let wrong = || Cause::Url(without_password(&uri.to_string()));
-        let at = address(&uri).ok_or_else(wrong)?;
-        let proxy = match &self.proxies {
-            Some(proxies) => proxies.of(&uri, &at).await.map_err(Cause::Proxy)?,
-            None => None,
-        };
-        let to = proxy.as_ref().map_or(&at, |proxy| &proxy.address);
-        let stream = tcp(to, self.allowed.as_ref()).await;
-        let stream = stream.map_err(|error| match &proxy {
-            Some(_) => Cause::Proxy(format!("{to} is unreachable: {error}")),
-            None => Cause::Connect(error),
-        });
-        let mut stream: Box<dyn Io> = Box::new(stream?);
-        let headers = request.headers_mut();
-        let authority = uri.authority().map_or("", |authority| authority.as_str());
-        let (user, host) = authority.rsplit_once('@').unwrap_or(("", authority));
-        if !headers.contains_key(HOST) {
-            headers.insert(HOST, HeaderValue::try_from(host).map_err(|_| wrong())?);
+        // reqwest has no call that only connects. It refuses this version once it has an HTTP/1 connection.
+        *request.version_mut() = Version::HTTP_2;
+        match self.open(request).await {
+            Err(error) if !matches!(error.cause, Cause::Http(_)) => Err(error),
+            _ => Ok(()),
         }
-        if !user.is_empty() && !headers.contains_key(AUTHORIZATION) {
-            headers.insert(AUTHORIZATION, basic_credentials(user));
-        }
-        if uri.scheme_str() == Some("http") {
-            match proxy {
-                // A proxy needs the absolute form (RFC 9112 section 3.2.2).
-                Some(Proxy { credentials, .. }) => {
-                    if let Some(credentials) = credentials {
-                        headers.insert(PROXY_AUTHORIZATION, credentials);
-                    }
-                    let whole = without_password(&uri.to_string());
-                    *request.uri_mut() = whole.parse().map_err(|_| wrong())?;
-                }
-                None => *request.uri_mut() = origin_form(&uri),
-            }
-            return Ok((stream, request));
-        }
-        if let Some(proxy) = proxy {
-            stream = proxy.tunnel(stream, &at).await.map_err(Cause::Proxy)?;
-        }
-        *request.uri_mut() = origin_form(&uri);
-        let name = match &self.server_name {
-            Some(name) => name.clone(),
-            None => server_name(&uri).ok_or_else(wrong)?,
-        };
-        let config = self.tls.clone().unwrap_or_else(host_tls);
-        let tls = TlsConnector::from(config).connect(name, stream);
-        Ok((Box::new(tls.await.map_err(Cause::Tls)?), request))
     }
 
-    /// Sends a request over a connection. The deadline applies only to the response's head.
-    pub(super) async fn begin(
+    async fn hop(
         &self,
-        stream: Box<dyn Io>,
-        request: Request<Bytes>,
-    ) -> Result<Response<Incoming>, Cause> {
-        tokio::time::timeout(self.answer, exchange(stream, request))
-            .await
-            .map_err(|_| Cause::AnswerTimeout(self.answer))?
+        mut url: Url,
+        head: &Parts,
+        body: Bytes,
+    ) -> Result<reqwest::Response, Cause> {
+        let name = self
+            .server_name
+            .as_ref()
+            .filter(|_| url.scheme() == "https");
+        let mut addresses = Vec::new();
+        if self.allowed.is_some() || name.is_some() {
+            let found = allowed_addresses(address(&url), self.allowed.as_ref()).await;
+            addresses = found.map_err(Cause::Connect)?;
+        }
+        let mut headers = head.headers.clone();
+        if let Some(name) = name {
+            let host = HeaderValue::try_from(&url[Position::BeforeHost..Position::AfterPort]);
+            headers.entry(HOST).or_insert(host.map_err(|_| Cause::Url)?);
+            rename(&mut url, &name.to_str())?;
+        }
+        let request = self
+            .client(&url, &addresses)?
+            .request(head.method.clone(), url);
+        let request = request.version(head.version).headers(headers).body(body);
+        let answer = request.send().await;
+        answer.map_err(|error| Cause::of(error, self.connect))
     }
 
-    /// Sends a request over a connection, and reads the whole answer.
-    pub(super) async fn exchange(
+    /// A client for one request to `url`. If there are `addresses`, they replace the lookup and the proxy.
+    pub(super) fn client(
         &self,
-        stream: Box<dyn Io>,
-        request: Request<Bytes>,
-    ) -> Result<Response<Bytes>, Cause> {
-        let work = async { self.read(exchange(stream, request).await?).await };
-        tokio::time::timeout(self.answer, work)
-            .await
-            .map_err(|_| Cause::AnswerTimeout(self.answer))?
-    }
-
-    async fn read(&self, response: Response<Incoming>) -> Result<Response<Bytes>, Cause> {
-        let (head, body) = response.into_parts();
-        let whole = Limited::new(body, self.max_answer).collect().await;
-        let whole = whole.map_err(|error| match error.downcast::<hyper::Error>() {
-            Ok(error) => Cause::Http(*error),
-            Err(_) => Cause::TooLarge(self.max_answer),
-        })?;
-        Ok(Response::from_parts(head, whole.to_bytes()))
+        url: &Url,
+        addresses: &[SocketAddr],
+    ) -> Result<reqwest::Client, Cause> {
+        let tls = self.tls.clone().unwrap_or_else(host_tls);
+        let mut builder = reqwest::Client::builder()
+            .tls_backend_preconfigured(Arc::unwrap_or_clone(tls))
+            .connect_timeout(self.connect)
+            .pool_max_idle_per_host(0)
+            .redirect(Policy::none())
+            .no_proxy();
+        if self.allowed.is_some() || !addresses.is_empty() {
+            builder = builder.resolve_to_addrs(url.host_str().unwrap_or_default(), addresses);
+        } else if let Some(proxies) = &self.proxies {
+            builder = proxies.add(builder, url)?;
+        }
+        // Of these settings, only a proxy can be invalid.
+        builder.build().map_err(|_| invalid_proxy(url))
     }
 }
+
 impl Default for HttpClient {
     fn default() -> Self {
         Self::new()
     }
 }
 
-async fn exchange(
-    stream: Box<dyn Io>,
-    request: Request<Bytes>,
-) -> Result<Response<Incoming>, Cause> {
-    let mut sender = handshake(stream).await?;
-    Ok(sender.send_request(request.map(Full::new)).await?)
+fn is_http(url: &Url) -> bool {
+    matches!(url.scheme(), "http" | "https")
 }
 
-/// Returns the URI's `host:port`, or `None` unless it is an `http://` or `https://` URL.
-fn address(uri: &Uri) -> Option<String> {
-    let default = match uri.scheme_str()? {
-        "http" => 80,
-        "https" => 443,
-        _ => return None,
-    };
-    let host = uri.host().filter(|host| !host.is_empty())?;
-    Some(format!("{host}:{}", uri.port_u16().unwrap_or(default)))
+fn url_of(uri: &Uri) -> Result<Url, HttpError> {
+    let url = parse(&uri.to_string()).ok().filter(is_http);
+    url.ok_or_else(|| HttpError {
+        at: String::new(),
+        cause: Cause::Url,
+    })
 }
 
-/// The path alone (RFC 9112 section 3.2.1); the host is in its header.
-fn origin_form(uri: &Uri) -> Uri {
-    let path = uri.path_and_query().cloned();
-    path.map(Uri::from).unwrap_or_default()
-}
-
-fn server_name(uri: &Uri) -> Option<ServerName<'static>> {
-    let host = uri.host()?.trim_matches(['[', ']']);
-    ServerName::try_from(host.to_owned()).ok()
+/// Replaces the URL's host, which reqwest expects in the certificate. An IP address cannot replace another host,
+/// because reqwest would connect to it instead of the addresses that have passed the filter.
+fn rename(url: &mut Url, name: &str) -> Result<(), Cause> {
+    let own = address(url);
+    if url.set_host(Some(name)).is_ok() && (url.domain().is_some() || address(url) == own) {
+        return Ok(());
+    }
+    let why = format!("the server name {name} must be a DNS name or the URL's own address");
+    Err(Cause::Tls(io::Error::other(why)))
 }

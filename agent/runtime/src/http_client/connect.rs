@@ -4,7 +4,10 @@ use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use hyper::body::Body;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
@@ -15,9 +18,29 @@ use tokio::net::{TcpStream, ToSocketAddrs};
 use crate::pki::tls::client_builder;
 use crate::{nat, task};
 
+/// After this time without a connection, a host's next address is tried as well (RFC 8305, section 5).
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+
 /// Decides whether the client may connect to an address. The filter is applied after name resolution, so a host name
 /// cannot bypass it.
 pub type AddressFilter = Arc<dyn Fn(SocketAddr) -> bool + Send + Sync>;
+
+/// Those of a host's addresses that `allowed` accepts. It is an error if it accepts none.
+pub(super) async fn allowed_addresses(
+    address: impl ToSocketAddrs,
+    allowed: Option<&AddressFilter>,
+) -> io::Result<Vec<SocketAddr>> {
+    let found = tokio::net::lookup_host(address).await?;
+    let (accepted, refused): (Vec<_>, Vec<_>) =
+        found.partition(|address| allowed.is_none_or(|allowed| allowed(*address)));
+    match refused.last() {
+        Some(address) if accepted.is_empty() => {
+            let why = format!("connecting to {address} is not allowed");
+            Err(io::Error::new(io::ErrorKind::PermissionDenied, why))
+        }
+        _ => Ok(accepted),
+    }
+}
 
 /// Connects to the first of a host's addresses that takes the connection.
 pub async fn tcp(
@@ -28,21 +51,19 @@ pub async fn tcp(
         io::ErrorKind::NotFound,
         "the host name does not resolve to any address",
     );
-    for address in tokio::net::lookup_host(address).await? {
-        if allowed.is_some_and(|allowed| !allowed(address)) {
-            let why = format!("connecting to {address} is not allowed");
-            last = io::Error::new(io::ErrorKind::PermissionDenied, why);
-            continue;
+    let mut addresses = allowed_addresses(address, allowed).await?.into_iter();
+    let mut attempts = FuturesUnordered::new();
+    loop {
+        if let Some(address) = addresses.next() {
+            attempts.push(TcpStream::connect(nat::outside(address)));
         }
-        match TcpStream::connect(nat::outside(address)).await {
-            Ok(stream) => {
-                stream.set_nodelay(true)?;
-                return Ok(stream);
-            }
-            Err(error) => last = error,
+        match tokio::time::timeout(ATTEMPT_DELAY, attempts.next()).await {
+            Ok(Some(Ok(stream))) => return stream.set_nodelay(true).map(|()| stream),
+            Ok(Some(Err(error))) => last = error,
+            Ok(None) => return Err(last),
+            Err(_) => {}
         }
     }
-    Err(last)
 }
 
 /// Starts HTTP/1 on a connection, which closes when the sender and the last answer are dropped.

@@ -1,11 +1,10 @@
 //! The shared HTTP/1 client.
 //!
-//! [`HttpClient`] sends requests to URLs, such as cloud APIs and health checks. [`AgentClient`] calls Swarmer's own
-//! agents, also over a Unix socket. The registry's frontend streams over persistent connections, which it opens with
-//! [`tcp`] and [`handshake`].
+//! [`HttpClient`] sends requests to URLs, such as cloud APIs and health checks, with reqwest. [`AgentClient`] calls
+//! Swarmer's own agents with hyper, also over a Unix socket. The registry's frontend streams over persistent
+//! connections, which it opens with [`tcp`] and [`handshake`].
 //!
-//! Every request has a deadline. Proxies are used only where the caller asks for them, and only
-//! for public addresses.
+//! Every request has a deadline. Proxies are used only where the caller asks for them.
 
 mod agent;
 mod answer;
@@ -20,12 +19,14 @@ mod url;
 
 pub use agent::{AgentClient, NO_DOCKER_CODE, Request};
 pub use answer::Answer;
-pub use client::{Cause, HttpClient, HttpError};
+pub use client::HttpClient;
 pub use connect::{AddressFilter, handshake, host_authorities, tcp};
-pub use error::{ClientError, Failed};
+pub use error::{Cause, ClientError, Failed, HttpError};
 pub use proxy::Proxies;
+pub use reqwest::Body;
+pub use swarmer_core::model::url::without_password;
 pub use target::{Target, TargetError, host_and_port};
-pub use url::{escape, escape_path, unescape, without_password};
+pub use url::{escape, escape_path, unescape};
 
 /// Where the agent's plain HTTP API is by default.
 pub const DEFAULT_HTTP: &str = "127.0.0.1:8500";

@@ -1,38 +1,17 @@
 //! Proxies from the environment, as curl and Go read them: `HTTPS_PROXY`, `HTTP_PROXY`, `NO_PROXY`.
-//!
-//! Proxies are used for public addresses only. Private addresses are reached directly, because a proxy outside the
-//! network could not reach them, and metadata services must see the machine itself.
 
-use std::net::IpAddr;
-use std::time::Duration;
+use reqwest::{ClientBuilder, NoProxy, Proxy};
+use swarmer_core::model::PRIVATE_NETWORKS;
+use swarmer_core::model::url::{Url, parse_proxy};
 
-use bytes::Bytes;
-use http_body_util::Empty;
-use hyper::header::{HOST, HeaderValue, PROXY_AUTHORIZATION};
-use hyper::{Request, Uri};
-use hyper_util::rt::TokioIo;
-use ipnet::IpNet;
-use swarmer_core::model::is_public;
-
-use super::client::Io;
-use super::connect::handshake;
-use super::url::basic_credentials;
-use crate::task::Chain;
-
-/// The timeout of the DNS lookup. If only the proxy can resolve public names, each request may be delayed this long.
-const LOOKUP: Duration = Duration::from_secs(1);
+use super::error::Cause;
 
 #[derive(Default)]
 pub struct Proxies {
     http: Option<String>,
     https: Option<String>,
-    /// Hosts and networks of `NO_PROXY`.
-    direct: Vec<String>,
-}
-
-pub(super) struct Proxy {
-    pub(super) address: String,
-    pub(super) credentials: Option<HeaderValue>,
+    /// The value of `NO_PROXY`.
+    direct: String,
 }
 
 impl Proxies {
@@ -47,12 +26,10 @@ impl Proxies {
             let found = variable(&name.to_lowercase()).or_else(|| variable(name));
             found.filter(|text| !text.is_empty())
         };
-        let direct = find("NO_PROXY").unwrap_or_default();
-        let direct = direct.split(',').map(|entry| entry.trim().to_lowercase());
         Self {
             http: find("HTTP_PROXY"),
             https: find("HTTPS_PROXY"),
-            direct: direct.filter(|entry| !entry.is_empty()).collect(),
+            direct: find("NO_PROXY").unwrap_or_default(),
         }
     }
 
@@ -61,83 +38,26 @@ impl Proxies {
         self.https.is_some() || self.http.is_some()
     }
 
-    /// Returns the proxy to use for `uri`, whose `host:port` is `at`. Fails if the proxy's variable is invalid.
-    pub(super) async fn of(&self, uri: &Uri, at: &str) -> Result<Option<Proxy>, String> {
-        let (name, proxy) = match uri.scheme_str() {
-            Some("http") => ("HTTP_PROXY", &self.http),
-            _ => ("HTTPS_PROXY", &self.https),
+    /// Adds the proxy for the scheme of `url`. Fails if the proxy's variable is invalid.
+    pub(super) fn add(&self, builder: ClientBuilder, url: &Url) -> Result<ClientBuilder, Cause> {
+        let proxy = match url.scheme() {
+            "http" => &self.http,
+            _ => &self.https,
         };
-        let Some(proxy) = proxy else { return Ok(None) };
-        let lookup = tokio::time::timeout(LOOKUP, tokio::net::lookup_host(at)).await;
-        let addresses: Vec<IpAddr> = match lookup {
-            Ok(Ok(found)) => found.map(|address| address.ip().to_canonical()).collect(),
-            // Behind some proxies no public name resolves.
-            _ => Vec::new(),
+        let Some(proxy) = proxy else {
+            return Ok(builder);
         };
-        let is_remote = |address: &IpAddr| is_public(*address) && !address.is_unspecified();
-        let public = addresses.is_empty() || addresses.iter().any(is_remote);
-        if !public || self.is_direct(uri.host().unwrap_or_default(), &addresses) {
-            return Ok(None);
-        }
-        let proxy = Proxy::read(proxy);
-        let proxy = proxy.ok_or_else(|| format!("in {name} must be http://HOST:PORT"))?;
-        Ok(Some(proxy))
-    }
-
-    fn is_direct(&self, host: &str, addresses: &[IpAddr]) -> bool {
-        let host = host.to_lowercase();
-        self.direct.iter().any(|entry| {
-            if let Ok(network) = entry.parse::<IpNet>() {
-                return addresses.iter().any(|address| network.contains(address));
-            }
-            if let Ok(one) = entry.parse::<IpAddr>() {
-                return addresses.contains(&one);
-            }
-            let domain = entry.trim_start_matches('*').trim_start_matches('.');
-            let rest = host.strip_suffix(domain);
-            rest.is_some_and(|rest| rest.is_empty() || domain.is_empty() || rest.ends_with('.'))
-        })
+        let proxy = parse_proxy(proxy).ok().and_then(|url| Proxy::all(url).ok());
+        let proxy = proxy.ok_or_else(|| invalid_proxy(url))?;
+        // A proxy outside the network could not reach a private address. Go accepts `*.DOMAIN`, and reqwest does not.
+        let private = PRIVATE_NETWORKS.join(",");
+        let listed = self.direct.replace("*.", ".");
+        let direct = format!("localhost,127.0.0.0/8,::1,{private},{listed}");
+        Ok(builder.proxy(proxy.no_proxy(NoProxy::from_string(&direct))))
     }
 }
 
-impl Proxy {
-    fn read(text: &str) -> Option<Self> {
-        let (scheme, rest) = text.split_once("://").unwrap_or(("http", text));
-        // The login is removed first. A part of a password with a `/` would otherwise become the host, which errors name.
-        let (user, host) = rest.rsplit_once('@').unzip();
-        let uri: Uri = format!("{scheme}://{}", host.unwrap_or(rest))
-            .parse()
-            .ok()?;
-        (uri.scheme_str() == Some("http")).then(|| Self {
-            address: format!(
-                "{}:{}",
-                uri.host().unwrap_or_default(),
-                uri.port_u16().unwrap_or(80)
-            ),
-            credentials: user.map(basic_credentials),
-        })
-    }
-
-    /// Asks the proxy for a connection to `at`, `host:port` (RFC 9110 section 9.3.6).
-    pub(super) async fn tunnel(
-        &self,
-        stream: Box<dyn Io>,
-        at: &str,
-    ) -> Result<Box<dyn Io>, String> {
-        let failed = |why: String| format!("{} cannot connect to {at}: {why}", self.address);
-        let broken = |error: hyper::Error| failed(Chain(&error).to_string());
-        let mut request = Request::connect(at).header(HOST, at);
-        if let Some(credentials) = &self.credentials {
-            request = request.header(PROXY_AUTHORIZATION, credentials);
-        }
-        let request = request.body(Empty::<Bytes>::new());
-        let request = request.map_err(|error| failed(error.to_string()))?;
-        let mut sender = handshake(stream).await.map_err(broken)?;
-        let answer = sender.send_request(request).await.map_err(broken)?;
-        if !answer.status().is_success() {
-            return Err(failed(answer.status().to_string()));
-        }
-        let tunnel = hyper::upgrade::on(answer).await.map_err(broken)?;
-        Ok(Box::new(TokioIo::new(tunnel)))
-    }
+pub(super) fn invalid_proxy(url: &Url) -> Cause {
+    let scheme = url.scheme().to_uppercase();
+    Cause::Proxy(format!("in {scheme}_PROXY must be http://HOST:PORT"))
 }

@@ -1,10 +1,7 @@
-//! Escaping, unescaping and resolving of URLs (RFC 3986).
+//! Escaping and unescaping of URLs (RFC 3986).
 
 use std::borrow::Cow;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use hyper::header::HeaderValue;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 /// Everything but the unreserved characters.
@@ -35,47 +32,6 @@ pub fn unescape(text: &str) -> Option<Vec<u8>> {
     (plain.len() + 2 * text.matches('%').count() == text.len()).then_some(plain)
 }
 
-/// Converts the `user:password` of a URL into the value of an `Authorization` header.
-pub(super) fn basic_credentials(user: &str) -> HeaderValue {
-    let user: Vec<u8> = percent_decode_str(user).collect();
-    let text = format!("Basic {}", STANDARD.encode(user));
-    let value = HeaderValue::try_from(text);
-    let mut value = value.unwrap_or_else(|_| HeaderValue::from_static(""));
-    value.set_sensitive(true);
-    value
-}
-
-/// The URL without the user and password that may be in it.
-#[must_use]
-pub fn without_password(url: &str) -> String {
-    match url.split_once("://") {
-        Some((scheme, rest)) => {
-            let (authority, path) = rest.find('/').map_or((rest, ""), |at| rest.split_at(at));
-            let host = authority.rsplit('@').next().unwrap_or(authority);
-            format!("{scheme}://{host}{path}")
-        }
-        None => url.to_owned(),
-    }
-}
-
-/// Resolves a `Location` header against `base` (RFC 3986 section 5.2, without dot segments).
-pub(super) fn resolve(base: &str, to: &str) -> String {
-    if to.contains("://") {
-        return to.to_owned();
-    }
-    let (scheme, rest) = base.split_once("://").unwrap_or(("http", base));
-    if let Some(rest) = to.strip_prefix("//") {
-        return format!("{scheme}://{rest}");
-    }
-    let (authority, path) = rest.find('/').map_or((rest, "/"), |at| rest.split_at(at));
-    if to.starts_with('/') {
-        return format!("{scheme}://{authority}{to}");
-    }
-    let path = path.split(['?', '#']).next().unwrap_or_default();
-    let directory = path.rfind('/').map_or("/", |at| &path[..=at]);
-    format!("{scheme}://{authority}{directory}{to}")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -87,19 +43,7 @@ mod tests {
     }
 
     #[test]
-    fn redirects_resolve_and_passwords_are_not_shown() {
-        let base = "https://u:p@h:1/a/b?c";
-        assert_eq!(resolve(base, "http://x/y"), "http://x/y");
-        assert_eq!(resolve(base, "//x/y"), "https://x/y");
-        assert_eq!(resolve("http://h/a/b?c", "/y"), "http://h/y");
-        assert_eq!(resolve("http://h/a/b?c", "y"), "http://h/a/y");
-        assert_eq!(resolve("http://h", "y"), "http://h/y");
-        assert_eq!(without_password(base), "https://h:1/a/b?c");
-    }
-
-    #[test]
-    fn credentials_are_unescaped() {
-        assert_eq!(basic_credentials("u:p%40%"), "Basic dTpwQCU=");
+    fn broken_escapes_are_refused() {
         assert_eq!(unescape("a%2Fb+%25").unwrap(), b"a/b+%");
         for broken in ["%", "%1", "%zz", "%+1"] {
             assert_eq!(unescape(broken), None);

@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
-use time::OffsetDateTime;
+use jiff::Timestamp;
 
 /// Raft's heartbeats and the ticks of background loops are aligned to multiples of this interval, because an idle agent
 /// spends most of its CPU time on waking up.
@@ -74,10 +74,8 @@ fn shortened(pause: Duration, period: Duration, now: SystemTime) -> Duration {
 /// Unix milliseconds in UTC, as in `2017-08-08 02:55:10`.
 #[must_use]
 pub fn utc(unix_millis: u64) -> String {
-    let seconds = i64::try_from(unix_millis / 1000).unwrap_or_default();
-    let at = OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH);
-    let (hour, minute, second) = at.to_hms();
-    format!("{} {hour:02}:{minute:02}:{second:02}", at.date())
+    let time = Timestamp::from_millisecond(unix_millis.try_into().unwrap_or_default());
+    time.unwrap_or_default().strftime("%F %T").to_string()
 }
 
 #[cfg(test)]

@@ -7,7 +7,6 @@
 mod arguments;
 mod control;
 mod directory;
-mod dns_probe;
 mod docker;
 mod error;
 mod files;

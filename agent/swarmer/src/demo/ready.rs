@@ -10,8 +10,9 @@ use serde::de::IgnoredAny;
 
 use super::error::DemoError;
 use super::node::Node;
-use super::{dns_probe, files, processes};
+use super::{files, processes};
 use swarmer_core::model::{REGISTRY_SERVICE, Role};
+use swarmer_node::node_checks::server_resolves;
 use swarmer_runtime::http_client::{AgentClient, Request, Target};
 use swarmer_runtime::task::clock;
 
@@ -20,6 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// For one request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+const DNS_TIMEOUT: Duration = Duration::from_millis(200);
 /// Serf's number for a live member.
 const ALIVE: u8 = 1;
 
@@ -92,7 +94,8 @@ async fn problem(node: &Node, nodes: &[Node]) -> Option<String> {
     }
     for other in nodes {
         let name = format!("{}.node.{}.{}", other.name, files::DC, files::STACK);
-        if !dns_probe::answers(node.dns(), &name).await {
+        let resolves = tokio::time::timeout(DNS_TIMEOUT, server_resolves(node.dns(), &name));
+        if resolves.await != Ok(true) {
             return Some(format!("the node's DNS does not resolve {name}"));
         }
     }

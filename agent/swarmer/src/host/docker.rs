@@ -6,7 +6,6 @@ use serde_json::Value;
 use swarmer_cli::failure::Failure;
 use swarmer_cli::hosts::changes::needs_start;
 use swarmer_cli::hosts::facts::{Container, Docker, Engine, Swarm};
-use swarmer_core::config::encode_like;
 use swarmer_plan::daemon_json::{self, Additions, DaemonJson};
 use swarmer_plan::spec::json::{items, string};
 use swarmer_plan::spec::views::{ContainerView, InfoView, ListedContainerView};
@@ -180,13 +179,12 @@ pub(super) fn mark_outdated(record: &mut Record) -> Result<(), Failure> {
     record.save()
 }
 
-/// Writes daemon.json in the encoding that it has, or deletes it.
+/// Writes daemon.json as UTF-8, or deletes it.
 pub(super) fn write_settings(text: Option<&str>) -> Result<(), Failure> {
     let Some(text) = text else {
         return files::remove(disk::link_target(Path::new(daemon_json::PATH)));
     };
-    let before = files::read(daemon_json::PATH)?.unwrap_or_default();
-    files::edit(daemon_json::PATH, &encode_like(&before, text))
+    files::edit(daemon_json::PATH, text.as_bytes())
 }
 
 pub(super) fn add_settings(wanted: Additions, record: &mut Record) -> Result<(), Failure> {

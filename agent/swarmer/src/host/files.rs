@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use swarmer_cli::failure::Failure;
-use swarmer_core::config::decode;
+use swarmer_core::config::{decode, decode_lossy};
 use swarmer_runtime::disk;
 
 pub(super) fn read(path: impl AsRef<Path>) -> Result<Option<Vec<u8>>, Failure> {
@@ -26,7 +26,7 @@ pub(super) fn text(path: &str) -> Result<Option<String>, Failure> {
 
 /// The text of a file that is only inspected. It is empty if the file cannot be read.
 pub(super) fn lossy(path: impl AsRef<Path>) -> String {
-    String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
+    decode_lossy(&fs::read(path).unwrap_or_default())
 }
 
 /// Writes one of Swarmer's own files.

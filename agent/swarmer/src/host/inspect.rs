@@ -5,6 +5,7 @@ use std::path::Path;
 
 use if_addrs::IfAddr;
 use ipnet::IpNet;
+use procfs::net::RouteEntry;
 use swarmer_cli::client::connect::NODE_CONFIG;
 use swarmer_cli::failure::Failure;
 use swarmer_cli::hosts::changes::DATA_ROOT_DROP_IN;
@@ -114,7 +115,7 @@ fn missing_packages() -> Vec<String> {
 fn addresses() -> Result<Vec<Address>, Failure> {
     let interfaces = if_addrs::get_if_addrs();
     let interfaces = interfaces.map_err(|error| Failure::file("list", "the addresses", error))?;
-    let routes = files::lossy("/proc/net/route");
+    let routes = procfs::net::route().unwrap_or_default();
     let default = default_interface(&routes);
     let usable = interfaces.iter().filter(|interface| {
         let is_foreign = is_dockers(&interface.name) || interface.name == FLOATING_LABEL;
@@ -141,18 +142,11 @@ fn is_dockers(interface: &str) -> bool {
         || interface.strip_prefix("br-").is_some_and(is_network_id)
 }
 
-/// The interface of the IPv4 default route with the lowest metric, from /proc/net/route.
-fn default_interface(routes: &str) -> Option<&str> {
-    let defaults =
-        routes.lines().filter_map(
-            |line| match line.split_whitespace().collect::<Vec<_>>()[..] {
-                [name, "00000000", _, _, _, _, metric, "00000000", ..] => {
-                    Some((metric.parse::<u32>().ok()?, name))
-                }
-                _ => None,
-            },
-        );
-    defaults.min().map(|(_, name)| name)
+/// The interface of the IPv4 default route with the lowest metric.
+fn default_interface(routes: &[RouteEntry]) -> Option<&str> {
+    let defaults = routes.iter().filter(|route| route.mask.is_unspecified());
+    let best = defaults.min_by_key(|route| (route.metrics, &route.iface))?;
+    Some(&best.iface)
 }
 
 /// Parses the output of `ss -Hlntup`.
@@ -180,6 +174,9 @@ fn sockets(listing: &str) -> Vec<Socket> {
 
 #[cfg(test)]
 mod tests {
+    use procfs::FromRead;
+    use procfs::net::RouteEntries;
+
     use super::*;
 
     #[test]
@@ -202,10 +199,11 @@ tcp LISTEN 0 50 [::ffff:127.0.0.1]:8500 *:* users:(("java",pid=7,fd=3))"#;
 
     #[test]
     fn the_default_route_with_the_lowest_metric_counts() {
-        let routes = "Iface Destination Gateway Flags RefCnt Use Metric Mask MTU\n\
-            eth0 00000000 0100000A 0003 0 0 200 00000000 0\n\
-            tun0 00000000 00000000 0001 0 0 0 00000080 0\n\
-            eth1 00000000 0101000A 0003 0 0 100 00000000 0\n";
-        assert_eq!(default_interface(routes), Some("eth1"));
+        let routes = "Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT\n\
+            eth0 00000000 0100000A 0003 0 0 200 00000000 0 0 0\n\
+            tun0 00000000 00000000 0001 0 0 0 00000080 0 0 0\n\
+            eth1 00000000 0101000A 0003 0 0 100 00000000 0 0 0\n";
+        let routes = RouteEntries::from_read(routes.as_bytes()).unwrap();
+        assert_eq!(default_interface(&routes.0), Some("eth1"));
     }
 }

@@ -6,7 +6,7 @@ use swarmer_cli::client::connect::NODE_CONFIG;
 use swarmer_cli::failure::Failure;
 use swarmer_cli::hosts::changes;
 use swarmer_cli::hosts::protocol::{Apply, Setup};
-use swarmer_core::config::Site;
+use swarmer_core::config::SiteSettings;
 use swarmer_core::model::DNS_PORT;
 use swarmer_node::machine::package::is_machine_image;
 use swarmer_node::restore::{Machine, OnStep};
@@ -52,7 +52,7 @@ impl Preparation {
         })))
     }
 
-    pub(crate) fn apply_site(settings: &Site) -> Result<(), Failure> {
+    pub(crate) fn apply_site(settings: &SiteSettings) -> Result<(), Failure> {
         let _lock = record::lock(true)?;
         let config = files::lossy(NODE_CONFIG);
         with_runtime(|runtime| {

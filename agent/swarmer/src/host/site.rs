@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use swarmer_cli::client::connect::NODE_CONFIG;
 use swarmer_cli::failure::Failure;
 use swarmer_cli::hosts::facts::HostFirewall;
-use swarmer_core::config::{Config, Site};
+use swarmer_core::config::{Config, SiteSettings};
 use swarmer_core::model::Role;
 use swarmer_node::site::{BEFORE, FAILURE, WANTED};
 use swarmer_plan::daemon_json::mirrors::{INSECURE_REGISTRIES, MIRRORS, MirrorList};
@@ -50,7 +50,7 @@ impl State {
 }
 
 pub(super) fn is_set_up() -> bool {
-    [STATE, Site::PATH]
+    [STATE, SiteSettings::PATH]
         .iter()
         .any(|path| Path::new(path).exists())
 }
@@ -74,7 +74,10 @@ pub(super) fn problems(document: &str, runtime: &Runtime) -> Result<Vec<String>,
     let site = parse_without_files(document).map_err(Failure::Config)?;
     Ok(task::block_on(
         runtime,
-        Box::pin(swarmer_node::site::problems(&Site::default(), &site)),
+        Box::pin(swarmer_node::site::problems(
+            &SiteSettings::default(),
+            &site,
+        )),
     ))
 }
 
@@ -86,7 +89,7 @@ pub(super) fn set_up(
     record: &mut Record,
 ) -> Result<(), Failure> {
     let site = parse_without_files(document).map_err(Failure::Config)?;
-    let none = Site::default();
+    let none = SiteSettings::default();
     for problem in problems(document, runtime)? {
         report::warning(format!("In the site settings, {problem}."));
     }
@@ -103,23 +106,28 @@ pub(super) fn remove(record: &mut Record) -> Result<(), Failure> {
     [WANTED, FAILURE, BEFORE]
         .iter()
         .try_for_each(files::remove)?;
-    save_and_apply(&Site::default(), None).map(drop)
+    save_and_apply(&SiteSettings::default(), None).map(drop)
 }
 
 /// Whether Docker must restart to lose the settings.
 pub(super) fn concerns_docker() -> bool {
-    of_this_host().map_or(true, |site| site::restarts_docker(&site, &Site::default()))
+    of_this_host().map_or(true, |site| {
+        site::restarts_docker(&site, &SiteSettings::default())
+    })
 }
 
 pub(super) fn own_config() -> Option<Config> {
     Config::parse(NODE_CONFIG, &files::text(NODE_CONFIG).ok()??).ok()
 }
 
-pub(super) fn save_and_apply(site: &Site, config: Option<&Config>) -> Result<bool, Failure> {
+pub(super) fn save_and_apply(
+    site: &SiteSettings,
+    config: Option<&Config>,
+) -> Result<bool, Failure> {
     if site.is_empty() {
-        files::remove(Site::PATH)?;
+        files::remove(SiteSettings::PATH)?;
     } else {
-        files::write(Site::PATH, site.to_yaml().as_bytes(), 0o600)?;
+        files::write(SiteSettings::PATH, site.to_yaml().as_bytes(), 0o600)?;
     }
     let needs_restart = apply(site, config)?;
     if let Some(address) = site.floating_ip
@@ -142,9 +150,9 @@ pub(crate) fn prepare_floating_ip(address: Ipv4Addr) -> Result<(), Failure> {
 }
 
 /// Returns whether a running Docker Engine must restart to get the settings.
-fn apply(site: &Site, config: Option<&Config>) -> Result<bool, Failure> {
+fn apply(site: &SiteSettings, config: Option<&Config>) -> Result<bool, Failure> {
     // The user data or an administrator may have written the file with another mode.
-    set_mode(Site::PATH, 0o600);
+    set_mode(SiteSettings::PATH, 0o600);
     let mut state = State::load();
     let was_interrupted = state.is_unfinished;
     let mut reloads = BTreeSet::new();
@@ -208,7 +216,7 @@ fn inspect(config: Option<&Config>) -> SiteHost<'_> {
     }
 }
 
-fn reload(kind: Reload, site: &Site) -> Result<(), Failure> {
+fn reload(kind: Reload, site: &SiteSettings) -> Result<(), Failure> {
     match kind {
         // The package ca-certificates adds the certificates when it is installed.
         Reload::Certificates if program::find("update-ca-certificates").is_some() => {

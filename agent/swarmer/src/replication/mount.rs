@@ -19,6 +19,7 @@ const POLL: Duration = Duration::from_millis(20);
 const SPARED: [&str; 2] = ["swarmer", "dockerd"];
 
 /// The ID of the device's mount in the namespace of the process or thread with this directory.
+/// `procfs` refuses the whole table if one path is not UTF-8, which would hide a process that must be killed.
 fn mount_id(process: &Path, device: Drbd) -> std::io::Result<Option<String>> {
     let mounts = fs::read(process.join("mountinfo"))?;
     let number = device.number();

@@ -3,6 +3,7 @@
 use std::process::Stdio;
 use std::time::Duration;
 
+use swarmer_runtime::subprocess;
 use tokio::process::Command;
 
 /// The errors of this service are only shown, so they need no type of their own.
@@ -41,10 +42,8 @@ pub(super) async fn run_with_input(
     } else {
         TIMEOUT
     };
-    let output = tokio::time::timeout(limit, command.output()).await;
-    let output =
-        output.map_err(|_| format!("`{name}` did not end within {} s", limit.as_secs()))?;
-    let output = output.map_err(|error| format!("cannot run {program}: {error}"))?;
+    let output = subprocess::communicate(&mut command, b"", limit).await;
+    let output = output.map_err(|error| format!("cannot run `{name}`: {error}"))?;
     // This exit code of e2fsck means that it has repaired the file system.
     if !output.status.success() && (program, output.status.code()) != ("e2fsck", Some(1)) {
         let message = String::from_utf8_lossy(&output.stderr);

@@ -1,7 +1,7 @@
 //! Chooses and checks the site settings of a restore, on the host that reads the backup.
 
 use swarmer_cli::failure::Failure;
-use swarmer_core::config::Site;
+use swarmer_core::config::SiteSettings;
 use swarmer_node::restore::Download;
 use swarmer_node::{floating_ip, site};
 use swarmer_plan::restore::{SiteChoice, choose_site};
@@ -37,15 +37,15 @@ impl RestoredSite {
                 ),
                 format!(
                     "Remove `floating_ip` from {}, or rehearse on a blank host.",
-                    Site::PATH
+                    SiteSettings::PATH
                 ),
             )),
         }
     }
 
     /// The new hosts may be in another network, where a proxy that does not answer would cut them off.
-    async fn of_backup(mut settings: Site) -> Result<Self, Failure> {
-        let problems = Box::pin(site::problems(&Site::default(), &settings)).await;
+    async fn of_backup(mut settings: SiteSettings) -> Result<Self, Failure> {
+        let problems = Box::pin(site::problems(&SiteSettings::default(), &settings)).await;
         if !problems.is_empty() {
             return Err(Failure::new(
                 format!(

@@ -5,7 +5,6 @@ use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use swarmer_core::config::encode_like;
 use swarmer_plan::spec::pins::ServiceVolumes;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::stack_changes::name_in_file;
@@ -45,10 +44,9 @@ pub(crate) fn pinned_volumes(stack: &Stack) -> Vec<String> {
         .collect()
 }
 
-/// In the encoding that the file has.
+/// Saves the file as UTF-8, and keeps its mode.
 pub(crate) fn save(file: &Path, text: &str) -> io::Result<()> {
     let file = fs::canonicalize(file)?;
     let mode = fs::metadata(&file)?.permissions().mode();
-    let present = disk::bounded::read(&file, disk::bounded::DEFAULT_LIMIT)?;
-    disk::replace_user_file(&file, &encode_like(&present, text), mode)
+    disk::replace_user_file(&file, text.as_bytes(), mode)
 }

@@ -311,7 +311,9 @@ fn print(
         }));
     }
     let export = |name: &str, value: &str| {
-        output::line(&format!("export {name}='{}'", value.replace('\'', r"'\''")))
+        // Quoting fails only for a NUL, which no address, path or variable contains.
+        let value = shlex::try_quote(value).unwrap_or_default();
+        output::line(&format!("export {name}={value}"))
     };
     export("DOCKER_HOST", host)?;
     export("DOCKER_TLS_VERIFY", "1")?;

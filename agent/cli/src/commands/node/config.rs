@@ -10,7 +10,7 @@ use crate::commands::cluster::cloud_init;
 use crate::failure::Failure;
 use crate::terminal::output;
 use crate::{site_file, text_file};
-use swarmer_core::config::{Config, Servers, Site, schema, servers_schema, site_schema};
+use swarmer_core::config::{Config, Servers, SiteSettings, schema, servers_schema, site_schema};
 
 const CONFIG: &str = "/etc/swarmer/swarmer.yaml";
 const SERVERS: &str = "servers.yml";
@@ -47,7 +47,10 @@ pub(crate) fn run(command: &ConfigCommand, connect: &Connect<'_>) -> Result<(), 
         ConfigCommand::Schema { .. } => output::json(&schema()),
         ConfigCommand::Check {
             file, site: true, ..
-        } => check_site(file.as_deref().unwrap_or(Path::new(Site::PATH)), connect),
+        } => check_site(
+            file.as_deref().unwrap_or(Path::new(SiteSettings::PATH)),
+            connect,
+        ),
         ConfigCommand::Check { file, servers, .. } => {
             let default = if *servers { SERVERS } else { CONFIG };
             let file = file.as_deref().unwrap_or(Path::new(default));
@@ -65,7 +68,7 @@ fn check(file: &Path, connect: &Connect<'_>) -> Result<(), Failure> {
     let text = text_file::read_yaml(file)?;
     // An empty document, or one with only a mistyped key, is recognized by its name.
     let is_named = file.file_stem().is_some_and(|name| name == "site");
-    if is_named && Config::parse(&path, &text).is_err() || Site::is_document(&text) {
+    if is_named && Config::parse(&path, &text).is_err() || SiteSettings::is_document(&text) {
         return check_site(file, connect);
     }
     let config = Config::parse(&path, &text).map_err(Failure::Config)?;

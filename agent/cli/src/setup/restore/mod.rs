@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use swarmer_core::config::Site;
+use swarmer_core::config::SiteSettings;
 use swarmer_plan::offsite::normal_address;
 use swarmer_plan::restore::usable_site;
 
@@ -105,7 +105,7 @@ impl Arguments {
     }
 
     /// Empty without `--site`.
-    fn given_site(&self) -> Result<Site, Failure> {
+    fn given_site(&self) -> Result<SiteSettings, Failure> {
         Ok(usable_site(self.site.read()?, self.rehearse))
     }
 
@@ -175,7 +175,7 @@ impl Arguments {
 
 pub struct LocalOptions<'a> {
     /// Empty without `--site`.
-    pub site: Site,
+    pub site: SiteSettings,
     pub config: &'a Path,
     pub name: Option<&'a str>,
     pub dry_run: bool,

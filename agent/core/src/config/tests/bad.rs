@@ -237,35 +237,6 @@ fn each_mistake_has_its_own_message() {
 }
 
 #[test]
-fn characters_that_look_like_others_are_found() {
-    for (line, message) in [
-        (
-            "name:\u{a0}web",
-            ":7:6: not valid YAML: this is a special Unicode space: replace it with an ordinary space",
-        ),
-        (
-            "name: web\u{a0}",
-            ":7:10: not valid YAML: this is a special Unicode space: replace it with an ordinary space",
-        ),
-        (
-            "name: we\u{200b}b",
-            ":7:9: not valid YAML: there is an invisible character here: delete it",
-        ),
-        (
-            "name: “web”",
-            ":7:7: not valid YAML: this is a typographic quote: replace it with \" or '",
-        ),
-    ] {
-        let errors = errors(&base_with(&[line]));
-        assert_eq!(errors[0], format!("swarmer.yaml{message}"), "{errors:?}");
-        assert!(errors.len() > 1, "{errors:?}");
-    }
-    // On lines without an error, such characters are assumed to be intentional.
-    let text = base_with(&["meta: { note: “a\u{a0}b” }", "name: a.b"]);
-    assert_eq!(errors(&text).len(), 1);
-}
-
-#[test]
 fn missing_required_keys_are_named() {
     for key in ["stack", "dc", "role", "expect", "admin_network", "token"] {
         let errors = errors(&base_with(&[&format!("-{key}")]));
@@ -339,7 +310,7 @@ const SYNTAX: &[(&str, &str)] = &[
     ),
     (
         "join:\n  -\t- a\n",
-        ":2:4: not valid YAML: this line is indented with a tab: use spaces instead",
+        ":2:4: not valid YAML: a value cannot start with this character: put it in quotes, or replace a tab with spaces",
     ),
     (
         "stack: a: b\n",
@@ -366,12 +337,8 @@ const SYNTAX: &[(&str, &str)] = &[
         ":2:7: not valid YAML: a '[' or '{' is not closed, or a ',' is missing",
     ),
     (
-        "```yaml\nstack: a\n```\n",
-        ":1:1: not valid YAML: this line is a Markdown code fence: delete it",
-    ),
-    (
         "token: @abc\n",
-        ":1:8: not valid YAML: a value cannot start with this character: put it in quotes",
+        ":1:8: not valid YAML: a value cannot start with this character: put it in quotes, or replace a tab with spaces",
     ),
     (
         "token: *abc\n",

@@ -165,7 +165,7 @@ fn empty_sections_comments_and_aliases_are_valid() {
     let config = parse(&text).unwrap();
     assert_eq!(config.registry.storage, Storage::Filesystem("/data".into()));
     parse(&BASE.replace('\n', "\r\n")).unwrap();
-    parse(&format!("\u{feff}---\n{BASE}...\n")).unwrap();
+    parse(&format!("---\n{BASE}...\n")).unwrap();
 }
 
 #[test]

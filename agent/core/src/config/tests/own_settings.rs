@@ -130,11 +130,11 @@ fn the_site_settings_are_written_first_and_contain_the_certificates() {
   floating_ip: 10.1.0.50"#,
     );
     let file = &data["write_files"][0];
-    assert_eq!(file["path"], Site::PATH);
+    assert_eq!(file["path"], SiteSettings::PATH);
     assert_eq!(file["permissions"], "0600");
     assert_eq!(data["write_files"][1]["path"], "/etc/swarmer/swarmer.yaml");
     let text = file["content"].as_str().unwrap();
-    let site = Site::parse("site.yaml", text, &|entry| Ok(vec![entry.to_owned()])).unwrap();
+    let site = SiteSettings::parse("site.yaml", text, &|entry| Ok(vec![entry.to_owned()])).unwrap();
     assert_eq!(site.proxy.unwrap().password.unwrap().expose(), "<ü> #\n'");
     assert_eq!(site.ca_certificates, ["A\n", "B\n"]);
     assert_eq!(site.floating_ip, Some([10, 1, 0, 50].into()));

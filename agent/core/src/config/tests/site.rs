@@ -1,6 +1,6 @@
 //! `site.yaml`.
 
-use crate::config::Site;
+use crate::config::SiteSettings;
 
 fn load(entry: &str) -> Result<Vec<String>, String> {
     match entry {
@@ -10,8 +10,8 @@ fn load(entry: &str) -> Result<Vec<String>, String> {
     }
 }
 
-fn parse(text: &str) -> Result<Site, String> {
-    Site::parse("site.yaml", text, &load).map_err(|errors| errors.to_string())
+fn parse(text: &str) -> Result<SiteSettings, String> {
+    SiteSettings::parse("site.yaml", text, &load).map_err(|errors| errors.to_string())
 }
 
 #[test]
@@ -41,7 +41,11 @@ floating_ip: 192.168.1.50
     assert_eq!(site.registry_mirrors, ["https://[fd00::2]:5000"]);
     assert!(!format!("{site:?}").contains("p@ss"));
     assert_eq!(parse(&site.to_yaml()).unwrap(), site);
-    assert!(parse(&Site::default().to_yaml()).unwrap().is_empty());
+    assert!(
+        parse(&SiteSettings::default().to_yaml())
+            .unwrap()
+            .is_empty()
+    );
 }
 
 #[test]
@@ -94,7 +98,7 @@ fn errors_have_their_line_and_no_password() {
 
 #[test]
 fn a_site_document_is_told_from_a_node_s_configuration() {
-    assert!(Site::is_document("\u{feff}time_servers: [a]\r\n"));
-    assert!(!Site::is_document("stack: shop\nproxy: {}\n"));
-    assert!(!Site::is_document("dc: prod\n"));
+    assert!(SiteSettings::is_document("time_servers: [a]\r\n"));
+    assert!(!SiteSettings::is_document("stack: shop\nproxy: {}\n"));
+    assert!(!SiteSettings::is_document("dc: prod\n"));
 }

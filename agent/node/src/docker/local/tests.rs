@@ -104,3 +104,69 @@ async fn an_engine_gets_only_pings_until_it_has_answered_one() {
     let expected = ["/_ping", "/_ping", "/_ping", "/info", "/info", "/version"];
     assert_eq!(*paths.lock(), expected);
 }
+
+/// An engine that gives every request but a ping this response. Also returns the requests, with their logins.
+fn recording(
+    status: StatusCode,
+    body: &'static str,
+) -> (LocalEngine, Arc<Mutex<Vec<String>>>, tempfile::TempDir) {
+    let directory = tempfile::tempdir().unwrap();
+    let socket = directory.path().join("docker.sock");
+    let requests = Arc::new(Mutex::new(Vec::new()));
+    let seen = Arc::clone(&requests);
+    test_engine::serve_text(&socket, move |request| {
+        if request.uri().path() == "/_ping" {
+            return (StatusCode::OK, "OK".to_owned());
+        }
+        let mut line = format!("{} {}", request.method(), request.uri());
+        if let Some(login) = request.headers().get("X-Registry-Auth") {
+            line = format!("{line} as {}", login.to_str().unwrap());
+        }
+        seen.lock().push(line);
+        (status, body.to_owned())
+    });
+    (LocalEngine::new(&socket), requests, directory)
+}
+
+#[tokio::test]
+async fn a_pull_sends_the_login_unchanged_and_reports_a_late_error() {
+    let progress = "{\"status\":\"Pulling\"}\r\n{\"errorDetail\":{\"message\":\"disk full\"}}\r\n";
+    let (engine, requests, _directory) = recording(StatusCode::OK, progress);
+    let pull = engine.pull_image("r/a:1", "linux/arm64", Some("a-b_"), TIMEOUT);
+    assert_eq!(pull.await.unwrap_err().reason(), "disk full");
+    let expected = "POST /images/create?fromImage=r%2Fa%3A1&platform=linux%2Farm64 as a-b_";
+    assert_eq!(*requests.lock(), [expected]);
+}
+
+#[tokio::test]
+async fn a_missing_volume_counts_as_removed_and_its_name_is_escaped() {
+    let (engine, requests, _directory) = recording(StatusCode::NOT_FOUND, "{}");
+    engine.remove_volume("a?b").await.unwrap();
+    let expected = [
+        "DELETE /containers/swarmer-placeholder-a%3Fb",
+        "DELETE /volumes/a%3Fb",
+    ];
+    assert_eq!(*requests.lock(), expected);
+}
+
+#[tokio::test]
+async fn a_volume_without_labels_and_options_is_a_local_directory() {
+    let volume = r#"{"Name":"db","Driver":"local","Mountpoint":"/db","Labels":null,"Options":null,"Scope":"local"}"#;
+    let (engine, _, _directory) = recording(StatusCode::CREATED, volume);
+    assert_eq!(engine.local_volume("db").await.unwrap(), Some("/db".into()));
+}
+
+#[tokio::test]
+async fn a_container_with_an_unknown_state_hides_no_user_of_a_volume() {
+    let listed = r#"[{"Id":"a","State":"hibernating"},{"Id":"b","State":"running"}]"#;
+    let (engine, _, _directory) = recording(StatusCode::OK, listed);
+    assert_eq!(engine.users_of("db").await.unwrap().len(), 2);
+}
+
+#[tokio::test]
+async fn a_container_without_an_ipv4_address_is_not_on_the_bridge() {
+    let bridge = r#"{"Containers":{"a":{"IPv4Address":"172.18.0.3/16"},"b":{"IPv4Address":""}}}"#;
+    let (engine, _, _directory) = recording(StatusCode::OK, bridge);
+    let expected = [("a".to_owned(), IpAddr::from([172, 18, 0, 3]))];
+    assert_eq!(engine.on_bridge().await.unwrap(), BTreeMap::from(expected));
+}

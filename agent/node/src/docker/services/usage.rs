@@ -6,6 +6,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bollard::models::{ContainerCpuStats, ContainerStatsResponse};
+use bollard::query_parameters::StatsOptions;
+use futures_util::TryStreamExt as _;
 use futures_util::future::join_all;
 use rustls::ClientConfig;
 use serde_json::Value;
@@ -13,8 +16,7 @@ use swarmer_api::swarm::Usage;
 use swarmer_plan::spec::views::ListedContainerView;
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape_path};
 
-use crate::docker::specs::with_label;
-use crate::docker::{EngineError, LocalEngine};
+use crate::docker::{EngineError, Filter, LocalEngine};
 
 const SERVICE_ID: &str = "com.docker.swarm.service.id";
 const TASK_ID: &str = "com.docker.swarm.task.id";
@@ -34,19 +36,19 @@ pub struct UsageReader {
 impl UsageReader {
     /// The usage of a service's tasks on this node.
     pub async fn local(&self, service_id: &str) -> Result<UsageByTask, EngineError> {
-        let filters = with_label(SERVICE_ID, service_id);
-        let path = format!("/containers/json?filters={filters}");
-        let containers = self.engine.get_all("container ls", &path).await?;
+        let filter = Filter::label(&format!("{SERVICE_ID}={service_id}"));
+        let containers = self.engine.running_containers(filter).await?;
         let reads = containers.iter().map(|container| self.container(container));
         Ok(join_all(reads).await.into_iter().flatten().collect())
     }
 
     async fn container(&self, container: &Value) -> Option<(String, Usage)> {
         let task = ListedContainerView(container).find_label(TASK_ID)?;
-        let id = escape_path(ListedContainerView(container).id());
-        let path = format!("/containers/{id}/stats?stream=false");
-        let stats = tokio::time::timeout(CONTAINER_TIMEOUT, self.engine.get("stats", &path));
-        Some((task.to_owned(), usage(&stats.await.ok()?.ok()?)))
+        let read = self
+            .engine
+            .usage(ListedContainerView(container).id(), false);
+        let usage = tokio::time::timeout(CONTAINER_TIMEOUT, read).await.ok()??;
+        Some((task.to_owned(), usage))
     }
 
     /// The usage of a service's tasks on the node with this HTTPS address; `None` means this node. The
@@ -75,26 +77,42 @@ impl UsageReader {
     }
 }
 
-/// Computes what `docker stats` shows. A value that the kernel does not account for is `None`.
-pub(crate) fn usage(stats: &Value) -> Usage {
-    let memory = &stats["memory_stats"];
-    // The first name is that of cgroup v1, the second that of cgroup v2.
-    let cache = memory["stats"]["total_inactive_file"].as_u64();
-    let cache = cache.or_else(|| memory["stats"]["inactive_file"].as_u64());
-    let used = memory["usage"].as_u64();
-    Usage {
-        cpu_percent: cpu_percent(&stats["precpu_stats"], &stats["cpu_stats"]),
-        memory_bytes: used.map(|used| used.checked_sub(cache.unwrap_or(0)).unwrap_or(used)),
-        memory_limit_bytes: memory["limit"].as_u64(),
+impl LocalEngine {
+    /// With `one_shot`, Docker answers after one sample, so the CPU usage is unknown.
+    pub(crate) async fn usage(&self, container: &str, one_shot: bool) -> Option<Usage> {
+        let options = StatsOptions {
+            stream: false,
+            one_shot,
+        };
+        let stats = self.call("stats", self.timeout, async |docker| {
+            docker.stats(container, Some(options)).try_next().await
+        });
+        Box::pin(stats).await.ok()?.map(usage)
     }
 }
 
-fn cpu_percent(before: &Value, after: &Value) -> Option<f64> {
-    let increase = |at: &str| Some(after.pointer(at)?.as_f64()? - before.pointer(at)?.as_f64()?);
-    let container = increase("/cpu_usage/total_usage").filter(|time| *time >= 0.0)?;
-    let all_cores = increase("/system_cpu_usage").filter(|time| *time > 0.0)?;
-    let percent = container / all_cores * after["online_cpus"].as_f64()? * 100.0;
-    Some((percent * 10.0).round() / 10.0)
+/// Computes what `docker stats` shows. A value that the kernel does not account for is `None`.
+fn usage(stats: ContainerStatsResponse) -> Usage {
+    let memory = stats.memory_stats.unwrap_or_default();
+    let counters = memory.stats.unwrap_or_default();
+    // The first name is that of cgroup v1, the second that of cgroup v2.
+    let cache = counters.get("total_inactive_file");
+    let cache = *cache.or(counters.get("inactive_file")).unwrap_or(&0);
+    let without_cache = |used: u64| used.checked_sub(cache).unwrap_or(used);
+    let samples = stats.precpu_stats.zip(stats.cpu_stats);
+    Usage {
+        cpu_percent: samples.and_then(|(before, after)| cpu_percent(before, after)),
+        memory_bytes: memory.usage.map(without_cache),
+        memory_limit_bytes: memory.limit,
+    }
+}
+
+fn cpu_percent(before: ContainerCpuStats, after: ContainerCpuStats) -> Option<f64> {
+    let increase = |from: Option<u64>, to: Option<u64>| Some(to?.checked_sub(from?)? as f64);
+    let container = increase(before.cpu_usage?.total_usage, after.cpu_usage?.total_usage)?;
+    let all_cores = increase(before.system_cpu_usage, after.system_cpu_usage)?;
+    let percent = container / all_cores * f64::from(after.online_cpus?) * 100.0;
+    (all_cores > 0.0).then_some((percent * 10.0).round() / 10.0)
 }
 
 #[cfg(test)]
@@ -117,14 +135,17 @@ mod tests {
                 memory_bytes: Some(300),
                 memory_limit_bytes: Some(2000),
             };
-            assert_eq!(usage(&stats), expected);
+            assert_eq!(usage(serde_json::from_value(stats).unwrap()), expected);
         }
         // Without a first sample or a memory controller, the values are unknown instead of 0.
         let stats = json!({
             "precpu_stats": { "cpu_usage": { "total_usage": 0 } }, "cpu_stats": sample(1600, 8000),
             "memory_stats": {},
         });
-        assert_eq!(usage(&stats), Usage::default());
+        assert_eq!(
+            usage(serde_json::from_value(stats).unwrap()),
+            Usage::default()
+        );
     }
 
     #[tokio::test(start_paused = true)]

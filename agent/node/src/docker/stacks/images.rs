@@ -14,7 +14,6 @@ use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::spec::views::{InfoView, SpecView, spec_of};
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 use swarmer_plan::volumes::declared_volumes;
-use swarmer_runtime::http_client::escape_path;
 
 use super::super::error::EngineError;
 use super::super::local::LocalEngine;
@@ -111,8 +110,7 @@ impl LocalEngine {
     ) -> BTreeMap<String, Option<BTreeSet<String>>> {
         let mut answers = BTreeMap::new();
         for image in images {
-            let path = format!("/images/{}/json", escape_path(&image));
-            match self.get("image inspect", &path).await {
+            match self.image_json(&image).await {
                 Ok(found) => answers.insert(image, Some(declared_volumes(&found["Config"]))),
                 Err(EngineError::Api { status: 404, .. }) => answers.insert(image, None),
                 Err(error) => {

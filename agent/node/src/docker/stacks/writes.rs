@@ -35,7 +35,7 @@ const PORT_IS_FREE: Duration = Duration::from_secs(5);
 const NETWORK_IS_GONE: Duration = Duration::from_secs(40);
 const AFTER_GRACE: Duration = Duration::from_secs(10);
 /// An empty registry login: `{}` in base64.
-pub(in crate::docker) const NO_LOGIN: &str = "e30=";
+const NO_LOGIN: &str = "e30=";
 
 impl StackOptions {
     pub(crate) fn resume(&mut self, service: String, forced: u64) {
@@ -163,10 +163,9 @@ impl LocalEngine {
 
     /// Docker refuses if a container is attached. A node still lists a removed network while its containers stop.
     async fn remove_unused_network(&self, network: &Value) -> Result<(), EngineError> {
-        let path = format!("/networks/{}", escape_path(NetworkView(network).id()));
         let name = NetworkView(network).name();
-        match self.ask("network rm", Request::delete(&path)).await {
-            Ok(_) => tracing::info!(network = name, "removed a network to create it again"),
+        match self.remove_network(NetworkView(network).id()).await {
+            Ok(()) => tracing::info!(network = name, "removed a network to create it again"),
             Err(error) if error.is_not_found() || error.has_active_endpoints() => {
                 tracing::debug!(network = name, %error, "cannot remove a network");
             }

@@ -225,7 +225,7 @@ pub(crate) async fn check_connections(api: Api, request: Request) -> Outcome {
         });
     }
     let repository = async {
-        let data_dir = &api.parts().config.get()?.data_dir;
+        let data_dir = &api.parts().config()?.data_dir;
         let opened = Box::pin(offsite::check_access(&state, key, data_dir)).await;
         Some(FailedConnection {
             to: "the off-site repository".to_owned(),

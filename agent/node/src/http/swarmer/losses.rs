@@ -7,6 +7,6 @@ use crate::losses;
 
 pub(crate) async fn list(api: Api, request: Request) -> Outcome {
     api.parts().authority()?;
-    let found = losses::list(api.store(), api.parts().images.get()).await?;
+    let found = losses::list(api.store(), api.parts().images().ok()).await?;
     Ok(Reply::json(request.pretty(), &found))
 }

@@ -35,7 +35,7 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
     api.store().linearize().await?;
     let state = api.store().state();
     let (encryption, _) = ENCRYPTION.read_or_default(&state).map_err(unreadable)?;
-    let configured = api.parts().firewall.get();
+    let configured = api.parts().config().map(|config| &config.firewall);
     let firewall = configured.filter(|firewall| firewall.enabled);
     let swarm = tokio::time::timeout(ENGINE_TIMEOUT, Box::pin(swarm(&api))).await;
     let swarm = swarm.ok().flatten().unwrap_or_default();

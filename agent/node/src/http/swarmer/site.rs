@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use swarmer_api::responses::{SiteCheck, SiteStatus};
-use swarmer_core::config::Site;
+use swarmer_core::config::{SiteSettings, decode};
 use swarmer_core::model::Role;
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
 use swarmer_plan::site::{missing_in_engine, restarts_docker};
@@ -24,7 +24,7 @@ pub(crate) async fn status(_: Api, request: Request) -> Outcome {
     let answer = SiteStatus {
         is_changing,
         failure: std::fs::read_to_string(FAILURE).unwrap_or_default(),
-        document: settings.ok().as_ref().map(Site::to_yaml),
+        document: settings.ok().as_ref().map(SiteSettings::to_yaml),
         environment: site::saved_environment(),
     };
     Ok(Reply::json(request.pretty(), &answer))
@@ -38,8 +38,7 @@ pub(crate) async fn check(api: Api, request: Request) -> Outcome {
         .all(|present| restarts_docker(present, &wanted));
     let engine = api
         .parts()
-        .config
-        .get()
+        .config()
         .map(|config| LocalEngine::new(&config.docker.socket));
     let is_engine_outdated = match engine {
         Some(engine) => {
@@ -81,14 +80,14 @@ pub(crate) async fn release_floating_ip(api: Api, _: Request) -> Outcome {
 }
 
 pub(super) async fn release(api: &Api) -> Result<(), Problem> {
-    if let Some(config) = api.parts().config.get() {
+    if let Some(config) = api.parts().config() {
         let released = floating_ip::release(api.node().id, api.store(), &config.data_dir).await;
         released.map_err(|error| Problem::Failed(error.to_string()))?;
     }
     Ok(())
 }
 
-fn wanted(request: &Request) -> Result<Site, Problem> {
+fn wanted(request: &Request) -> Result<SiteSettings, Problem> {
     if is_machine_image() {
         return Err(Problem::bad(
             "this machine was created from a machine image, and takes its site settings from its user data",
@@ -99,6 +98,6 @@ fn wanted(request: &Request) -> Result<Site, Problem> {
             "the agent was not installed from Swarmer's package, so it cannot change the host",
         ));
     }
-    parse_without_files(&String::from_utf8_lossy(&request.body))
-        .map_err(|errors| Problem::Bad(errors.to_string()))
+    let text = decode(&request.body).map_err(|why| Problem::Bad(why.to_string()))?;
+    parse_without_files(&text).map_err(|errors| Problem::Bad(errors.to_string()))
 }

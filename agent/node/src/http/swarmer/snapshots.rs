@@ -53,8 +53,8 @@ async fn blocking<T: Send + 'static>(
 /// A gzipped tar of a manager's directory.
 pub(crate) async fn swarm_copy(api: Api) -> Outcome {
     let newest = swarm::newest_copy(&api.store().state());
-    let packed = match (api.parts().swarm_copies.get(), newest) {
-        (Some(stored), Some(newest)) => stored.read(&newest.digest),
+    let packed = match (api.parts().server(), newest) {
+        (Ok(server), Some(newest)) => server.swarm_copies.read(&newest.digest),
         _ => Ok(None),
     };
     let packed = packed.map_err(Problem::failed)?;

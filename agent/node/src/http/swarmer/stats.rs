@@ -151,7 +151,7 @@ async fn services_of(api: &Api, stack: &str) -> Result<BTreeSet<String>, Problem
 }
 
 fn collector(api: &Api) -> Result<&Collector, Problem> {
-    api.parts().stats.get().ok_or(Problem::Starting)
+    Ok(&api.parts().member.get().ok_or(Problem::Starting)?.stats)
 }
 
 fn range(request: &Request) -> Result<Range, Problem> {

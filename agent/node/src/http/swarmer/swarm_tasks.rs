@@ -66,7 +66,7 @@ pub(crate) async fn list_tasks(api: Api, request: Request) -> Outcome {
 
 /// Asks all reachable nodes that run one of the tasks, at the same time.
 async fn read_usage(api: &Api, service_id: &str, tasks: &[TaskOverview]) -> UsageByTask {
-    let Some(reader) = api.parts().usage.get() else {
+    let Some(reader) = api.parts().usage() else {
         return UsageByTask::new();
     };
     let has_container = |task: &&TaskOverview| TaskState::parse(&task.state).is_started();
@@ -86,7 +86,7 @@ async fn read_usage(api: &Api, service_id: &str, tasks: &[TaskOverview]) -> Usag
 /// Answers a server's [`read_usage`].
 pub(crate) async fn local_usage(api: Api, request: Request) -> Outcome {
     let service_id = request.argument("Missing service ID")?;
-    let reader = api.parts().usage.get().ok_or_else(|| {
+    let reader = api.parts().usage().ok_or_else(|| {
         Problem::bad("this node has no Docker Engine, or has not joined a cluster yet")
     })?;
     let usage = reader.local(service_id).await?;

@@ -101,7 +101,7 @@ pub(crate) async fn last_lines(api: Api, request: Request) -> Outcome {
 
 /// This host's part of the archive of `swarmer support`.
 pub(crate) async fn support(api: Api, request: Request) -> Outcome {
-    let config = api.parts().config.get().ok_or(Problem::Starting)?;
+    let config = api.parts().config().ok_or(Problem::Starting)?;
     let report = Box::pin(HostReport::collect(Ok(config))).await;
     Ok(Reply::json(request.pretty(), &report))
 }

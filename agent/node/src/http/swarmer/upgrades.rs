@@ -60,9 +60,9 @@ impl From<PackageError> for Problem {
 }
 
 pub(crate) async fn package(api: Api, request: Request) -> Outcome {
-    let last = match api.parts().package.get() {
-        Some(package) => package.last().map_err(PackageError::from)?,
-        None => None,
+    let last = match api.parts().package() {
+        Ok(package) => package.last().map_err(PackageError::from)?,
+        Err(_) => None,
     };
     let state = api.store().state();
     let members = state.members().map(|member| &**member);

@@ -53,7 +53,7 @@ pub(crate) async fn set(api: Api, request: Request) -> Outcome {
     api.parts().authority()?;
     let new: NewZone = request.json("invalid zone")?;
     api.store().linearize().await?;
-    let dns = api.parts().public_dns.get().ok_or(Problem::Starting)?;
+    let dns = &api.parts().server()?.public_dns;
     let (earlier, _) = ZONE.read(&api.store().state())?;
     let has_served = earlier
         .as_ref()

@@ -361,7 +361,7 @@ async fn a_server_that_is_starting_says_to_try_again_and_a_worker_whom_to_ask() 
     for (role, status) in [(Role::Server, 503), (Role::Worker, 400)] {
         let node = LocalNode::of(&member(NODE, "n1", role));
         let stop = MachineStop::new(&node, &Store::new(role == Role::Server));
-        let parts = Parts::new(role, stop, None, Err("no engine"));
+        let parts = Parts::new(role, None, stop, None, Err("no engine"));
         for problem in [parts.authority().err(), parts.deploys().err()] {
             assert_eq!(problem.unwrap().reply().status, status, "{role:?}");
         }

@@ -321,7 +321,7 @@ fn agent_of(id: NodeId, name: &str, role: Role, replica: bool) -> TestAgent {
     let socket = directory.path().join("docker.sock");
     let engine = replica.then(|| Arc::new(LocalEngine::new(&socket)));
     let engine = engine.ok_or("only a Swarm manager can handle this request; send it to a server");
-    let parts = Parts::new(role, MachineStop::new(&node, &store), None, engine);
+    let parts = Parts::new(role, None, MachineStop::new(&node, &store), None, engine);
     if replica {
         let voters = Arc::new(|| [NODE].into());
         let own = Arc::clone(&node);

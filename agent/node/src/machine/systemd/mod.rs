@@ -14,6 +14,7 @@ use futures_util::future::BoxFuture;
 use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::store::Store;
 use swarmer_runtime::notify::NotifySocket;
+use swarmer_runtime::subprocess;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, Tasks};
 use tokio::process::Command;
 use tokio::sync::watch;
@@ -74,12 +75,9 @@ impl Manager {
 /// Whether this machine is shutting down, as opposed to the agent alone.
 pub(crate) async fn machine_is_stopping() -> bool {
     let mut ask = Command::new("systemctl");
-    let answer = ask.arg("is-system-running").kill_on_drop(true).output();
-    match tokio::time::timeout(ASK_TIMEOUT, answer).await {
-        Ok(Ok(answer)) => answer.stdout.trim_ascii() == b"stopping",
-        // Without systemd, or if it hangs, it is taken for a restart of the agent.
-        Ok(Err(_)) | Err(_) => false,
-    }
+    let answer = subprocess::output(ask.arg("is-system-running"), ASK_TIMEOUT).await;
+    // Without systemd, or if it hangs, it is taken for a restart of the agent.
+    answer.is_ok_and(|answer| answer.stdout.trim_ascii() == b"stopping")
 }
 
 /// Reports that the agent is ready, and from then on its status, until it stops.

@@ -167,7 +167,7 @@ async fn an_http_check_maps_the_status_and_follows_redirects() {
     let fine = "HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\nfine";
     let broken = "HTTP/1.1 500 Internal Server Error\r\ncontent-length: 0\r\n\r\n";
     let address = server(vec![busy, moved, fine, broken]).await;
-    let url = format!("http://user:secret@{address}/old");
+    let url = format!("http://user:sec/ret@{address}/old");
     let local = local();
     let shutdown = Shutdown::new();
     let spec = often(Probe::Http(HttpProbe {

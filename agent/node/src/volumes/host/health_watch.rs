@@ -4,15 +4,14 @@
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
+use jiff::Timestamp;
 use parking_lot::Mutex;
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::views::ContainerView;
 use swarmer_plan::volumes::{AfterPause, after_pause};
 use swarmer_runtime::task::{Next, Round, clock};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 use tokio::sync::Notify;
 
 use crate::docker::{EngineError, LocalEngine};
@@ -45,10 +44,9 @@ impl HealthWatch {
     /// Returns whether the container has to be checked again.
     async fn check(&self, id: &str) -> Result<bool, EngineError> {
         let container = self.engine.inspect_container(id).await?;
-        let started = OffsetDateTime::parse(string(&container["State"]["StartedAt"]), &Rfc3339);
-        let uptime = started
-            .ok()
-            .and_then(|started| clock::wall().duration_since(started.into()).ok());
+        let started = string(&container["State"]["StartedAt"]).parse::<Timestamp>();
+        let started = started.and_then(SystemTime::try_from).ok();
+        let uptime = started.and_then(|started| clock::wall().duration_since(started).ok());
         let decision = after_pause(&container, uptime.unwrap_or_default());
         if decision == AfterPause::Stop {
             tracing::warn!(

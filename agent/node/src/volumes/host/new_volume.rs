@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use swarmer_copier::Mirror;
 use swarmer_plan::spec::views::VolumeView;
 
@@ -51,9 +51,13 @@ impl Host {
     /// Creates the volume with the content of the mirror, and returns its directory.
     pub(super) async fn create_new(&self, new: &NewVolume, mirror: Mirror) -> Result<PathBuf> {
         let data = blocking(|| Ok(mirror.into_data()?)).await?;
-        let labels = json!({ ORIGIN: new.origin, REQUEST: new.request });
+        let labels = [
+            (ORIGIN.to_owned(), new.origin.clone()),
+            (REQUEST.to_owned(), new.request.clone()),
+        ];
         // Docker leaves a volume unchanged that somebody else has created meanwhile, and the check then fails.
-        let target = directory(&self.engine.create_volume(&new.name, &labels).await?);
+        let volume = self.engine.create_volume(&new.name, labels.into()).await?;
+        let target = PathBuf::from(volume.mountpoint);
         if let Some(filled) = self.check_new(new).await? {
             return Ok(filled);
         }

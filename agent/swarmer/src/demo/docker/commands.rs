@@ -1,12 +1,13 @@
 //! Short-lived commands. They die with this process, so that an interrupted start leaves none behind.
 
 use std::ffi::OsStr;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use crate::demo::error::DemoError;
 use swarmer_launcher::mortal;
 use swarmer_launcher::namespaces::{self, PATH};
+use swarmer_runtime::subprocess;
 
 /// The time limit for one command. A deploy on a busy machine takes longest.
 const TIMEOUT: Duration = Duration::from_secs(180);
@@ -33,17 +34,8 @@ pub(super) async fn run(purpose: &str, command: Command) -> Result<String, DemoE
         purpose: purpose.to_owned(),
         output,
     };
-    let mut command = tokio::process::Command::from(command);
-    command.stdin(Stdio::null()).kill_on_drop(true);
-    let output = tokio::time::timeout(TIMEOUT, command.output())
-        .await
-        .map_err(|_| {
-            failed(format!(
-                "the command has not ended after {} s",
-                TIMEOUT.as_secs()
-            ))
-        })?
-        .map_err(|error| failed(error.to_string()))?;
+    let output = subprocess::output(&mut command.into(), TIMEOUT).await;
+    let output = output.map_err(|error| failed(error.to_string()))?;
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();
     if output.status.success() {
         Ok(printed)

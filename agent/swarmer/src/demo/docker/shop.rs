@@ -15,7 +15,7 @@ use swarmer_runtime::task::clock;
 use super::record::{Demo, Node};
 use super::{commands, node, tree};
 use crate::demo::error::DemoError;
-use crate::demo::{directory, files};
+use crate::demo::{directory, files, programs};
 
 /// The directories of the Compose project and of the operator's credentials, in the demo's directory.
 pub(super) const PROJECT: &str = "shop";
@@ -90,8 +90,8 @@ pub(super) async fn deploy(demo: &Demo) -> Result<String, DemoError> {
 /// Requests the shop from each server every few seconds, until the demo stops.
 async fn start_visitors(demo: &Demo) -> Result<(), DemoError> {
     let visit = |server| {
-        let quote = |word: &String| format!("'{}'", word.replace('\'', r"'\''"));
-        let arguments = Vec::from_iter(curl_arguments(demo, server).iter().map(quote)).join(" ");
+        let words = curl_arguments(demo, server).map(|word| programs::quoted(&word));
+        let arguments = words.join(" ");
         format!("curl -s -o /dev/null --max-time 5 {arguments}; sleep $(shuf -i 1-3 -n 1)\n")
     };
     let visits: String = demo.servers().map(visit).collect();

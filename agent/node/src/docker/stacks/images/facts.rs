@@ -1,7 +1,6 @@
 //! Reads the `VOLUME` paths and exposed ports of an image, which `swarmer up` needs before the first deploy.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use serde_json::{Value, json};
 use swarmer_plan::deploys::project::ImageAnswer;
@@ -9,13 +8,13 @@ use swarmer_plan::spec::choices::{HealthTiming, ImageFacts, is_shell_command};
 use swarmer_plan::spec::json::{items, string};
 use swarmer_plan::spec::views::SpecView;
 use swarmer_plan::volumes::declared_volumes;
-use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};
+use swarmer_runtime::http_client::escape_path;
 
 use crate::docker::error::EngineError;
+use crate::docker::image_copies::TRANSFER_TIMEOUT;
 use crate::docker::local::LocalEngine;
 use crate::docker::specs::registry_of;
 
-const PULL_TIMEOUT: Duration = Duration::from_mins(30);
 /// A `RUN` instruction, and the commands of the usual base images.
 const SHELL_STEPS: [&str; 5] = [
     "/bin/sh -c ",
@@ -51,12 +50,10 @@ pub fn of_config(config: &Value, history: &Value) -> ImageFacts {
 impl LocalEngine {
     /// Returns `None` if this engine lacks the image.
     pub async fn image_facts(&self, image: &str) -> Option<ImageFacts> {
-        let [config, history] =
-            ["json", "history"].map(|part| format!("/images/{}/{part}", escape_path(image)));
         let log = |error: &EngineError| tracing::debug!(image, %error, "cannot inspect an image");
-        let found = self.get("image inspect", &config).await;
-        let found = found.inspect_err(log).ok()?;
-        let history = self.get("image history", &history).await.inspect_err(log);
+        let found = self.image_json(image).await.inspect_err(log).ok()?;
+        let path = format!("/images/{}/history", escape_path(image));
+        let history = self.get("image history", &path).await.inspect_err(log);
         Some(of_config(&found["Config"], &history.unwrap_or_default()))
     }
 
@@ -100,25 +97,13 @@ impl LocalEngine {
         if let Some(facts) = self.image_facts(image).await {
             return Ok(facts);
         }
-        let path = format!("/images/create?fromImage={}", escape(image));
-        let request = Request {
-            login,
-            ..Request::new("POST", &path, bytes::Bytes::new())
-        };
-        let client = AgentClient::new(Target::Socket(self.socket.clone()));
-        let answer = client.with_timeout(PULL_TIMEOUT).send(request).await;
-        let answer =
-            answer.map_err(|cause| EngineError::of_client("pull", &self.socket, cause).reason())?;
+        let pulled = self.pull_image(image, "", login, TRANSFER_TIMEOUT).await;
         self.additions.record_pull(image);
-        // Docker reports an error during the download in the last line of a successful response.
         if let Some(facts) = self.image_facts(image).await {
             return Ok(facts);
         }
-        let text = answer.text();
-        let last: Value =
-            serde_json::from_str(text.lines().last().unwrap_or_default()).unwrap_or_default();
-        let reason = last["error"].as_str().or_else(|| last["message"].as_str());
-        let reason = reason.unwrap_or("Docker did not pull the image");
+        let reason = pulled.err().map(EngineError::reason);
+        let reason = reason.as_deref().unwrap_or("Docker did not pull the image");
         Err(Box::pin(self.with_registry_advice(image, reason)).await)
     }
 }

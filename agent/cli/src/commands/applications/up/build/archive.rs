@@ -6,11 +6,12 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read, Seek as _, SeekFrom};
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde::Deserialize;
+use swarmer_core::paths;
 use swarmer_plan::registry::Digest;
 
 use super::context::sha256;
@@ -125,15 +126,7 @@ fn blob(media_type: &'static str, mut content: impl Read, compress: bool) -> io:
 }
 
 fn normalized(path: &Path) -> PathBuf {
-    let mut result = PathBuf::new();
-    for part in path.components() {
-        match part {
-            Component::Normal(name) => result.push(name),
-            Component::ParentDir => drop(result.pop()),
-            _ => {}
-        }
-    }
-    result
+    paths::normalized(&path.to_string_lossy()).into()
 }
 
 #[cfg(test)]

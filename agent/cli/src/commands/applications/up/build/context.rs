@@ -16,10 +16,11 @@ use swarmer_compose::builds::dockerignore::{self, Dockerignore};
 use swarmer_compose::builds::identity::{is_remote, settings};
 use swarmer_core::model::size;
 use swarmer_plan::registry::{Algorithm, BUILD_TAG_LENGTH, Digest};
-use swarmer_runtime::disk::bounded;
 
 use super::listings::{Entry, Listings};
 use crate::failure::Failure;
+use swarmer_core::config::decode_lossy;
+use swarmer_runtime::disk::bounded;
 
 /// Every `swarmer up` reads the whole context, so a larger one is refused before any file is opened.
 const MAX_FILES: usize = 200_000;
@@ -221,15 +222,16 @@ fn parse(patterns: &str, path: &Path) -> Result<Dockerignore, Failure> {
 }
 
 fn read_text(path: &Path) -> Result<Option<String>, Failure> {
-    let bytes = fs::metadata(path).and_then(|found| {
+    let text = fs::metadata(path).and_then(|found| {
         if !found.is_file() {
             Err(io::Error::other("it is not a regular file"))
         } else {
-            bounded::read(path, MAX_TEXT)
+            // Docker allows any bytes in comments.
+            bounded::read(path, MAX_TEXT).map(|bytes| decode_lossy(&bytes))
         }
     });
-    match bytes {
-        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
+    match text {
+        Ok(text) => Ok(Some(text)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(Failure::file("read", path.display(), error)),
     }

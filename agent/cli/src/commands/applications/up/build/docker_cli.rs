@@ -15,7 +15,7 @@ use futures_util::stream::FuturesUnordered;
 use swarmer_api::responses::SiteStatus;
 use swarmer_compose::Build;
 use swarmer_compose::builds::identity::is_remote;
-use swarmer_core::config::Site;
+use swarmer_core::config::SiteSettings;
 use swarmer_core::model::size;
 use swarmer_plan::build_memory::reports_killed_step;
 use swarmer_plan::outbound::engine_has_proxy;
@@ -286,7 +286,8 @@ fn build_command(build: &Build, context: &Context, directory: &Path) -> io::Resu
 fn use_site(command: &mut Command, build: &Build, site: &SiteStatus) {
     // For `FROM`, the node then fetches the registry's token with its own proxy and CA, and not this machine.
     let settings = site.document.as_deref().map(parse_without_files);
-    if matches!(settings, Some(Ok(settings)) if restarts_docker(&Site::default(), &settings)) {
+    if matches!(settings, Some(Ok(settings)) if restarts_docker(&SiteSettings::default(), &settings))
+    {
         command.env("BUILDKIT_NO_CLIENT_TOKEN", "1");
     }
     for (name, value) in &site.environment {
