@@ -43,7 +43,7 @@ impl Round for Failures {
 
     async fn wake(&mut self) {
         self.changes.changed().await;
-        // Each look goes through all checks.
+        // A burst of changes needs only one look.
         tokio::time::sleep(PAUSE).await;
     }
 

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use imbl::OrdMap;
-use serde::{Deserialize, Serialize};
+use imbl::{OrdMap, OrdSet};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::lookup::Lookup;
-use crate::model::{CheckRow, NodeRow, ServiceRow};
+use crate::model::{CheckRow, CheckStatus, NodeRow, ServiceRow};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Host {
@@ -17,6 +17,23 @@ pub(super) struct Host {
     pub(super) checks: OrdMap<Arc<str>, Arc<CheckRow>>,
     /// From a service's id to its checks; the node's own are under the empty id.
     pub(super) attached: Lookup<Arc<str>>,
+    /// The ids of the critical checks. They are not stored, so [`decode_hosts`] finds them again.
+    #[serde(skip)]
+    pub(super) critical: OrdSet<Arc<str>>,
+}
+
+pub(super) fn decode_hosts<'de, D: Deserializer<'de>>(
+    input: D,
+) -> Result<OrdMap<Arc<str>, Arc<Host>>, D::Error> {
+    let hosts = OrdMap::<Arc<str>, Arc<Host>>::deserialize(input)?;
+    let hosts = hosts.into_iter().map(|(key, host)| {
+        let mut host = Arc::unwrap_or_clone(host);
+        let checks = host.checks.iter();
+        let critical = checks.filter(|(_, check)| check.status == CheckStatus::Critical);
+        host.critical = critical.map(|(id, _)| Arc::clone(id)).collect();
+        (key, Arc::new(host))
+    });
+    Ok(hosts.collect())
 }
 
 impl Host {
@@ -27,6 +44,7 @@ impl Host {
             services: OrdMap::new(),
             checks: OrdMap::new(),
             attached: Lookup::default(),
+            critical: OrdSet::new(),
         }
     }
 

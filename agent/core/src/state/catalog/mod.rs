@@ -20,7 +20,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::normalize::{lowercase, normalize_address};
-use crate::model::{Amount, CheckRow, CheckStatus, NodeId, NodeRow, ServiceRow};
+use crate::model::{Amount, CheckRow, NodeId, NodeRow, ServiceRow};
 pub use follow::CatalogRow;
 use host::Host;
 pub use indexes::Counters;
@@ -29,6 +29,7 @@ use tables::Service;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Catalog {
+    #[serde(deserialize_with = "host::decode_hosts")]
     hosts: OrdMap<Arc<str>, Arc<Host>>,
     services: OrdMap<Arc<str>, Service>,
     by_id: OrdMap<NodeId, Arc<str>>,
@@ -152,8 +153,7 @@ impl Catalog {
     pub fn services_with_critical_checks(&self) -> impl Iterator<Item = &str> {
         let mut keys = BTreeSet::new();
         for host in self.hosts.values() {
-            let checks = host.checks.values();
-            for check in checks.filter(|check| check.status == CheckStatus::Critical) {
+            for check in host.critical.iter().filter_map(|id| host.checks.get(id)) {
                 if check.service_id.is_empty() {
                     keys.extend(host.services.values().map(|row| lowercase(&row.name)));
                 } else {

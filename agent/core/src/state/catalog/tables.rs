@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Catalog;
 use super::host::Host;
-use crate::model::{Amount, CheckRow, NodeId, NodeRow, ServiceRow};
+use crate::model::{Amount, CheckRow, CheckStatus, NodeId, NodeRow, ServiceRow};
 use crate::state::limits::{of_check, of_node, of_service};
 use crate::state::normalize::{lowercase, normalize_address};
 
@@ -110,6 +110,11 @@ impl Catalog {
         let host = Arc::make_mut(host);
         let service = lowercase(&row.service_id).into_owned();
         self.stored = self.stored.plus(of_check(&row));
+        if row.status == CheckStatus::Critical {
+            host.critical.insert(Arc::clone(&id));
+        } else {
+            host.critical.remove(&id);
+        }
         if let Some(before) = host.checks.insert(Arc::clone(&id), row) {
             self.stored = self.stored.minus(of_check(&before));
             host.attached.remove(&lowercase(&before.service_id), &id);
@@ -121,6 +126,7 @@ impl Catalog {
         let host = Arc::make_mut(self.hosts.get_mut(node)?);
         let (id, row) = host.checks.remove_with_key(id)?;
         host.attached.remove(&lowercase(&row.service_id), &id);
+        host.critical.remove(&id);
         self.stored = self.stored.minus(of_check(&row));
         Some(row)
     }

@@ -1,8 +1,9 @@
 //! States that another node has sent.
 
 use super::super::test_harness::{
-    TestState, acquire, create, delete, node, put, register, service, session,
+    TestState, acquire, check, create, delete, node, put, register, service, session,
 };
+use crate::model::CheckStatus;
 use crate::state::State;
 
 /// 2^40, as postcard writes it.
@@ -18,7 +19,7 @@ fn a_wrong_length_is_an_error_and_takes_no_memory() {
     test.does(register(
         node("ext", "192.0.2.1"),
         vec![service("web", "web", &["v1"])],
-        Vec::new(),
+        vec![check("up", "web", CheckStatus::Critical)],
     ));
     let good = postcard::to_stdvec(&test.state).unwrap();
     assert!(State::decode(&good).unwrap() == test.state);
