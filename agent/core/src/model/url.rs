@@ -24,10 +24,19 @@ pub fn split_login(url: &str) -> (String, Option<&str>) {
     (format!("{scheme}://{address}"), login)
 }
 
-/// The URL without the user and password that may be in it.
+/// The URL for messages, without its user and password. The rest of a password such as `12/ab` or `a@b/c` looks like
+/// a path, so such a URL is hidden up to the path's last `@`.
 #[must_use]
 pub fn without_password(url: &str) -> String {
-    split_login(url).0
+    let (url, login) = split_login(url);
+    let hidden = url.split_once("://").and_then(|(scheme, rest)| {
+        let (address, path) = rest.split('?').next()?.split_once('/')?;
+        let at = path.rfind('@').filter(|at| *at > 0)?;
+        let shown = &rest[address.len() + 1 + at..];
+        let is_ambiguous = login.is_some() || address.contains(':');
+        is_ambiguous.then(|| format!("{scheme}://(hidden){shown}"))
+    });
+    hidden.unwrap_or(url)
 }
 
 /// The error repeats no part of the URL.
@@ -65,7 +74,9 @@ mod tests {
             ("http://user:pa/ss@host/", "http://host/", "http://user:pa%2Fss@host/"),
             ("http://user:/p?a#s@host", "http://host", "http://user:%2Fp%3Fa%23s@host/"),
             ("http://me@a.test:p/%40@host/?to=b@c", "http://host/?to=b@c", "http://me%40a.test:p%2F%40@host/?to=b@c"),
-            ("https://u:p@[::1]:81/a@b", "https://[::1]:81/a@b", "https://u:p@[::1]:81/a@b"),
+            ("https://u:p@[::1]:81/a@b", "https://(hidden)@b", "https://u:p@[::1]:81/a@b"),
+            ("http://u:12/ab@host/x?y", "http://(hidden)@host/x?y", "http://u:12/ab@host/x?y"),
+            ("http://u:a@b/c@host/", "http://(hidden)@host/", "http://u:a@b/c@host/"),
             ("http://token@host/", "http://host/", "http://token@host/"),
             ("http://host:8080/@me", "http://host:8080/@me", "http://host:8080/@me"),
             ("http://host/a:b@c", "http://host/a:b@c", "http://host/a:b@c"),

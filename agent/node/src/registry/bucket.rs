@@ -23,6 +23,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use swarmer_core::config::{S3, Secret, SecretError, SecretSource};
 use swarmer_core::model::ClusterId;
+use swarmer_core::model::url::split_login;
 use swarmer_plan::outbound::advised;
 use swarmer_plan::registry::{Digest, OldFile, Repository, blob_path};
 use swarmer_runtime::http_client::{Cause, HttpClient, Proxies};
@@ -212,7 +213,8 @@ fn address(s3: &S3) -> (String, bool) {
             (false, Some(false)) => "http://",
             (false, Some(true) | None) => "https://",
         };
-        return (format!("{scheme}{endpoint}"), true);
+        // S3 has no use for a login, and errors would show it.
+        return (split_login(&format!("{scheme}{endpoint}")).0, true);
     }
     let bucket = &s3.bucket;
     let region = &s3.region;
@@ -355,7 +357,7 @@ mod tests {
                 true,
             ),
             (
-                "bucket: shop, region: x, regionendpoint: \"http://s3.lan\"",
+                "bucket: shop, region: x, regionendpoint: \"http://u:secret@s3.lan\"",
                 "http://s3.lan",
                 true,
             ),

@@ -9,7 +9,7 @@ use percent_encoding::percent_decode_str;
 use regex::{Captures, Regex};
 use serde_json::Value;
 use swarmer_core::model::CheckDefinition;
-use swarmer_core::model::url::split_login;
+use swarmer_core::model::url::{split_login, without_password};
 
 use super::credentials::{begins_with_port, is_credential, query, url_password};
 use super::json::{container_spec, entries, string};
@@ -202,9 +202,12 @@ impl Secrets {
         let is_secret = |(name, value): (&str, &str)| {
             value.len() >= SHORTEST_SECRET || is_credential(name, value)
         };
+        let shown = without_password(url);
         let url = &match split_login(url) {
-            (_, Some(login)) => url.replacen(&format!("{login}@"), &format!("{HIDDEN}@"), 1),
-            (url, None) => url,
+            (address, Some(_)) if address == shown => {
+                shown.replacen("://", &format!("://{HIDDEN}@"), 1)
+            }
+            _ => shown,
         };
         match url.split_once('?') {
             Some((path, _)) if query(url).any(is_secret) => format!("{}?{HIDDEN}", self.mask(path)),

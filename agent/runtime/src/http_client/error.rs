@@ -60,6 +60,10 @@ impl Cause {
             Some("proxy authorization required") => {
                 return Self::Proxy("responds with 407 Proxy Authentication Required".to_owned());
             }
+            Some("unsuccessful") => {
+                let why = "denies access to this host or cannot reach it; its log has the reason";
+                return Self::Proxy(why.to_owned());
+            }
             Some(why) => return Self::Proxy(format!("does not connect to this host ({why})")),
             None => {}
         }
