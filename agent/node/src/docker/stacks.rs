@@ -11,7 +11,7 @@ mod writes;
 use std::collections::{BTreeMap, BTreeSet};
 
 use files::{FileKind, PlacedFile};
-use futures_util::future::try_join_all;
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 pub use options::{DeployContext, MayContinue, RollbackOptions, StackOptions};
 use problems::{ports, problems};
 use serde_json::{Value, json};
@@ -43,6 +43,9 @@ use super::error::EngineError;
 use super::failover::as_asked;
 use super::lists::Filter;
 use super::local::LocalEngine;
+
+/// For how many services a plan asks the engine at once. Hundreds would overflow the queue of its socket.
+const AT_ONCE: usize = 32;
 
 pub(super) const NETWORKS: &str = "/networks?filters=%7B%22scope%22%3A%5B%22swarm%22%5D%7D";
 
@@ -354,7 +357,8 @@ impl LocalEngine {
             }
             Some(async move { Ok((service, self.refusal(present, &spec, later).await?)) })
         });
-        let asked: Vec<(&ServiceChanges, Option<String>)> = try_join_all(asked).await?;
+        let asked = stream::iter(Vec::from_iter(asked)).buffered(AT_ONCE);
+        let asked: Vec<(&ServiceChanges, Option<String>)> = asked.try_collect().await?;
         let refused = asked.into_iter().filter_map(|(changes, why)| {
             let what = format!("Docker rejects service {}: {}", changes.name, why?);
             Some(StackProblem {

@@ -5,7 +5,7 @@ pub mod missing;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::future::join_all;
+use futures_util::stream::{self, StreamExt as _};
 use serde_json::Value;
 use swarmer_plan::deploys::project::{Command, is_in_cluster_registry};
 use swarmer_plan::outbound::Obstacle;
@@ -58,7 +58,8 @@ impl LocalEngine {
             let failure = self.resolve(spec, present, options.login(spec)).await;
             (name, spec, failure)
         });
-        let pinned = join_all(pinned).await;
+        let pinned = stream::iter(Vec::from_iter(pinned)).buffered(super::AT_ONCE);
+        let pinned: Vec<_> = pinned.collect().await;
         for (name, spec, failure) in pinned {
             let host = registry_of(SpecView(spec).label(IMAGE_LABEL));
             if options.logins.contains_key(host) {
