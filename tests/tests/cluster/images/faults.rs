@@ -175,6 +175,10 @@ fn pushes_go_on_while_a_server_is_frozen_or_its_disk_is_full() -> Result<()> {
     disk.set_capacity(Some(disk.used() + 100_000));
     go_on("the disk of s1 is full")?;
     disk.set_capacity(None);
+    // The server has stopped if its Raft log had to grow meanwhile.
+    if !cluster.node("s1").is_running() {
+        cluster.node("s1").start()?;
+    }
     wait_healthy(&cluster)?;
     client.check(&images, cluster.servers())
 }
