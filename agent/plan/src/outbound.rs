@@ -4,6 +4,7 @@
 use std::net::IpAddr;
 
 use serde_json::Value;
+use swarmer_core::model::url::split_port;
 use swarmer_core::model::{REGISTRY_SERVICE, is_public};
 
 use crate::spec::views::InfoView;
@@ -75,16 +76,9 @@ pub fn advised(error: &str, advice: Option<&str>) -> String {
     }
 }
 
-/// Splits `HOST`, `HOST:PORT` or `[ADDRESS]:PORT`. The port may be empty.
-fn host_and_port(server: &str) -> (&str, &str) {
-    let split = server.rsplit_once(':').filter(|_| !server.ends_with(']'));
-    let (host, port) = split.unwrap_or((server, ""));
-    (host.trim_matches(['[', ']']), port)
-}
-
 /// Whether `server` may be on the Internet.
 fn is_outside(server: &str) -> bool {
-    let (host, _) = host_and_port(server);
+    let (host, _) = split_port(server);
     host.parse::<IpAddr>().map_or(host.contains('.'), is_public)
 }
 
@@ -99,9 +93,9 @@ pub fn engine_has_proxy(info: &Value) -> bool {
 #[must_use]
 pub fn engine_proxies(info: &Value, registry: &str) -> bool {
     let registry = registry.to_ascii_lowercase();
-    let (name, port) = host_and_port(&registry);
+    let (name, port) = split_port(&registry);
     let is_excluded = |entry: &str| {
-        let (domain, only_port) = host_and_port(entry);
+        let (domain, only_port) = split_port(entry);
         let domain = match domain.strip_prefix('*') {
             Some(suffix) if suffix.starts_with('.') => suffix,
             _ => domain,
@@ -111,7 +105,7 @@ pub fn engine_proxies(info: &Value, registry: &str) -> bool {
         } else {
             name == domain || name.ends_with(&format!(".{domain}"))
         };
-        entry == "*" || (matches && ["", port].contains(&only_port))
+        entry == "*" || (matches && [None, port].contains(&only_port))
     };
     let exceptions = InfoView(info).no_proxy().to_ascii_lowercase();
     engine_has_proxy(info) && !exceptions.split(',').map(str::trim).any(is_excluded)

@@ -8,6 +8,7 @@ use std::process::Stdio;
 
 use clap::Args;
 use parking_lot::Mutex;
+use swarmer_core::model::url::split_port;
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, ChildStdout, Command};
@@ -165,10 +166,8 @@ impl Connection {
 
 /// ssh accepts a port only in a URL.
 fn destination(host: &str) -> String {
-    let has_port = host.rsplit_once(':').is_some_and(|(name, port)| {
-        port.parse::<u16>().is_ok() && (!name.contains(':') || name.ends_with(']'))
-    });
-    if has_port {
+    let (_, port) = split_port(host);
+    if port.is_some_and(|port| port.parse::<u16>().is_ok()) {
         format!("ssh://{host}")
     } else {
         host.to_owned()

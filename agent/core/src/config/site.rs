@@ -1,6 +1,7 @@
 //! `site.yaml`: the settings that every node needs in a company's network.
 
 use std::net::{IpAddr, Ipv4Addr};
+use std::num::NonZeroU16;
 
 use ipnet::{IpNet, Ipv4Net};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
@@ -14,6 +15,7 @@ use super::secret::Secret;
 use super::section::{Section as _, file_schema, parse_file, section};
 use super::swarmer_yaml::values::address_pool;
 use super::yaml;
+use crate::model::url::{Url, split_port};
 
 /// The characters that a URL, systemd's environment files and apt's configuration all read literally.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
@@ -254,8 +256,8 @@ fn proxy_url() -> Key<String> {
         .and_then(String::new(), |url, _| {
             let rest = url.strip_prefix("http://")?.trim_end_matches('/');
             let address = rest.rsplit('@').next()?;
-            let (_, port) = split_port(address)?;
-            port.map(|_| format!("http://{rest}"))
+            let (_, port) = split_port(address);
+            (port.is_some() && is_server(address)).then(|| format!("http://{rest}"))
         })
 }
 
@@ -293,8 +295,7 @@ fn mirror() -> Key<String> {
         .and_then(String::new(), |url, _| {
             let url = url.trim_end_matches('/');
             let (scheme, address) = url.split_once("://")?;
-            split_port(address).filter(|_| ["http", "https"].contains(&scheme))?;
-            Some(url.to_owned())
+            (["http", "https"].contains(&scheme) && is_server(address)).then(|| url.to_owned())
         })
 }
 
@@ -308,17 +309,11 @@ fn floating_ip() -> Key<Ipv4Addr> {
     })
 }
 
-/// Splits `HOST`, `HOST:PORT` or `[IPV6]:PORT`. Returns `None` if the text is none of them.
-fn split_port(address: &str) -> Option<(&str, Option<u16>)> {
-    let (host, port) = match address.rsplit_once(':') {
-        Some((host, port)) if !port.ends_with(']') => (host, Some(port.parse().ok()?)),
-        _ => (address, None),
-    };
-    let bare = host
-        .strip_prefix('[')
-        .and_then(|host| host.strip_suffix(']'));
-    let is_valid = bare.map_or(!host.contains(':') && is_host(host), is_host);
-    (is_valid && port != Some(0)).then_some((host, port))
+/// Whether this is `HOST`, `HOST:PORT` or `[IPV6]:PORT`.
+fn is_server(address: &str) -> bool {
+    let (host, port) = split_port(address);
+    let is_port = |port: &str| port.parse::<NonZeroU16>().is_ok();
+    is_host(host) && port.is_none_or(is_port) && Url::parse(&format!("http://{address}")).is_ok()
 }
 
 fn is_host(text: &str) -> bool {

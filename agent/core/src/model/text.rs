@@ -1,4 +1,7 @@
-//! Lists of names in messages.
+//! Parts of messages.
+
+/// What is shown instead of a secret.
+pub const HIDDEN: &str = "(hidden)";
 
 /// Formats names as `a`, `a and b` or `a, b and c`. Names after the tenth are only counted.
 #[must_use]

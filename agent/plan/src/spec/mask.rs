@@ -9,6 +9,7 @@ use percent_encoding::percent_decode_str;
 use regex::{Captures, Regex};
 use serde_json::Value;
 use swarmer_core::model::CheckDefinition;
+pub use swarmer_core::model::text::HIDDEN;
 use swarmer_core::model::url::{split_login, without_password};
 
 use super::credentials::{begins_with_port, is_credential, query, url_password};
@@ -18,8 +19,6 @@ use super::stack::Stack;
 use super::task::TaskView;
 use super::views::ContainerSpecView;
 
-/// Replaces a masked value.
-pub const HIDDEN: &str = "(hidden)";
 /// Output is masked with this many more bytes than are kept, so that its limit does not cut a secret in two.
 pub const MARGIN: usize = 1024;
 /// A shorter value may be an ordinary word, so it is masked only after its variable's name.

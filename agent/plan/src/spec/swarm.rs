@@ -6,6 +6,7 @@ use std::str::FromStr;
 
 use serde::de::value::{Error, StrDeserializer};
 use serde::{Deserialize, Serialize};
+use swarmer_core::model::url::split_port;
 
 use super::container::Port;
 
@@ -66,6 +67,5 @@ pub struct SwarmPort {
 
 /// `address` of `address:port`, with no brackets around an IPv6 address.
 pub(crate) fn host(remote: &str) -> &str {
-    let host = remote.rsplit_once(':').map_or(remote, |(host, _)| host);
-    host.trim_start_matches('[').trim_end_matches(']')
+    split_port(remote).0
 }

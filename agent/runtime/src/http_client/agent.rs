@@ -23,6 +23,7 @@ use super::target::Target;
 use super::url::escape;
 use crate::task::Chain;
 use swarmer_core::config::Secret;
+use swarmer_core::model::url::split_port;
 
 const CONNECT: Duration = Duration::from_secs(2);
 /// The response timeout. It exceeds the longest commit, which the agent abandons after about 10 s.
@@ -318,8 +319,8 @@ impl AgentClient {
             Target::Socket(path) => Ok(Box::new(UnixStream::connect(path).await?)),
             Target::Plain(_) => Ok(Box::new(tcp(at, None).await?)),
             Target::Tls { config, .. } => {
-                let host = at.rsplit_once(':').map_or(at, |(host, _)| host);
-                let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
+                let (host, _) = split_port(at);
+                let name = ServerName::try_from(host.to_owned());
                 let name = name.map_err(io::Error::other)?;
                 let stream = tcp(at, None).await?;
                 let tls = TlsConnector::from(Arc::clone(config));
