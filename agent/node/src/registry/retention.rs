@@ -46,14 +46,14 @@ pub enum RemoveError {
 }
 
 impl Images {
-    /// All images of all repositories.
-    pub async fn list(&self) -> Vec<ImageSummary> {
+    /// All images of all repositories, and a Raft index up to which the list is complete.
+    pub async fn list(&self) -> (Vec<ImageSummary>, u64) {
         self.index.refresh().await;
+        let listed = self.index.position();
         let repositories = self.index.repositories();
         let images = repositories.iter();
-        images
-            .flat_map(|(name, repository)| repository.images(name))
-            .collect()
+        let images = images.flat_map(|(name, repository)| repository.images(name));
+        (images.collect(), listed)
     }
 
     /// The text of the manifest that a tag or digest names, and its digest.

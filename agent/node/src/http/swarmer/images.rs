@@ -43,8 +43,7 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
         )
     };
     if request.tail().is_empty() {
-        let mut all = images?.list().await;
-        let listed = api.store().state().index();
+        let (mut all, listed) = images?.list().await;
         all.retain(|image| is_visible(&image.repository));
         return Ok(listing(&request, &all, listed));
     }
