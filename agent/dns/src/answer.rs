@@ -9,7 +9,6 @@ use hickory_proto::rr::RecordType;
 use super::name::WireName;
 use super::names::{Question, Subject, Zone};
 use super::record::{Answer, Data, Owner, Record};
-use super::shuffler::Shuffler;
 use super::view::{DnsCatalog, Place};
 use swarmer_core::model::REGISTRY_SERVICE;
 
@@ -35,7 +34,7 @@ pub(super) struct ZoneLookup<'s> {
     pub(super) ttl: u32,
     /// This node's registry address, which is listed first in answers for the registry.
     pub(super) own_registry: Option<IpAddr>,
-    pub(super) shuffler: &'s mut Shuffler,
+    pub(super) shuffler: &'s mut fastrand::Rng,
 }
 
 impl ZoneLookup<'_> {

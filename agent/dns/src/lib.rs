@@ -27,7 +27,6 @@ mod recurse;
 mod request;
 pub mod resolv_conf;
 mod responder;
-mod shuffler;
 mod stats;
 mod tcp;
 mod udp;

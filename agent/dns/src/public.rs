@@ -16,7 +16,6 @@ use super::answer::{address_data, positive};
 use super::name::WireName;
 use super::record::{Answer, Data, Owner, Record};
 use super::request::Request;
-use super::shuffler::Shuffler;
 use super::stats::Transport;
 
 /// The TTL of records that do not depend on health, and of their negative answers, in seconds.
@@ -118,7 +117,7 @@ impl View {
         &self,
         request: &Request<'_>,
         state: &StateSource,
-        shuffler: &mut Shuffler,
+        shuffler: &mut fastrand::Rng,
     ) -> Option<Answer> {
         let apex = self.apex.as_ref()?;
         let depth = apex.labels().count();

@@ -10,6 +10,7 @@ use std::time::Duration;
 use hickory_proto::op::Message;
 use hickory_proto::rr::{RData, RecordType};
 use swarmer_core::model::any_address_for;
+use swarmer_runtime::pki::random;
 use swarmer_runtime::task::spawn;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UdpSocket};
@@ -19,7 +20,6 @@ use tokio::time::timeout;
 use super::name::WireName;
 use super::record::Data;
 use super::request::HEADER;
-use super::shuffler::random_id;
 use super::stats::{DnsStats, Transport};
 
 /// The timeout for each upstream server (Consul's `recursor_timeout`).
@@ -57,8 +57,6 @@ pub(super) enum UpstreamError {
     Code(u8),
     #[error("the DNS response does not match the query")]
     Mismatch,
-    #[error("cannot get random numbers from the kernel")]
-    NoRandomness,
 }
 
 impl Upstreams {
@@ -179,16 +177,14 @@ pub(super) fn query(name: &WireName, qtype: RecordType, is_recursive: bool) -> V
     .concat()
 }
 
-/// Queries one server under a new random id. The returned answer has that id, not the client's.
+/// Queries one server under a new, unpredictable id (RFC 5452 section 4.3). The returned answer has that id, not the client's.
 pub(super) async fn ask(
     server: SocketAddr,
     query: &[u8],
     question_end: usize,
     transport: Transport,
 ) -> Result<Vec<u8>, UpstreamError> {
-    let id = random_id()
-        .ok_or(UpstreamError::NoRandomness)?
-        .to_be_bytes();
+    let id = random::bytes::<2>();
     let mut query = query.to_vec();
     put_id(&mut query, &id);
     let exchange = async {

@@ -21,7 +21,6 @@ use super::packet;
 use super::record::{Answer, Owner, Record};
 use super::recurse::Upstreams;
 use super::request::{HEADER, PLAIN_UDP, Request, Unreadable};
-use super::shuffler::Shuffler;
 use super::stats::{DnsStats, Transport};
 use super::view::DnsCatalog;
 
@@ -102,7 +101,7 @@ impl Responder {
         packet: &[u8],
         client: IpAddr,
         transport: Transport,
-        shuffler: &mut Shuffler,
+        shuffler: &mut fastrand::Rng,
         out: &mut Vec<u8>,
     ) -> Response {
         let view = self.public.view.read().clone();
@@ -166,7 +165,7 @@ impl Responder {
         request: &Request<'_>,
         client: IpAddr,
         trusted: bool,
-        shuffler: &mut Shuffler,
+        shuffler: &mut fastrand::Rng,
     ) -> Result<Answer, Kind> {
         let recurse = trusted && !self.upstreams_for(client).is_empty();
         if self.nodes.is_some() {

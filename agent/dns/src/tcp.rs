@@ -15,7 +15,6 @@ use tokio::time::timeout;
 use swarmer_runtime::task::{Share, Shares, Shutdown, spawn};
 
 use super::responder::{Responder, Response};
-use super::shuffler::Shuffler;
 use super::stats::Transport;
 
 /// The connection limit for all trusted clients together.
@@ -84,7 +83,7 @@ pub(super) async fn serve(
             stream,
             client,
             responder: Arc::clone(&responder),
-            shuffler: Shuffler::new(),
+            shuffler: fastrand::Rng::new(),
             input: Vec::with_capacity(512),
             out: Vec::with_capacity(512),
         };
@@ -106,7 +105,7 @@ struct Connection {
     stream: TcpStream,
     client: SocketAddr,
     responder: Arc<Responder>,
-    shuffler: Shuffler,
+    shuffler: fastrand::Rng,
     input: Vec<u8>,
     out: Vec<u8>,
 }

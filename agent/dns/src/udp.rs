@@ -11,7 +11,6 @@ use tokio::net::UdpSocket;
 use swarmer_runtime::task::{Shutdown, spawn};
 
 use super::responder::{PendingQuery, Responder, Response};
-use super::shuffler::Shuffler;
 use super::stats::Transport;
 
 /// The receive buffer's size. The kernel truncates longer packets, which makes them malformed.
@@ -26,7 +25,7 @@ pub(super) async fn serve(socket: UdpSocket, responder: Arc<Responder>, shutdown
     let mut worker = Worker {
         socket,
         responder,
-        shuffler: Shuffler::new(),
+        shuffler: fastrand::Rng::new(),
         query: vec![0; MAX_QUERY],
         out: Vec::with_capacity(MAX_QUERY),
         answers: Answers::default(),
@@ -48,7 +47,7 @@ pub(super) async fn serve(socket: UdpSocket, responder: Arc<Responder>, shutdown
 struct Worker {
     socket: Arc<UdpSocket>,
     responder: Arc<Responder>,
-    shuffler: Shuffler,
+    shuffler: fastrand::Rng,
     query: Vec<u8>,
     out: Vec<u8>,
     answers: Answers,

@@ -23,7 +23,7 @@ use tokio::task::JoinHandle;
 use tokio_rustls::TlsConnector;
 
 use crate::headers::{self, MAX_HEADER_BYTES, MAX_HEADERS};
-use crate::protocol_detection::{Detected, Detecting};
+use crate::protocol_detection::{Detected, detecting};
 use crate::request_body::RequestBody;
 use crate::stream::Stream;
 use crate::workers::spawn_connection;
@@ -118,8 +118,7 @@ impl Connection {
         transport: Transport,
         detected: &Detected,
     ) -> io::Result<Self> {
-        let detected = Arc::clone(detected);
-        let stream = Detecting { stream, detected };
+        let stream = detecting(stream, Arc::clone(detected));
         if !transport.has_tls {
             return Self::handshake(stream, transport).await;
         }

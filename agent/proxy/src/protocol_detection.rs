@@ -1,14 +1,12 @@
 //! Protocol detection: recognizes from a task's first bytes that it speaks another protocol than the label
 //! `swarmer.protocol` says, so that the status can name the fix.
 
-use std::io::{self, IoSlice};
-use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
-use std::task::{Context, Poll, ready};
 
 use memchr::memmem;
 use swarmer_core::proxy::site::BackendProtocol;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::AsyncRead;
+use tokio_util::io::InspectReader;
 
 /// From the error pages with which Go, nginx, Apache and Tomcat answer plain HTTP on a TLS port.
 const TLS_REQUIRED: [&str; 4] = [
@@ -59,56 +57,16 @@ pub(crate) fn advice(configured: BackendProtocol) -> &'static str {
     }
 }
 
-/// A stream that inspects the first bytes that it reads.
-pub(crate) struct Detecting<S> {
-    pub(crate) stream: S,
-    pub(crate) detected: Detected,
-}
-
-impl<S: AsyncRead + Unpin> AsyncRead for Detecting<S> {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let before = buffer.filled().len();
-        ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
-        let read = &buffer.filled()[before..];
+/// Wraps a stream, and stores the protocol of the first bytes that it reads.
+pub(crate) fn detecting<S: AsyncRead>(
+    stream: S,
+    detected: Detected,
+) -> InspectReader<S, impl FnMut(&[u8])> {
+    InspectReader::new(stream, move |read| {
         if !read.is_empty() {
-            self.detected.get_or_init(|| detect(read));
+            detected.get_or_init(|| detect(read));
         }
-        Poll::Ready(Ok(()))
-    }
-}
-
-impl<S: AsyncWrite + Unpin> AsyncWrite for Detecting<S> {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        slices: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(context, slices)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
-    }
+    })
 }
 
 #[cfg(test)]

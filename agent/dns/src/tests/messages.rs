@@ -109,7 +109,7 @@ fn an_answer_over_tcp_is_complete() {
 fn the_order_changes_from_answer_to_answer() {
     let world = large_service();
     let responder = world.responder();
-    let mut shuffler = crate::shuffler::Shuffler::seeded(3);
+    let mut shuffler = fastrand::Rng::with_seed(3);
     let mut first = |_| {
         let packet = named(RecordType::A, Some(4096));
         let mut out = Vec::new();

@@ -16,7 +16,6 @@ use crate::bridges::LocalContainers;
 use crate::names::Zones;
 use crate::recurse::Upstreams;
 use crate::responder::{Responder, Response};
-use crate::shuffler::Shuffler;
 use crate::stats::{DnsStats, Transport};
 
 pub(super) const DC: &str = "dev";
@@ -197,7 +196,7 @@ pub(super) fn ask(
         packet,
         client,
         transport,
-        &mut Shuffler::seeded(1),
+        &mut fastrand::Rng::with_seed(1),
         &mut out,
     ) {
         Response::Answered => Some(out),

@@ -175,7 +175,7 @@ async fn wait_for_change(
     index: &impl Fn(&State) -> u64,
 ) -> Result<(), Problem> {
     let mut over = pin!(tokio::time::sleep(
-        options.wait + random_part(options.wait / JITTER)
+        options.wait + (options.wait / JITTER).mul_f64(fastrand::f64())
     ));
     let _waiting = api.metrics().waiting();
     let watch = api.store().watch(topics);
@@ -217,13 +217,6 @@ pub fn stamp_contact(api: &Api, mode: Mode, reply: Reply) -> Reply {
         .with("x-consul-knownleader", known.to_string())
         .with("x-consul-lastcontact", age.to_string())
         .with("x-consul-effective-consistency", word)
-}
-
-/// Uniform in `[0, most)`.
-fn random_part(most: Duration) -> Duration {
-    let (random, _) = uuid::Uuid::new_v4().as_u64_pair();
-    let nanos = u64::try_from(most.as_nanos()).unwrap_or(u64::MAX);
-    Duration::from_nanos(random.checked_rem(nanos).unwrap_or(0))
 }
 
 #[cfg(test)]
@@ -276,12 +269,5 @@ mod tests {
         assert_eq!(options("max_stale=1s").unwrap().mode, Mode::Default);
         assert_eq!(options("stale=0").unwrap().mode, Mode::Stale);
         assert_eq!(options("cached").unwrap().mode, Mode::Stale);
-    }
-
-    #[test]
-    fn jitter_stays_below_its_bound() {
-        let most = Duration::from_millis(10);
-        assert!((0..1000).all(|_| random_part(most) < most));
-        assert_eq!(random_part(Duration::ZERO), Duration::ZERO);
     }
 }

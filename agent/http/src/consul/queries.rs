@@ -205,9 +205,8 @@ async fn execute(api: &Api, request: &Request, name: &str) -> Outcome {
         let query = resolve(state, name).ok_or_else(not_found)?;
         let mut found = find(state, &query.service);
         // Rotate the list at random to spread the load, because many clients use only the first instance.
-        let (random, _) = uuid::Uuid::new_v4().as_u64_pair();
-        let turn = random.checked_rem(found.len() as u64).unwrap_or_default();
-        found.rotate_left(usize::try_from(turn).unwrap_or_default());
+        let turn = fastrand::usize(..found.len().max(1));
+        found.rotate_left(turn);
         let near = request.query.some("near").unwrap_or(&query.service.near);
         put_first(api, request, near, &mut found, |instance| {
             instance.node.name.as_str()

@@ -1,10 +1,10 @@
 //! Takes over what CNCF Distribution has stored, in a directory or in a bucket.
 
-use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use swarmer_plan::registry::{Digest, Manifest, ManifestRecord, OldFile, TagRecord};
 use swarmer_runtime::task::clock;
+use walkdir::WalkDir;
 
 use super::answer::Refusal;
 use super::images::Images;
@@ -74,12 +74,14 @@ impl Images {
         let (files, tags) = super::blobs::blocking(move || {
             let mut files = Vec::new();
             let mut tags = Vec::new();
-            for path in walk(&root)? {
-                let name = path.strip_prefix(blobs.root()).unwrap_or(&path);
+            let entries: Result<Vec<_>, _> = WalkDir::new(&root).into_iter().collect();
+            for file in entries?.iter().filter(|entry| !entry.file_type().is_dir()) {
+                let path = file.path();
+                let name = path.strip_prefix(blobs.root()).unwrap_or(path);
                 match OldFile::parse(&name.display().to_string()) {
-                    Some(OldFile::Blob(digest)) => blobs.adopt(&path, &digest)?,
+                    Some(OldFile::Blob(digest)) => blobs.adopt(path, &digest)?,
                     Some(tag @ OldFile::Tag { .. }) => {
-                        let means = Digest::parse(fs::read_to_string(&path)?.trim());
+                        let means = Digest::parse(fs::read_to_string(path)?.trim());
                         tags.extend(means.map(|means| (tag, means)));
                     }
                     Some(manifest) => files.push(manifest),
@@ -105,19 +107,6 @@ impl Images {
         );
         fs::remove_dir_all(old)
     }
-}
-
-fn walk(directory: &Path) -> io::Result<Vec<PathBuf>> {
-    let mut files = Vec::new();
-    for entry in fs::read_dir(directory)? {
-        let entry = entry?;
-        if entry.file_type()?.is_dir() {
-            files.extend(walk(&entry.path())?)
-        } else {
-            files.push(entry.path())
-        }
-    }
-    Ok(files)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,6 +19,7 @@ use swarmer_plan::spec::mask::{MARGIN, Secrets};
 use swarmer_runtime::http_client::{
     self, AddressFilter, Body, Cause, HttpClient, without_password,
 };
+use swarmer_runtime::pki::tls;
 use swarmer_runtime::task::Chain;
 use tokio::net::UdpSocket;
 
@@ -259,7 +260,7 @@ async fn follow(
         client = client.with_max_redirects(REDIRECTS);
     }
     if probe.tls_skip_verify {
-        client = client.with_tls(unverified_tls()?);
+        client = client.with_tls(unverified_tls());
     }
     if !probe.tls_server_name.is_empty() {
         let name = ServerName::try_from(probe.tls_server_name.clone());
@@ -293,19 +294,13 @@ async fn read(response: Response<Body>, most: usize) -> Vec<u8> {
     kept
 }
 
-fn unverified_tls() -> Result<Arc<ClientConfig>, String> {
-    static CONFIG: OnceLock<Arc<ClientConfig>> = OnceLock::new();
-    if let Some(config) = CONFIG.get() {
-        return Ok(Arc::clone(config));
-    }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(|error| format!("tls: {error}"))?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Anyone))
-        .with_no_client_auth();
-    Ok(Arc::clone(CONFIG.get_or_init(|| Arc::new(config))))
+fn unverified_tls() -> Arc<ClientConfig> {
+    static CONFIG: LazyLock<Arc<ClientConfig>> = LazyLock::new(|| {
+        let builder = tls::client_builder().dangerous();
+        let builder = builder.with_custom_certificate_verifier(Arc::new(Anyone));
+        Arc::new(builder.with_no_client_auth())
+    });
+    Arc::clone(&CONFIG)
 }
 
 /// Takes any certificate, for checks that ask for `TLSSkipVerify`.
@@ -343,7 +338,7 @@ impl ServerCertVerifier for Anyone {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        rustls::crypto::ring::default_provider()
+        tls::provider()
             .signature_verification_algorithms
             .supported_schemes()
     }

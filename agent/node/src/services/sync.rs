@@ -67,8 +67,7 @@ impl Round for Services {
             tracing::debug!(written, "updated this agent's services in the catalog");
         }
         if all {
-            let (random, _) = uuid::Uuid::new_v4().as_u64_pair();
-            self.all_at = clock::now() + TICK + Duration::from_millis(random % 60_000);
+            self.all_at = clock::now() + TICK + Duration::from_millis(fastrand::u64(..60_000));
         }
         let rest = self.all_at.saturating_duration_since(clock::now());
         let output = self.local.next_output();

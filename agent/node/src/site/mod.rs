@@ -19,6 +19,7 @@ use swarmer_plan::site::{
 };
 use swarmer_runtime::disk::{self, DiskError};
 use swarmer_runtime::site::{certificates, of_this_host};
+use walkdir::WalkDir;
 
 /// The settings that the host is changing to. The change deletes the file when it ends.
 pub const WANTED: &str = "/var/lib/swarmer/site-wanted.yaml";
@@ -98,14 +99,10 @@ fn checksum(text: &str, digits: usize) -> String {
 
 /// The certificates that `update-ca-certificates` adds to those of the distribution.
 fn local_certificates(directory: &Path) -> Vec<String> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
-        let path = entry.path();
-        if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-            found.extend(local_certificates(&path));
-        } else if path.extension().is_some_and(|extension| extension == "crt") {
-            found.extend(certificates(&path, &path.to_string_lossy()).unwrap_or_default());
-        }
-    }
-    found
+    let files = WalkDir::new(directory).into_iter().flatten();
+    files
+        .filter(|file| file.path().extension() == Some("crt".as_ref()))
+        .flat_map(|file| certificates(file.path(), &file.path().to_string_lossy()))
+        .flatten()
+        .collect()
 }

@@ -5,6 +5,7 @@ use jiff::Timestamp;
 use serde_json::json;
 use swarmer_core::model::Severity;
 
+use super::message::truncate;
 use super::{Kind, Message};
 
 /// Slack accepts 40,000 characters and Mattermost 16,383, but Discord's Slack-compatible endpoint only 2,000.
@@ -161,14 +162,6 @@ fn printable(text: &str) -> String {
             || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
     };
     text.replace(is_unprintable, " ")
-}
-
-fn truncate(text: &str, limit: usize) -> String {
-    if text.len() <= limit {
-        return text.to_owned();
-    }
-    let end = text.floor_char_boundary(limit.saturating_sub('…'.len_utf8()));
-    format!("{}…", &text[..end])
 }
 
 /// Escapes Slack's three control characters, keeps the text inside its code block, and breaks up mentions.

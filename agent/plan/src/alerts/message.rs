@@ -70,9 +70,9 @@ impl Message {
             code: sentence(&finding.code),
             subject: sentence(&finding.subject),
             problem: sentence(&finding.problem),
-            evidence: truncated(&finding.evidence, LONGEST_TEXT),
-            cost: truncated(&finding.cost, LONGEST_TEXT),
-            next: truncated(&finding.next, LONGEST_TEXT),
+            evidence: truncate(&finding.evidence, LONGEST_TEXT),
+            cost: truncate(&finding.cost, LONGEST_TEXT),
+            next: truncate(&finding.next, LONGEST_TEXT),
             consequences: Vec::new(),
         }
     }
@@ -141,14 +141,13 @@ pub(super) fn incident_id(cluster: &str, key: &str, number: u64) -> String {
 }
 
 pub(super) fn sentence(text: &str) -> String {
-    truncated(text, LONGEST_SENTENCE)
+    truncate(text, LONGEST_SENTENCE)
 }
 
-fn truncated(text: &str, bytes: usize) -> String {
-    const ELLIPSIS: &str = "…";
-    if text.len() <= bytes {
+pub(super) fn truncate(text: &str, limit: usize) -> String {
+    if text.len() <= limit {
         return text.to_owned();
     }
-    let end = text.floor_char_boundary(bytes - ELLIPSIS.len());
-    format!("{}{ELLIPSIS}", &text[..end])
+    let end = text.floor_char_boundary(limit.saturating_sub('…'.len_utf8()));
+    format!("{}…", &text[..end])
 }

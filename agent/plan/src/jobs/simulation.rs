@@ -173,25 +173,13 @@ impl World {
     }
 }
 
-/// A xorshift generator, so that a seed always gives the same faults.
-struct Dice(u64);
-
-impl Dice {
-    fn below(&mut self, limit: u64) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        self.0 % limit
-    }
-}
-
 /// Each leader is lost in the middle of a round, most often around a due time. Half of them were only paused, and
 /// finish their round up to a minute later. The servers' clocks differ by up to 4 s.
 #[test]
 fn j1_a_job_runs_once_per_minute_through_30_leader_changes() {
     const TICK: u64 = 500;
     for seed in 1..=12 {
-        let mut dice = Dice(0x9e37_79b9_7f4a_7c15_u64.wrapping_mul(seed));
+        let mut dice = fastrand::Rng::with_seed(seed);
         let mut world = World::new("2026-12-27 10:00", &[(CRON_LABEL, "* * * * *")]);
         let first = world.now;
         let mut round = Vec::new();
@@ -204,13 +192,13 @@ fn j1_a_job_runs_once_per_minute_through_30_leader_changes() {
             world.wait(TICK);
             if changes < 30 && world.now >= next_change {
                 changes += 1;
-                next_change = first + (changes + 1) * MINUTE - 2 * SECOND + dice.below(9 * SECOND);
-                if dice.below(2) == 0 {
-                    paused.push((world.now + dice.below(MINUTE), std::mem::take(&mut round)));
+                next_change = first + (changes + 1) * MINUTE - 2 * SECOND + dice.u64(..9 * SECOND);
+                if dice.bool() {
+                    paused.push((world.now + dice.u64(..MINUTE), std::mem::take(&mut round)));
                 }
                 round.clear();
-                skew = dice.below(4 * SECOND);
-                elected = world.now + dice.below(15 * SECOND);
+                skew = dice.u64(..4 * SECOND);
+                elected = world.now + dice.u64(..15 * SECOND);
             }
             let now = world.now;
             for (_, round) in paused.iter_mut().filter(|(until, _)| *until <= now) {

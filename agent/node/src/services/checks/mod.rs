@@ -74,7 +74,7 @@ impl Round for Runner {
     async fn round(&mut self) -> Result<Next, DiskError> {
         self.take_results();
         let rows = self.local.rows();
-        let plan = self.checks.plan(&rows, self.local.now(), random);
+        let plan = self.checks.plan(&rows, self.local.now(), fastrand::f64);
         for step in plan.steps {
             match step {
                 Step::Run(id) => self.start(&rows, id),
@@ -120,12 +120,6 @@ impl Runner {
             }
         });
     }
-}
-
-/// Uniform from 0.0 to 1.0.
-fn random() -> f64 {
-    let (random, _) = uuid::Uuid::new_v4().as_u64_pair();
-    (random >> 11) as f64 / (1u64 << 53) as f64
 }
 
 #[cfg(test)]

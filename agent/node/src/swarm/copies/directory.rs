@@ -8,6 +8,7 @@ use std::time::SystemTime;
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
+use walkdir::WalkDir;
 
 /// What the Swarm consists of. The rest names old addresses and tasks.
 const PARTS: [&str; 2] = ["certificates", "raft"];
@@ -17,22 +18,11 @@ pub(super) const LOG: &str = "raft/wal-v3-encrypted";
 /// When anything in it changed last. An idle Swarm writes nothing.
 pub(super) fn changed(swarm: &Path) -> io::Result<Option<SystemTime>> {
     let mut newest = None;
-    for part in PARTS {
-        newest = newest.max(newest_in(&swarm.join(part))?);
-    }
-    Ok(newest)
-}
-
-fn newest_in(directory: &Path) -> io::Result<Option<SystemTime>> {
-    let mut newest = None;
-    for entry in fs::read_dir(directory)? {
+    for entry in PARTS.iter().flat_map(|part| WalkDir::new(swarm.join(part))) {
         let entry = entry?;
-        let metadata = entry.metadata()?;
-        newest = newest.max(if metadata.is_dir() {
-            newest_in(&entry.path())?
-        } else {
-            Some(metadata.modified()?)
-        });
+        if !entry.file_type().is_dir() {
+            newest = newest.max(Some(entry.metadata()?.modified()?));
+        }
     }
     Ok(newest)
 }
