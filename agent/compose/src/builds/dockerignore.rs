@@ -38,7 +38,7 @@ struct Pattern {
 
 impl Dockerignore {
     pub fn parse(text: &str) -> Result<Self, DockerignoreError> {
-        let lines = (1..).zip(text.lines());
+        let lines = (1..).zip(text.lines().flat_map(|line| line.split('\r')));
         let lines = lines.filter(|(_, text)| !text.starts_with('#') && !text.trim().is_empty());
         if let Some((line, _)) = lines.clone().nth(MAX_PATTERNS) {
             return Err(DockerignoreError::TooMany { line });
@@ -201,6 +201,7 @@ mod tests {
             ("a\\*", "ab", false),
             (".", "a", false),
             ("# a\n\n  b  \r\n", "b", true),
+            ("# a\rb\r", "b", true),
             ("#a", "#a", false),
             ("*\n!src", "src/main.rs", false),
             ("*\n! src", "other", true),
