@@ -129,3 +129,18 @@ fn images_are_pushed_and_pulled_before_and_after_the_leader_dies() -> Result<()>
     })?;
     pull_everywhere("after")
 }
+
+#[test]
+fn a_restarted_server_is_healthy_only_when_dns_names_its_registry() -> Result<()> {
+    let cluster = Cluster::of(1).registry().start()?;
+    let server = cluster.node("s1");
+    for _ in 0..5 {
+        let mut wait = server.swarmer(&["status", "--wait-healthy", "--timeout", "30s"])?;
+        process::run(wait.arg("--http").arg(server.http_address().to_string()))?;
+        let found = server.resolve("registry.service.dev.test")?;
+        ensure!(found == [server.address()], "DNS answers {found:?}");
+        server.terminate()?;
+        server.start()?;
+    }
+    Ok(())
+}

@@ -31,7 +31,7 @@ pub(super) async fn remove(store: &Store, node: &LocalNode) -> Result<(), StoreE
     store.write(op).await.map(drop)
 }
 
-fn is_present(state: &State, node: &LocalNode) -> bool {
+pub(super) fn is_present(state: &State, node: &LocalNode) -> bool {
     let row = state
         .catalog()
         .service(node.name.as_str(), REGISTRY_SERVICE);

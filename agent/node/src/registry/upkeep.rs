@@ -191,6 +191,10 @@ impl Round for UpkeepLoop {
             // A record that this server has not received yet may need content that looks unused.
             return Ok(Next::After(AFTER_CHANGE));
         }
+        // A starting server may have seen the row that its last shutdown has removed.
+        if !row::is_present(&self.images.peers.store().state(), &self.node) {
+            return Ok(Next::After(UNTIL_ALIVE));
+        }
         let interval = if self.images.blobs.is_low() {
             TICK
         } else {
