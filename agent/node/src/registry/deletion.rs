@@ -209,6 +209,21 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn i3_a_removal_spares_what_was_written_after_its_listing() {
+        let (index, plan) = planned().await;
+        push(&index, "3", 4, &[]).await;
+        // The index that will need this manifest has not arrived yet.
+        index.renew("app", &digest(2), record(&[])).await.unwrap();
+        index.carry_out(&plan, Duration::MAX).await.1.unwrap();
+        let left = index.repository("app").unwrap();
+        assert_eq!(Vec::from_iter(left.tags.into_keys()), ["3"]);
+        assert_eq!(
+            Vec::from_iter(left.manifests.into_keys()),
+            [2, 4].map(digest)
+        );
+    }
+
+    #[tokio::test]
     async fn a_removal_that_stops_is_finished_by_the_next() {
         let (index, plan) = planned().await;
         let deletions = index.deletions(&plan);
