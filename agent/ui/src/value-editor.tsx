@@ -1,5 +1,5 @@
 // The editor of a key's value. It shows the line endings and the byte order mark, which a textarea hides.
-import type { JSX } from "preact";
+import type { JSX, TargetedInputEvent } from "preact";
 import { useRef } from "preact/hooks";
 import { BOM, edited, lineEndings, replaced, shown } from "./value";
 
@@ -8,7 +8,7 @@ export function ValueEditor({ text, change }: { text: string; change: (text: str
   const clipboard = useRef("");
   /** The text that the present edit should result in, if the edit pastes or replaces everything. */
   const expected = useRef<string | null>(null);
-  const prepare = ({ currentTarget: { selectionStart, selectionEnd, value }, inputType, data }: JSX.TargetedInputEvent<HTMLTextAreaElement>): void => {
+  const prepare = ({ currentTarget: { selectionStart, selectionEnd, value }, inputType, data }: TargetedInputEvent<HTMLTextAreaElement>): void => {
     const isPaste = inputType === "insertFromPaste";
     const isWhole = selectionEnd - selectionStart === value.length;
     expected.current = isPaste || isWhole ? replaced(text, selectionStart, selectionEnd, isPaste ? clipboard.current : (data ?? "")) : null;
