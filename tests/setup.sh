@@ -150,7 +150,7 @@ has_rust_target() {
 
 # The tools of `make dist`. If rustup cannot install a target, tools/dist/cargo.sh compiles its standard library.
 cross_compilers() {
-    set -- cargo-zigbuild==0.24.1 ziglang==0.17.1
+    set -- cargo-zigbuild==0.25.1 ziglang==0.17.1
     pinned target/zig "$*" sh -c 'python3 -m venv "$0" && "$0/bin/pip" install -q --no-compile "$@"' "$here/target/zig" "$@"
     for target in x86_64-unknown-linux-gnu aarch64-unknown-linux-gnu aarch64-apple-darwin; do
         if has_rust_target $target; then
@@ -204,7 +204,7 @@ entry_app() {
 # User-mode Linux needs this library on a CPU with AMX.
 uml_library() {
     mkdir -p "$here/target/uml" &&
-        cc -O2 -Wall -Wextra -Werror -shared -fPIC -Wl,-z,now -o "$here/target/uml/xstate.so" "$here/tests/src/uml/xstate.c"
+        cc -std=gnu2x -O2 -Wall -Wextra -Werror -shared -fPIC -Wl,-z,now -o "$here/target/uml/xstate.so" "$here/tests/src/uml/xstate.c"
 }
 
 history_checker() {
@@ -526,8 +526,8 @@ all | programs)
     from_pip grpc grpc grpcio
     moto
     docker_plugins
-    from_npm playwright playwright-core 1.57.0
-    from_npm socket.io socket.io 4.8.1
+    from_npm playwright playwright-core 1.66.1
+    from_npm socket.io socket.io 4.8.4
     from_npm npm-consul consul 2.0.1
     wait
     ;;

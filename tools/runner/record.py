@@ -6,7 +6,6 @@ failed. A test that is interrupted gets no result, which is why this script keep
 """
 
 import os
-import select
 import signal
 import subprocess
 import sys
@@ -20,6 +19,8 @@ from results import Outcome, Result
 
 INTERRUPTIONS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 SAMPLE_SECONDS = 3
+# Not every build of Python has `os.pidfd_open`, so the end of a process is polled.
+POLL_SECONDS = 0.1
 # The time from SIGTERM to SIGKILL, in which a command can clean up.
 GRACE_SECONDS = 30
 # This prefix ends a command when its parent dies.
@@ -35,12 +36,16 @@ def raise_on_interruptions() -> None:
 
 def wait(process: subprocess.Popen[bytes], deadline: float, cpu: CpuTime) -> bool:
     """Returns whether the process has ended in time. The last sample is taken before the process is reaped."""
-    with os.fdopen(os.pidfd_open(process.pid)) as ended:
-        while (left := deadline - time.monotonic()) > 0:
-            has_ended = select.select([ended], [], [], min(left, SAMPLE_SECONDS))[0]
+    sampled = time.monotonic()
+    while (now := time.monotonic()) < deadline:
+        has_ended = os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is not None
+        if has_ended or now - sampled >= SAMPLE_SECONDS:
             cpu.sample()
-            if has_ended:
-                return True
+            sampled = now
+        if has_ended:
+            return True
+        time.sleep(POLL_SECONDS)
+    cpu.sample()
     return False
 
 

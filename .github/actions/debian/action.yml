@@ -1,5 +1,5 @@
 name: Run on Debian 12
-description: Runs a command as root in a privileged Debian 12 container that has Rust, Go, Terraform and micromamba.
+description: Runs a command as root in a privileged Debian 12 container that has Rust, Go, Python, Node.js, Terraform and micromamba.
 
 inputs:
   command:
@@ -29,7 +29,7 @@ runs:
     # Without Go, Terraform or micromamba some tests fail.
     - uses: actions/setup-go@v6
       with:
-        go-version: "1.26"
+        go-version: "1.27"
         cache: false
     - uses: hashicorp/setup-terraform@v3
       with:
@@ -58,4 +58,5 @@ runs:
             git config --global --add safe.directory "*"
             rustup toolchain install
             apt-get update -qq
+            .ci/languages
             PATH=$PATH:/usr/local/go/bin exec $COMMAND'
