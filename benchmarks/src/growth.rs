@@ -4,7 +4,6 @@ use std::fs;
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -12,9 +11,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use harness::cluster::derive_token;
 use harness::http::Connection;
 use harness::{Cluster, Node, Role, process, wait};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use rustls::{ClientConnection, StreamOwned};
 use serde_json::{Value, json};
 
 use crate::Bench;
@@ -171,10 +168,7 @@ impl Server {
         let node = self.node();
         let ca: Value = node.http_get("/v1/swarmer/ca")?.json()?;
         let ca = ca["Certificate"].as_str().context("no CA")?;
-        let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_slice(ca.as_bytes())?)?;
-        let config = ClientConfig::builder().with_root_certificates(roots);
-        let config = Arc::new(config.with_no_client_auth());
+        let config = harness::tls::trusting(ca.as_bytes())?;
         let tls = ClientConnection::new(config, node.address().into())?;
         let address = SocketAddr::new(node.address(), node.settings().ports.registry);
         let stream = TcpStream::connect(address)?;

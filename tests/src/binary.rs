@@ -47,7 +47,7 @@ pub fn previous_release() -> Result<PathBuf> {
     Ok(program)
 }
 
-/// Cargo's target directory, found from this test's own executable (`target/PROFILE/deps/test`).
+/// Cargo's target directory, found from this test's own executable, which is below `target/PROFILE`.
 pub fn target_directory() -> Result<PathBuf> {
     let own = std::env::current_exe().context("find the test's own executable")?;
     own.ancestors()

@@ -57,6 +57,7 @@ pub mod smtp;
 pub mod speed;
 pub mod swarm;
 pub mod systemd;
+pub mod tls;
 pub mod uml;
 pub mod users;
 pub mod vagrant;

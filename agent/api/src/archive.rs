@@ -10,6 +10,7 @@ use flate2::write::GzEncoder;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
+use swarmer_core::model::CodecError;
 use swarmer_core::model::Saved;
 
 const META: &str = "meta.json";
@@ -33,7 +34,7 @@ pub enum ArchiveError {
     #[error("the snapshot's state was not written by this version of swarmer")]
     Foreign,
     #[error("the snapshot's state cannot be read: {0}")]
-    Content(#[from] postcard::Error),
+    Content(#[from] CodecError),
 }
 
 /// What `meta.json` says.
@@ -50,7 +51,7 @@ pub struct Meta {
 }
 
 pub fn pack(saved: &Saved, index: u64, term: u64) -> Result<Vec<u8>, ArchiveError> {
-    let state = postcard::to_extend(saved, MAGIC.to_vec())?;
+    let state = postcard::serialize_with_flavor(saved, MAGIC.to_vec()).map_err(CodecError::from)?;
     let meta = Meta {
         version: FORMAT,
         id: format!("{term}-{index}"),
@@ -76,7 +77,8 @@ pub fn pack(saved: &Saved, index: u64, term: u64) -> Result<Vec<u8>, ArchiveErro
 
 pub fn unpack(archive: &[u8]) -> Result<(Meta, Saved), ArchiveError> {
     let (meta, encoded) = unpack_encoded(archive)?;
-    Ok((meta, postcard::from_bytes(&encoded)?))
+    let saved = postcard::from_bytes(&encoded).map_err(CodecError::from)?;
+    Ok((meta, saved))
 }
 
 /// Verifies the checksums, and returns the [`Saved`] without decoding it.

@@ -172,10 +172,9 @@ impl JoinChannel {
     }
 
     async fn call(&self, call: &JoinCall, deadline: Duration) -> Result<JoinReply, JoinError> {
-        let garbled = |_: postcard::Error| self.garbled();
-        let request = postcard::to_stdvec(call).map_err(garbled)?;
+        let request = postcard::to_vec(call).map_err(|_| self.garbled())?;
         let answer = self.calls.call(request, deadline).await?;
-        match postcard::from_bytes(&answer).map_err(garbled)? {
+        match postcard::from_bytes(&answer).map_err(|_| self.garbled())? {
             JoinReply::Refused(why) => Err(JoinError::Refused {
                 address: self.address,
                 why,

@@ -74,7 +74,7 @@ impl TestServer {
         let digits = digest.as_ref().iter().map(|byte| format!("{byte:02x}"));
         let thumbprint = digits.collect();
         let key = PrivateKeyDer::try_from(made.signing_key.serialize_der()).unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = swarmer_runtime::pki::tls::provider();
         let config = rustls::ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .unwrap()

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use swarmer_core::model::CodecError;
 use swarmer_core::model::{Op, Refusal, Reply, Requester, Saved};
 use swarmer_plan::upgrade::Version;
 use swarmer_runtime::pki::random;
@@ -26,7 +27,7 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(120);
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
     #[error("the snapshot's state cannot be read: {0}")]
-    Content(#[from] postcard::Error),
+    Content(#[from] CodecError),
     #[error("cannot restore a snapshot of more than {} MiB yet: {}", LARGEST >> 20, .0)]
     Unfinished(UpgradeError),
     #[error(
@@ -52,7 +53,8 @@ pub async fn restore(store: &Store, by: Requester, encoded: Vec<u8>) -> Result<(
             Err(_) => {}
         }
     }
-    let saved = spawn_blocking(move || postcard::from_bytes::<Saved>(&encoded)).await??;
+    let saved = spawn_blocking(move || postcard::from_bytes::<Saved>(&encoded)).await?;
+    let saved = saved.map_err(CodecError::from)?;
     check(store.write_for(by, Op::Restore(Box::new(saved))).await?)
 }
 
@@ -62,7 +64,7 @@ async fn restore_in_parts(
     encoded: Vec<u8>,
 ) -> Result<(), RestoreError> {
     let encoded = Bytes::from(encoded);
-    let split = spawn_blocking(move || -> postcard::Result<Vec<Bytes>> {
+    let split = spawn_blocking(move || -> Result<Vec<Bytes>, CodecError> {
         let parts = Saved::split(&encoded, PART)?.into_iter();
         Ok(parts.map(|part| encoded.slice_ref(part)).collect())
     });
@@ -164,7 +166,7 @@ mod tests {
             entries: (0..keys).map(entry).collect(),
             registrations: Vec::new(),
         };
-        postcard::to_stdvec(&saved).unwrap()
+        postcard::to_vec(&saved).unwrap()
     }
 
     #[tokio::test]

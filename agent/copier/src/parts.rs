@@ -19,8 +19,8 @@ pub fn read_parts(
     let mut sender = Sender::new();
     let mut part = Vec::new();
     let mut add = |changes: Vec<Change>| {
-        let item = postcard::to_io(&changes, Vec::new()).map_err(io::Error::other)?;
-        part = postcard::to_io(&Bytes::from(item), std::mem::take(&mut part))
+        let item = postcard::to_vec(&changes).map_err(io::Error::other)?;
+        part = postcard::serialize_with_flavor(&Bytes::from(item), std::mem::take(&mut part))
             .map_err(io::Error::other)?;
         if part.len() >= PART_BYTES {
             upload(std::mem::take(&mut part))

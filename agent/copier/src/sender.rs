@@ -91,7 +91,7 @@ impl Sender {
 
     /// Serializes the sender for the mirror that is sealed with `token`.
     pub fn encode(&self, token: u64) -> io::Result<Vec<u8>> {
-        postcard::to_stdvec(&(VERSION, token, self)).map_err(io::Error::other)
+        postcard::to_vec(&(VERSION, token, self)).map_err(io::Error::other)
     }
 
     /// The first pass of the decoded sender lists all directories, because version 0.2.0 may have stored a

@@ -224,7 +224,6 @@ impl Dns {
     /// Answers queries until the shutdown begins.
     ///
     /// The future is boxed so that the server's code is compiled once, in this crate, and optimized for speed.
-    #[must_use]
     pub fn serve(self, shutdown: Shutdown) -> BoxFuture<'static, Result<(), DnsError>> {
         Box::pin(self.serve_all(shutdown))
     }

@@ -169,6 +169,7 @@ impl Connection {
     }
 
     /// The error contains the request if nothing of it was written.
+    #[expect(clippy::result_large_err, reason = "the error is hyper's type")]
     pub(crate) fn send(
         &mut self,
         request: Request<RequestBody>,

@@ -46,7 +46,6 @@ pub enum ProxyError {
 ///
 /// Rust compiles a future in the crate that polls it. The box keeps the proxy's code in this crate, which is
 /// optimized for speed.
-#[must_use]
 pub fn run(socket: &Path) -> LocalBoxFuture<'_, Result<(), ProxyError>> {
     Box::pin(run_proxy(socket))
 }

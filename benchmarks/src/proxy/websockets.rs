@@ -9,9 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use harness::process::Process;
 use rustix::process::{Resource, getrlimit};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
 use super::HOST;
 use super::setup::{Files, Setup};
@@ -64,10 +62,7 @@ pub(crate) fn measure(bench: &mut Bench) -> Result<()> {
 
 /// Opens the WebSockets and prints a line. When standard input ends, checks that all of them still work.
 pub(crate) fn open_and_hold(count: usize, ca: &Path) -> Result<()> {
-    let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_file(ca)?)?;
-    let config = ClientConfig::builder().with_root_certificates(roots);
-    let config = Arc::new(config.with_no_client_auth());
+    let config = harness::tls::trusting(&std::fs::read(ca)?)?;
     let sockets = (0..count).map(|_| open(&config));
     let mut sockets = sockets.collect::<Result<Vec<_>>>()?;
     println!("open");

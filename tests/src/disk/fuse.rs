@@ -6,9 +6,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use fuser::{
-    Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo, LockOwner,
-    OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty,
-    ReplyEntry, ReplyStatfs, ReplyWrite, Request, TimeOrNow, WriteFlags,
+    Errno, FallocateFlags, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation,
+    INodeNo, LockOwner, Mode, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData,
+    ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyStatfs, ReplyWrite, Request, SecurityContext,
+    SetAttr, TimeOrNow, WriteFlags,
 };
 
 use super::content::Content;
@@ -21,10 +22,7 @@ const BLOCK: u32 = 4096;
 const UNLIMITED: usize = 1 << 30;
 /// `O_DSYNC`, which `O_SYNC` contains (Linux, all architectures that we build for).
 const O_DSYNC: i32 = 0o10000;
-/// The file type in a mode (inode(7)), and two of its values.
-const S_IFMT: u32 = 0o170_000;
-const S_IFSOCK: u32 = 0o140_000;
-const S_IFREG: u32 = 0o100_000;
+
 pub(super) fn lock(tree: &Mutex<Tree>) -> MutexGuard<'_, Tree> {
     tree.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -71,12 +69,12 @@ fn attributes(number: u64, inode: &Inode) -> FileAttr {
     }
 }
 
-fn inode(entry: Entry, mode: u32, umask: u32, request: &Request) -> Inode {
+fn inode(entry: Entry, mode: Mode, owner: Owner) -> Inode {
     Inode {
         entry,
-        mode: u16::try_from(mode & !umask & 0o7777).unwrap_or(0o600),
-        uid: request.uid(),
-        gid: request.gid(),
+        mode: mode.bits(),
+        uid: owner.uid,
+        gid: owner.gid,
         changed: SystemTime::now(),
     }
 }
@@ -123,30 +121,21 @@ impl Filesystem for LossyFs {
         &self,
         _: &Request,
         number: INodeNo,
-        mode: Option<u32>,
-        uid: Option<u32>,
-        gid: Option<u32>,
-        size: Option<u64>,
-        _atime: Option<TimeOrNow>,
-        mtime: Option<TimeOrNow>,
-        _ctime: Option<SystemTime>,
-        _handle: Option<FileHandle>,
-        _crtime: Option<SystemTime>,
-        _chgtime: Option<SystemTime>,
-        _bkuptime: Option<SystemTime>,
-        _flags: Option<fuser::BsdFileFlags>,
+        changes: SetAttr,
+        _: Option<FileHandle>,
+        _kill_suid_gid: bool,
         reply: ReplyAttr,
     ) {
         let mut tree = lock(&self.0);
-        let resized = size.map_or(Ok(()), |size| tree.resize(number.0, size_of(size)));
+        let resized = changes
+            .size
+            .map_or(Ok(()), |size| tree.resize(number.0, size_of(size)));
         match resized.and_then(|()| tree.inode_mut(number.0)) {
             Ok(inode) => {
-                inode.mode = mode
-                    .and_then(|mode| u16::try_from(mode & 0o7777).ok())
-                    .unwrap_or(inode.mode);
-                inode.uid = uid.unwrap_or(inode.uid);
-                inode.gid = gid.unwrap_or(inode.gid);
-                inode.changed = match mtime {
+                inode.mode = changes.mode.map_or(inode.mode, |mode| mode.bits());
+                inode.uid = changes.uid.unwrap_or(inode.uid);
+                inode.gid = changes.gid.unwrap_or(inode.gid);
+                inode.changed = match changes.mtime {
                     Some(TimeOrNow::SpecificTime(time)) => time,
                     Some(TimeOrNow::Now) => SystemTime::now(),
                     None => inode.changed,
@@ -167,49 +156,61 @@ impl Filesystem for LossyFs {
 
     fn mknod(
         &self,
-        request: &Request,
+        _: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        umask: u32,
+        kind: FileType,
+        mode: Mode,
+        umask: Mode,
         _device: u32,
+        owner: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
-        let entry = match mode & S_IFMT {
-            S_IFSOCK => Entry::Socket,
-            S_IFREG => Entry::File(Content::default()),
+        let entry = match kind {
+            FileType::Socket => Entry::Socket,
+            FileType::RegularFile => Entry::File(Content::default()),
             _ => return reply.error(Errno::EPERM),
         };
-        self.made(parent, name, inode(entry, mode, umask, request), reply);
+        self.made(parent, name, inode(entry, mode - umask, owner), reply);
     }
 
     fn mkdir(
         &self,
-        request: &Request,
+        _: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        umask: u32,
+        mode: Mode,
+        umask: Mode,
+        owner: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
         self.made(
             parent,
             name,
-            inode(Entry::folder(), mode, umask, request),
+            inode(Entry::folder(), mode - umask, owner),
             reply,
         );
     }
 
     fn symlink(
         &self,
-        request: &Request,
+        _: &Request,
         parent: INodeNo,
         name: &OsStr,
         target: &Path,
+        owner: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
         let link = Entry::Link(target.to_owned());
-        self.made(parent, name, inode(link, 0o777, 0, request), reply);
+        self.made(
+            parent,
+            name,
+            inode(link, Mode::from_bits_truncate(0o777), owner),
+            reply,
+        );
     }
 
     fn link(&self, _: &Request, number: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
@@ -237,6 +238,7 @@ impl Filesystem for LossyFs {
         to: INodeNo,
         new_name: &OsStr,
         flags: RenameFlags,
+        _: Option<Owner>,
         reply: ReplyEmpty,
     ) {
         let mut tree = lock(&self.0);
@@ -252,16 +254,19 @@ impl Filesystem for LossyFs {
 
     fn create(
         &self,
-        request: &Request,
+        _: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        umask: u32,
-        _flags: i32,
+        mode: Mode,
+        umask: Mode,
+        _: OpenFlags,
+        _kill_suid_gid: bool,
+        owner: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
         let mut tree = lock(&self.0);
-        let file = inode(Entry::File(Content::default()), mode, umask, request);
+        let file = inode(Entry::File(Content::default()), mode - umask, owner);
         let made = tree.create(parent.0, name, file);
         match made.and_then(|number| Ok(attributes(number, tree.inode(number)?))) {
             Ok(attributes) => {
@@ -323,11 +328,11 @@ impl Filesystem for LossyFs {
         _: FileHandle,
         offset: u64,
         length: u64,
-        mode: i32,
+        mode: FallocateFlags,
         reply: ReplyEmpty,
     ) {
         // Only plain allocation, which may grow the file.
-        if mode != 0 {
+        if !mode.is_empty() {
             return reply.error(Errno::EOPNOTSUPP);
         }
         let mut tree = lock(&self.0);

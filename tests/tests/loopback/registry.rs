@@ -10,9 +10,7 @@ use harness::cluster::SERVES_WITHIN;
 use harness::http::{Connection, Response};
 use harness::phases::Phases;
 use harness::{Cluster, Node, process};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use serde_json::{Value, json};
 
 const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
@@ -27,12 +25,9 @@ impl Client {
     fn of(cluster: &Cluster) -> Result<Self> {
         let ca: Value = cluster.node("s1").http_get("/v1/swarmer/ca")?.json()?;
         let pem = ca["Certificate"].as_str().context("no CA certificate")?;
-        let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_slice(pem.as_bytes())?)?;
-        let tls = ClientConfig::builder().with_root_certificates(roots);
         let login = BASE64_STANDARD.encode(format!("x:{}", cluster.token()));
         Ok(Self {
-            tls: Arc::new(tls.with_no_client_auth()),
+            tls: harness::tls::trusting(pem.as_bytes())?,
             authorization: format!("Basic {login}"),
         })
     }

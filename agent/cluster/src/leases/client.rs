@@ -386,7 +386,7 @@ where
 }
 
 async fn exchange(stream: &mut FrameStream, request: LeaseRequest) -> Option<LeaseReply> {
-    let item = postcard::to_stdvec(&request).ok()?;
+    let item = postcard::to_vec(&request).ok()?;
     stream.sink.send(item).await.ok()?;
     let reply = stream.source.next().await.ok()?;
     postcard::from_bytes(&reply).ok()

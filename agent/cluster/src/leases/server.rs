@@ -88,7 +88,7 @@ impl LeaseServer {
                 reply,
                 LeaseReply::TryAnother | LeaseReply::Outdated | LeaseReply::DuplicateProcess(_)
             );
-            let bytes = postcard::to_stdvec(&reply).unwrap_or_default();
+            let bytes = postcard::to_vec(&reply).unwrap_or_default();
             stream.sink.send(bytes).await?;
             if over {
                 return Ok(());

@@ -141,7 +141,7 @@ pub async fn serve(
             if matches!(reply, JoinReply::Welcome) {
                 limits.raise();
             }
-            postcard::to_stdvec(&reply).unwrap_or_default()
+            postcard::to_vec(&reply).unwrap_or_default()
         }
         .boxed()
     });

@@ -45,7 +45,6 @@ pub struct ReadmissionRequest {
 
 impl ReadmissionRequest {
     /// Returns the addresses of servers once one of them has allowed this node to join again.
-    #[must_use]
     pub fn granted(self) -> BoxFuture<'static, BTreeSet<SocketAddr>> {
         Box::pin(async move {
             let mut led = clock::now();

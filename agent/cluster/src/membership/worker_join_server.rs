@@ -27,7 +27,7 @@ pub async fn serve(token: Token, peer: Peer, incoming: Incoming) {
             .unwrap_or_else(|| {
                 JoinReply::Refused("this node is a worker: send the request to a server".to_owned())
             });
-        async move { postcard::to_stdvec(&reply).unwrap_or_default() }.boxed()
+        async move { postcard::to_vec(&reply).unwrap_or_default() }.boxed()
     });
     let _ = tokio::time::timeout(DEADLINE, answers).await;
 }
@@ -101,7 +101,7 @@ mod tests {
             name: "s1".into(),
         };
         let seeds = [hello, JoinCall::Prove(vec![7; 32]), JoinCall::Login];
-        let seeds = seeds.map(|call| postcard::to_stdvec(&call).unwrap());
+        let seeds = seeds.map(|call| postcard::to_vec(&call).unwrap());
         swarmer_runtime::test_fuzz::run("join", seeds.into(), |input| {
             if let Ok(call) = postcard::from_bytes(input) {
                 let _ = answer(&worker, CHANNEL, call);

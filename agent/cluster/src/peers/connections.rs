@@ -13,6 +13,7 @@ use tokio::sync::oneshot;
 use super::epoch;
 use super::messages::{Call, CallError, CallReply, Open};
 use crate::store::Store;
+use swarmer_core::model::CodecError;
 use swarmer_core::model::{ClusterId, NodeId, Role};
 use swarmer_runtime::pki::PeerIdentity;
 use swarmer_runtime::rpc::{self, Calls, Dialed, FrameStream, RpcError};
@@ -36,7 +37,7 @@ pub enum PeersError {
     #[error("the server at {0} was removed when the cluster was recovered")]
     Former(SocketAddr),
     #[error("cannot read or write a message: {0}")]
-    Codec(#[from] postcard::Error),
+    Codec(#[from] CodecError),
 }
 
 impl PeersError {
@@ -94,7 +95,8 @@ impl Peers {
         if calls.is_closed() {
             self.forget(address, &calls);
         }
-        let reply: Result<CallReply, CallError> = postcard::from_bytes(&answer?)?;
+        let reply: Result<CallReply, CallError> =
+            postcard::from_bytes(&answer?).map_err(CodecError::from)?;
         Ok(reply?)
     }
 
@@ -108,7 +110,7 @@ impl Peers {
         // Raft needs this particular server, whereas the callers of other streams can try the next one.
         let is_lasting = matches!(open, Open::Append(_));
         let dialed = self.dial(node, address, is_lasting).await?;
-        Ok(FrameStream::open(dialed, postcard::to_stdvec(open)?).await?)
+        Ok(FrameStream::open(dialed, crate::encoding::encode(&[], open)?).await?)
     }
 
     /// Drops this connection, unless another has replaced it already.

@@ -191,7 +191,7 @@ async fn request<T: DeserializeOwned>(
     if !matches!(identity, Some(Ok(identity)) if identity.node == member.id) {
         return Err("a different node answers at its address".into());
     }
-    let open = postcard::to_stdvec(&open)?;
+    let open = crate::encoding::encode(&[], &open)?;
     let mut stream = FrameStream::open(dialed, open).await?;
     Ok(serde_json::from_slice(&stream.source.next().await?)?)
 }

@@ -78,7 +78,6 @@ impl RaftCalls {
     }
 
     /// Serves a stream of appends until it ends.
-    #[must_use]
     pub fn appends(&self, stream: FrameStream) -> BoxFuture<'_, Result<(), RpcError>> {
         Box::pin(self.serve_appends(stream))
     }
@@ -95,7 +94,7 @@ impl RaftCalls {
         while let Some(answer) = answers.next().await {
             let over = !matches!(answer, Ok(Ok(_)));
             let answer: AppendAnswer = answer.map(Into::into).map_err(|error| error.to_string());
-            if let Ok(bytes) = postcard::to_stdvec(&answer) {
+            if let Ok(bytes) = postcard::to_vec(&answer) {
                 sink.send(bytes).await?;
             }
             if over {
@@ -130,7 +129,7 @@ impl RaftCalls {
                 bytes.len()
             ))
         };
-        let bytes = postcard::to_stdvec(&answer).unwrap_or_default();
+        let bytes = postcard::to_vec(&answer).unwrap_or_default();
         stream.sink.send(bytes).await
     }
 
@@ -211,7 +210,7 @@ mod tests {
     fn hostile_snapshot() -> Vec<u8> {
         let mut bytes = encode(&SnapshotMeta::default(), &State::default()).unwrap();
         bytes.truncate(bytes.len() - 32);
-        let state = postcard::to_stdvec(&State::default()).unwrap();
+        let state = postcard::to_vec(&State::default()).unwrap();
         // The number of keys follows the index, the time and the cluster (`None`).
         let keys = bytes.len() - state.len() + 3;
         bytes.splice(keys..=keys, [0x80, 0x80, 0x80, 0x80, 0x80, 0x20]);

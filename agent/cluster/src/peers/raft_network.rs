@@ -56,7 +56,6 @@ pub struct Network {
 
 impl Network {
     /// Starts Raft on this network. The box keeps openraft's code in this crate, which is optimized for speed.
-    #[must_use]
     pub fn start_raft(
         self,
         directory: &Path,

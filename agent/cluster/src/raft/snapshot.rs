@@ -14,6 +14,7 @@ use ring::digest::{SHA256, digest};
 
 use super::format::SnapshotHeader;
 use super::types::{LeaderId, LogId, Membership, Peer, SnapshotMeta, StoredMembership};
+use swarmer_core::model::CodecError;
 use swarmer_core::model::Member;
 use swarmer_core::state::State;
 use swarmer_runtime::disk::{self, DiskError};
@@ -50,18 +51,18 @@ impl From<SnapshotError> for io::Error {
 }
 
 pub fn encode(meta: &SnapshotMeta, state: &State) -> Result<Vec<u8>, SnapshotError> {
-    let broken = |why: postcard::Error| SnapshotError::Broken {
+    let broken = |why| SnapshotError::Broken {
         what: "the state".into(),
-        why: why.to_string(),
+        why: CodecError::Encode(why).to_string(),
     };
-    let meta = postcard::to_stdvec(&SnapshotHeader::from(meta.clone())).map_err(broken)?;
+    let meta = postcard::to_vec(&SnapshotHeader::from(meta.clone())).map_err(broken)?;
     let length = u32::try_from(meta.len()).unwrap_or(u32::MAX);
     let mut bytes = Vec::with_capacity(HEAD + meta.len() + 4096);
     bytes.extend_from_slice(MAGIC);
     bytes.extend_from_slice(&VERSION.to_be_bytes());
     bytes.extend_from_slice(&length.to_be_bytes());
     bytes.extend_from_slice(&meta);
-    let mut bytes = postcard::to_extend(state, bytes).map_err(broken)?;
+    let mut bytes = postcard::serialize_with_flavor(state, bytes).map_err(broken)?;
     let sum = digest(&SHA256, &bytes);
     bytes.extend_from_slice(sum.as_ref());
     Ok(bytes)
@@ -110,6 +111,7 @@ pub fn decode(bytes: &[u8], what: &str) -> Result<(SnapshotMeta, State), Snapsho
     }
     let (meta, state) = body.split_at(length);
     let decoded = postcard::from_bytes::<SnapshotHeader>(meta)
+        .map_err(CodecError::from)
         .and_then(|meta| State::decode(state).map(|state| (meta.into(), state)));
     decoded.map_err(|error| broken(&error.to_string()))
 }

@@ -218,7 +218,7 @@ impl Recoveries {
                 return None;
             }
             failure = Contact::Unanswered;
-            let open = postcard::to_stdvec(&Open::Recovery).ok()?;
+            let open = postcard::to_vec(&Open::Recovery).ok()?;
             let mut stream = FrameStream::open(dialed, open).await.ok()?;
             stream
                 .sink

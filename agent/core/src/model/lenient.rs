@@ -66,11 +66,11 @@ mod tests {
             ("", Lenient::default()),
         ] {
             let json = serde_json::to_string(word).unwrap();
-            let bytes = postcard::to_allocvec(word).unwrap();
+            let bytes = postcard::to_vec(word).unwrap();
             assert_eq!(serde_json::from_str::<Lenient<Role>>(&json).unwrap(), role);
             assert_eq!(postcard::from_bytes::<Lenient<Role>>(&bytes).unwrap(), role);
             assert_eq!(serde_json::to_string(&role).unwrap(), json);
-            assert_eq!(postcard::to_allocvec(&role).unwrap(), bytes);
+            assert_eq!(postcard::to_vec(&role).unwrap(), bytes);
             assert_eq!(role.to_string(), word);
             assert_eq!(role == Role::Worker, word == "worker");
         }

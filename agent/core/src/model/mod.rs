@@ -11,6 +11,7 @@ mod address;
 mod amounts;
 mod catalog;
 pub mod cluster_status;
+mod codec;
 mod command;
 mod event;
 pub mod event_code;
@@ -42,6 +43,7 @@ pub use cluster_status::{
     ClusterStatus, FailingInstance, FailingService, MemberSummary, SlowServers, SwarmSummary,
     is_alive,
 };
+pub use codec::CodecError;
 pub use command::{
     Command, Genesis, InternalChange, KvOp, LeaseEvent, Op, Operator, Refusal, Reply, RequestId,
     Requester, Saved,

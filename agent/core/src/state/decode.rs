@@ -11,11 +11,13 @@ use serde::de::{
 };
 
 use super::State;
+use crate::model::CodecError;
 
 impl State {
     /// Decodes a state that was serialized with `postcard`.
-    pub fn decode(bytes: &[u8]) -> Result<Self, postcard::Error> {
-        Self::deserialize(WithoutHints(&mut postcard::Deserializer::from_bytes(bytes)))
+    pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
+        let mut decoder = postcard::Deserializer::from_bytes(bytes);
+        Ok(Self::deserialize(WithoutHints(&mut decoder))?)
     }
 }
 

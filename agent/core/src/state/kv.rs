@@ -232,7 +232,7 @@ mod tests {
                 put(&mut kv, &key, index);
             }
             if index == 6000 {
-                kv = postcard::from_bytes(&postcard::to_allocvec(&kv).unwrap()).unwrap();
+                kv = postcard::from_bytes(&postcard::to_vec(&kv).unwrap()).unwrap();
             }
             for (prefix, expected) in prefixes.iter().zip(&mut expected) {
                 if changed.iter().any(|key| key.starts_with(prefix)) {

@@ -82,7 +82,7 @@ impl State {
         if before.is_none() != is_new {
             return Reply::Refused(Refusal::UnknownQuery(query.id));
         }
-        let size = postcard::to_stdvec(query).map_or(usize::MAX, |bytes| bytes.len());
+        let size = postcard::to_vec(query).map_or(usize::MAX, |bytes| bytes.len());
         if size > LARGEST || (is_new && self.queries.rows.len() >= MOST) {
             return Reply::Refused(Refusal::NoRoomForQuery);
         }

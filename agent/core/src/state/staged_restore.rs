@@ -8,7 +8,7 @@ use postcard::take_from_bytes;
 
 use super::State;
 use super::changes::Changes;
-use crate::model::{KvEntry, Registration, Saved};
+use crate::model::{CodecError, KvEntry, Registration, Saved};
 
 const STAGED: &str = "snapshot-restore/parts/";
 /// Holds the ID of the last restore that finished, so that its last command can be repeated.
@@ -24,7 +24,7 @@ fn key_of(id: u64, number: u64) -> String {
 
 impl Saved {
     /// Validates an encoded snapshot, and splits it into parts of about `size` bytes. No KV entry spans two parts.
-    pub fn split(encoded: &[u8], size: usize) -> postcard::Result<Vec<&[u8]>> {
+    pub fn split(encoded: &[u8], size: usize) -> Result<Vec<&[u8]>, CodecError> {
         let (count, mut rest) = take_from_bytes::<usize>(encoded)?;
         let mut parts = Vec::new();
         let mut unsplit = encoded;

@@ -80,7 +80,6 @@ pub struct Tls {
 }
 
 /// Plain HTTP. Bind it to loopback or to Docker's bridge, nowhere else.
-#[must_use]
 pub fn serve_plain(
     listener: TcpListener,
     containers: Arc<ContainerPolicy>,
@@ -113,7 +112,6 @@ pub fn serve_plain(
 }
 
 /// HTTP over TLS, for members, operators, and clients with a token.
-#[must_use]
 pub fn serve_tls(
     listener: impl Into<ListenerSet>,
     tls: Tls,
@@ -246,7 +244,6 @@ fn stranger(token: Option<TokenId>, api: &Api) -> Caller {
 }
 
 /// HTTP on a unix socket that only root can open: its callers are operators.
-#[must_use]
 pub fn serve_unix(
     listener: UnixListener,
     server: Arc<Server>,

@@ -36,7 +36,6 @@ pub enum End {
 /// Runs the agent until a signal, a leave, or the failure of a critical task.
 ///
 /// Rust compiles a future in the crate that polls it. The box keeps the agent's code in this crate.
-#[must_use]
 pub fn run(config: Config) -> LocalBoxFuture<'static, Result<End, AgentError>> {
     Box::pin(run_agent(config))
 }

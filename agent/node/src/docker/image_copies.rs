@@ -13,7 +13,6 @@ use serde_json::{Value, json};
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::views::{InfoView, SpecView};
-use swarmer_runtime::http_client::escape_path;
 
 use super::error::EngineError;
 use super::local::LocalEngine;
@@ -116,13 +115,13 @@ impl LocalEngine {
 
     async fn push_and_untag(&self, target: &str, architecture: &str) -> Result<(), String> {
         let platform = json!({ "os": "linux", "architecture": architecture });
-        let repository = escape_path(ImageRef(target).repository());
+        let repository = ImageRef(target).repository();
         let options = PushImageOptionsBuilder::new()
             .tag(ImageRef(target).tag().unwrap_or_default())
             .platform(&platform.to_string())
             .build();
         let push = self.call("push", TRANSFER_TIMEOUT, async |docker| {
-            let progress = docker.push_image(&repository, Some(options), None);
+            let progress = docker.push_image(repository, Some(options), None);
             progress.try_collect::<Vec<_>>().await
         });
         let pushed = push.await;
@@ -136,7 +135,7 @@ impl LocalEngine {
             .tag(ImageRef(name).tag().unwrap_or_default())
             .build();
         let tag = self.call("image tag", self.timeout, async |docker| {
-            docker.tag_image(&escape_path(image), Some(options)).await
+            docker.tag_image(image, Some(options)).await
         });
         tag.await.map_err(EngineError::reason)
     }
@@ -145,7 +144,7 @@ impl LocalEngine {
     pub(super) async fn untag(&self, name: &str) {
         let options = None::<RemoveImageOptions>;
         let remove = self.call("image rm", self.timeout, async |docker| {
-            docker.remove_image(&escape_path(name), options, None).await
+            docker.remove_image(name, options, None).await
         });
         if let Err(error) = remove.await {
             tracing::debug!(image = name, %error, "cannot remove a temporary name of an image");
@@ -162,7 +161,7 @@ impl LocalEngine {
     ) -> Result<Vec<String>, EngineError> {
         let options = CreateImageOptionsBuilder::new().from_image(image);
         let options = options.platform(platform).build();
-        // bollard would encode a login in standard base64, but Docker reads only the URL-safe alphabet.
+        // The login is already encoded, and bollard accepts only its parts.
         let login = login.and_then(|login| HeaderValue::from_str(login).ok());
         let pull = self.call("pull", limit, async |docker| {
             let docker = docker.with_request_modifier(move |mut request| {

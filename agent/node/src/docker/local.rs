@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bollard::Docker;
 use bollard::models::{SwarmInitRequest, SwarmJoinRequest, SwarmSpec};
 use bollard::query_parameters::{
     DeleteNodeOptionsBuilder, LeaveSwarmOptionsBuilder, UpdateSwarmOptionsBuilder,
 };
-use bollard::{API_DEFAULT_VERSION, Docker};
 use futures_util::TryFutureExt as _;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -126,11 +126,9 @@ impl LocalEngine {
         }
         let act = "ping";
         let pinged = async {
-            let client = Docker::connect_with_unix(
-                &self.socket.to_string_lossy(),
-                (RECOVERY_TIMEOUT + MAX_EXTRA_TIME).as_secs(),
-                API_DEFAULT_VERSION,
-            )?;
+            // The other constructors pin bollard's API version, which older engines refuse.
+            let client = Docker::connect_with_host(&format!("unix://{}", self.socket.display()))?;
+            let client = client.with_timeout(RECOVERY_TIMEOUT + MAX_EXTRA_TIME);
             client.ping().await?;
             *self.client.lock() = Some(client.clone());
             Ok(client)
@@ -139,7 +137,7 @@ impl LocalEngine {
         client.map_err(|cause| EngineError::of(act, &self.socket, cause))
     }
 
-    /// Runs a bollard call, with `limit` instead of bollard's own timeout. bollard does not escape names in paths.
+    /// Runs a bollard call, with `limit` instead of bollard's own timeout. bollard escapes the names in paths.
     pub(super) async fn call<T, F>(
         &self,
         act: &'static str,
@@ -371,10 +369,10 @@ impl Engine for LocalEngine {
             let manager = reach::answering(&offer.remotes).await;
             let manager = manager.ok_or_else(|| EngineError::NoManager(offer.remotes.clone()))?;
             let request = SwarmJoinRequest {
-                listen_addr: Some(advertise.to_string()),
+                listen_addr: advertise.to_string(),
                 advertise_addr: Some(advertise.to_string()),
-                remote_addrs: Some(vec![manager]),
-                join_token: Some(offer.token.clone()),
+                remote_addrs: vec![manager],
+                join_token: offer.token.clone(),
                 ..SwarmJoinRequest::default()
             };
             self.call("swarm join", SWARM_TIMEOUT, async |docker| {

@@ -14,7 +14,7 @@ use swarmer_plan::spec::pins::{HERE, ServiceVolumes, Tasks, constraint, label, s
 use swarmer_plan::spec::task::{TaskState, TaskView};
 use swarmer_plan::spec::views::{ListedContainerView, ServiceView, SpecView, spec_of};
 use swarmer_plan::stacks::retired_jobs;
-use swarmer_runtime::http_client::{Request, escape, escape_path};
+use swarmer_runtime::http_client::{Request, escape_path};
 
 use super::error::EngineError;
 use super::lists::{ALL_CONTAINERS, Filter, parse_list};
@@ -93,7 +93,6 @@ impl LocalEngine {
     /// Repeats a pause if runc could not freeze a busy container in time.
     pub async fn set_paused(&self, container: &str, paused: bool) -> Result<(), EngineError> {
         let act = if paused { "pause" } else { "unpause" };
-        let container = &escape(container);
         let send = || {
             self.call(act, self.timeout, async |docker| {
                 if paused {
@@ -117,9 +116,8 @@ impl LocalEngine {
         let options = StopContainerOptionsBuilder::new().t(grace.try_into().unwrap_or(i32::MAX));
         let limit = self.timeout + Duration::from_secs(grace);
         self.call("stop", limit, async |docker| {
-            docker
-                .stop_container(container, Some(options.build()))
-                .await
+            let stopped = docker.stop_container(container, Some(options.build()));
+            stopped.await.map(drop)
         })
         .await
     }

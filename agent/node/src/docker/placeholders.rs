@@ -42,11 +42,10 @@ impl LocalEngine {
 
     /// Deletes a volume with its placeholder. Docker refuses that while any other container has the volume.
     pub async fn remove_volume(&self, volume: &str) -> Result<(), EngineError> {
-        let name = escape(volume);
-        EngineError::optional(self.remove_placeholder(&format!("{NAME}-{name}")).await)?;
+        EngineError::optional(self.remove_placeholder(&format!("{NAME}-{volume}")).await)?;
         let options = None::<RemoveVolumeOptions>;
         let remove = self.call("volume rm", self.timeout, async |docker| {
-            docker.remove_volume(&name, options).await
+            docker.remove_volume(volume, options).await
         });
         EngineError::optional(remove.await).map(drop)
     }

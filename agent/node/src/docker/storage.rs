@@ -11,7 +11,7 @@ use serde_json::Value;
 use swarmer_plan::disks::{Build, EngineImage, stopped_tasks};
 use swarmer_plan::spec::json::items;
 use swarmer_plan::spec::views::{ListedContainerView, SpecView, both_specs};
-use swarmer_runtime::http_client::{Request, escape_path};
+use swarmer_runtime::http_client::Request;
 use swarmer_runtime::task::clock;
 use tokio::sync::Notify;
 
@@ -133,7 +133,7 @@ impl LocalEngine {
         for name in image.references.iter().chain(by_id) {
             let options = Some(RemoveImageOptionsBuilder::new().noprune(true).build());
             let remove = self.call("image rm", SLOW_TIMEOUT, async |docker| {
-                docker.remove_image(&escape_path(name), options, None).await
+                docker.remove_image(name, options, None).await
             });
             // Docker removes a repository's digests with its last tag.
             EngineError::optional(remove.await)?;

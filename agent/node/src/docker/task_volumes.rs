@@ -6,7 +6,6 @@ use bollard::models::EventMessage;
 use futures_util::stream::BoxStream;
 use swarmer_plan::spec::pins::is_name;
 use swarmer_plan::spec::views::{ContainerView, MountPointView, VolumeView};
-use swarmer_runtime::http_client::escape;
 
 use super::error::EngineError;
 use super::local::LocalEngine;
@@ -43,7 +42,7 @@ impl LocalEngine {
     /// Kills the container. Returns false if it was not running.
     pub async fn kill_container(&self, id: &str) -> Result<bool, EngineError> {
         let kill = self.call("kill", self.timeout, async |docker| {
-            docker.kill_container(&escape(id), None).await
+            docker.kill_container(id, None).await
         });
         match kill.await {
             Err(EngineError::Api {

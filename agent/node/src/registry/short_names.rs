@@ -114,7 +114,7 @@ mod tests {
     use std::sync::Arc;
     use std::sync::atomic::Ordering;
 
-    use rustls::{ClientConfig, RootCertStore};
+    use rustls::RootCertStore;
     use swarmer_cluster::store::test_leader::{Cluster, member};
     use swarmer_core::model::{NodeId, Op, Role};
     use swarmer_plan::registry::Algorithm;
@@ -169,8 +169,8 @@ mod tests {
     async fn what_version_0_1_0_stored_under_a_short_name_is_found_until_it_is_pushed_again() {
         let cluster = Cluster::of(vec![member(1, Role::Server)]);
         let directory = tempfile::tempdir().unwrap();
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let tls = ClientConfig::builder().with_root_certificates(RootCertStore::empty());
+        let tls = swarmer_runtime::pki::tls::client_builder()
+            .with_root_certificates(RootCertStore::empty());
         let tls = Arc::new(tls.with_no_client_auth());
         let peers = Peers::new(NodeId::from_u128(1), cluster.store(), tls, 1);
         let images = Images::open(directory.path(), peers, None).unwrap();

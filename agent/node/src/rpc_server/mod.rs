@@ -298,13 +298,13 @@ impl Services {
                     "this agent's version does not support the RPC call".into(),
                 )),
             };
-            let bytes = postcard::to_stdvec(&reply).unwrap_or_default();
+            let bytes = postcard::to_vec(&reply).unwrap_or_default();
             if bytes.len() <= MAX_PAYLOAD {
                 return bytes;
             }
             let why = format!("the RPC response is too large ({} bytes)", bytes.len());
             let reply: Result<CallReply, CallError> = Err(CallError::Failed(why));
-            postcard::to_stdvec(&reply).unwrap_or_default()
+            postcard::to_vec(&reply).unwrap_or_default()
         }
         .boxed()
     }

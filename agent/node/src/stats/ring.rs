@@ -46,7 +46,7 @@ fn read_slot(file: &File, range: Range, start: u64) -> Option<Frame> {
 
 fn write_slot(file: &File, range: Range, mut frame: Frame) -> io::Result<()> {
     loop {
-        let bytes = postcard::to_stdvec(&frame).map_err(io::Error::other)?;
+        let bytes = postcard::to_vec(&frame).map_err(io::Error::other)?;
         match u16::try_from(bytes.len()) {
             Ok(length) if HEADER + bytes.len() <= SLOT => {
                 let slot = [&checksum(&bytes)[..], &length.to_le_bytes(), &bytes].concat();

@@ -57,7 +57,7 @@ impl Link {
         if !matches!(found, Some(Ok(found)) if found.node == node) {
             return Err(on(&name, "a different node answers at its address"));
         }
-        let open = postcard::to_stdvec(&Open::Volume).map_err(refused)?;
+        let open = postcard::to_vec(&Open::Volume).map_err(refused)?;
         Ok(Self {
             node,
             name,

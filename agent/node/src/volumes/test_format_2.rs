@@ -23,5 +23,5 @@ fn released_copier_changes_are_unchanged() {
     let name = "volume copier changes in postcard";
     let bytes: Vec<u8> = serde_json::from_value(samples(name).remove(0)).unwrap();
     let changes: Vec<Change> = postcard::from_bytes(&bytes).unwrap();
-    is_unchanged(name, postcard::to_stdvec(&changes).unwrap());
+    is_unchanged(name, postcard::to_vec(&changes).unwrap());
 }

@@ -95,10 +95,7 @@ fn released_image_formats_are_unchanged() {
 fn released_graph_frames_are_unchanged() {
     round_trips::<stats::Frame>("graph frame");
     let frame: stats::Frame = serde_json::from_value(samples("graph frame").remove(0)).unwrap();
-    is_unchanged(
-        "graph frame in postcard",
-        postcard::to_stdvec(&frame).unwrap(),
-    );
+    is_unchanged("graph frame in postcard", postcard::to_vec(&frame).unwrap());
 }
 
 #[test]

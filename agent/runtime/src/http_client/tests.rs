@@ -73,7 +73,7 @@ async fn tls_server() -> (SocketAddr, Heads, Arc<ClientConfig>) {
     let made = rcgen::generate_simple_self_signed(vec![PUBLIC.to_owned()]).unwrap();
     let certificate = made.cert.der().clone();
     let key = PrivateKeyDer::try_from(made.signing_key.serialize_der()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = crate::pki::tls::provider();
     let server = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
         .unwrap()

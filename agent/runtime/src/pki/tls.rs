@@ -35,6 +35,10 @@ const ALPN_HTTP: &[u8] = b"http/1.1";
 const ONLY_13: &[&SupportedProtocolVersion] = &[&TLS13];
 const FROM_12: &[&SupportedProtocolVersion] = &[&TLS13, &TLS12];
 
+#[expect(
+    deprecated,
+    reason = "only aws-lc has post-quantum algorithms, and the program must build without it"
+)]
 static PROVIDER: LazyLock<Arc<CryptoProvider>> =
     LazyLock::new(|| Arc::new(ring::default_provider()));
 

@@ -127,7 +127,7 @@ async fn t6_root_on_a_worker_can_not_serve_the_clusters_images() {
     let der = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(der(&stolen.credentials.ca)).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = tls::provider();
     let docker = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider);
     let docker = docker.build().unwrap();
     let shown = der(&stolen.credentials.certificate);

@@ -8,6 +8,7 @@ use super::connections::Peers;
 use super::leader_client::LeaderClient;
 use super::messages::{Followed, Open, server_addresses};
 use crate::store::Store;
+use swarmer_core::model::CodecError;
 use swarmer_core::model::{NodeId, Topic};
 use swarmer_core::state::State;
 use swarmer_runtime::rpc::{FrameStream, RpcError};
@@ -28,7 +29,7 @@ fn public_topics() -> Vec<Topic> {
 pub async fn serve(store: &Store, mut stream: FrameStream) -> Result<(), RpcError> {
     let watch = store.watch(public_topics());
     let (mut sent, index) = store.state_at();
-    let whole = postcard::to_stdvec(&sent.public()).unwrap_or_default();
+    let whole = postcard::to_vec(&sent.public()).unwrap_or_default();
     let parts = whole.chunks(PART).count().max(1);
     for (at, part) in whole.chunks(PART).enumerate() {
         let last = at + 1 == parts;
@@ -67,7 +68,7 @@ pub async fn serve(store: &Store, mut stream: FrameStream) -> Result<(), RpcErro
 }
 
 async fn send(stream: &mut FrameStream, item: &Followed) -> Result<(), RpcError> {
-    let bytes = postcard::to_stdvec(item).unwrap_or_default();
+    let bytes = postcard::to_vec(item).unwrap_or_default();
     stream.sink.send(bytes).await
 }
 
@@ -118,7 +119,8 @@ impl Follower {
             let item = item
                 .map_err(|_| "timed out waiting for a state update")?
                 .map_err(|e| e.to_string())?;
-            let item = postcard::from_bytes(&item).map_err(|error| error.to_string())?;
+            let item =
+                postcard::from_bytes(&item).map_err(|error| CodecError::from(error).to_string())?;
             if let Followed::Changes { leader, age, .. } = &item {
                 // This server may be cut off from the others, with an outdated state, so switch to another. If the
                 // whole cluster has no leader, switching does not help.

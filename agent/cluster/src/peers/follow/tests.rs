@@ -14,7 +14,7 @@ fn state(index: u64) -> State {
 }
 
 fn snapshot(state: &State, index: u64) -> [Followed; 2] {
-    let whole = postcard::to_stdvec(state).unwrap();
+    let whole = postcard::to_vec(state).unwrap();
     let (one, two) = whole.split_at(whole.len() / 2);
     [(one, false), (two, true)].map(|(part, last)| Followed::Snapshot {
         index,

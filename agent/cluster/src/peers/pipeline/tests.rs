@@ -36,7 +36,7 @@ impl Handler for Follower {
                 }
                 for _ in 0..std::mem::take(&mut owed) {
                     let yes: AppendAnswer = Ok(AppendReply::Matching(None));
-                    let bytes = postcard::to_stdvec(&yes).unwrap();
+                    let bytes = postcard::to_vec(&yes).unwrap();
                     if stream.sink.send(bytes).await.is_err() {
                         return;
                     }

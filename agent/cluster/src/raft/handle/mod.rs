@@ -212,7 +212,7 @@ impl Raft {
             clock: clock::unix_millis(),
             op,
         };
-        let size = postcard::experimental::serialized_size(&command).unwrap_or(usize::MAX);
+        let size = postcard::serialized_size(&command).unwrap_or(usize::MAX);
         if size > LARGEST {
             return Err(ProposeError::TooLarge(size));
         }

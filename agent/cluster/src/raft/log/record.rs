@@ -1,6 +1,7 @@
 //! The records of the log and their encoding: kind, version, and content in postcard's encoding.
 
 use serde::{Deserialize, Serialize};
+use swarmer_core::model::CodecError;
 
 use crate::encoding;
 use crate::raft::format;
@@ -70,13 +71,13 @@ pub(super) enum DecodeError {
     Unreadable {
         kind: u8,
         version: u8,
-        error: postcard::Error,
+        error: CodecError,
     },
     Empty,
 }
 
 impl Record {
-    pub(super) fn encode(&self) -> Result<Vec<u8>, postcard::Error> {
+    pub(super) fn encode(&self) -> Result<Vec<u8>, CodecError> {
         match self {
             Self::Entry(entry) => encode_entry(entry),
             Self::Vote(vote) => encode(VOTE, &format::Vote::from(*vote)),
@@ -115,21 +116,18 @@ impl Record {
 }
 
 /// Decodes all of `content`, not just its beginning.
-fn whole<'a, T: Deserialize<'a>>(content: &'a [u8]) -> Result<T, postcard::Error> {
-    match postcard::take_from_bytes(content)? {
-        (read, []) => Ok(read),
-        _ => Err(postcard::Error::SerdeDeCustom),
-    }
+fn whole<'a, T: Deserialize<'a>>(content: &'a [u8]) -> Result<T, CodecError> {
+    Ok(postcard::from_bytes_exact(content)?)
 }
 
-fn maybe_id(content: &[u8]) -> Result<Option<LogId>, postcard::Error> {
+fn maybe_id(content: &[u8]) -> Result<Option<LogId>, CodecError> {
     Ok(whole::<Option<format::LogId>>(content)?.map(Into::into))
 }
 
-pub(super) fn encode_entry(entry: &Entry) -> Result<Vec<u8>, postcard::Error> {
+pub(super) fn encode_entry(entry: &Entry) -> Result<Vec<u8>, CodecError> {
     encode(ENTRY, &format::Entry::from(entry))
 }
 
-fn encode<T: Serialize>(kind: u8, content: &T) -> Result<Vec<u8>, postcard::Error> {
+fn encode<T: Serialize>(kind: u8, content: &T) -> Result<Vec<u8>, CodecError> {
     encoding::encode(&[kind, VERSION], content)
 }

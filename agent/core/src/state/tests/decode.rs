@@ -21,7 +21,7 @@ fn a_wrong_length_is_an_error_and_takes_no_memory() {
         vec![service("web", "web", &["v1"])],
         vec![check("up", "web", CheckStatus::Critical)],
     ));
-    let good = postcard::to_stdvec(&test.state).unwrap();
+    let good = postcard::to_vec(&test.state).unwrap();
     assert!(State::decode(&good).unwrap() == test.state);
     for at in 0..good.len() {
         let bad = [&good[..at], &HUGE, &good[at + 1..]].concat();

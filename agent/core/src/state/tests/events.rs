@@ -156,6 +156,6 @@ fn events_are_bounded_in_number_and_size_and_none_crowds_out_the_others() {
     assert!(events.windows(2).all(|two| two[0].index < two[1].index));
     assert_eq!(events.last().unwrap().index, test.state.events().index());
     assert_eq!(events.last().unwrap().summary().what.len(), 384);
-    let size = postcard::to_stdvec(test.state.events()).unwrap().len();
+    let size = postcard::to_vec(test.state.events()).unwrap().len();
     assert!(size < 5 << 20, "{size} bytes");
 }

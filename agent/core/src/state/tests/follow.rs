@@ -15,7 +15,7 @@ use crate::state::follow::Row;
 /// Applies the differences between `old` and `new` to a worker's copy of `old`, after a round trip through postcard.
 fn followed(old: &State, new: &State) -> (State, Vec<Topic>) {
     let rows = State::delta(old, new);
-    let wire = postcard::to_stdvec(&rows).unwrap();
+    let wire = postcard::to_vec(&rows).unwrap();
     let rows: Vec<Row> = postcard::from_bytes(&wire).unwrap();
     let mut copy = old.public();
     let mut changed = Vec::new();
@@ -89,10 +89,10 @@ proptest! {
         for op in ops {
             test.does(op);
         }
-        let bytes = postcard::to_stdvec(&test.state).unwrap();
+        let bytes = postcard::to_vec(&test.state).unwrap();
         let back = State::decode(&bytes).unwrap();
         prop_assert_eq!(&back, &test.state);
-        prop_assert_eq!(postcard::to_stdvec(&back).unwrap(), bytes);
+        prop_assert_eq!(postcard::to_vec(&back).unwrap(), bytes);
     }
 }
 
@@ -108,7 +108,7 @@ fn followers_receive_no_secret() {
     test.does(create(session(1, "n1", &[])));
     test.does(acquire("lock", 1));
     let blank = State::default();
-    let wire = postcard::to_stdvec(&State::delta(&blank, &test.state)).unwrap();
+    let wire = postcard::to_vec(&State::delta(&blank, &test.state)).unwrap();
     for secret in [&b"hunter2"[..], b"sealed-ca-key", b"hush", b"lock"] {
         let is_sent = wire.windows(secret.len()).any(|window| window == secret);
         assert!(!is_sent, "{:?}", String::from_utf8_lossy(secret));

@@ -86,7 +86,7 @@ fn r8_replies_to_settled_requests_are_dropped_and_late_copies_have_no_effect() {
     for seq in 1..=100 {
         test.asks(request(1, 1, seq, seq - 1), put("k", &seq.to_string()));
     }
-    let size = |test: &TestState| postcard::to_stdvec(&test.state).unwrap().len();
+    let size = |test: &TestState| postcard::to_vec(&test.state).unwrap().len();
     let before = size(&test);
     for seq in 101..=2_000 {
         test.asks(request(1, 1, seq, seq - 1), put("k", &seq.to_string()));
@@ -107,7 +107,7 @@ fn r8_replies_to_settled_requests_are_dropped_and_late_copies_have_no_effect() {
 #[test]
 fn r8_replies_are_stored_for_a_limited_number_of_processes() {
     let mut test = TestState::formed();
-    let size = |test: &TestState| postcard::to_stdvec(&test.state).unwrap().len();
+    let size = |test: &TestState| postcard::to_vec(&test.state).unwrap().len();
     let mut sizes = Vec::new();
     for boot in 1..=50 {
         test.asks(request(1, boot, 1, 0), put("k", "v"));
@@ -127,7 +127,7 @@ fn r8_requests_of_a_removed_node_have_no_effect_and_its_replies_are_dropped() {
     for seq in 1..=1_000 {
         test.asks(request(2, 1, seq, 0), put("k", "v"));
     }
-    let size = |test: &TestState| postcard::to_stdvec(&test.state).unwrap().len();
+    let size = |test: &TestState| postcard::to_vec(&test.state).unwrap().len();
     let before = size(&test);
     let leave = || Op::MemberRemove(NodeId::from_u128(2), RemovalReason::Asked);
     assert_eq!(test.asks(request(2, 1, 1_001, 0), leave()), Reply::Done);
@@ -144,7 +144,7 @@ fn r8_replies_survive_a_snapshot() {
     let mut test = TestState::default();
     test.asks(request(1, 1, 1, 0), init(1));
     test.asks(request(1, 1, 2, 0), put_if("k", "v", 0));
-    let bytes = postcard::to_stdvec(&test.state).unwrap();
+    let bytes = postcard::to_vec(&test.state).unwrap();
     test.state = postcard::from_bytes(&bytes).unwrap();
     assert_eq!(
         test.asks(request(1, 1, 2, 0), put_if("k", "v", 0)),

@@ -29,7 +29,7 @@ fn cluster(name: &str) -> TestState {
 
 /// The commands that stage a snapshot, and the command that finishes the restore.
 fn commands(id: u64, saved: &Saved, size: usize) -> (Vec<Op>, Op) {
-    let encoded = postcard::to_stdvec(saved).unwrap();
+    let encoded = postcard::to_vec(saved).unwrap();
     let parts = Saved::split(&encoded, size).unwrap();
     let stage = |(number, part): (u64, &[u8])| {
         let bytes = Bytes::copy_from_slice(part);
@@ -75,7 +75,7 @@ fn r14_a_staged_restore_takes_effect_once_and_only_with_its_last_command() {
             assert_eq!(test.does(op), ACCEPTED, "a retry");
             assert_eq!(test.state.saved(), before);
             // A server restarts from a Raft snapshot.
-            test.state = State::decode(&postcard::to_stdvec(&test.state).unwrap()).unwrap();
+            test.state = State::decode(&postcard::to_vec(&test.state).unwrap()).unwrap();
         }
         let mut at_once = test.clone();
         at_once.does(Op::Restore(Box::new(saved.clone())));
@@ -128,7 +128,7 @@ fn r14_an_abandoned_restore_is_discarded_and_changes_nothing() {
 
 #[test]
 fn a_truncated_snapshot_is_not_split() {
-    let encoded = postcard::to_stdvec(&cluster("saved").state.saved()).unwrap();
+    let encoded = postcard::to_vec(&cluster("saved").state.saved()).unwrap();
     for length in 0..encoded.len() {
         assert!(Saved::split(&encoded[..length], 50).is_err(), "{length}");
     }

@@ -23,7 +23,7 @@ fn r9_a_lock_delay_is_measured_in_cluster_time_and_survives_a_change_of_leader()
     }
     test.does(acquire("lock", 1));
     test.does(Op::SessionDestroy(SessionId::from_u128(1)));
-    let bytes = postcard::to_stdvec(&test.state).unwrap();
+    let bytes = postcard::to_vec(&test.state).unwrap();
     test.state = postcard::from_bytes(&bytes).unwrap();
     // The next leader's first command carries the last applied time, whatever its own clock says.
     test.time = 0;

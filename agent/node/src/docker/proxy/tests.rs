@@ -7,6 +7,7 @@ use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use swarmer_cluster::audit::Recorder;
 use swarmer_cluster::store::Store;
+use swarmer_runtime::pki::tls::{client_builder, provider};
 use swarmer_runtime::task::{self, Shutdown};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
@@ -26,16 +27,16 @@ struct Node {
 }
 
 fn node(admit: impl Fn() -> Result<Duration, String> + Send + Sync + 'static) -> Node {
-    let _ = rustls::crypto::ring::default_provider().install_default();
     let key = KeyPair::generate().unwrap();
     let own = CertificateParams::new(vec![NAME.to_owned()]).unwrap();
     let own: CertificateDer<'static> = own.self_signed(&key).unwrap().der().clone();
     let mut roots = RootCertStore::empty();
     roots.add(own.clone()).unwrap();
     let key = PrivatePkcs8KeyDer::from(key.serialize_der());
-    let tls = ServerConfig::builder().with_no_client_auth();
+    let tls = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+    let tls = tls.unwrap().with_no_client_auth();
     let tls = Arc::new(tls.with_single_cert(vec![own], key.into()).unwrap());
-    let client = ClientConfig::builder().with_root_certificates(roots);
+    let client = client_builder().with_root_certificates(roots);
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("docker.sock");
     let admit: Admit = Arc::new(move |_| {

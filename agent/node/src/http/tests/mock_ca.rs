@@ -52,7 +52,7 @@ impl MockCa {
     pub(super) async fn start() -> Self {
         let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
         let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = swarmer_runtime::pki::tls::provider();
         let tls =
             ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         let tls = tls.unwrap().with_no_client_auth();

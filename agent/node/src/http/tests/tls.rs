@@ -45,7 +45,7 @@ impl Authority {
 
     fn server(&self) -> Arc<ServerConfig> {
         let (certificate, key) = self.leaf("localhost", ExtendedKeyUsagePurpose::ServerAuth);
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = swarmer_runtime::pki::tls::provider();
         let verifier =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&self.roots), provider)
                 .allow_unauthenticated()
@@ -59,7 +59,7 @@ impl Authority {
     }
 
     fn client(&self, leaf: Option<Leaf>) -> Arc<ClientConfig> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = swarmer_runtime::pki::tls::provider();
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .unwrap()
@@ -74,7 +74,7 @@ impl Authority {
 }
 
 fn builder_of_server() -> rustls::ConfigBuilder<ServerConfig, rustls::WantsVerifier> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = swarmer_runtime::pki::tls::provider();
     ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()

@@ -88,9 +88,9 @@ fn commit_frame(log: &[u8]) -> Option<(usize, Vec<u8>)> {
 /// Encodes the term, the vote and the commit index. `checksum` is that of the record before.
 fn state_frame([term, vote, commit]: [u64; 3], checksum: u64) -> Option<Vec<u8>> {
     let [first, second, third] = INTEGER_KEYS;
-    let data = postcard::to_stdvec(&(first, term, second, vote, third, commit)).ok()?;
+    let data = postcard::to_vec(&(first, term, second, vote, third, commit)).ok()?;
     let checksum = extend_checksum(checksum, &data);
-    let record = postcard::to_stdvec(&(first, STATE, second, checksum, DATA_KEY, data)).ok()?;
+    let record = postcard::to_vec(&(first, STATE, second, checksum, DATA_KEY, data)).ok()?;
     let padding = vec![0; record.len().next_multiple_of(8) - record.len()];
     let mut header = (record.len() as u64).to_le_bytes();
     if !padding.is_empty() {

@@ -330,7 +330,8 @@ impl Session<'_> {
         let restored = self.sends_restored;
         let reading = self.on_disk(move |directory| {
             let pass = sender.pass(&source(directory, restored), live, &mut |changes| {
-                let item = postcard::to_io(&changes, vec![CHANGES]).map_err(io::Error::other)?;
+                let item = postcard::serialize_with_flavor(&changes, vec![CHANGES])
+                    .map_err(io::Error::other)?;
                 queue.blocking_send(item).map_err(io::Error::other)
             })?;
             Ok((sender, pass))

@@ -50,11 +50,8 @@ fn every_key_of_a_view_is_in_dockers_api_definition() {
         unknown::<models::MountPoint>(MountPointView::KEYS),
         unknown::<models::Volume>(VolumeView::KEYS),
     ];
-    // Engines send these keys. The definition lacks the first, and spells the second as `HealthCheck`.
-    assert_eq!(
-        found.concat(),
-        ["PreviousSpec", "Healthcheck", "Healthcheck.Test"]
-    );
+    // Engines send this key, but the definition lacks it.
+    assert_eq!(found.concat(), ["PreviousSpec"]);
 
     let typos: &[&[&str]] = &[&["Id"], &["Spec", "Lables"], &["Spec", "Name", "First"]];
     assert_eq!(unknown::<models::Service>(typos).len(), typos.len());

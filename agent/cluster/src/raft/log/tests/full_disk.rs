@@ -48,7 +48,7 @@ async fn writes_until_the_disk_is_full() {
     }
     // This file is overwritten in place, so that it needs no further disk space.
     std::fs::write(dir.join("acked"), "0........").unwrap();
-    for index in 1.. {
+    for index in 1..u64::MAX {
         append(&mut log, vec![entry(1, index, 1_000)]).await;
         std::fs::write(dir.join("acked"), format!("{index:.<9}")).unwrap();
     }

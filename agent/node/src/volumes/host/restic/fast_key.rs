@@ -29,7 +29,7 @@ fn key_file(password: &str, master_key: &Value) -> Result<String> {
     );
     let mut key = [0; 64];
     let nonce = [1; 16];
-    let cost = scrypt::Params::new(LOG_N, 1, 1, key.len()).map_err(refused)?;
+    let cost = scrypt::Params::new(LOG_N, 1, 1).map_err(refused)?;
     scrypt::scrypt(password.as_bytes(), salt.as_ref(), &cost, &mut key).map_err(refused)?;
     let sealed = Aes256CtrPoly1305Aes::new(&key.into())
         .encrypt(&nonce.into(), plain.as_bytes())
