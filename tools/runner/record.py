@@ -85,10 +85,15 @@ def run(directory: Path, test: str, command: Sequence[str], minutes: float, envi
     return outcome
 
 
+def target_of(program: Path) -> Path:
+    """Cargo's target directory, in which the directory of the program's profile is."""
+    return next(parent for parent in program.parents if parent.name in ("debug", "release")).parent
+
+
 def main() -> int:
     minutes, *command = sys.argv[1:]
     test = command[command.index("--exact") + 1]
-    directory = Path(os.environ.get("SWARMER_RESULTS") or Path(command[0]).parents[2] / "results/integration")
+    directory = Path(os.environ.get("SWARMER_RESULTS") or target_of(Path(command[0])) / "results/integration")
     raise_on_interruptions()
     try:
         code = int(run(directory, test, command, float(minutes), os.environ) != Outcome.PASSED)
