@@ -21,10 +21,12 @@ fn can_run() -> bool {
 
 /// Waits until an operator hears that all is well: then every server has every image.
 pub(crate) fn wait_healthy(cluster: &Cluster) -> Result<()> {
-    cluster.wait("all is well", RECOVERS_WITHIN, || {
-        let healthy = ["status", "--wait-healthy", "--timeout", "10s"];
-        process::run(&mut cluster.swarmer("s1", &healthy)?).map(drop)
-    })
+    cluster.wait("all is well", RECOVERS_WITHIN, || check_health(cluster))
+}
+
+fn check_health(cluster: &Cluster) -> Result<()> {
+    let healthy = ["status", "--wait-healthy", "--timeout", "10s"];
+    process::run(&mut cluster.swarmer("s1", &healthy)?).map(drop)
 }
 
 /// Images that are acknowledged, and nobody pushes any more.
@@ -175,11 +177,13 @@ fn pushes_go_on_while_a_server_is_frozen_or_its_disk_is_full() -> Result<()> {
     disk.set_capacity(Some(disk.used() + 100_000));
     go_on("the disk of s1 is full")?;
     disk.set_capacity(None);
-    // The server has stopped if its Raft log had to grow meanwhile.
-    if !cluster.node("s1").is_running() {
-        cluster.node("s1").start()?;
-    }
-    wait_healthy(&cluster)?;
+    cluster.wait("s1 is healthy again", RECOVERS_WITHIN, || {
+        // The server stops if its Raft log had to grow meanwhile, and may not have exited yet.
+        if !cluster.node("s1").is_running() {
+            cluster.node("s1").start()?;
+        }
+        check_health(&cluster)
+    })?;
     client.check(&images, cluster.servers())
 }
 
