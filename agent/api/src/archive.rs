@@ -10,8 +10,7 @@ use flate2::write::GzEncoder;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
-use swarmer_core::model::CodecError;
-use swarmer_core::model::Saved;
+use swarmer_core::model::{CodecError, Saved};
 
 const META: &str = "meta.json";
 const STATE: &str = "state.bin";

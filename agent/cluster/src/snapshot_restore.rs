@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use swarmer_core::model::CodecError;
-use swarmer_core::model::{Op, Refusal, Reply, Requester, Saved};
+use swarmer_core::model::{CodecError, Op, Refusal, Reply, Requester, Saved};
 use swarmer_plan::upgrade::Version;
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};

@@ -14,8 +14,7 @@ use ring::digest::{SHA256, digest};
 
 use super::format::SnapshotHeader;
 use super::types::{LeaderId, LogId, Membership, Peer, SnapshotMeta, StoredMembership};
-use swarmer_core::model::CodecError;
-use swarmer_core::model::Member;
+use swarmer_core::model::{CodecError, Member};
 use swarmer_core::state::State;
 use swarmer_runtime::disk::{self, DiskError};
 use swarmer_runtime::task::Chain;
