@@ -4,10 +4,10 @@
 
 use std::io::Read as _;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
-use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
 use swarmer_core::model::{CodecError, Saved};

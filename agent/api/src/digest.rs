@@ -1,14 +1,14 @@
 //! Digests of image data and packages.
 
-use ring::digest::{SHA256, SHA512};
+use aws_lc_rs::digest::{SHA256, SHA512};
 use swarmer_plan::registry::{Algorithm, Digest};
 
 /// The digest of content in memory.
 #[must_use]
 pub fn digest_of(bytes: &[u8], algorithm: Algorithm) -> Digest {
     let hash = match algorithm {
-        Algorithm::Sha256 => ring::digest::digest(&SHA256, bytes),
-        Algorithm::Sha512 => ring::digest::digest(&SHA512, bytes),
+        Algorithm::Sha256 => aws_lc_rs::digest::digest(&SHA256, bytes),
+        Algorithm::Sha512 => aws_lc_rs::digest::digest(&SHA512, bytes),
     };
     Digest::new(algorithm, hash.as_ref())
 }

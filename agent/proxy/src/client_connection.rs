@@ -16,11 +16,9 @@ use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::TlsAcceptor;
 
 use crate::batched_tls::BatchedTls;
 use crate::headers::{self, MAX_HEADER_BYTES, MAX_HEADERS};
@@ -30,6 +28,7 @@ use crate::idle_timeout::{
 use crate::reply::{self, Body};
 use crate::request_body::Upload;
 use crate::web::Web;
+use swarmer_runtime::pki::WebTls;
 use swarmer_runtime::task::Shutdown;
 
 /// An upload moves one window for each round trip, which is 20 MB/s at 50 ms.
@@ -73,14 +72,14 @@ pub(crate) async fn serve_plain(
 /// Serves a connection to port 443.
 pub(crate) async fn serve_secure(
     web: Arc<Web>,
-    tls: Arc<ServerConfig>,
+    tls: Arc<WebTls>,
     stream: TcpStream,
     address: IpAddr,
     shutdown: Shutdown,
 ) {
     keep_alive(&stream);
     let is_balancer = is_balancer(&web, &stream);
-    let handshake = Box::pin(timeout(HEAD_TIMEOUT, TlsAcceptor::from(tls).accept(stream)));
+    let handshake = Box::pin(timeout(HEAD_TIMEOUT, tls.accept(stream)));
     let Ok(Ok(stream)) = handshake.await.map(|accepted| accepted.map(Box::new)) else {
         return;
     };

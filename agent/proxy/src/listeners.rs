@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use rustls::ServerConfig;
 use socket2::{Domain, Protocol, Socket, Type};
 use swarmer_core::proxy::protocol::{PORT, Trouble};
+use swarmer_runtime::pki::WebTls;
 use swarmer_runtime::task::{AcceptLoop, Shutdown};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
@@ -51,7 +51,7 @@ const PEERS: AcceptLoop = AcceptLoop {
 pub(crate) struct Listeners {
     pub(crate) shared: Arc<Shared>,
     pub(crate) web: Arc<Web>,
-    pub(crate) tls: Arc<ServerConfig>,
+    pub(crate) tls: Arc<WebTls>,
     pub(crate) fd_store: FdStore,
     pub(crate) workers: Workers,
 }
@@ -96,12 +96,7 @@ impl Listeners {
         );
     }
 
-    async fn accept(
-        &self,
-        listener: TcpListener,
-        tls: Option<&Arc<ServerConfig>>,
-        closing: &Shutdown,
-    ) {
+    async fn accept(&self, listener: TcpListener, tls: Option<&Arc<WebTls>>, closing: &Shutdown) {
         let serve = |stream, peer, place| {
             let shared = Arc::clone(&self.shared);
             let web = Arc::clone(&self.web);

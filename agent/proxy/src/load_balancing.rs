@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use aws_lc_rs::digest::{SHA256, digest};
 use parking_lot::Mutex;
-use ring::digest::{SHA256, digest};
 
 use swarmer_core::model::NodeId;
 use swarmer_runtime::task::clock;

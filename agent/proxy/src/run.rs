@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 use swarmer_runtime::pki::PkiError;
-use swarmer_runtime::pki::proxy::web_config;
+use swarmer_runtime::pki::WebTls;
 use swarmer_runtime::task::spawn;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::timeout;
@@ -64,7 +64,7 @@ async fn run_proxy(socket: &Path) -> Result<(), ProxyError> {
     let listeners = Listeners {
         shared: Arc::clone(&shared),
         web: Arc::clone(&web),
-        tls: web_config(Arc::clone(&shared.certificates) as _)?,
+        tls: Arc::new(WebTls::new(Arc::clone(&shared.certificates) as _)?),
         fd_store,
         workers: Workers::one_per_core().map_err(ProxyError::Workers)?,
     };

@@ -3,9 +3,9 @@
 //! The cookie holds the task's opaque ID, which is the same on all nodes. The proxy keeps no session state, so the
 //! cookie works through any node and after a restart.
 
+use aws_lc_rs::digest::{SHA256, digest};
 use hyper::HeaderMap;
 use hyper::header::{COOKIE, HeaderValue, SET_COOKIE};
-use ring::digest::{SHA256, digest};
 use swarmer_core::proxy::site::Site;
 
 use crate::routing_table::TaskId;

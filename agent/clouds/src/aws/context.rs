@@ -1,15 +1,15 @@
-//! Gives reqsign our HTTP client, ring, files and subprocesses.
+//! Gives reqsign our HTTP client, aws-lc-rs, files and subprocesses.
 
 use std::fmt;
 use std::time::Duration;
 
+use aws_lc_rs::{digest, hmac};
 use bytes::Bytes;
 use hyper::{Request, Response};
 use reqsign_core::crypto::CryptoProvider;
 use reqsign_core::{
     CommandExecute, CommandOutput, Context, Error, FileRead, HttpSend, Result, StaticEnv,
 };
-use ring::{digest, hmac};
 use swarmer_runtime::http_client::HttpClient;
 use swarmer_runtime::subprocess;
 use tokio::process::Command;

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
+use aws_lc_rs::digest::{self, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
 use parking_lot::Mutex;
-use ring::digest::{self, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::pem::PemObject as _;

@@ -214,7 +214,7 @@ mod tests {
         // The number of keys follows the index, the time and the cluster (`None`).
         let keys = bytes.len() - state.len() + 3;
         bytes.splice(keys..=keys, [0x80, 0x80, 0x80, 0x80, 0x80, 0x20]);
-        let sum = ring::digest::digest(&ring::digest::SHA256, &bytes);
+        let sum = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, &bytes);
         bytes.extend_from_slice(sum.as_ref());
         bytes
     }

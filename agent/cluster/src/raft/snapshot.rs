@@ -8,9 +8,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use openraft::vote::RaftLeaderId as _;
 use parking_lot::Mutex;
-use ring::digest::{SHA256, digest};
 
 use super::format::SnapshotHeader;
 use super::types::{LeaderId, LogId, Membership, Peer, SnapshotMeta, StoredMembership};

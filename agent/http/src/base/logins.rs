@@ -3,10 +3,10 @@
 
 use std::time::{Duration, Instant};
 
+use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use parking_lot::Mutex;
-use ring::digest::{SHA256, digest};
 
 use swarmer_core::model::TokenId;
 use swarmer_core::state::State;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Duration;
 
-use ring::digest;
+use aws_lc_rs::digest;
 use serde::Serialize;
 use serde_json::Value;
 use swarmer_core::config::unknown_service_keys;

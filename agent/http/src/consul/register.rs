@@ -1,6 +1,6 @@
 //! `/v1/catalog/register` and `/v1/catalog/deregister`, for hosts without an agent.
 
-use ring::digest;
+use aws_lc_rs::digest;
 use swarmer_core::model::{CheckRow, CheckStatus, NodeId, NodeRow, Op, Registration, ServiceRow};
 use swarmer_core::state::State;
 

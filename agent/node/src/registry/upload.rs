@@ -5,8 +5,8 @@ use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::num::NonZeroU64;
 use std::path::Path;
 
+use aws_lc_rs::digest::{Context, SHA256, SHA512};
 use bytes::Bytes;
-use ring::digest::{Context, SHA256, SHA512};
 use rustix::fs::{Advice, fadvise};
 use swarmer_plan::registry::{Algorithm, Digest};
 

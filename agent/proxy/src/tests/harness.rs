@@ -11,12 +11,11 @@ use http_body_util::combinators::UnsyncBoxBody;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use parking_lot::Mutex;
-use rustls::ServerConfig;
 use swarmer_core::model::{ClusterId, Name, NodeId};
 use swarmer_core::proxy::names::Place;
 use swarmer_core::proxy::protocol::{AgentMessage, Credentials, Keys, PORT, Peer, Trouble};
 use swarmer_core::proxy::site::Site;
-use swarmer_runtime::pki::proxy::web_config;
+use swarmer_runtime::pki::WebTls;
 use swarmer_runtime::pki::tls::any_server_config;
 use swarmer_runtime::pki::{Ca, Csr, Lifetime, NodeKey};
 use swarmer_runtime::task::{Shutdown, clock, spawn};
@@ -257,12 +256,12 @@ fn keys(ca: &Ca, host: &str) -> Keys {
 }
 
 /// The TLS configuration of a backend, with a certificate that nobody trusts.
-pub(super) fn backend_tls() -> Arc<ServerConfig> {
+pub(super) fn backend_tls() -> Arc<WebTls> {
     let certificates = Certificates::default();
     certificates.put("backend.test", Some(&keys(&new_ca(), "backend.test")));
     let certificate =
         rustls::sign::SingleCertAndKey::from(certificates.find("backend.test").unwrap());
-    web_config(Arc::new(certificate)).unwrap()
+    Arc::new(WebTls::new(Arc::new(certificate)).unwrap())
 }
 
 pub(super) struct Proxy {
@@ -296,7 +295,7 @@ impl Proxy {
             trusted: Vec::new(),
         });
         let web = Arc::new(Web::new(&shared, Upstreams::new(&shared, &peers)));
-        let tls = web_config(Arc::clone(&shared.certificates) as _).unwrap();
+        let tls = Arc::new(WebTls::new(Arc::clone(&shared.certificates) as _).unwrap());
         let _ = spawn("peers", follow_all(Arc::clone(&shared), peers));
         let listeners = Listeners {
             shared: Arc::clone(&shared),

@@ -12,14 +12,13 @@ use hyper::{HeaderMap, Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use swarmer_core::proxy::site::BackendProtocol::{self, H2c, Http, Https};
 use swarmer_core::proxy::site::Site;
-use tokio_rustls::TlsAcceptor;
 
 use super::harness::*;
 use crate::stream::Stream;
 
 /// Streams the request's body and trailers back, and describes the request in a header.
 pub(super) async fn echo(protocol: BackendProtocol) -> SocketAddr {
-    let tls = TlsAcceptor::from(backend_tls());
+    let tls = backend_tls();
     listen(move |stream, _| {
         let tls = tls.clone();
         async move {

@@ -1,6 +1,6 @@
-//! Digests and key derivation, from ring.
+//! Digests and key derivation, from aws-lc-rs.
 
-use ring::{digest, hmac};
+use aws_lc_rs::{digest, hmac};
 
 /// Separates Swarmer's derived keys from any that other programs derive from the same secret.
 const SALT: &[u8] = b"swarmer/1";
@@ -11,7 +11,7 @@ pub(super) fn sha256(bytes: &[u8]) -> [u8; 32] {
     out
 }
 
-/// HKDF-SHA256 (RFC 5869) with one block of output. Unlike ring's, it cannot fail.
+/// HKDF-SHA256 (RFC 5869) with one block of output. Unlike the library's, it cannot fail.
 pub(super) fn hkdf<const N: usize>(secret: &[u8], label: &str) -> [u8; N] {
     const { assert!(N <= 32) };
     let extracted = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, SALT), secret);
@@ -33,9 +33,10 @@ mod tests {
     #[test]
     fn hkdf_is_that_of_rfc_5869() {
         let ours: [u8; 32] = hkdf(b"a secret", "a label");
-        let prk = ring::hkdf::Salt::new(ring::hkdf::HKDF_SHA256, SALT).extract(b"a secret");
+        let prk =
+            aws_lc_rs::hkdf::Salt::new(aws_lc_rs::hkdf::HKDF_SHA256, SALT).extract(b"a secret");
         let mut theirs = [0u8; 32];
-        prk.expand(&[b"a label"], ring::hkdf::HKDF_SHA256)
+        prk.expand(&[b"a label"], aws_lc_rs::hkdf::HKDF_SHA256)
             .and_then(|okm| okm.fill(&mut theirs))
             .unwrap();
         assert_eq!(ours, theirs);

@@ -24,6 +24,7 @@ mod token;
 mod trust;
 pub mod upload;
 mod verify;
+mod web_tls;
 
 #[cfg(test)]
 mod tests;
@@ -42,6 +43,7 @@ pub use seal::{DataKey, SealError, open, seal};
 pub use tls::{ALPN_JOIN, ALPN_RPC, TlsError, join_client_config};
 pub use token::{Token, TokenError};
 pub use trust::{Refused, TrustError};
+pub use web_tls::WebTls;
 
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum PkiError {

@@ -7,7 +7,7 @@
 
 use std::fmt;
 
-use ring::hmac;
+use aws_lc_rs::hmac;
 
 use super::PkiError;
 use super::join_key::{JoinFingerprint, JoinKey, is_signature_valid};

@@ -9,12 +9,12 @@ use rcgen::{
     SanType, SubjectPublicKeyInfo,
 };
 use rustls::client::Resumption;
-use rustls::crypto::ring::sign::any_supported_type;
+use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::server::{NoServerSessionStorage, ResolvesServerCert};
+use rustls::server::NoServerSessionStorage;
 use rustls::sign::CertifiedKey;
-use rustls::version::{TLS12, TLS13};
+use rustls::version::TLS13;
 use rustls::{CipherSuite, ClientConfig, ServerConfig, SupportedCipherSuite};
 use swarmer_core::model::NodeId;
 use swarmer_core::proxy::names::DOMAIN;
@@ -22,11 +22,11 @@ use swarmer_core::proxy::names::DOMAIN;
 use super::ca::{Ca, CaError, Lifetime, params, uri};
 use super::identity::{host_names, key_of, proxy_node, proxy_uri};
 use super::node_key::{Csr, NodeKey};
-use super::tls::{TlsError, WallClock, provider};
+use super::tls::{TlsError, WallClock, provider, server_provider};
 use super::trust::Trust;
 use super::{CertStoreError, PkiError};
 
-const ALPN: &[u8] = b"h2";
+pub(super) const ALPN: &[u8] = b"h2";
 /// The lifetime of a service's certificate.
 const SITE: Duration = Duration::from_secs(90 * 24 * 3600);
 /// The lifetime of the default certificate, which is only replaced when the proxy restarts.
@@ -137,7 +137,7 @@ impl PeerTls {
         let chain = chain(certificate)?;
         let key = private_key(key)?;
         let clock = || Arc::new(WallClock::system());
-        let mut server = ServerConfig::builder_with_details(provider(), clock())
+        let mut server = ServerConfig::builder_with_details(server_provider(), clock())
             .with_protocol_versions(&[&TLS13])
             .map_err(TlsError::Config)?
             .with_client_cert_verifier(trust.clients)
@@ -178,17 +178,6 @@ impl PeerTls {
     pub fn node_of(certificate: &CertificateDer<'_>) -> Option<NodeId> {
         proxy_node(certificate).ok()
     }
-}
-
-/// The TLS configuration for port 443. `names` selects the certificate of each handshake.
-pub fn web_config(names: Arc<dyn ResolvesServerCert>) -> Result<Arc<ServerConfig>, PkiError> {
-    let mut config = ServerConfig::builder_with_details(provider(), Arc::new(WallClock::system()))
-        .with_protocol_versions(&[&TLS13, &TLS12])
-        .map_err(TlsError::Config)?
-        .with_no_client_auth()
-        .with_cert_resolver(names);
-    config.alpn_protocols = vec![ALPN.to_vec(), b"http/1.1".to_vec()];
-    Ok(Arc::new(config))
 }
 
 /// The host names of the first certificate in a PEM text.

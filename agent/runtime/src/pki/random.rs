@@ -1,6 +1,6 @@
 //! Random numbers from the operating system.
 
-use ring::rand::{SecureRandom as _, SystemRandom};
+use aws_lc_rs::rand::{SecureRandom as _, SystemRandom};
 
 /// `N` random bytes. Aborts if the system has none.
 #[must_use]

@@ -9,7 +9,9 @@ use std::time::SystemTime;
 
 use rcgen::{CertificateParams, DistinguishedName, DnType};
 use rustls::client::Resumption;
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::crypto::aws_lc_rs::kx_group::{SECP256R1, SECP384R1, X25519, X25519MLKEM768};
+use rustls::crypto::{CryptoProvider, SupportedKxGroup};
 use rustls::pki_types::UnixTime;
 use rustls::server::{NoServerSessionStorage, ResolvesServerCert};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -35,12 +37,18 @@ const ALPN_HTTP: &[u8] = b"http/1.1";
 const ONLY_13: &[&SupportedProtocolVersion] = &[&TLS13];
 const FROM_12: &[&SupportedProtocolVersion] = &[&TLS13, &TLS12];
 
-#[expect(
-    deprecated,
-    reason = "only aws-lc has post-quantum algorithms, and the program must build without it"
-)]
 static PROVIDER: LazyLock<Arc<CryptoProvider>> =
-    LazyLock::new(|| Arc::new(ring::default_provider()));
+    LazyLock::new(|| provider_with(&[X25519MLKEM768, X25519, SECP256R1, SECP384R1]));
+
+static SERVER_PROVIDER: LazyLock<Arc<CryptoProvider>> =
+    LazyLock::new(|| provider_with(&[X25519MLKEM768, X25519, SECP256R1]));
+
+fn provider_with(key_exchanges: &[&'static dyn SupportedKxGroup]) -> Arc<CryptoProvider> {
+    Arc::new(CryptoProvider {
+        kx_groups: key_exchanges.to_vec(),
+        ..default_provider()
+    })
+}
 
 /// The clock by which certificates are checked.
 #[derive(Clone)]
@@ -191,9 +199,15 @@ pub fn https_node_client_config(
     Ok(Arc::new(config))
 }
 
-#[must_use]
+/// The algorithms for clients, and for keys and signatures.
 pub fn provider() -> Arc<CryptoProvider> {
     PROVIDER.clone()
+}
+
+/// The algorithms for servers. They lack the key exchange P-384, because a rustls server prefers it to X25519 in any
+/// order. That would cost a client without ML-KEM a second round trip and a slower computation.
+pub(super) fn server_provider() -> Arc<CryptoProvider> {
+    SERVER_PROVIDER.clone()
 }
 
 /// Starts a client configuration for TLS 1.2 and 1.3.
@@ -201,7 +215,7 @@ pub fn provider() -> Arc<CryptoProvider> {
 pub fn client_builder() -> ConfigBuilder<ClientConfig, WantsVerifier> {
     ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
-        .unwrap_or_else(|_| unreachable!("ring speaks TLS 1.2 and 1.3"))
+        .unwrap_or_else(|_| unreachable!("the provider has cipher suites for TLS 1.2 and 1.3"))
 }
 
 /// Certificates can be checked only once there is a CA.
@@ -219,7 +233,7 @@ fn server(
     own: Arc<dyn ResolvesServerCert>,
     alpn: &[u8],
 ) -> Result<Arc<ServerConfig>, TlsError> {
-    let config = ServerConfig::builder_with_details(provider(), Arc::new(clock))
+    let config = ServerConfig::builder_with_details(server_provider(), Arc::new(clock))
         .with_protocol_versions(versions)?;
     let config = match clients {
         Some(clients) => config.with_client_cert_verifier(Arc::new(clients)),

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::SystemTime;
 
-use ring::digest::{SHA256, digest};
+use aws_lc_rs::digest::{SHA256, digest};
 use swarmer_runtime::disk::{DataDir, DiskError};
 use swarmer_runtime::pki::{DataKey, PkiError, open, seal};
 

@@ -3,6 +3,7 @@
 mod certificates;
 mod https;
 mod join;
+mod key_exchange;
 mod rpc;
 mod tokens;
 

@@ -5,9 +5,9 @@
 
 use aes256ctr_poly1305aes::Aes256CtrPoly1305Aes;
 use aes256ctr_poly1305aes::aead::Aead;
+use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use ring::hmac;
 use serde_json::{Value, json};
 use swarmer_runtime::disk;
 

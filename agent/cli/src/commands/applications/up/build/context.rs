@@ -9,7 +9,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ring::digest::{self, SHA256};
+use aws_lc_rs::digest::{self, SHA256};
 use swarmer_compose::Build;
 use swarmer_compose::builds::dockerfile::Dockerfile;
 use swarmer_compose::builds::dockerignore::{self, Dockerignore};
