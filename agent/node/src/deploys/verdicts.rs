@@ -160,21 +160,15 @@ impl Deploys {
     }
 
     pub(crate) async fn last_lines(&self, task: &str) -> Option<Vec<String>> {
-        let read = self.engine.task_log(task, "", READ_LINES);
-        let mut lines = tokio::time::timeout(LOG_TIMEOUT, read)
+        let read = self.engine.task_log(task, READ_LINES);
+        let log = tokio::time::timeout(LOG_TIMEOUT, read)
             .await
             .inspect_err(|_| tracing::debug!(task, "reading a task's log timed out"))
             .ok()?
             .inspect_err(|error| tracing::debug!(task, %error, "cannot read a task's log"))
             .ok()?;
-        // For a task without a container, Docker sends its own error as a line without a timestamp.
-        lines.retain(|line| line.time.starts_with(|c: char| c.is_ascii_digit()));
-        // Docker may deliver standard output and standard error out of order.
-        lines.sort_by(|left, other| left.time.cmp(&other.time));
-        Some(log_excerpt(
-            lines.into_iter().map(|line| line.text).collect(),
-            LOG_LINES,
-        ))
+        let lines = log.lines.into_iter().map(|line| line.text);
+        Some(log_excerpt(lines.collect(), LOG_LINES))
     }
 
     /// Encrypts a value for a record, such as a container's output, which may contain secrets.

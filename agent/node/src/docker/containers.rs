@@ -194,7 +194,9 @@ impl Containers for LocalEngine {
                 .await?;
             let started = self
                 .call(act, limit, async |docker| {
-                    docker.start_exec(&made.id, None::<StartExecOptions>).await
+                    docker
+                        .start_exec(&made.id, Some(StartExecOptions::default()))
+                        .await
                 })
                 .await?;
             let output = bounded(act, limit, printed(started, most))

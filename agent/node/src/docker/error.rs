@@ -114,6 +114,16 @@ impl EngineError {
         }
     }
 
+    pub(super) fn of_response(act: &'static str, status: u16, body: &[u8]) -> Self {
+        let json: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
+        let text = String::from_utf8_lossy(body);
+        Self::Api {
+            act,
+            status,
+            message: without_tokens(json["message"].as_str().unwrap_or(text.trim())),
+        }
+    }
+
     /// A request that Swarmer refuses before it reaches Docker.
     pub(crate) fn refused(act: &'static str, message: impl Into<String>) -> Self {
         Self::Api {

@@ -1,16 +1,17 @@
 //! The log of a Swarm's services, over all nodes. Only a manager's engine can read it.
 
-use bollard::container::LogOutput;
-
-use bollard::query_parameters::LogsOptionsBuilder;
-use futures_util::{StreamExt as _, stream};
-use serde_json::Value;
 use std::collections::BTreeMap;
+
+use futures_util::{StreamExt as _, stream};
+use http_body_util::BodyExt as _;
+use serde_json::Value;
 use swarmer_api::swarm::{LogLine, MAX_LOG_LINES, MAX_PERIOD_LINES, ServiceLog};
+use swarmer_plan::operations::logs::{Decoder, Line};
+use swarmer_plan::operations::stream::Channel;
 use swarmer_plan::spec::mask::Secrets;
 use swarmer_plan::spec::node::{NodeView, find_node};
 use swarmer_plan::spec::task::{TaskState, TaskView};
-use swarmer_runtime::task::clock;
+use swarmer_runtime::http_client::{Request, escape_path};
 
 use super::error::EngineError;
 use super::lists::Filter;
@@ -21,25 +22,26 @@ use super::services::{ClusterNodes, names};
 const MAX_LINE: usize = 2000;
 /// The number of tasks whose logs are read at the same time.
 const AT_ONCE: usize = 8;
+const ACT: &str = "service logs";
 
 /// Times are Unix seconds.
 #[derive(Clone, Copy)]
-pub struct LogQuery {
+pub struct LogQuery<'s> {
     pub lines: u64,
     pub since: u64,
     /// With an end, the first lines are wanted instead of the last.
     pub until: Option<u64>,
-    /// Each line loses the secrets in its own task's specification.
-    pub is_masked: bool,
+    /// If set, each line loses these secrets, and those in its own task's specification.
+    pub masked: Option<&'s Secrets>,
 }
 
-impl LogQuery {
+impl LogQuery<'_> {
     fn last(lines: u64) -> Self {
         Self {
             lines,
             since: 0,
             until: None,
-            is_masked: false,
+            masked: None,
         }
     }
 
@@ -48,9 +50,82 @@ impl LogQuery {
         usize::try_from(self.lines.clamp(1, most)).unwrap_or(1)
     }
 
-    fn add(self, log: &mut ServiceLog, more: Vec<LogLine>) {
-        log.add(more, self.until.map_or(self.limit() as u64, |_| u64::MAX));
+    fn add(self, log: &mut ServiceLog, more: ServiceLog) {
+        let kept = self.until.map_or(self.limit() as u64, |_| u64::MAX);
+        log.add(more.lines, kept);
         log.lines.truncate(self.limit());
+        log.unread.extend(more.unread);
+    }
+
+    fn path(self, task: &str) -> String {
+        let tail = match self.until {
+            Some(_) => "all".to_owned(),
+            None => self.limit().to_string(),
+        };
+        let task = escape_path(task);
+        let since = self.since;
+        format!("/tasks/{task}/logs?stdout=1&stderr=1&timestamps=1&since={since}&tail={tail}")
+    }
+}
+
+/// Collects the lines of one task.
+struct TaskLog<'t> {
+    task: TaskView<'t>,
+    query: LogQuery<'t>,
+    own_secrets: Secrets,
+    log: ServiceLog,
+    /// Docker has no end for the log of a task, so the reading stops at the first line after the period.
+    is_complete: bool,
+}
+
+impl<'t> TaskLog<'t> {
+    fn new(task: &'t Value, query: LogQuery<'t>) -> Self {
+        Self {
+            task: TaskView::of(task),
+            query,
+            own_secrets: Secrets::of_task(task),
+            log: ServiceLog::default(),
+            is_complete: false,
+        }
+    }
+
+    fn add(&mut self, lines: Vec<Line>) {
+        for line in lines {
+            let seconds = line.time / 1_000_000_000;
+            self.is_complete |= self.query.until.is_some_and(|end| seconds >= end.into());
+            if self.is_complete {
+                return;
+            }
+            let text = self.text(&line);
+            if line.channel == Channel::Engine {
+                self.log.unread.push(text);
+                continue;
+            }
+            self.log.lines.push(LogLine {
+                time: line.timestamp,
+                text,
+                task: self.task.id().to_owned(),
+                slot: self.task.slot(),
+                stderr: line.channel == Channel::Stderr,
+                ..LogLine::default()
+            });
+            self.is_complete = self.query.until.is_some() && self.is_full();
+        }
+    }
+
+    fn is_full(&self) -> bool {
+        self.log.lines.len() >= self.query.limit()
+    }
+
+    /// Masks before it truncates, because no mask matches half of a secret.
+    fn text(&self, line: &Line) -> String {
+        let mut text = String::from_utf8_lossy(&line.text).into_owned();
+        if let Some(secrets) = self.query.masked {
+            text = secrets.mask_values(&self.own_secrets.mask_values(&text));
+        }
+        text[..text.floor_char_boundary(MAX_LINE)]
+            .trim_end()
+            .to_owned()
     }
 }
 
@@ -69,7 +144,7 @@ impl LocalEngine {
     pub async fn log_of(
         &self,
         services: &BTreeMap<&str, &str>,
-        query: LogQuery,
+        query: LogQuery<'_>,
         members: &ClusterNodes,
     ) -> Result<ServiceLog, EngineError> {
         let nodes = self.list_nodes(Filter::ALL).await?;
@@ -93,90 +168,77 @@ impl LocalEngine {
             .into_iter()
             .partition(|task| TaskView::of(task).node_id().is_empty());
         log.unread.extend(unplaced.iter().filter_map(why_unplaced));
-        log.unread.sort();
-        log.unread.dedup();
         let read = tasks.into_iter().map(|json| {
             let task = TaskView::of(&json);
-            let id = task.id().to_owned();
-            let slot = task.slot();
             let node = names.get(task.node_id()).copied().unwrap_or_default();
-            let service = services.get(task.service_id()).copied();
-            let secrets = query.is_masked.then(|| Secrets::of_task(&json));
-            async move {
-                let mut read = self.read_task_log(&id, node, query).await;
-                if let (Some(secrets), Ok(lines)) = (secrets, &mut read) {
-                    for line in lines {
-                        line.text = secrets.mask_values(&line.text);
-                    }
-                }
-                (node, slot, service.unwrap_or_default(), read)
-            }
+            let service = services.get(task.service_id()).copied().unwrap_or_default();
+            async move { (node, service, self.read_task_log(&json, query).await) }
         });
         let mut read = stream::iter(read).buffer_unordered(AT_ONCE);
-        while let Some((node, slot, service, read)) = read.next().await {
-            match read {
-                Ok(more) => {
-                    let more = more.into_iter().map(|line| LogLine {
-                        slot,
-                        service: service.to_owned(),
-                        ..line
-                    });
-                    query.add(&mut log, more.collect());
-                }
-                // A task that never ran has none.
-                Err(EngineError::Api { .. }) => {}
-                Err(error) => log.unread.push(format!("{node}: {error}")),
+        while let Some((node, service, mut more)) = read.next().await {
+            for line in &mut more.lines {
+                node.clone_into(&mut line.node);
+                service.clone_into(&mut line.service);
             }
+            for reason in &mut more.unread {
+                *reason = format!("{node}: {reason}");
+            }
+            query.add(&mut log, more);
         }
+        log.unread.sort();
+        log.unread.dedup();
         Ok(log)
     }
 
-    /// The last lines of the task with this ID. `node` only labels the lines.
-    pub async fn task_log(
-        &self,
-        id: &str,
-        node: &str,
-        lines: u64,
-    ) -> Result<Vec<LogLine>, EngineError> {
-        self.read_task_log(id, node, LogQuery::last(lines)).await
+    /// The last lines of the task with this ID, oldest first.
+    pub async fn task_log(&self, id: &str, lines: u64) -> Result<ServiceLog, EngineError> {
+        let path = format!("/tasks/{}", escape_path(id));
+        let task = self.get("task inspect", &path).await?;
+        let query = LogQuery::last(lines);
+        let mut log = ServiceLog::default();
+        query.add(&mut log, self.read_task_log(&task, query).await);
+        Ok(log)
     }
 
-    /// Docker has no end for the log of a task, so the reading stops at the first later line.
-    async fn read_task_log(
-        &self,
-        id: &str,
-        node: &str,
-        query: LogQuery,
-    ) -> Result<Vec<LogLine>, EngineError> {
-        let end = query
-            .until
-            .map(|until| clock::utc(until.min(u32::MAX.into()) * 1000).replace(' ', "T"));
-        let tail = query
-            .until
-            .map_or_else(|| query.limit().to_string(), |_| "all".to_owned());
-        let options = LogsOptionsBuilder::new()
-            .stdout(true)
-            .stderr(true)
-            .timestamps(true)
-            .since(i32::try_from(query.since).unwrap_or(i32::MAX))
-            .tail(&tail)
-            .build();
-        let read = self.call("service logs", self.timeout, async |docker| {
-            let mut log = docker.task_logs(id, Some(options));
-            let mut lines = Vec::new();
-            while let Some(output) = log.next().await {
-                let Some(line) = line(id, node, &output?) else {
-                    continue;
-                };
-                if lines.len() == query.limit() || end.as_ref().is_some_and(|end| line.time >= *end)
-                {
-                    break;
-                }
-                lines.push(line);
-            }
-            Ok(lines)
-        });
-        read.await
+    /// An error keeps the lines that have arrived before it.
+    async fn read_task_log(&self, task: &Value, query: LogQuery<'_>) -> ServiceLog {
+        let mut lines = TaskLog::new(task, query);
+        if lines.task.container_id().is_empty() && !lines.task.state().is_started() {
+            return lines.log;
+        }
+        let read = self.after_ping(ACT, self.timeout, |_| self.receive(&mut lines));
+        // Swarm may have deleted the task since it was listed.
+        if let Err(error) = EngineError::optional(Box::pin(read).await) {
+            lines.log.unread.push(error.to_string());
+        }
+        lines.log
+    }
+
+    async fn receive(&self, lines: &mut TaskLog<'_>) -> Result<(), EngineError> {
+        let path = lines.query.path(lines.task.id());
+        let client = self.raw_client(self.timeout);
+        let response = client.stream(Request::get(&path), false).await;
+        let response =
+            response.map_err(|cause| EngineError::of_client(ACT, &self.socket, cause))?;
+        let broken = |cause: hyper::Error| EngineError::Broken {
+            act: ACT,
+            socket: self.socket.clone(),
+            cause: Box::new(cause),
+        };
+        let (head, mut body) = response.into_parts();
+        if !head.status.is_success() {
+            let body = body.collect().await.map_err(broken)?.to_bytes();
+            return Err(EngineError::of_response(ACT, head.status.as_u16(), &body));
+        }
+        let mut decoder = Decoder::new(lines.task.container().has_tty());
+        while !lines.is_complete
+            && let Some(frame) = body.frame().await
+        {
+            let bytes = frame.map_err(broken)?.into_data().unwrap_or_default();
+            lines.add(decoder.push(&bytes));
+        }
+        lines.add(decoder.finish());
+        Ok(())
     }
 }
 
@@ -206,47 +268,5 @@ fn is_down(task: &Value, nodes: &[Value], members: &ClusterNodes) -> bool {
         || find_node(nodes, id).is_some_and(|node| NodeView(node).is_down())
 }
 
-/// Docker's timestamp ends at the first space.
-fn line(task: &str, node: &str, output: &LogOutput) -> Option<LogLine> {
-    let text = output.to_string();
-    let (time, text) = text.split_once(' ')?;
-    let text = text.trim_end();
-    Some(LogLine {
-        time: time.to_owned(),
-        node: node.to_owned(),
-        text: text[..text.floor_char_boundary(MAX_LINE)].to_owned(),
-        task: task.to_owned(),
-        slot: 0,
-        service: String::new(),
-        stderr: matches!(output, LogOutput::StdErr { .. }),
-    })
-}
-
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_last_lines_of_all_tasks_stay_and_long_ones_are_cut() {
-        let read = |node: &str, text: &str| {
-            let message = text.to_owned().into();
-            line("t", node, &LogOutput::StdOut { message }).unwrap()
-        };
-        let mut log = ServiceLog::default();
-        log.add(vec![read("a", "1 first\n"), read("a", "4 fourth\n")], 2);
-        log.add(vec![read("b", "3 third\n"), read("b", "2 second\n")], 2);
-        let texts: Vec<&str> = log.lines.iter().map(|line| &*line.text).collect();
-        assert_eq!(texts, ["third", "fourth"]);
-        let period = LogQuery {
-            until: Some(9),
-            ..LogQuery::last(2)
-        };
-        period.add(&mut log, vec![read("b", "2 second\n")]);
-        assert_eq!(
-            Vec::from_iter(log.lines.iter().map(|line| &line.text)),
-            ["second", "third"]
-        );
-        let long = read("a", &format!("1 {}", "ü".repeat(MAX_LINE)));
-        assert_eq!(long.text.len(), MAX_LINE);
-    }
-}
+mod tests;

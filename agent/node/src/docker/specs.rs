@@ -13,7 +13,7 @@ use swarmer_plan::spec::latency::MAX_EXTRA_TIME;
 use swarmer_plan::spec::views::{ServiceView, SpecView};
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};
 
-use super::error::{EngineError, without_tokens};
+use super::error::EngineError;
 use super::local::LocalEngine;
 
 /// Docker's names for its own registry.
@@ -67,21 +67,19 @@ impl LocalEngine {
         limit: Duration,
         request: Request<'_>,
     ) -> Result<Bytes, EngineError> {
-        let client = AgentClient::new(Target::Socket(self.socket.clone()));
-        let client = client.with_timeout(limit + MAX_EXTRA_TIME);
+        let client = self.raw_client(limit);
         let failed = |cause| EngineError::of_client(act, &self.socket, cause);
         let sent = |_| client.send(request).map_err(failed);
         let answer = Box::pin(self.after_ping(act, limit, sent)).await?;
         if answer.is_success() {
-            return Ok(answer.body);
+            Ok(answer.body)
+        } else {
+            Err(EngineError::of_response(act, answer.status, &answer.body))
         }
-        let body = answer.json().unwrap_or(Value::Null);
-        let message = body["message"].as_str();
-        Err(EngineError::Api {
-            act,
-            status: answer.status,
-            message: without_tokens(message.unwrap_or(&answer.text())),
-        })
+    }
+
+    pub(super) fn raw_client(&self, limit: Duration) -> AgentClient {
+        AgentClient::new(Target::Socket(self.socket.clone())).with_timeout(limit + MAX_EXTRA_TIME)
     }
 
     pub(super) async fn create_spec(&self, mut spec: Value) -> Result<(), EngineError> {

@@ -19,6 +19,7 @@ use swarmer_plan::access::own_objects::OwnObjects;
 use swarmer_plan::access::previews;
 use swarmer_plan::access::visibility::{mask_output, stack_of};
 use swarmer_plan::spec::json::items;
+use swarmer_plan::spec::mask::Secrets;
 use swarmer_plan::spec::views::{ServiceView, spec_of};
 use swarmer_plan::volumes::VOLUMES;
 use tokio::sync::watch;
@@ -133,13 +134,25 @@ impl Api {
         stack: Option<&str>,
         output: &(impl Serialize + Sync),
     ) -> Reply {
-        let deploys = self.parts.deploys().ok();
-        let (Some(stack), Some(deploys), Some(_)) = (stack, deploys, &request.caller.grant) else {
+        let Some(secrets) = self.secrets_to_mask(request, stack).await else {
             return Reply::json(request.pretty(), output);
         };
         let mut output = json!(output);
-        mask_output(&*Box::pin(deploys.secrets(stack)).await, &mut output);
+        mask_output(&secrets, &mut output);
         Reply::json(request.pretty(), &output)
+    }
+
+    /// The stack's secrets. `None`: the caller may see them.
+    pub(crate) async fn secrets_to_mask(
+        &self,
+        request: &Request,
+        stack: Option<&str>,
+    ) -> Option<Arc<Secrets>> {
+        request.caller.grant.as_ref()?;
+        Some(match (stack, self.parts.deploys()) {
+            (Some(stack), Ok(deploys)) => Box::pin(deploys.secrets(stack)).await,
+            _ => Arc::default(),
+        })
     }
 
     /// The stack of the service with this name or ID, if a restricted caller asks.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde_json::Value;
+use swarmer_api::swarm::ServiceLog;
 use swarmer_cluster::store::Store;
 use swarmer_core::state::State;
 use swarmer_plan::jobs::{
@@ -145,19 +146,26 @@ impl Runner {
 
     /// Tries twice, because the log is lost when the run's service is removed.
     async fn read_log(&self, task: &str) -> Vec<String> {
-        let mut read = self.engine.task_log(task, "", Output::LINES).await;
-        if read.is_err() {
+        let mut read = self.engine.task_log(task, Output::LINES).await;
+        if !read.as_ref().is_ok_and(|log| log.unread.is_empty()) {
             tokio::time::sleep(BEFORE_SECOND_READ).await;
-            read = self.engine.task_log(task, "", Output::LINES).await;
+            let second = self.engine.task_log(task, Output::LINES).await;
+            let count =
+                |read: &Result<ServiceLog, _>| read.as_ref().map(|log| log.lines.len()).ok();
+            read = std::cmp::max_by_key(read, second, count);
         }
-        match read {
-            Ok(mut lines) => {
-                // Docker may deliver standard output and standard error out of order.
-                lines.sort_by(|left, other| left.time.cmp(&other.time));
-                lines.into_iter().map(|line| line.text).collect()
-            }
-            Err(error) => vec![format!("Swarmer could not read this run's output: {error}")],
-        }
+        let log = read.unwrap_or_else(|error| ServiceLog {
+            unread: vec![error.to_string()],
+            ..ServiceLog::default()
+        });
+        let missing = log.unread.iter();
+        let missing =
+            missing.map(|why| format!("Swarmer could not read all of this run's output: {why}"));
+        log.lines
+            .into_iter()
+            .map(|line| line.text)
+            .chain(missing)
+            .collect()
     }
 
     /// Removes the services of runs that have ended, and the output of runs that have left the history.

@@ -10,6 +10,8 @@ use super::stream::{Channel, Demultiplexer};
 const SECOND: i128 = 1_000_000_000;
 /// Output without line feeds is split into lines of about this many bytes.
 const LONGEST_LINE: usize = 1 << 20;
+/// Docker stores a long line in parts of 16 KiB, and sends each with a timestamp.
+const LONGEST_MESSAGE: usize = "2006-01-02T15:04:05.000000000Z ".len() + 16 * 1024;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
@@ -22,13 +24,13 @@ pub struct Line {
     pub text: Vec<u8>,
 }
 
-/// Decodes a log that was requested with timestamps.
+/// Decodes a log that was requested with timestamps. Docker's own errors become lines of [`Channel::Engine`].
 pub struct Decoder {
     has_tty: bool,
     frames: Demultiplexer,
-    /// For a terminal: the bytes after the last line feed.
+    /// For a terminal, whose messages have no frames: the bytes after the last message.
     rest: Vec<u8>,
-    /// Docker stores a long line in parts of 16 kB, each with a timestamp.
+    /// The lines whose last part has not arrived yet.
     unfinished: Vec<Line>,
     last_time: i128,
 }
@@ -53,9 +55,9 @@ impl Decoder {
                 lines.extend(self.message(channel, &frame));
                 continue;
             }
-            for part in frame.split_inclusive(|byte| *byte == b'\n') {
-                self.rest.extend_from_slice(part);
-                if part.ends_with(b"\n") || self.rest.len() >= LONGEST_LINE {
+            for byte in frame {
+                self.rest.push(byte);
+                if byte == b'\n' || self.rest.len() == LONGEST_MESSAGE {
                     let message = std::mem::take(&mut self.rest);
                     lines.extend(self.message(channel, &message));
                 }
@@ -76,13 +78,17 @@ impl Decoder {
     }
 
     fn message(&mut self, channel: Channel, message: &[u8]) -> Option<Line> {
-        let (timestamp, time, text) =
-            split_timestamp(message).unwrap_or(("", self.last_time, message));
-        self.last_time = time;
         let begun = self
             .unfinished
             .iter()
             .position(|line| line.channel == channel);
+        let (channel, (timestamp, time, text)) = match split_timestamp(message) {
+            Some(parts) => (channel, parts),
+            None if begun.is_some() => (channel, ("", self.last_time, message)),
+            // In a terminal's log, only the missing timestamp marks a message of Docker itself.
+            None => (Channel::Engine, ("", self.last_time, message)),
+        };
+        self.last_time = time;
         let mut line = match begun {
             Some(index) => self.unfinished.remove(index),
             None => Line {
@@ -188,6 +194,30 @@ mod tests {
         );
         let sent = b"1970-01-01T00:00:01Z a b\r\n1970-01-01T00:00:02Z $ ";
         assert_eq!(decode(true, sent), ["1 a b", "2 $ "]);
+    }
+
+    #[test]
+    fn a_long_line_of_a_terminal_has_no_timestamp_inside() {
+        let stamp = "1970-01-01T00:00:01.000000000Z ";
+        let start = "x".repeat(16 * 1024 - 4);
+        let sent = format!("{stamp}{start}pass{stamp}word\r\n");
+        assert_eq!(
+            decode(true, sent.as_bytes()),
+            [format!("1 {start}password")]
+        );
+    }
+
+    #[test]
+    fn the_errors_of_docker_are_no_output_of_the_container() {
+        let error = b"Error grabbing logs: EOF\n";
+        let framed = [&frame(1, 1, "a\n")[..], &[3, 0, 0, 0, 0, 0, 0, 25], error].concat();
+        let raw = [&b"1970-01-01T00:00:01Z a\r\n"[..], error].concat();
+        for (has_tty, sent) in [(false, framed), (true, raw)] {
+            let lines = Decoder::new(has_tty).push(&sent);
+            let channels = Vec::from_iter(lines.iter().map(|line| line.channel));
+            assert_eq!(channels, [Channel::Stdout, Channel::Engine]);
+            assert_eq!(lines[1].text, error.trim_ascii_end());
+        }
     }
 
     #[test]

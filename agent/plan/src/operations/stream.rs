@@ -9,6 +9,8 @@ const HEADER: usize = 8;
 pub enum Channel {
     Stdout,
     Stderr,
+    /// Docker's own errors, such as that a part of a log is missing.
+    Engine,
 }
 
 pub struct Demultiplexer {
@@ -44,7 +46,8 @@ impl Demultiplexer {
         self.buffer.advance(HEADER);
         let channel = match stream {
             0 | 1 => Channel::Stdout,
-            _ => Channel::Stderr,
+            2 => Channel::Stderr,
+            _ => Channel::Engine,
         };
         Some((channel, self.buffer.split_to(length).freeze()))
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use swarmer_http::base::api::Features as _;
-use swarmer_http::base::{Outcome, Problem, Request, parse_uint};
+use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::access::visibility::stack_of;
 use swarmer_plan::spec::json::items;
 use swarmer_plan::spec::views::{ServiceView, spec_of};
@@ -21,15 +21,16 @@ async fn read(
     services: &BTreeMap<&str, &str>,
 ) -> Outcome {
     let number = |name| request.query.some(name).map(parse_uint).transpose();
+    let secrets = api.secrets_to_mask(request, stack).await;
     let query = LogQuery {
         lines: number("lines")?.unwrap_or(LINES),
         since: number("since")?.unwrap_or(0),
         until: number("until")?,
-        is_masked: request.caller.grant.is_some(),
+        masked: secrets.as_deref(),
     };
     let members = cluster_nodes(&api.store().state());
     let log = api.parts().manager()?.log_of(services, query, &members);
-    Ok(api.output(request, stack, &Box::pin(log).await?).await)
+    Ok(Reply::json(request.pretty(), &Box::pin(log).await?))
 }
 
 pub(crate) async fn of_service(api: Api, request: Request) -> Outcome {

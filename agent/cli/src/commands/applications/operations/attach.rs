@@ -222,7 +222,7 @@ impl Output {
         for (channel, bytes) in self.frames.push(received) {
             let file = match channel {
                 Channel::Stdout => &mut self.stdout,
-                Channel::Stderr => &mut self.stderr,
+                Channel::Stderr | Channel::Engine => &mut self.stderr,
             };
             let written = file.write_all(&bytes).await;
             written

@@ -79,6 +79,12 @@ impl Printer {
     }
 
     pub(super) fn print(&mut self, source: &Source, line: &Line) -> io::Result<()> {
+        if line.channel == Channel::Engine {
+            let warning = String::from_utf8_lossy(&line.text);
+            self.incomplete.insert(source.task.id.clone());
+            self.note(format!("{}: {warning}", source.replica));
+            return Ok(());
+        }
         if self.as_json {
             let object = json!({
                 "time": line.timestamp, "service": source.service, "replica": source.replica,
