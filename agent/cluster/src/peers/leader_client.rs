@@ -143,23 +143,30 @@ impl LeaderClient {
         op: Op,
     ) -> Result<(Reply, u64), StoreError> {
         let deadline = clock::now() + HOLD;
-        let mut unknown = None;
+        let mut is_unknown = false;
         loop {
             let left = deadline.saturating_duration_since(clock::now());
             let attempt =
                 self.try_write(request, requester, op.clone(), left.min(clock::scaled(TRY)));
-            match attempt.await {
+            let why = match attempt.await {
                 Ok(done) => return Ok(done),
                 Err(Miss::Final(error)) => return Err(error),
-                Err(Miss::Unknown(why)) => unknown = Some(why),
-                Err(Miss::Nothing(why)) => {
-                    tracing::debug!(why, "cannot send a write to the leader; trying again")
+                Err(Miss::Nothing(why)) => why,
+                Err(Miss::Unknown(why)) => {
+                    is_unknown = true;
+                    why
                 }
+            };
+            tracing::debug!(why, "cannot send a write to the leader; trying again");
+            if clock::now() + PAUSE < deadline {
+                tokio::time::sleep(PAUSE).await;
+            } else if is_unknown {
+                // The last attempt had hardly any time, so its error would blame the wrong server.
+                let why = format!("no leader with a quorum has confirmed it within {HOLD:?}");
+                return Err(StoreError::Unknown(why));
+            } else {
+                return Err(StoreError::NoLeader);
             }
-            if left <= PAUSE {
-                return Err(unknown.map_or(StoreError::NoLeader, StoreError::Unknown));
-            }
-            tokio::time::sleep(PAUSE).await;
         }
     }
 

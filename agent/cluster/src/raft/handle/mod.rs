@@ -143,10 +143,11 @@ impl Raft {
             .await
             .map_err(|error| StartError::Raft(error.to_string()))?;
         let raft = inner.clone();
-        let reads = SharedCall::new("read index", move || confirm(raft.clone()));
+        let (pause, paused) = watch::channel(false);
+        let reads = SharedCall::new("read index", move || confirm(raft.clone(), paused.clone()));
         let (writes, waiting) = mpsc::channel(4 * writes::BATCH);
         let _ = task::spawn("commit", writes::commit(inner.clone(), waiting));
-        let heartbeats = heartbeats::send(inner.clone(), Arc::clone(&store));
+        let heartbeats = heartbeats::send(inner.clone(), Arc::clone(&store), pause);
         let (elections, allowed) = watch::channel(false);
         let timers = [
             task::spawn("heartbeats", heartbeats).abort_on_drop(),
@@ -283,16 +284,7 @@ impl Raft {
     /// On the leader: how long ago a quorum last answered it; `None` before the first answer.
     #[must_use]
     pub fn quorum_age(&self) -> Option<Duration> {
-        use openraft::Instant as _;
-        let metrics = self.inner.metrics();
-        let metrics = metrics.borrow_watched();
-        // A single voter is a quorum by itself, and openraft counts only its writes as
-        // acknowledged.
-        let mut voters = metrics.membership_config.membership().voter_ids();
-        if voters.all(|voter| voter == self.id()) {
-            return Some(Duration::ZERO);
-        }
-        metrics.last_quorum_acked.map(|at| at.elapsed())
+        heartbeats::quorum_age(&self.inner)
     }
 
     /// A node's RPC address in the raft membership.
@@ -425,9 +417,6 @@ fn config() -> Config {
         replication_lag_threshold: LAG,
         backoff: Some("20ms 40ms 80ms ..500ms".into()),
         enable_pre_vote: Some(true),
-        // The heartbeats of a leader without a quorum would keep the followers that it reaches from voting. This is the
-        // shortest pause that openraft allows.
-        quorum_loss_probe_interval: Some(2 * lease),
         // A restarted leader that continues in its old term could acknowledge two different entries
         // at one index.
         enable_leader_restore: Some(false),
@@ -451,10 +440,14 @@ fn stopped() -> ProposeError {
     ProposeError::Unknown("Raft has stopped".into())
 }
 
-async fn confirm(raft: Inner) -> Result<u64, ProposeError> {
+async fn confirm(raft: Inner, mut paused: watch::Receiver<bool>) -> Result<u64, ProposeError> {
     let deadline = clock::scaled(CONFIRM);
     let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(deadline);
-    match tokio::time::timeout(deadline, raft.get_read_log_id(option)).await {
+    let read = async {
+        drop(paused.wait_for(|paused| !paused).await);
+        raft.get_read_log_id(option).await
+    };
+    match tokio::time::timeout(deadline, read).await {
         Ok(Ok((read, _))) => Ok(read.index()),
         Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to)))) => {
             Err(not_leader(&to))
