@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-use swarmer_runtime::task::{Share, Shares, Shutdown, spawn};
+use swarmer_runtime::task::{Share, Shares, Shutdown, next_connection, spawn};
 
 use super::responder::{Responder, Response};
 use super::stats::Transport;
@@ -31,8 +31,6 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_PENDING: usize = 16;
 /// The maximum size of a query, in bytes.
 const MAX_QUERY: usize = 4096;
-/// The pause after a failed accept, for example with too many open files.
-const ERROR_PAUSE: Duration = Duration::from_millis(50);
 
 /// Limits the connections of all listeners together.
 #[derive(Clone)]
@@ -62,17 +60,9 @@ pub(super) async fn serve(
     shutdown: Shutdown,
 ) {
     loop {
-        let accepted = tokio::select! {
-            accepted = listener.accept() => accepted,
+        let (stream, client) = tokio::select! {
+            accepted = next_connection("the DNS server", || listener.accept()) => accepted,
             () = shutdown.begun() => return,
-        };
-        let (stream, client) = match accepted {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                tracing::warn!(%error, "cannot accept a DNS connection");
-                tokio::time::sleep(ERROR_PAUSE).await;
-                continue;
-            }
         };
         let trusted = responder.is_privileged(client.ip());
         let Some(share) = limits.take(client.ip(), trusted) else {

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use swarmer_core::proxy::protocol::AgentMessage;
+use swarmer_runtime::task::next_connection;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 
@@ -14,9 +15,7 @@ use crate::routing_table::Shared;
 pub(crate) async fn serve(shared: Arc<Shared>, listener: UnixListener) {
     let own = rustix::process::geteuid().as_raw();
     loop {
-        let Ok((stream, _)) = listener.accept().await else {
-            continue;
-        };
+        let (stream, _) = next_connection("the proxy's control socket", || listener.accept()).await;
         let user = stream.peer_cred().map(|peer| peer.uid());
         if !user.is_ok_and(|user| user == 0 || user == own) {
             tracing::warn!(

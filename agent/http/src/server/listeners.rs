@@ -23,7 +23,9 @@ use swarmer_core::model::{NodeId, Role, TokenId};
 use swarmer_plan::access::TokenRefusal;
 use swarmer_plan::access::join_tokens::has_expired;
 use swarmer_runtime::pki::{PeerIdentity, RestrictedToken, Token};
-use swarmer_runtime::task::{ConnectionLimits, ListenerSet, Place, Shutdown, clock};
+use swarmer_runtime::task::{
+    ConnectionLimits, ListenerSet, Place, Shutdown, clock, next_connection,
+};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::task::JoinSet;
@@ -51,8 +53,6 @@ const UNKNOWN: usize = 2048;
 const UNKNOWN_PER_ADDRESS: usize = 256;
 /// How long running requests may take when the agent stops.
 const DRAIN: Duration = Duration::from_secs(2);
-/// The pause after a failed accept, for example with too many open files.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// What a client certificate proves.
 pub struct Holder {
@@ -328,21 +328,13 @@ async fn run<L, C, F>(
     let mut connections = JoinSet::new();
     let shares = BodyMemory::shares();
     loop {
-        let accepted = tokio::select! {
+        let (stream, client) = tokio::select! {
             () = shutdown.begun() => break,
             Some(_) = connections.join_next() => continue,
-            accepted = listener.next() => accepted,
+            accepted = next_connection("the HTTP API", || listener.next()) => accepted,
         };
-        match accepted {
-            Ok((stream, client)) => {
-                if let Some(place) = admit(client) {
-                    connections.spawn(serve(stream, BodyMemory::new(&shares, client), place));
-                }
-            }
-            Err(error) => {
-                tracing::warn!("cannot accept an HTTP connection: {error}");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-            }
+        if let Some(place) = admit(client) {
+            connections.spawn(serve(stream, BodyMemory::new(&shares, client), place));
         }
     }
     let _ = tokio::time::timeout(DRAIN, async {

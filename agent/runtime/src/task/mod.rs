@@ -21,7 +21,7 @@ mod shared_call;
 mod shares;
 pub mod spawn;
 
-pub use accept::AcceptLoop;
+pub use accept::{AcceptLoop, next_connection};
 pub use backoff::Backoff;
 pub use batches::Batches;
 pub use chain::Chain;

@@ -87,6 +87,7 @@ pub(super) fn run(command: LinuxCommand, effect: Effect, common: &Common) -> Exi
 
 /// `swarmer proxy serve`. The proxy starts its own worker threads.
 pub(super) fn serve_proxy(socket: &Path) -> ExitCode {
+    crate::memory::release_regularly();
     service::run(async { Ok(swarmer_proxy::run(socket).await?) })
 }
 
