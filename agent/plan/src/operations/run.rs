@@ -7,6 +7,27 @@
 
 pub mod mounts;
 pub mod request;
+/// Why the cluster has stopped a run's container. `task` is its task, and `nodes` are the Swarm's nodes.
+pub fn stop_reason(task: Option<&Task>, nodes: &[Value]) -> Option<String> {
+    let Some(task) = task else {
+        return Some("its temporary service was removed".to_owned());
+    };
+    if !task.was_given_up() {
+        return None;
+    }
+    let Some(node) = find_node(nodes, &task.node).map(NodeView) else {
+        return Some("its node has left the Swarm".to_owned());
+    };
+    let name = node.hostname();
+    Some(if node.is_drained() {
+        format!("node {name} was drained")
+    } else if task.error.is_empty() {
+        format!("the servers have lost contact with node {name}")
+    } else {
+        format!("node {name} may no longer run it: {}", task.error)
+    })
+}
+
 #[cfg(test)]
 mod tests;
 
@@ -20,6 +41,7 @@ use super::selection::{name, stack};
 use super::task::{Task, written_data};
 use crate::access::containers::inherit_access;
 use crate::spec::json::{items, string};
+use crate::spec::node::{NodeView, find_node};
 use crate::spec::one_off::{DETACHED, RUN_LABEL, RUN_STACK_LABEL, SCHEDULED, is_run};
 use crate::spec::pins::{ServiceVolumes, constraint, set_pin};
 use crate::spec::replicas::FAILOVER_LABEL;

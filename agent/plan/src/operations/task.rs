@@ -73,6 +73,11 @@ impl Task {
         !has_exited && !self.container.is_empty()
     }
 
+    /// Whether Swarm has given the task up, as opposed to the task ending by itself.
+    pub fn was_given_up(&self) -> bool {
+        !self.is_wanted && !matches!(self.state(), TaskState::Complete | TaskState::Failed)
+    }
+
     #[must_use]
     pub fn has_ended(&self) -> bool {
         self.state().is_final()

@@ -314,3 +314,28 @@ fn an_added_volume_replaces_the_mount_at_its_path_and_decides_the_node() {
         }
     }
 }
+
+#[test]
+fn only_a_task_that_swarm_has_given_up_has_a_reason_for_its_stop() {
+    let node = |id, availability| json!({ "ID": id, "Description": { "Hostname": id }, "Spec": { "Availability": availability } });
+    let nodes = [node("w1", "active"), node("w2", "drain")];
+    let lost = "the servers have lost contact with node w1";
+    for (node, state, is_wanted, expected) in [
+        ("w1", "running", true, None),
+        ("w1", "failed", false, None),
+        ("w1", "complete", false, None),
+        ("w1", "running", false, Some(lost)),
+        ("w1", "shutdown", false, Some(lost)),
+        ("w2", "shutdown", false, Some("node w2 was drained")),
+        ("w3", "orphaned", false, Some("its node has left the Swarm")),
+    ] {
+        let task = Task {
+            node: node.to_owned(),
+            state: state.to_owned(),
+            is_wanted,
+            ..Task::default()
+        };
+        assert_eq!(stop_reason(Some(&task), &nodes).as_deref(), expected);
+    }
+    assert!(stop_reason(None, &nodes).unwrap().contains("was removed"));
+}

@@ -165,7 +165,10 @@ impl Command<'_> {
     async fn until_signal(&self, session: &str, signals: &mut Signals) -> Result<u8, Failure> {
         let mut command = Box::pin(self.execute(session));
         let signal = tokio::select! {
-            result = &mut command => return result,
+            result = &mut command => {
+                Box::pin(self.runner.explain_stop()).await;
+                return result;
+            }
             signal = signals.next() => signal,
         };
         let started = self.runner.started.lock().clone();

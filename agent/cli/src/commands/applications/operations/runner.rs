@@ -3,7 +3,9 @@
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use swarmer_plan::operations::run::request::{RunRequest, own_files, run_stack};
-use swarmer_plan::operations::run::{MainProcess, Overrides, Run, SHELL, Start, start};
+use swarmer_plan::operations::run::{
+    MainProcess, Overrides, Run, SHELL, Start, start, stop_reason,
+};
 use swarmer_plan::operations::selection::{name, stack};
 use swarmer_plan::operations::task::Task;
 use swarmer_plan::spec::image::ImageRef;
@@ -213,6 +215,29 @@ impl<'a> Runner<'a> {
         };
         let waiting = Box::pin(poll::until(None, poll, |why| self.not_started(&why)));
         progress::during("Starting a container", waiting).await
+    }
+
+    /// Says why, if the cluster has stopped the container. Its exit code alone looks like the command's own result.
+    pub(super) async fn explain_stop(&self) {
+        let Some(name) = self.created().filter(|_| self.started.lock().is_some()) else {
+            return;
+        };
+        let names = [name.as_str()];
+        let (tasks, nodes) =
+            tokio::join!(self.services.tasks(&names), self.services.list("/nodes"));
+        let tasks = match tasks {
+            Err(Failure::Refused { status: 404, .. }) => Vec::new(),
+            Err(_) => return,
+            Ok(tasks) => tasks,
+        };
+        if let Some(why) = nodes
+            .ok()
+            .and_then(|nodes| stop_reason(tasks.first(), &nodes))
+        {
+            output::note(&format!(
+                "The cluster has stopped the command's container, because {why}. The command may not have finished."
+            ));
+        }
     }
 
     pub(super) fn not_started(&self, why: &str) -> Failure {
