@@ -35,7 +35,8 @@ const INDEX: &str = "images.json";
 /// The size of an upload's parts, unless there would be too many. So much of each is in memory.
 const PART: u64 = 8 << 20;
 const MAX_PARTS: u64 = 10_000;
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The addresses of an endpoint share this time, and Amazon's have eight.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// For one part or answer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
 

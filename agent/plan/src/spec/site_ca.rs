@@ -45,11 +45,15 @@ pub fn add(spec: &mut Value) -> Result<bool, String> {
             .collect();
     }
     let mut variables: Vec<&str> = items(&container["Env"]).map(string).collect();
-    // OpenSSL and Go also read their default file, and Node keeps its own roots. Requests reads only one file.
+    // The directories keep the image's own roots for OpenSSL and Go, and Node keeps its own anyway. Other programs
+    // read only one file, or take the list of directories for one path.
     let added = [
+        format!("CURL_CA_BUNDLE={TARGET}/{FULL_BUNDLE}"),
+        format!("GIT_SSL_CAINFO={TARGET}/{FULL_BUNDLE}"),
         format!("NODE_EXTRA_CA_CERTS={TARGET}/{SITE_BUNDLE}"),
         format!("REQUESTS_CA_BUNDLE={TARGET}/{FULL_BUNDLE}"),
         format!("SSL_CERT_DIR={TARGET}/{HASHED}:/etc/ssl/certs"),
+        format!("SSL_CERT_FILE={TARGET}/{FULL_BUNDLE}"),
     ];
     for variable in &added {
         let name = variable.split('=').next();
@@ -81,8 +85,11 @@ mod tests {
             spec["TaskTemplate"]["ContainerSpec"]["Env"],
             json!([
                 "SSL_CERT_DIR=/own",
+                "CURL_CA_BUNDLE=/run/swarmer-ca/bundle.crt",
+                "GIT_SSL_CAINFO=/run/swarmer-ca/bundle.crt",
                 "NODE_EXTRA_CA_CERTS=/run/swarmer-ca/site.crt",
-                "REQUESTS_CA_BUNDLE=/run/swarmer-ca/bundle.crt"
+                "REQUESTS_CA_BUNDLE=/run/swarmer-ca/bundle.crt",
+                "SSL_CERT_FILE=/run/swarmer-ca/bundle.crt"
             ])
         );
         assert_eq!(add(&mut labelled("false")), Ok(false));

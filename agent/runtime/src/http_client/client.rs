@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Limited};
-use hyper::header::{AUTHORIZATION, COOKIE, HOST, HeaderValue, LOCATION};
+use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, COOKIE, HOST, HeaderValue, LOCATION};
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response, Uri, Version};
 use reqwest::Body;
@@ -188,6 +188,10 @@ impl HttpClient {
             addresses = found.map_err(Cause::Connect)?;
         }
         let mut headers = head.headers.clone();
+        if [Method::POST, Method::PUT, Method::PATCH].contains(&head.method) {
+            // hyper leaves it out for an empty body, which some servers refuse with status 411.
+            headers.insert(CONTENT_LENGTH, body.len().into());
+        }
         if let Some(name) = name {
             let host = HeaderValue::try_from(&url[Position::BeforeHost..Position::AfterPort]);
             headers.entry(HOST).or_insert(host.map_err(|_| Cause::Url)?);

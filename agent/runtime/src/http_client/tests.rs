@@ -332,3 +332,11 @@ async fn a_connection_check_sends_nothing() {
     let (mut stream, _) = listener.accept().await.unwrap();
     assert_eq!(stream.read(&mut [0; 1]).await.unwrap(), 0);
 }
+
+#[tokio::test]
+async fn a_post_without_a_body_has_a_length() {
+    let (address, heads) = server(vec![fine()]).await;
+    let request = Request::post(format!("http://{address}/")).body(Bytes::new());
+    HttpClient::new().send(request.unwrap()).await.unwrap();
+    assert!(heads.lock().unwrap()[0].contains("content-length: 0\r\n"));
+}
