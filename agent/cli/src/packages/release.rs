@@ -7,9 +7,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use swarmer_api::digest::digest_of;
 use swarmer_core::config::decode;
+use swarmer_core::model::url::SecretUrl;
 use swarmer_plan::registry::Algorithm;
 use swarmer_runtime::disk::bounded;
-use swarmer_runtime::http_client::{HttpClient, Proxies, without_password};
+use swarmer_runtime::http_client::{HttpClient, Proxies};
 use swarmer_runtime::task::Chain;
 
 use super::{Package, VERSION};
@@ -23,7 +24,7 @@ const DOWNLOADS_WITHIN: Duration = Duration::from_mins(15);
 
 pub(super) async fn package(release: &str, architecture: &str) -> Result<Package, Failure> {
     let name = format!("swarmer_{VERSION}_{architecture}.deb");
-    let shown = without_password(release);
+    let shown = SecretUrl::new(release);
     let sums = decode(&file(release, SUMS).await?).unwrap_or_default();
     let listed = sums.lines().filter_map(|line| {
         let (digest, file) = line.trim().split_once(' ')?;
@@ -65,11 +66,11 @@ async fn file(release: &str, name: &str) -> Result<Bytes, Failure> {
             .map_err(|error| Failure::file("read", path.display(), error));
         return Ok(bytes?.into());
     }
-    let url = format!("{}/{name}", release.trim_end_matches('/'));
-    output::note(&format!("Downloading {}", without_password(&url)));
+    let url = SecretUrl::new(format!("{}/{name}", release.trim_end_matches('/')));
+    output::note(&format!("Downloading {url}"));
     let failed = |cause: String| {
         Failure::new(
-            format!("cannot download {}: {cause}", without_password(&url)),
+            format!("cannot download {url}: {cause}"),
             "Check the URL, or download the release and name its directory with --release.",
         )
     };
@@ -78,7 +79,7 @@ async fn file(release: &str, name: &str) -> Result<Bytes, Failure> {
         .with_timeouts(CONNECTS_WITHIN, DOWNLOADS_WITHIN)
         .with_max_redirects(5)
         .with_max_answer(MAX_BYTES);
-    let request = hyper::Request::get(&url).body(Bytes::new());
+    let request = hyper::Request::get(url.expose()).body(Bytes::new());
     let request = request.map_err(|error| failed(error.to_string()))?;
     match client.send(request).await {
         Ok(response) if response.status().is_success() => Ok(response.into_body()),

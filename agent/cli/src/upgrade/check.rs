@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use swarmer_runtime::http_client::{HttpClient, Proxies, without_password};
+use swarmer_core::model::url::SecretUrl;
+use swarmer_runtime::http_client::{HttpClient, Proxies};
 use swarmer_runtime::subprocess;
 use tokio::process::Command;
 
@@ -15,7 +16,7 @@ const WITHIN: Duration = Duration::from_secs(30);
 pub(super) async fn fails(check: Option<&str>) -> Option<String> {
     let check = check?;
     let (shown, result) = if check.starts_with("http://") || check.starts_with("https://") {
-        (without_password(check), get(check).await)
+        (SecretUrl::new(check).to_string(), get(check).await)
     } else {
         (check.to_owned(), run(check).await)
     };

@@ -1,50 +1,59 @@
-//! Parses URLs that users write, whose password may contain an unescaped `/`, `?` or `#`.
+//! URLs that users write, which may have a login.
 
-use std::iter::once;
+use std::fmt;
 use std::net::IpAddr;
 
+use serde::{Deserialize, Serialize};
 pub use url::{ParseError, Position, Url};
 
 use super::text::HIDDEN;
 
-/// Splits off the `user:password` of a URL. It ends at the first `@` that a valid host and port follow, so an `@` in
-/// a path stays there. A password such as `12/ab` looks like a port and a path, and is not recognized.
-#[must_use]
-pub fn split_login(url: &str) -> (String, Option<&str>) {
-    let Some((scheme, rest)) = url.split_once("://") else {
-        return (url.to_owned(), None);
-    };
-    let starts_with_host = |text: &str| {
-        let host = text.split(['/', '?', '#']).next().unwrap_or_default();
-        !host.contains('@') && !host.ends_with(':') && Url::parse(&format!("http://{host}")).is_ok()
-    };
-    let splits = rest.match_indices('@');
-    let mut splits = splits.map(|(at, _)| (Some(&rest[..at]), &rest[at + 1..]));
-    let valid = once((None, rest))
-        .chain(splits.clone())
-        .find(|(_, address)| starts_with_host(address));
-    let (login, address) = valid.or_else(|| splits.next_back()).unwrap_or((None, rest));
-    (format!("{scheme}://{address}"), login)
+/// A URL as it was written. `Display` and `Debug` hide its login, also if the URL is invalid.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct SecretUrl(String);
+
+impl SecretUrl {
+    pub fn new(text: impl Into<String>) -> Self {
+        Self(text.into())
+    }
+
+    /// The text with its login. Do not print it.
+    pub fn expose(&self) -> &str {
+        &self.0
+    }
+
+    /// The error repeats no part of the URL.
+    pub fn parse(&self) -> Result<Url, ParseError> {
+        Url::parse(&self.0)
+    }
 }
 
-/// The URL for messages, without its user and password. The rest of a password such as `12/ab` or `a@b?c` looks like
-/// a path or a query, so such a URL is hidden up to its last `@`.
-#[must_use]
-pub fn without_password(url: &str) -> String {
-    let (url, login) = split_login(url);
-    let (scheme, rest) = url.split_once("://").unwrap_or_default();
-    let Some((before, after)) = rest.rsplit_once('@') else {
-        return url;
-    };
-    let (host, port) = split_port(rest.split(['/', '?', '#']).next().unwrap_or_default());
-    let may_be_login = port.is_some() && host.parse::<IpAddr>().is_err();
-    if login.is_none() && !may_be_login {
-        url
-    } else if before.contains('?') {
-        // Without its `?`, the rest of a query would not be masked like one.
-        format!("{scheme}://{HIDDEN}")
-    } else {
-        format!("{scheme}://{HIDDEN}@{after}")
+/// Hides everything up to the last `@`, because the rest of a password such as `12/ab` or `a@b?c` looks like a path or
+/// a query. Only a URL that cannot be meant as `USER:PASSWORD@HOST` keeps an `@` in its path.
+impl fmt::Display for SecretUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (scheme, rest) = self.0.split_once("://").unwrap_or_default();
+        let Some((before, after)) = rest.rsplit_once('@') else {
+            return f.write_str(&self.0);
+        };
+        let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
+        let is_address = split_port(authority).0.parse::<IpAddr>().is_ok();
+        let may_be_login = authority.contains('@') || (authority.contains(':') && !is_address);
+        if !may_be_login {
+            f.write_str(&self.0)
+        } else if before.contains('?') {
+            // Without its `?`, the rest of a query would not be masked like one.
+            write!(f, "{scheme}://{HIDDEN}")
+        } else {
+            write!(f, "{scheme}://{HIDDEN}@{after}")
+        }
+    }
+}
+
+impl fmt::Debug for SecretUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&self.to_string(), f)
     }
 }
 
@@ -57,21 +66,11 @@ pub fn split_port(address: &str) -> (&str, Option<&str>) {
     (host.trim_matches(['[', ']']), port)
 }
 
-/// The error repeats no part of the URL.
-pub fn parse(url: &str) -> Result<Url, ParseError> {
-    let (url, login) = split_login(url);
-    with_login(&url, login)
-}
-
 /// Parses a variable such as `HTTPS_PROXY`. Its scheme is optional. It has no path, so its login ends at the last `@`.
 pub fn parse_proxy(url: &str) -> Result<Url, ParseError> {
     let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
     let (login, address) = rest.rsplit_once('@').unzip();
-    with_login(&format!("{scheme}://{}", address.unwrap_or(rest)), login)
-}
-
-fn with_login(url: &str, login: Option<&str>) -> Result<Url, ParseError> {
-    let mut url = Url::parse(url)?;
+    let mut url = Url::parse(&format!("{scheme}://{}", address.unwrap_or(rest)))?;
     if let Some(login) = login {
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
         url.set_username(user)
@@ -86,27 +85,39 @@ mod tests {
     use super::*;
 
     #[test]
-    #[rustfmt::skip]
-    fn a_password_may_contain_a_slash_and_a_path_an_at_sign() {
-        for (url, shown, parsed) in [
-            ("http://user:pa/ss@host/", "http://host/", "http://user:pa%2Fss@host/"),
-            ("http://user:/p?a#s@host", "http://host", "http://user:%2Fp%3Fa%23s@host/"),
-            ("http://me@a.test:p/%40@host/?to=b@c", "http://(hidden)", "http://me%40a.test:p%2F%40@host/?to=b@c"),
-            ("https://u:p@[::1]:81/a@b", "https://(hidden)@b", "https://u:p@[::1]:81/a@b"),
-            ("http://u:12/ab@host/x?y", "http://(hidden)@host/x?y", "http://u:12/ab@host/x?y"),
-            ("http://u:a@b/c@host/", "http://(hidden)@host/", "http://u:a@b/c@host/"),
-            ("http://token@host/", "http://host/", "http://token@host/"),
-            ("http://u:12/@host/", "http://(hidden)@host/", "http://u:12/@host/"),
-            ("http://u:12/a?b@host/", "http://(hidden)", "http://u:12/a?b@host/"),
-            ("http://u:12#a@host/", "http://(hidden)@host/", "http://u:12/#a@host/"),
-            ("http://10.0.0.1:81/@me?to=b@c", "http://10.0.0.1:81/@me?to=b@c", "http://10.0.0.1:81/@me?to=b@c"),
-            ("http://host/a:b@c", "http://host/a:b@c", "http://host/a:b@c"),
+    fn no_part_of_a_login_is_printed() {
+        for (url, shown) in [
+            ("http://user:pass@host/", "http://(hidden)@host/"),
+            ("http://token@host/", "http://(hidden)@host/"),
+            ("http://user:pa/ss@host/", "http://(hidden)@host/"),
+            ("http://user:/p?a#s@host", "http://(hidden)"),
+            ("https://u:p@[::1]:81/a@b", "https://(hidden)@b"),
+            ("http://u:12/ab@host/x?y", "http://(hidden)@host/x?y"),
+            ("http://u:a@b/c@host/", "http://(hidden)@host/"),
+            ("http://u:12#a@host/", "http://(hidden)@host/"),
+            ("http://u:a:b/c@host/", "http://(hidden)@host/"),
+            (
+                "http://10.0.0.1:81/@me?to=b@c",
+                "http://10.0.0.1:81/@me?to=b@c",
+            ),
+            ("http://[::1]/@me", "http://[::1]/@me"),
+            ("http://host/a:b@c", "http://host/a:b@c"),
+            ("releases/a@b", "releases/a@b"),
         ] {
-            assert_eq!(without_password(url), shown);
-            assert_eq!(parse(url).unwrap().as_str(), parsed);
+            let url = SecretUrl::new(url);
+            assert_eq!(url.to_string(), shown);
+            assert_eq!(format!("{url:?}"), format!("{shown:?}"));
         }
-        assert_eq!(without_password("http://u:p/w@host:port/"), "http://host:port/");
-        assert_eq!(without_password("releases/a@b"), "releases/a@b");
+    }
+
+    #[test]
+    fn a_mistyped_port_never_selects_the_host_after_an_at_sign() {
+        for port in ["80a", "80800", "${PORT}", "8O80"] {
+            let url = SecretUrl::new(format!("http://app:{port}/users/me@other/"));
+            assert_eq!(url.parse(), Err(ParseError::InvalidPort));
+        }
+        let url = SecretUrl::new("http://app:80/users/me@other/").parse();
+        assert_eq!(url.unwrap().host_str(), Some("app"));
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use swarmer_core::model::CheckDefinition;
+use swarmer_core::model::url::SecretUrl;
 use swarmer_plan::services::checks::{HttpProbe, Probe};
 
 use super::check_input::invalid;
@@ -88,7 +89,7 @@ fn alias(input: &Object) -> Result<Option<Probe>, Problem> {
 
 fn http(shown: &CheckDefinition) -> HttpProbe {
     HttpProbe {
-        url: shown.http.clone(),
+        url: SecretUrl::new(&shown.http),
         method: shown.method.clone(),
         header: shown.header.clone(),
         body: shown.body.clone(),

@@ -2,7 +2,7 @@
 
 use hyper::Uri;
 use lettre::Address;
-use swarmer_core::model::url::{self, ParseError, Position, Url};
+use swarmer_core::model::url::{ParseError, Position, Url};
 use swarmer_plan::alerts::targets::Format;
 use swarmer_runtime::http_client::{host_and_port, unescape};
 
@@ -58,7 +58,7 @@ impl TargetUrl {
         if url.contains(|character: char| !character.is_ascii_graphic() || character == '#') {
             return Err(ENCODING);
         }
-        let url = url::parse(url).map_err(|error| match error {
+        let url = Url::parse(url).map_err(|error| match error {
             ParseError::RelativeUrlWithoutBase => SCHEME,
             _ => ENCODING,
         })?;
@@ -273,7 +273,7 @@ mod tests {
             ("https://ntfy.sh/shop", "ntfy https://ntfy.sh/ shop"),
             ("ntfy+https://tk_1@a.test/sub/shop/", "ntfy https://:tk_1@a.test/sub/ shop"),
             ("smtp://me@a.test:p%2F+@@mx.test?to=b+c@b.test,d@b.test", "mx.test 587 me@a.test:p/+@ me@a.test b+c@b.test d@b.test a.test"),
-            ("smtp://me:p/1@mx.test?from=a@a.test&to=b@b.test", "mx.test 587 me:p/1 a@a.test b@b.test a.test"),
+            ("smtp://me:p%2F1@mx.test?from=a@a.test&to=b@b.test", "mx.test 587 me:p/1 a@a.test b@b.test a.test"),
             ("smtps://[::1]/?from=a@a.test&to=b@b.test&helo=c.test", "::1 465 : a@a.test b@b.test c.test"),
         ] {
             assert_eq!(describe(url), expected);
@@ -289,6 +289,7 @@ mod tests {
             ("teams+https://a.test/secret", "must start with"),
             ("https://a.test/secret\r\nX: y", "percent-encode"),
             ("https://me:secret", "host and port"),
+            ("https://a.test:8O80/hooks/secret/ops@b.test", "host and port"),
             ("https://ntfy.sh", "topic"),
             ("smtp://me:12/secret@mx.test?from=a@a.test&to=b@b.test", "%2F"),
             ("smtp://me:secret#1@mx.test?from=a@a.test&to=b@b.test", "%23"),

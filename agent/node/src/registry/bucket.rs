@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use swarmer_core::config::{S3, Secret, SecretError, SecretSource};
 use swarmer_core::model::ClusterId;
-use swarmer_core::model::url::split_login;
+use swarmer_core::model::url::{ParseError, Position, Url};
 use swarmer_plan::outbound::advised;
 use swarmer_plan::registry::{Digest, OldFile, Repository, blob_path};
 use swarmer_runtime::http_client::{Cause, HttpClient, Proxies};
@@ -68,7 +68,7 @@ impl Bucket {
             .with_bucket_name(&s3.bucket)
             .with_region(&s3.region)
             .with_allow_http(true);
-        let (endpoint, in_path) = address(s3);
+        let (endpoint, in_path) = address(s3)?;
         builder = builder.with_endpoint(endpoint);
         builder = builder.with_virtual_hosted_style_request(!in_path);
         if let (Some(id), Some(key)) = (&s3.accesskey, &s3.secretkey) {
@@ -207,15 +207,17 @@ impl Bucket {
 }
 
 /// The endpoint, and whether the bucket is in the path and not a part of the endpoint's name.
-fn address(s3: &S3) -> (String, bool) {
+fn address(s3: &S3) -> Result<(String, bool), ParseError> {
     if let Some(endpoint) = &s3.regionendpoint {
         let scheme = match (endpoint.contains("://"), s3.secure) {
             (true, _) => "",
             (false, Some(false)) => "http://",
             (false, Some(true) | None) => "https://",
         };
+        let url = Url::parse(&format!("{scheme}{endpoint}"))?;
         // S3 has no use for a login, and errors would show it.
-        return (split_login(&format!("{scheme}{endpoint}")).0, true);
+        let address = url[Position::BeforeHost..].trim_end_matches('/');
+        return Ok((format!("{}://{address}", url.scheme()), true));
     }
     let bucket = &s3.bucket;
     let region = &s3.region;
@@ -223,11 +225,11 @@ fn address(s3: &S3) -> (String, bool) {
     // Amazon's certificates are for one label before that.
     let is_label = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     let in_path = s3.forcepathstyle || !bucket.chars().all(is_label);
-    if in_path {
+    Ok(if in_path {
         (format!("https://{host}"), true)
     } else {
         (format!("https://{bucket}.{host}"), false)
-    }
+    })
 }
 
 /// For a file of this length.
@@ -241,6 +243,8 @@ pub enum BucketError {
     Secret(#[from] SecretError),
     #[error(transparent)]
     Store(#[from] object_store::Error),
+    #[error("`regionendpoint` is not a valid URL: {0}")]
+    Endpoint(#[from] ParseError),
     #[error("{INDEX} in the bucket is damaged: {0}")]
     Index(#[from] serde_json::Error),
 }
@@ -363,7 +367,11 @@ mod tests {
                 true,
             ),
         ] {
-            assert_eq!(address(&s3(keys)), (endpoint.to_owned(), in_path), "{keys}");
+            assert_eq!(
+                address(&s3(keys)).unwrap(),
+                (endpoint.to_owned(), in_path),
+                "{keys}"
+            );
         }
     }
 

@@ -13,12 +13,10 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
 use swarmer_cluster::store::Store;
-use swarmer_core::model::{CheckStatus, Ports, any_address_for, url};
+use swarmer_core::model::{CheckStatus, Ports, any_address_for};
 use swarmer_plan::services::checks::{CheckSpec, HttpProbe, Probe, cut_output};
 use swarmer_plan::spec::mask::{MARGIN, Secrets};
-use swarmer_runtime::http_client::{
-    self, AddressFilter, Body, Cause, HttpClient, without_password,
-};
+use swarmer_runtime::http_client::{self, AddressFilter, Body, Cause, HttpClient};
 use swarmer_runtime::pki::tls;
 use swarmer_runtime::task::Chain;
 use tokio::net::UdpSocket;
@@ -69,7 +67,7 @@ pub(super) async fn run(spec: &CheckSpec, secrets: Option<Secrets>, means: &Mean
     });
     if let Probe::Http(probe) = &spec.probe {
         let masked = secrets.map(|mut secrets| {
-            secrets.add_query(&probe.url);
+            secrets.add_query(probe.url.expose());
             secrets.mask(&finding.output)
         });
         finding.output = masked.unwrap_or_default();
@@ -126,7 +124,7 @@ fn is_agent(to: SocketAddr, own: Ports) -> bool {
 fn target(probe: &Probe) -> String {
     match probe {
         Probe::Tcp { address } => format!("dial tcp {address}"),
-        Probe::Http(probe) => format!("{} {:?}", method(probe), without_password(&probe.url)),
+        Probe::Http(probe) => format!("{} {:?}", method(probe), probe.url),
         Probe::Command { container, .. } => {
             format!("exec in {}", container.get(..12).unwrap_or(container))
         }
@@ -211,7 +209,7 @@ fn method(probe: &HttpProbe) -> &str {
 }
 
 async fn http(probe: &HttpProbe, spec: &CheckSpec, allowed: AddressFilter) -> Finding {
-    let url = without_password(&probe.url);
+    let url = &probe.url;
     let method = method(probe);
     match follow(probe, spec, allowed).await {
         Ok((status, body)) => Finding {
@@ -234,7 +232,7 @@ async fn follow(
     spec: &CheckSpec,
     allowed: AddressFilter,
 ) -> Result<(StatusCode, Vec<u8>), String> {
-    let url = url::parse(&probe.url).map_err(|_| Cause::Url.to_string())?;
+    let url = probe.url.parse().map_err(|_| Cause::Url.to_string())?;
     let mut request = Request::builder()
         .method(method(probe))
         .uri(url.as_str())

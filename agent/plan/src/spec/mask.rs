@@ -10,7 +10,7 @@ use regex::{Captures, Regex};
 use serde_json::Value;
 use swarmer_core::model::CheckDefinition;
 pub use swarmer_core::model::text::HIDDEN;
-use swarmer_core::model::url::{split_login, without_password};
+use swarmer_core::model::url::SecretUrl;
 
 use super::credentials::{begins_with_port, is_credential, query, url_password};
 use super::json::{container_spec, entries, string};
@@ -201,13 +201,7 @@ impl Secrets {
         let is_secret = |(name, value): (&str, &str)| {
             value.len() >= SHORTEST_SECRET || is_credential(name, value)
         };
-        let shown = without_password(url);
-        let url = &match split_login(url) {
-            (address, Some(_)) if address == shown => {
-                shown.replacen("://", &format!("://{HIDDEN}@"), 1)
-            }
-            _ => shown,
-        };
+        let url = &SecretUrl::new(url).to_string();
         match url.split_once('?') {
             Some((path, _)) if query(url).any(is_secret) => format!("{}?{HIDDEN}", self.mask(path)),
             Some((path, query)) => format!("{}?{query}", self.mask(path)),
@@ -379,9 +373,12 @@ mod tests {
 
     #[test]
     fn a_check_s_definition_hides_a_password_with_reserved_characters() {
-        for url in ["http://user:pa/ss@host/", "http://user:pa?ss@host/"] {
+        for (url, shown) in [
+            ("http://user:pa/ss@host/", "http://(hidden)@host/"),
+            ("http://user:pa?ss@host/", "http://(hidden)"),
+        ] {
             let masked = Secrets::default().mask_check_url(url);
-            assert_eq!(masked, "http://(hidden)@host/");
+            assert_eq!(masked, shown);
         }
     }
 

@@ -15,7 +15,7 @@ use reqwest::Body;
 use reqwest::redirect::Policy;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use swarmer_core::model::url::{Position, Url, parse};
+use swarmer_core::model::url::{Position, Url};
 use tokio::time::timeout;
 
 use super::connect::{AddressFilter, allowed_addresses, host_tls};
@@ -239,7 +239,7 @@ fn is_http(url: &Url) -> bool {
 }
 
 fn url_of(uri: &Uri) -> Result<Url, HttpError> {
-    let url = parse(&uri.to_string()).ok().filter(is_http);
+    let url = Url::parse(&uri.to_string()).ok().filter(is_http);
     url.ok_or_else(|| HttpError {
         at: String::new(),
         cause: Cause::Url,

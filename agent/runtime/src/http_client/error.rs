@@ -18,7 +18,9 @@ pub struct HttpError {
 
 #[derive(Debug, thiserror::Error)]
 pub enum Cause {
-    #[error("the URL is not a valid http:// or https:// URL")]
+    #[error(
+        "the URL is not a valid http:// or https:// URL: check its port, and write / in a password as %2F"
+    )]
     Url,
     #[error("the connection attempt timed out after {} s", .0.as_secs_f32())]
     ConnectTimeout(Duration),

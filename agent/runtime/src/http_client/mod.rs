@@ -24,7 +24,6 @@ pub use connect::{AddressFilter, handshake, host_authorities, tcp};
 pub use error::{Cause, ClientError, Failed, HttpError};
 pub use proxy::Proxies;
 pub use reqwest::Body;
-pub use swarmer_core::model::url::without_password;
 pub use target::{Target, TargetError, host_and_port};
 pub use url::{escape, escape_path, unescape};
 

@@ -1,6 +1,7 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 
+use swarmer_core::model::url::SecretUrl;
 use swarmer_core::model::{CheckDefinition, CheckRow, CheckStatus, NodeId, NodeRow, ServiceRow};
 use swarmer_plan::services::checks::{HttpProbe, Probe, Reach};
 use swarmer_plan::services::sync::LocalCheck;
@@ -167,11 +168,11 @@ async fn an_http_check_maps_the_status_and_follows_redirects() {
     let fine = "HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\nfine";
     let broken = "HTTP/1.1 500 Internal Server Error\r\ncontent-length: 0\r\n\r\n";
     let address = server(vec![busy, moved, fine, broken]).await;
-    let url = format!("http://user:sec/ret@{address}/old");
+    let url = format!("http://user:sec%2Fret@{address}/old");
     let local = local();
     let shutdown = Shutdown::new();
     let spec = often(Probe::Http(HttpProbe {
-        url,
+        url: SecretUrl::new(url),
         ..HttpProbe::default()
     }));
     local
@@ -182,7 +183,7 @@ async fn an_http_check_maps_the_status_and_follows_redirects() {
     let output = run_until(&local, |row| row.status == CheckStatus::Warning)
         .await
         .await;
-    let url = format!("http://{address}/old");
+    let url = format!("http://(hidden)@{address}/old");
     assert_eq!(
         output,
         format!("HTTP GET {url}: 429 Too Many Requests Output: busy")
@@ -205,7 +206,7 @@ async fn t6_a_redirect_leads_no_further_than_the_check_may_reach() {
         format!("HTTP/1.1 302 Found\r\nlocation: http://{hidden}/\r\ncontent-length: 0\r\n\r\n");
     let published = server(vec![moved.leak()]).await;
     let mut spec = often(Probe::Http(HttpProbe {
-        url: format!("http://{published}/"),
+        url: SecretUrl::new(format!("http://{published}/")),
         ..HttpProbe::default()
     }));
     spec.reach = Reach::Container {

@@ -15,6 +15,7 @@ pub use reach::Reach;
 pub use tail::Tail;
 
 use swarmer_core::model::CheckStatus;
+use swarmer_core::model::url::SecretUrl;
 
 use super::sync::LocalRows;
 
@@ -47,7 +48,7 @@ pub enum Probe {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HttpProbe {
     /// `http://` or `https://`.
-    pub url: String,
+    pub url: SecretUrl,
     /// Empty: GET.
     pub method: String,
     /// `Host` sets the host.

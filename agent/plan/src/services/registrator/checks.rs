@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use swarmer_core::model::url::SecretUrl;
 use swarmer_core::model::{CheckDefinition, CheckRow, CheckStatus, ServiceRow, duration};
 
 use super::Warnings;
@@ -112,7 +113,7 @@ fn http(scheme: &str, path: &str, method: Option<&str>, target: SocketAddr) -> D
             ..CheckDefinition::default()
         },
         probe: Probe::Http(HttpProbe {
-            url,
+            url: SecretUrl::new(url),
             method,
             ..HttpProbe::default()
         }),

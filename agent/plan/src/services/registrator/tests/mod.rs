@@ -355,7 +355,7 @@ fn shown(check: LocalCheck) -> String {
         ..
     } = check.spec;
     let what = match probe {
-        Probe::Http(http) => http.url,
+        Probe::Http(http) => http.url.expose().to_owned(),
         Probe::Tcp { address } => address,
         Probe::Command { container, args } => {
             assert!(container.starts_with("web-"));
