@@ -6,7 +6,7 @@ use swarmer_cluster::store::Store;
 use swarmer_core::model::{Member, Requester};
 use swarmer_core::proxy::names::Zones;
 use swarmer_plan::proxy::{
-    CaOptionsChange, FORMER_SETTING, Removal, Renewal, Setting, SettingChange, UiAddress,
+    CaOptionsChange, FORMER_SETTING, Removal, Renewal, Setting, SettingChange, UiChange,
     is_same_ca, retained_record,
 };
 
@@ -51,12 +51,12 @@ impl ProxyCommands<'_> {
     }
 
     /// Serves the web UI at this address, or at none.
-    pub async fn set_ui(&self, by: Requester, wanted: Option<UiAddress>) -> Result<(), ProxyError> {
+    pub async fn set_ui(&self, by: Requester, wanted: Option<UiChange>) -> Result<(), ProxyError> {
         self.store.linearize().await?;
         let state = self.store.state();
         let serving = records::setting(&state)?
             .filter(|setting| !setting.certificates_only || wanted.is_none());
-        let Some(setting) = serving else {
+        let Some(mut setting) = serving else {
             return Err(ProxyError::Wrong(
                 "the proxy does not serve HTTPS: first enable it with `swarmer proxy on`"
                     .to_owned(),
@@ -65,17 +65,15 @@ impl ProxyCommands<'_> {
         let sites = records::sites(&state, &setting, self.node)?.sites;
         let zones = Zones::new(self.node.stack.as_str(), self.node.dc.as_str());
         let ui = wanted.map(|ui| ui.checked(&sites, &zones)).transpose();
-        let ui = ui.map_err(ProxyError::Wrong)?;
-        let former_ui = setting
-            .ui
-            .clone()
-            .or(setting.former_ui.clone())
-            .filter(|_| ui.is_none());
-        let setting = Setting {
-            ui,
-            former_ui,
-            ..setting
-        };
+        setting.set_ui(ui.map_err(ProxyError::Wrong)?);
+        records::set(self.store, by, Some(&setting)).await
+    }
+
+    /// Lets services use a former host name of the web UI.
+    pub async fn release_host(&self, by: Requester, host: &str) -> Result<(), ProxyError> {
+        self.store.linearize().await?;
+        let mut setting = records::setting(&self.store.state())?.unwrap_or_default();
+        setting.release_host(host).map_err(ProxyError::Wrong)?;
         records::set(self.store, by, Some(&setting)).await
     }
 

@@ -75,8 +75,8 @@ pub fn sites(state: &State, setting: &Setting, node: &LocalNode) -> Result<Sites
     let mut found = decide(&services, zones);
     if setting.certificates_only {
         found.sites.extend(of_traefik(&services, zones));
-    } else if let Some(ui) = &setting.ui {
-        ui.add_to(&mut found);
+    } else {
+        setting.add_ui_to(&mut found);
     }
     Ok(found)
 }

@@ -42,4 +42,4 @@ pub use swarmer_core::proxy::routes::{Response, Route};
 pub use sync::{Ask, News};
 pub use tasks::{Inspection, Inspections, Instances, Probe, Task, site_tasks};
 pub use traefik::{file as traefik_file, is_rule, of_traefik};
-pub use ui::UiAddress;
+pub use ui::UiChange;

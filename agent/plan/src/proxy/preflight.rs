@@ -54,8 +54,8 @@ impl Preflight {
             .map(|(name, spec)| service(name, spec, present));
         let all: Vec<SwarmService> = others.chain(own).collect();
         let mut found = sites(&all, zones);
-        if let Some(ui) = setting.and_then(|setting| setting.ui.as_ref()) {
-            ui.add_to(&mut found);
+        if let Some(setting) = setting {
+            setting.add_ui_to(&mut found);
         }
         for problem in found.problems {
             if let Some(spec) = wanted.get(&problem.service) {

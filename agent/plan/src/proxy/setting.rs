@@ -1,6 +1,6 @@
 //! The proxy's settings, which `swarmer proxy on` stores.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
@@ -70,6 +70,9 @@ pub struct Setting {
     /// The address from before `swarmer proxy ui --off`, whose list of clients applies again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub former_ui: Option<UiAddress>,
+    /// The former host names of the web UI, which no service may use.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub reserved_hosts: BTreeSet<String>,
 }
 
 /// A request to enable the proxy. A setting that is left out stays as it is.

@@ -9,7 +9,7 @@ use ipnet::IpNet;
 use serde_json::{Value, json};
 use swarmer_plan::proxy::{SettingChange, is_public};
 use swarmer_plan::spec::address::network;
-use swarmer_runtime::http_client::{AgentClient, Request};
+use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
 
 use super::ca_options::{self, CaOptions};
 use super::certificate::{self, CERTIFICATES, PROXY};
@@ -61,7 +61,7 @@ enum Act {
     /// Serve the web UI at a host name. It always asks for a token
     Ui {
         /// The host name, such as cluster.example.com
-        #[arg(required_unless_present = "off")]
+        #[arg(required_unless_present_any = ["off", "release"])]
         host: Option<String>,
         /// Accept only these clients (IP addresses or networks). Without it, the present list stays; '' accepts all
         #[arg(long, value_delimiter = ',', value_name = "NETWORKS", value_parser = network_or_none)]
@@ -69,6 +69,9 @@ enum Act {
         /// Stop serving the web UI through the proxy
         #[arg(long, conflicts_with_all = ["host", "allow"])]
         off: bool,
+        /// Let services use a former host name of the web UI. Tabs that are still open there send them their tokens
+        #[arg(long, value_name = "HOST", conflicts_with_all = ["host", "allow", "off"])]
+        release: Option<String>,
     },
     /// Show or set the public DNS zone, in which the servers list only the addresses that work
     Zone(zone::Arguments),
@@ -133,14 +136,16 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
             allow,
             ..
         }) => {
-            let before: Value = connect::read(&operator, PROXY).await?;
-            let earlier = ["ui", "former_ui"].map(|key| before["Setting"][key].get("allow"));
-            let allow = match earlier.into_iter().flatten().next() {
-                Some(present) if allow.is_empty() => present.clone(),
-                _ => json!(Vec::from_iter(allow.iter().flatten())),
-            };
+            let allow = (!allow.is_empty()).then(|| Vec::from_iter(allow.iter().flatten()));
             let body = json!({ "host": host, "allow": allow });
             connect::ask(&operator, Request::put(UI, body.to_string())).await?;
+        }
+        Some(Act::Ui {
+            release: Some(host),
+            ..
+        }) => {
+            let path = format!("{UI}/former/{}", escape_path(host));
+            connect::ask(&operator, Request::delete(&path)).await?;
         }
         Some(Act::Ui { host: None, .. }) => {
             drop(connect::ask(&operator, Request::delete(UI)).await?)

@@ -64,8 +64,10 @@ pub(super) fn reverse_proxy() -> Vec<Endpoint> {
             .on("PUT", proxy::switch_on).description("Enables the reverse proxy, or changes its settings. A setting that is left out stays as it is").body(r#"{"ca": "letsencrypt", "nodes": ["worker-1"], "contact": "ops@example.com"}"#)
             .on("DELETE", proxy::switch_off).description("Disables the reverse proxy"),
         operator("/v1/swarmer/entry-ui")
-            .on("PUT", proxy::set_ui).description("Serves the web UI and the API through the reverse proxy, at this host name").body(r#"{"host": "cluster.example.com", "allow": ["10.8.0.0/24"]}"#)
+            .on("PUT", proxy::set_ui).description("Serves the web UI and the API through the reverse proxy, at this host name. Without `allow`, the present list stays").body(r#"{"host": "cluster.example.com", "allow": ["10.8.0.0/24"]}"#)
             .on("DELETE", proxy::remove_ui).description("Stops serving the web UI through the reverse proxy"),
+        operator("/v1/swarmer/entry-ui/former/{host}")
+            .on("DELETE", proxy::release_ui_host).description("Lets services use a former host name of the web UI"),
         operator("/v1/swarmer/certificates/{name}")
             .on("PUT", proxy::put_certificate).description("Uploads your own TLS certificate and key for the reverse proxy").query(&[ACCEPT]).body(r#"{"chain": "PEM", "key": "PEM"}"#)
             .on("DELETE", proxy::remove_certificate).description("Removes a TLS certificate of the reverse proxy. A valid public certificate is kept until it is replaced or expires").query(&[("force", "Delete the certificate at once, even if it is valid and in use")])

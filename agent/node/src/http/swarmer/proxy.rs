@@ -201,6 +201,13 @@ pub(crate) async fn remove_ui(api: Api, request: Request) -> Outcome {
     Ok(Reply::empty())
 }
 
+pub(crate) async fn release_ui_host(api: Api, request: Request) -> Outcome {
+    let host = request.argument("Missing host name")?;
+    let by = Requester::Operator(request.caller.operator());
+    commands(&api)?.release_host(by, host).await?;
+    Ok(Reply::empty())
+}
+
 pub(crate) async fn switch_off(api: Api, request: Request) -> Outcome {
     let by = Requester::Operator(request.caller.operator());
     commands(&api)?.disable(by).await?;
