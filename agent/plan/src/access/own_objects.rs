@@ -7,9 +7,9 @@ use swarmer_core::model::{Change, ClusterStatus, Event, Subject};
 
 use super::visibility::stack_of;
 use crate::facts;
-use crate::spec::json::{container_spec, items};
-use crate::spec::mask::variables;
-use crate::spec::views::{SpecView, spec_of};
+use crate::policy::claimed_names;
+use crate::spec::json::items;
+use crate::spec::views::spec_of;
 
 /// The facts of a node's report that such a token sees. The others name services and volumes of other stacks.
 const PUBLIC_FACTS: [&str; 6] = [
@@ -40,11 +40,7 @@ impl OwnObjects {
         };
         for spec in items(services).map(spec_of) {
             if stack_of(spec).is_some_and(|stack| own.stacks.contains(stack)) {
-                let registered = variables(container_spec(spec))
-                    .filter(|(name, _)| name.starts_with("SERVICE_") && name.ends_with("_NAME"));
-                let names = registered.map(|(_, name)| name);
-                let names = names.chain([SpecView(spec).name()]);
-                own.services.extend(names.map(str::to_owned));
+                own.services.extend(claimed_names(spec).map(str::to_owned));
             }
         }
         own
@@ -102,6 +98,18 @@ mod tests {
 
     use super::*;
     use crate::spec::labels::STACK_LABEL;
+
+    #[test]
+    fn t11_only_a_name_that_the_policy_checks_is_the_stack_s_own() {
+        let variables = ["SERVICE_DB_NAME=hr_db", "SERVICE_80_NAME=pages"];
+        let spec = json!({
+            "Name": "wiki_web",
+            "Labels": { STACK_LABEL: "wiki" },
+            "TaskTemplate": { "ContainerSpec": { "Env": variables } },
+        });
+        let own = OwnObjects::of(&["wiki".to_owned()], &json!([{ "Spec": spec }]));
+        assert_eq!(Vec::from_iter(&own.services), ["pages", "wiki_web"]);
+    }
 
     #[test]
     fn t11_a_limited_token_sees_only_the_events_of_its_services_and_of_the_nodes() {

@@ -198,12 +198,17 @@ pub(super) fn uses(spec: &Value) -> BTreeSet<Resource> {
     all
 }
 
+/// The service's names in Docker and in the catalog.
+pub(crate) fn claimed_names(spec: &Value) -> impl Iterator<Item = &str> {
+    let given = given_names(metadata(spec)).filter(|(key, _)| *key == "name");
+    given.map(|(_, name)| name).chain([SpecView(spec).name()])
+}
+
 /// The resources that a service's stack owns because of this specification.
 pub(super) fn claims(spec: &Value) -> BTreeSet<Resource> {
     let mut all = BTreeSet::from([Resource::image(SpecView(spec).image())]);
     let mut add = |kind, name: &str| all.extend([Resource::new(kind, name)]);
-    add(Kind::ServiceName, SpecView(spec).name());
-    for (_, name) in given_names(metadata(spec)).filter(|(key, _)| *key == "name") {
+    for name in claimed_names(spec) {
         add(Kind::ServiceName, name);
     }
     // An external volume has no labels.
