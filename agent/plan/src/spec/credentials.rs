@@ -22,7 +22,7 @@ const WORD_ENDINGS: [&str; 12] = [
 /// The forms of values that contain a credential.
 const FORMS: [&str; 9] = [
     // A URL or data source name with a user: `postgres://shop:x@db`, `shop:x@tcp(db)`.
-    r":\S+@",
+    r":\S.*@",
     r"(?i:\b(bearer|basic) \S{6,})",
     // A password hash, as in basic auth.
     r"\$(2[abxy]|apr1|argon2\w*|[156y])\$|\{SHA\}",
@@ -113,6 +113,7 @@ mod tests {
             ("traefik.http.middlewares.a.basicauth.users", "ann:x"),
             ("splunk-token", "x"),
             ("DATABASE_URL", "postgres://shop:a/b@db/shop"),
+            ("DATABASE_URL", "postgres://shop:correct horse@db/shop"),
             ("CACHE", "redis://:x@cache"),
             ("DATABASE", "shop:x@tcp(db)/shop"),
             ("DATABASE", "Server=db;User Id=shop;Password=x"),

@@ -39,22 +39,23 @@ pub(crate) const PUBLIC_LABELS: [&str; 7] = [
 struct Patterns {
     /// The user and password of a URL.
     url_user: Regex,
-    /// The same for a password with a slash. A port and a path with `@` look alike.
-    url_user_with_slash: Regex,
+    /// The same for a password with a slash or a space. A port and a path with `@` look alike.
+    url_user_unescaped: Regex,
     url_query: Regex,
     /// Docker's error for a failed mount quotes all of its options.
     mount_options: Regex,
-    /// `PASSWORD: value` and `password=value`, but not the end of a path.
+    /// `PASSWORD: value` and `password=value`, but not the end of a path. Without quotes, the value fills the line.
     password: Regex,
     /// A line of `env` has no quotes, so its value may contain spaces.
     variable_line: Regex,
 }
 
 static PATTERNS: LazyLock<Option<Patterns>> = LazyLock::new(|| {
-    let password = r#"(?i)((?:^|[\s"'{,;(\[])(?:[\w.-]*(?:passw(?:or)?d|passphrase)\d*\\?["']? ?[:=][ \t]*|pass\d*=))("[^"\n]*"|'[^'\n]*'|\\"[^"\n]*"|\S+)"#;
+    let password = r#"(?i)((?:^|[\s"'{,;(\[])(?:[\w.-]*(?:passw(?:or)?d|passphrase)\d*\\?["']? ?[:=][ \t]*|pass\d*=))("[^"\n]*"|'[^'\n]*'|\\"[^"\n]*"|(\(hidden\)|YES\)|NO\))|\S.*)"#;
     Some(Patterns {
         url_user: Regex::new(r#"://[^\s"/]+@"#).ok()?,
-        url_user_with_slash: Regex::new(r#"://[^\s"/:]*:([^\s"]*/[^\s"]*)@"#).ok()?,
+        url_user_unescaped: Regex::new(r#"://[^\s"/:]*:([^\s"]*/[^\s"]*|[^\d\s"@][^\n"@]*)@"#)
+            .ok()?,
         url_query: Regex::new(r#"(://[^\s"?]+)\?[^\s"]*[^\s":,.)]"#).ok()?,
         mount_options: Regex::new(r#"(mount [^\n"]*?, data: )[^\n"]*: "#).ok()?,
         password: Regex::new(password).ok()?,
@@ -280,9 +281,7 @@ pub(crate) fn mask_passwords(text: &str) -> String {
         .replace_all(&text, |found: &Captures<'_>| {
             let value = &found[2];
             // MySQL's error says only whether a password was sent.
-            let is_harmless = value.trim_start_matches(['\\', '"']).starts_with(HIDDEN)
-                || value.starts_with("YES)")
-                || value.starts_with("NO)");
+            let is_harmless = found.get(3).is_some() || value.trim_matches(['\\', '"']) == HIDDEN;
             format!("{}{}", &found[1], if is_harmless { value } else { HIDDEN })
         });
     masked.into_owned()
@@ -297,7 +296,7 @@ pub(crate) fn mask_urls(text: &str) -> String {
     };
     let hidden_user = format!("://{HIDDEN}@");
     let text = patterns
-        .url_user_with_slash
+        .url_user_unescaped
         .replace_all(text, |found: &Captures<'_>| {
             if begins_with_port(&found[1]) {
                 found[0].to_owned()
@@ -324,11 +323,19 @@ mod tests {
         for (text, expected) in [
             (
                 "GENERATED ROOT PASSWORD: a,b'c ok",
-                "GENERATED ROOT PASSWORD: (hidden) ok",
+                "GENERATED ROOT PASSWORD: (hidden)",
             ),
             (
                 r#"{"db_password": "a b", "n": 1}"#,
                 r#"{"db_password": (hidden), "n": 1}"#,
+            ),
+            (
+                "password=(hidden) new_password=a b",
+                "password=(hidden) new_password=(hidden)",
+            ),
+            (
+                "at redis://app:a b@db, for me@x",
+                "at redis://(hidden)@db, for me@x",
             ),
             ("user=a,pass=b", "user=a,pass=(hidden)"),
             ("password='a b' host=db", "password=(hidden) host=db"),
@@ -349,6 +356,7 @@ mod tests {
             "Access denied for user 'a' (using password: YES)",
             "https://registry:5000/shop/web@sha256:0a",
             "password authentication failed",
+            "http://db:5432 has refused me@x",
         ] {
             assert_eq!(Secrets::default().mask(harmless), harmless);
         }
