@@ -6,8 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 use swarmer_core::model::list;
 use swarmer_plan::risks::VALUE_REVERTED;
+use swarmer_plan::spec::credentials::is_evident_credential;
 use swarmer_plan::spec::environment::{EnvironmentTemplate, Variables};
 use swarmer_plan::spec::image::ImageRef;
+use swarmer_plan::spec::json::labels;
+use swarmer_plan::spec::mask::SHORTEST_SECRET;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::spec::views::SpecView;
 use swarmer_plan::stacks::stack_changes::StackProblem;
@@ -155,6 +158,66 @@ pub fn rollback_problems(stack: &Stack, newest: &Stack, stored: &Variables) -> V
         }
     };
     outdated(stack, stored).into_iter().map(problem).collect()
+}
+
+/// One risk for each credential that the `newest` deploy has replaced, and that a rollback to `stack` would bring back.
+/// [`rollback_problems`] has those among the `stored` variables.
+pub fn revived_credentials(stack: &Stack, newest: &Stack, stored: &Variables) -> Vec<StackProblem> {
+    let mut revived = BTreeSet::new();
+    for (service, spec) in &stack.services {
+        let present = newest.services.get(service).map_or_default(named_values);
+        for (key, earlier) in named_values(spec) {
+            let is_replaced = present.get(key).is_some_and(|value| *value != earlier);
+            let template = stack.environments.get(service);
+            let follows_stored = template.is_some_and(|template| is_stored(template, key, stored));
+            if is_replaced && !follows_stored && is_credential(key, earlier) {
+                revived.insert(key);
+            }
+        }
+    }
+    for (name, earlier) in &stack.other_variables {
+        let present = deployed_value(newest, None, name);
+        if let (Some(earlier), Some(present)) = (earlier, present)
+            && earlier != present
+            && !stored.contains_key(name)
+            && is_credential(name, earlier)
+        {
+            revived.insert(name);
+        }
+    }
+    let risk = |name: &str| {
+        let what = format!(
+            "this rollback brings back an earlier value of {name}, which looks like a credential that was replaced: \
+             to keep the present value, deploy the earlier version with it instead"
+        );
+        StackProblem {
+            subject: Some(name.to_owned()),
+            ..StackProblem::warning(VALUE_REVERTED, what)
+        }
+    };
+    revived.into_iter().map(risk).collect()
+}
+
+/// A setting such as `TOKEN_TTL=3600` only has the name of a credential.
+fn is_credential(name: &str, value: &str) -> bool {
+    value.len() >= SHORTEST_SECRET
+        && value.parse::<u32>().is_err()
+        && is_evident_credential(name, value)
+}
+
+/// A service's environment and labels, without the empty values.
+fn named_values(spec: &Value) -> BTreeMap<&str, &str> {
+    let variables = SpecView(spec).container().env();
+    let values = variables.filter_map(|entry| entry.split_once('='));
+    let values = values.chain(labels(spec));
+    values.filter(|(_, value)| !value.is_empty()).collect()
+}
+
+/// Whether only stored variables make up the value of `key`, which then keeps their present values in a rollback.
+fn is_stored(template: &EnvironmentTemplate, key: &str, stored: &Variables) -> bool {
+    let names = sources(template, key, stored);
+    let is_stored = |name| stored.contains_key(name) && !template.overrides.contains_key(name);
+    !names.is_empty() && names.iter().all(is_stored)
 }
 
 /// The value from which a service was made, or else the stack.

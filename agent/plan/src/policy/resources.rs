@@ -11,7 +11,7 @@ use super::specs::{has_driver_options, is_empty, is_reserved_label};
 use crate::access::containers::is_restriction;
 use crate::proxy::{auth_service_names, misspelled, of_traefik, sites};
 use crate::services::registrator::{given_names, given_routes};
-use crate::spec::json::{container_spec, entries, items, string};
+use crate::spec::json::{container_spec, entries, items, labels, string};
 use crate::spec::labels::{
     ALLOWED_NAMES, ALLOWED_ROUTES, API_LABEL, CACHE_LABEL, IMAGE_LABEL, REPLICATE_LABEL,
     SHARED_LABEL, SITE_CA_LABEL, STACK_LABEL,
@@ -331,10 +331,6 @@ fn settings(spec: &Value) -> Vec<String> {
         found.push(format!("a generic resource={device}"));
     }
     found
-}
-
-fn labels(spec: &Value) -> impl Iterator<Item = (&str, &str)> {
-    entries(SpecView(spec).labels()).map(|(key, value)| (key, string(value)))
 }
 
 /// The variables and labels of a service's containers.

@@ -7,7 +7,7 @@ use super::setting::Setting;
 use super::sites::{auth_service_names, sites};
 use crate::access::containers::parse_access;
 use crate::risks;
-use crate::spec::json::container_spec;
+use crate::spec::json::{container_spec, labels};
 use crate::spec::labels::API_LABEL;
 use crate::spec::swarm::SwarmService;
 use crate::spec::views::{PortView, SpecView};
@@ -195,12 +195,6 @@ fn stack_problem(code: &str, service: &str, what: String, fails: bool) -> StackP
         service: Some(service.to_owned()),
         ..StackProblem::warning(code, what)
     }
-}
-
-/// The labels of a service's or a container's specification.
-fn labels(spec: &Value) -> impl Iterator<Item = (&str, &str)> {
-    let labels = SpecView(spec).labels().as_object().into_iter().flatten();
-    labels.filter_map(|(key, value)| Some((key.as_str(), value.as_str()?)))
 }
 
 /// The service as the Swarm will report it after the deploy.

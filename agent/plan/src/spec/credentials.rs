@@ -58,7 +58,7 @@ pub(crate) fn is_credential(name: &str, value: &str) -> bool {
 }
 
 /// A stricter test, for values that are left out instead of masked: only the name or a password in a URL counts.
-pub(crate) fn is_evident_credential(name: &str, value: &str) -> bool {
+pub fn is_evident_credential(name: &str, value: &str) -> bool {
     let has_token = value.contains("://") && query(value).any(|(name, _)| is_credential_name(name));
     is_named_credential(name, value)
         || has_token

@@ -24,6 +24,11 @@ pub fn entries(value: &Value) -> impl Iterator<Item = (&str, &Value)> {
     all.map(|(key, value)| (key.as_str(), value))
 }
 
+/// The labels of a service's or a container's specification.
+pub fn labels(spec: &Value) -> impl Iterator<Item = (&str, &str)> {
+    entries(&spec["Labels"]).map(|(key, value)| (key, string(value)))
+}
+
 #[must_use]
 pub fn string(value: &Value) -> &str {
     value.as_str().unwrap_or_default()

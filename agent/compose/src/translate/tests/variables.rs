@@ -8,7 +8,9 @@ use swarmer_plan::spec::stack::Stack;
 
 use super::Case;
 use crate::environment::{borrow_templates, render};
-use crate::variable_changes::{Applied, Change, rollback_problems, undeployed, users_of};
+use crate::variable_changes::{
+    Applied, Change, revived_credentials, rollback_problems, undeployed, users_of,
+};
 use crate::{read_env_file, write_env_file};
 
 const PROJECT: &str = "
@@ -290,6 +292,42 @@ fn d6_a_rollback_that_brings_back_a_replaced_value_is_a_risk() {
                 .map(|problem| problem.code == VALUE_REVERTED),
         );
         assert_eq!(found, [is_risk], "{newest}");
+    }
+}
+
+#[test]
+fn d6_a_rollback_that_brings_back_a_replaced_credential_is_a_risk() {
+    let deployed =
+        |service: &str, env_file: &str| Case::web(service).with(&[(".env", env_file)]).done().stack;
+    let earlier = "PASSWORD=leaked\nRELEASE=1\nTOKEN_TTL=604800";
+    for (service, present, revived) in [
+        ("env_file: .env", "PASSWORD=new", Some("PASSWORD")),
+        (
+            "env_file: .env",
+            "PASSWORD=leaked\nRELEASE=2\nTOKEN_TTL=60",
+            None,
+        ),
+        (
+            "environment: {DB: 'db://a:${PASSWORD}@db'}",
+            "PASSWORD=new",
+            Some("DB"),
+        ),
+        (
+            "command: 'serve ${PASSWORD}'",
+            "PASSWORD=new",
+            Some("PASSWORD"),
+        ),
+        ("command: 'serve ${RELEASE}'", "RELEASE=2", None),
+    ] {
+        let target = deployed(service, earlier);
+        let risks = revived_credentials(&target, &deployed(service, present), &Variables::new());
+        let names = Vec::from_iter(risks.iter().filter_map(|risk| risk.subject.as_deref()));
+        assert_eq!(names, Vec::from_iter(revived), "{service}");
+        assert!(
+            risks
+                .iter()
+                .all(|risk| risk.code == VALUE_REVERTED && !risk.what.contains("leaked"))
+        );
     }
 }
 
