@@ -140,6 +140,13 @@ export function switchToken(next: string | null, nextRole = "operator"): void {
   location.reload();
 }
 
+/** The agent ends a login that a code has given. Any other token is only forgotten. */
+export async function logOut(): Promise<void> {
+  const isFromCode = token !== null && !token.startsWith("swarmer-");
+  if (isFromCode) await send("swarmer/page/login", { method: "DELETE", body: token });
+  switchToken(null);
+}
+
 /** Logs in if the agent accepts the token, and throws its refusal otherwise. */
 export async function logInWith(next: string): Promise<void> {
   const answer = await send("swarmer/whoami", { headers: { "X-Consul-Token": next } });

@@ -1,6 +1,6 @@
 import { effect, signal } from "@preact/signals";
 import { render } from "preact";
-import { type Role, age, ago, denied, hasToken, heard, maintains, restricted, role, seesSwarm, stale, start, status, switchToken } from "./api";
+import { type Role, age, ago, denied, hasToken, heard, logOut, maintains, restricted, role, seesSwarm, stale, start, status } from "./api";
 import { Deploy } from "./deploy";
 import { Events } from "./events";
 import { Images } from "./images";
@@ -10,7 +10,7 @@ import { Login } from "./login";
 import { NodePage } from "./node";
 import { Nodes } from "./nodes";
 import { Overview, problems } from "./overview";
-import { Confirm, Empty, said } from "./parts";
+import { Confirm, Empty, said, say } from "./parts";
 import { ProxyPage } from "./proxy";
 import { RunService } from "./run";
 import { Search, searching } from "./search";
@@ -108,7 +108,7 @@ function Page() {
             <a key={path} href={`#/${path}`} aria-current={path === (PARTS[page] ?? page) ? "page" : undefined}>{title}</a>
           ))}
           {!restricted && <a class="only-narrow" href="#/deploy">Deploy</a>}
-          {hasToken && <a href="#/" onClick={() => switchToken(null)}>Log out</a>}
+          {hasToken && <a href="#/" onClick={() => void logOut().catch((error: Error) => say(`You are still logged in. ${error.message}`))}>Log out</a>}
         </nav>
         <Live />
         <button class="find" onClick={() => (searching.value = true)}><span>Search</span><kbd>/</kbd></button>

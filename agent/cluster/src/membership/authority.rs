@@ -16,7 +16,8 @@ use swarmer_core::model::{
 };
 use swarmer_core::state::RecordError;
 use swarmer_core::state::epoch::Epoch;
-use swarmer_plan::access::join_tokens::{TOKEN_DATES, TokenDate, expires_at, has_expired};
+use swarmer_plan::access::TokenRefusal;
+use swarmer_plan::access::join_tokens::{TOKEN_DATES, TokenDate, ended, expires_at};
 use swarmer_plan::membership::bootstrap::{BootstrapState, Proposal, ServerInfo};
 use swarmer_plan::membership::returning::Readmission;
 use swarmer_runtime::pki::{
@@ -321,10 +322,10 @@ impl Authority {
             None => Err(format!(
                 "token {id} does not belong to this cluster; `swarmer token list` shows the cluster's tokens"
             )),
-            Some(_) if state.is_revoked(id) => Err(format!("token {id} was revoked")),
-            Some(_) if has_expired(&state, id, clock::unix_millis()) => {
-                Err(format!("token {id} has expired"))
-            }
+            Some(_) if let Some(why) = ended(&state, id, clock::unix_millis()) => Err(match why {
+                TokenRefusal::Revoked => format!("token {id} was revoked"),
+                _ => format!("token {id} has expired"),
+            }),
             Some(row) if row.role != role => Err(format!(
                 "token {id} is a {} token, not a {role} token",
                 row.role

@@ -1,9 +1,7 @@
 //! Creates, checks and revokes viewer, deployer and maintainer tokens. Only servers have their records.
 
-use std::time::Duration;
-
 use swarmer_core::model::grant::Grant;
-use swarmer_core::model::{NewEvent, Operator, Requester, Subject, TokenId, duration};
+use swarmer_core::model::{NewEvent, Operator, Requester, Subject, TokenId};
 use swarmer_core::state::RecordError;
 use swarmer_plan::access::{
     RESTRICTED_TOKENS, RestrictedTokenRow, TokenRefusal, restricted_token, restricted_tokens,
@@ -45,13 +43,13 @@ pub fn check(store: &Store, text: &str) -> Result<(Grant, TokenId), TokenRefusal
     }
 }
 
-/// Creates a token. Its text is returned here, and is stored nowhere.
+/// Creates a token. Its text is returned here, and is stored nowhere. `expires` is in Unix milliseconds.
 pub async fn create(
     store: &Store,
     by: Operator,
     grant: Grant,
     description: &str,
-    lifetime: Option<Duration>,
+    expires: Option<u64>,
 ) -> Result<(RestrictedToken, RestrictedTokenRow), RestrictedTokenError> {
     let refused = RestrictedTokenError::Refused;
     if description.len() > MAX_DESCRIPTION || description.contains(char::is_control) {
@@ -81,7 +79,7 @@ pub async fn create(
         grant,
         description: description.to_owned(),
         created: now,
-        expires: lifetime.map(|lifetime| now.saturating_add(duration::millis(lifetime))),
+        expires,
         revoked: false,
         verifier: token.verifier(),
     };

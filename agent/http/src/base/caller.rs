@@ -3,7 +3,9 @@
 use swarmer_core::config::ContainerAccess;
 use swarmer_core::model::grant::Grant;
 use swarmer_core::model::{NodeId, Operator, Role, TokenId};
+use swarmer_core::state::State;
 use swarmer_plan::access::TokenRefusal;
+use swarmer_plan::access::join_tokens::expires_at;
 use swarmer_plan::services::checks::Reach;
 
 /// How a request reached the agent.
@@ -39,6 +41,8 @@ pub struct Caller {
     pub node: Option<NodeId>,
     /// The token that the caller has sent, or with which an operator has logged in.
     pub token: Option<TokenId>,
+    /// When the caller's login through a code ends, in Unix milliseconds.
+    pub login_ends: Option<u64>,
     /// What a restricted token grants. Such a caller has no `role`.
     pub grant: Option<Grant>,
     /// Why the caller's token was not accepted.
@@ -54,6 +58,7 @@ impl Caller {
             role: None,
             node: None,
             token: None,
+            login_ends: None,
             grant: None,
             refused: None,
             via,
@@ -66,6 +71,7 @@ impl Caller {
             role: Some(Role::Operator),
             node: None,
             token: None,
+            login_ends: None,
             grant: None,
             refused: None,
             via: Via::Socket,
@@ -79,6 +85,7 @@ impl Caller {
             role: proven.map(|(role, _)| role),
             node: proven.and_then(|(_, node)| node),
             token: None,
+            login_ends: None,
             grant: None,
             refused: None,
             via: Via::Tls,
@@ -92,6 +99,7 @@ impl Caller {
             role: Some(role),
             node: Some(node),
             token: None,
+            login_ends: None,
             grant: None,
             refused: None,
             via: Via::Rpc,
@@ -106,6 +114,12 @@ impl Caller {
             grant: Some(grant),
             ..Self::tls(None)
         }
+    }
+
+    /// When the caller's access ends, in Unix milliseconds. No token or login that it creates may last longer (T10).
+    pub fn expires(&self, state: &State) -> Option<u64> {
+        let token = self.token.and_then(|id| expires_at(state, id));
+        token.into_iter().chain(self.login_ends).min()
     }
 
     /// The stacks to which the caller's token is limited.

@@ -21,7 +21,7 @@ use rustls::pki_types::CertificateDer;
 use swarmer_cluster::membership::restricted_tokens;
 use swarmer_core::model::{NodeId, Role, TokenId};
 use swarmer_plan::access::TokenRefusal;
-use swarmer_plan::access::join_tokens::has_expired;
+use swarmer_plan::access::join_tokens;
 use swarmer_runtime::pki::{PeerIdentity, RestrictedToken, Token};
 use swarmer_runtime::task::{
     ConnectionLimits, ListenerSet, Place, Shutdown, clock, next_connection,
@@ -213,14 +213,16 @@ async fn with_token(token: String, tls: &Tls, api: &Api) -> Caller {
         };
     }
     let presented = Token::parse(&token).ok().map(|token| token.id());
-    let by = api.logins().operator(&token, &api.store().state());
-    let shown = match by {
-        Some(by) => Some((Role::Operator, by)),
-        None => (tls.token)(token).await.map(|(role, id)| (role, Some(id))),
-    };
-    match shown {
-        Some((role, token)) => Caller {
-            token,
+    if let Some(login) = api.logins().find(&token, &api.store().state()) {
+        return Caller {
+            token: login.by,
+            login_ends: Some(login.expires),
+            ..Caller::tls(Some((Role::Operator, None)))
+        };
+    }
+    match (tls.token)(token).await {
+        Some((role, id)) => Caller {
+            token: Some(id),
             ..Caller::tls(Some((role, None)))
         },
         None => stranger(presented, api),
@@ -230,15 +232,8 @@ async fn with_token(token: String, tls: &Tls, api: &Api) -> Caller {
 /// A caller without a role. If the token that it presented or logged in with has ended, its errors report that.
 fn stranger(token: Option<TokenId>, api: &Api) -> Caller {
     let state = api.store().state();
-    let refusal = |id| {
-        if state.is_revoked(id) {
-            Some(TokenRefusal::Revoked)
-        } else {
-            has_expired(&state, id, clock::unix_millis()).then_some(TokenRefusal::Expired)
-        }
-    };
     Caller {
-        refused: token.and_then(refusal),
+        refused: token.and_then(|id| join_tokens::ended(&state, id, clock::unix_millis())),
         ..Caller::tls(None)
     }
 }

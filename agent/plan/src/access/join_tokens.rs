@@ -4,7 +4,10 @@ use serde::{Deserialize, Serialize};
 use swarmer_core::model::{Change, Role, TokenId};
 use swarmer_core::state::{Record, State};
 
+use super::TokenRefusal;
+
 /// One record per token, named after its ID. A token's own row has only the cluster's time, which is no date.
+/// A browser's login has such a record, but no row.
 pub const TOKEN_DATES: Record<TokenDate> = Record::new("access/token-dates/");
 
 #[derive(Serialize, Deserialize)]
@@ -26,9 +29,21 @@ pub fn expires_at(state: &State, id: TokenId) -> Option<u64> {
         .expires
 }
 
-#[must_use]
-pub fn has_expired(state: &State, id: TokenId, now: u64) -> bool {
-    expires_at(state, id).is_some_and(|expires| expires <= now)
+/// Why the token no longer grants anything at `now`.
+pub fn ended(state: &State, id: TokenId, now: u64) -> Option<TokenRefusal> {
+    if state.is_revoked(id) {
+        return Some(TokenRefusal::Revoked);
+    }
+    let has_expired = expires_at(state, id).is_some_and(|expires| expires <= now);
+    has_expired.then_some(TokenRefusal::Expired)
+}
+
+/// The logins of browsers, including those that have ended.
+pub fn browser_logins(state: &State) -> impl Iterator<Item = (TokenId, TokenDate)> {
+    let dates = TOKEN_DATES
+        .entries(state)
+        .filter_map(|(id, bytes, _)| Some((id.parse().ok()?, TOKEN_DATES.decode(bytes).ok()?)));
+    dates.filter(|(id, date): &(_, TokenDate)| date.expires.is_some() && state.token(*id).is_none())
 }
 
 /// The date of a token from an earlier version is known only while its event is kept.

@@ -383,7 +383,7 @@ const acts = {
     await page.getByRole("link", { name: "Log out" }).click();
     await page.getByRole("heading", { name: "The web UI requires a login" }).waitFor();
   },
-  // The code in the address works once. What it gets ends with the tab.
+  // The code in the address works once. What it gets ends with the logout.
   async phone() {
     await page.goto(`${url}/ui/`);
     await page.getByRole("heading", { name: "The web UI requires a login" }).waitFor();
@@ -393,6 +393,11 @@ const acts = {
     const other = await browser.newPage({ ignoreHTTPSErrors: true });
     await other.goto(`${url}/ui/${argument}`);
     await other.getByText("this login code has been used").waitFor();
+    const token = await page.evaluate(() => sessionStorage.getItem("token"));
+    await page.getByRole("link", { name: "Log out" }).click();
+    await page.getByRole("heading", { name: "The web UI requires a login" }).waitFor();
+    const { status } = await page.evaluate(async (old) => ({ status: (await fetch("../v1/swarmer/tokens", { headers: { "X-Consul-Token": old } })).status }), token);
+    if (status !== 403) failed.push(`the token gets status ${status} after the logout`);
   },
   // A service's image has a typing error.
   async typo() {

@@ -47,7 +47,8 @@ pub(super) fn swarmers() -> Vec<Endpoint> {
         operator("/v1/swarmer/page/code")
             .on("PUT", logins::code).description("Creates a single-use URL that logs in to the web UI as an operator"),
         open("/v1/swarmer/page/login")
-            .on("PUT", logins::login).description("Exchanges the code of a login URL, sent as the body, for a token that is valid for one hour"),
+            .on("PUT", logins::login).description("Exchanges the code of a login URL, sent as the body, for a token that is valid for one hour")
+            .on("DELETE", logins::logout).description("Ends the login whose token is sent as the body"),
         operator("/v1/swarmer/operator-certificate")
             .on("PUT", logins::certificate).description("Signs an operator's certificate for root on this server, with which `swarmer exec` and similar commands reach other nodes; only on the Unix socket").body("a certificate request in DER"),
         operator("/v1/swarmer/tokens")

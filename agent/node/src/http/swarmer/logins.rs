@@ -2,18 +2,31 @@
 //! server gets a certificate.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use serde_json::json;
-use swarmer_core::model::TokenId;
-use swarmer_http::base::logins::{CODE, Kind};
+use swarmer_core::model::{TokenId, duration};
+use swarmer_http::base::logins::{CODE, Login};
 use swarmer_http::base::{Outcome, Problem, Reply, Request, Via};
+use swarmer_plan::access::join_tokens::{self, TOKEN_DATES, TokenDate};
 use swarmer_runtime::pki::{Csr, random};
+use swarmer_runtime::task::clock;
 
 use crate::http::Api;
 
+const RECORD_WITHIN: Duration = Duration::from_secs(2);
+/// A record must outlast its login, because it is also what revokes the login.
+const RECORD_KEPT: Duration = Duration::from_hours(24);
+
 /// Creates a code, and returns the web UI's URL that contains it.
 pub(crate) async fn code(api: Api, request: Request) -> Outcome {
-    let code = api.logins().add(Kind::Code, request.caller.token);
+    if request.caller.login_ends.is_some() {
+        let why =
+            "a login through a code cannot create another code, which would outlast its logout";
+        return Err(Problem::bad(why));
+    }
+    let expires = request.caller.expires(&api.store().state());
+    let code = api.logins().add_code(request.caller.token, expires);
     let node = api.node();
     let at = SocketAddr::new(node.address, node.ports.https);
     let address = format!("https://{at}/ui/#code={code}");
@@ -29,12 +42,61 @@ pub(crate) async fn login(api: Api, request: Request) -> Outcome {
         ));
     }
     let code = String::from_utf8_lossy(&request.body);
-    let Some(by) = api.logins().find(Kind::Code, code.trim()) else {
+    let Some((token, login)) = api.logins().log_in(code.trim()) else {
         let why = "this login code has been used or is older than 5 minutes: create a new one with `swarmer ui --code`";
         return Err(Problem::Denied(why.to_owned()));
     };
-    let token = api.logins().add(Kind::Token, by);
+    try_to_record(&api, login).await;
     Ok(Reply::json(request.pretty(), &json!({ "Token": token })))
+}
+
+/// Ends the login whose token is the body. Any other token stays valid.
+pub(crate) async fn logout(api: Api, request: Request) -> Outcome {
+    let token = String::from_utf8_lossy(&request.body);
+    if let Some(login) = api.logins().log_out(token.trim()) {
+        try_to_record(
+            &api,
+            Login {
+                expires: 0,
+                ..login
+            },
+        )
+        .await;
+    }
+    Ok(Reply::empty())
+}
+
+/// A browser must be able to log in and out during an outage too.
+async fn try_to_record(api: &Api, login: Login) {
+    let recorded = record(api, login.id, login.expires);
+    if !matches!(
+        tokio::time::timeout(RECORD_WITHIN, recorded).await,
+        Ok(Ok(()))
+    ) {
+        tracing::warn!(id = %login.id, "cannot record a browser's login, so `swarmer token list` may be out of date");
+    }
+}
+
+/// Records when a login ends, so that every server can list and revoke it. Deletes old records.
+pub(super) async fn record(api: &Api, id: TokenId, expires: u64) -> Result<(), Problem> {
+    let state = api.store().state();
+    let now = clock::unix_millis();
+    let created = join_tokens::created_at(&state, id).unwrap_or(now);
+    let date = TokenDate {
+        created,
+        expires: Some(expires.max(now)),
+    };
+    api.store()
+        .write(TOKEN_DATES.named(&id.to_string()).put(Some(&date), None)?)
+        .await?;
+    for (old, date) in Vec::from_iter(join_tokens::browser_logins(&state)) {
+        if date.created + duration::millis(RECORD_KEPT) < now {
+            api.store()
+                .write(TOKEN_DATES.named(&old.to_string()).put(None, None)?)
+                .await?;
+        }
+    }
+    Ok(())
 }
 
 /// Signs an operator's certificate for root on this server, who can read the CA's key anyway. Other callers are

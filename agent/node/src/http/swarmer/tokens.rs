@@ -9,7 +9,8 @@ use swarmer_core::model::grant::Grant;
 use swarmer_core::model::{Requester, Role, TokenId, TokenRow, duration};
 use swarmer_core::state::State;
 use swarmer_http::base::{Object, Outcome, Problem, Reply, Request};
-use swarmer_plan::access::{self, RestrictedTokenRow, join_tokens};
+use swarmer_plan::access::join_tokens::{self, TokenDate};
+use swarmer_plan::access::{self, RestrictedTokenRow};
 use swarmer_plan::versions::TEAM_FEATURES_SINCE;
 use swarmer_runtime::pki::Token;
 use swarmer_runtime::task::clock;
@@ -42,6 +43,19 @@ fn view(row: &TokenRow, state: &State) -> TokenSummary {
     }
 }
 
+fn login_view((id, date): (TokenId, TokenDate)) -> TokenSummary {
+    TokenSummary {
+        id: id.to_string(),
+        role: TokenRole::Join(Role::Operator),
+        description: "a browser's login with `swarmer ui --code`".to_owned(),
+        created: date.created,
+        revoked: false,
+        created_at: Some(date.created),
+        stack: None,
+        expires: date.expires,
+    }
+}
+
 fn view_of(api: &Api, id: TokenId) -> Option<TokenSummary> {
     let state = api.store().state();
     state.token(id).map(|row| view(row, &state))
@@ -55,6 +69,8 @@ pub(crate) async fn list(api: Api, request: Request) -> Outcome {
     if request.query.has("all") {
         let restricted = access::restricted_tokens(&state).into_iter();
         views.extend(restricted.map(|(id, row)| restricted_view(id, row)));
+        let logins = join_tokens::browser_logins(&state).map(login_view);
+        views.extend(logins.filter(|login| login.expires > Some(clock::unix_millis())));
     }
     Ok(Reply::json(request.pretty(), &views))
 }
@@ -68,14 +84,13 @@ async fn make(
     request: &Request,
     role: Role,
     description: &str,
-    lifetime: Option<Duration>,
+    expires: Option<u64>,
 ) -> Outcome {
     let authority = api.parts().authority()?;
     let by = request.caller.operator();
-    if lifetime.is_some() {
+    if expires.is_some() {
         require_finished(api.store(), Requester::Operator(by), &TEAM_FEATURES_SINCE).await?;
     }
-    let expires = lifetime.map(|span| clock::unix_millis().saturating_add(duration::millis(span)));
     let token = authority
         .create_token(by, role, description, expires)
         .await?;
@@ -96,19 +111,31 @@ pub(crate) async fn create(api: Api, request: Request) -> Outcome {
     let role: TokenRole = input.text("Role")?.parse().map_err(Problem::Bad)?;
     role.check(&stacks, lifetime.is_some())
         .map_err(Problem::Bad)?;
+    let limit = request.caller.expires(&api.store().state());
+    if limit.is_some() && role.check(&stacks, true).is_err() {
+        return Err(outlives_caller(role));
+    }
+    let wanted = lifetime.map(|span| clock::unix_millis().saturating_add(duration::millis(span)));
+    let expires = wanted.into_iter().chain(limit).min();
     let grant = match role {
         TokenRole::Restricted(role) => Grant::new(role, &stacks).map_err(Problem::Bad)?,
-        TokenRole::Join(role) => return make(&api, &request, role, &description, lifetime).await,
+        TokenRole::Join(role) => return make(&api, &request, role, &description, expires).await,
     };
     api.parts().authority()?;
     let by = request.caller.operator();
     let (token, row) =
-        restricted_tokens::create(api.store(), by, grant, &description, lifetime).await?;
+        restricted_tokens::create(api.store(), by, grant, &description, expires).await?;
     let created = CreatedToken {
         summary: restricted_view(token.id(), row),
         token: token.expose(),
     };
     Ok(Reply::json(request.pretty(), &created))
+}
+
+fn outlives_caller(role: TokenRole) -> Problem {
+    Problem::Bad(format!(
+        "your own access expires, but the new {role} token would not: ask an operator whose token never expires, or run the command as root on a server"
+    ))
 }
 
 fn lifetime(text: &str) -> Result<Option<Duration>, Problem> {
@@ -125,6 +152,9 @@ fn lifetime(text: &str) -> Result<Option<Duration>, Problem> {
 /// Makes a token, and revokes all others of its role.
 pub(crate) async fn rotate(api: Api, request: Request) -> Outcome {
     let role = role(&Object::parse(&request.body)?)?;
+    if request.caller.expires(&api.store().state()).is_some() {
+        return Err(outlives_caller(TokenRole::Join(role)));
+    }
     let state = api.store().state();
     let old = state.tokens().filter(|row| row.role == role);
     let old = old.filter(|row| !state.is_revoked(row.id));
@@ -150,6 +180,16 @@ pub(crate) async fn revoke(api: Api, request: Request) -> Outcome {
     let by = request.caller.operator();
     if let Some(row) = restricted_tokens::revoke(api.store(), by, id).await? {
         return Ok(Reply::json(request.pretty(), &restricted_view(id, row)));
+    }
+    let state = api.store().state();
+    let login = join_tokens::browser_logins(&state).find(|(login, _)| *login == id);
+    if let Some(login) = login {
+        super::logins::record(&api, id, 0).await?;
+        let revoked = TokenSummary {
+            revoked: true,
+            ..login_view(login)
+        };
+        return Ok(Reply::json(request.pretty(), &revoked));
     }
     view_of(&api, id).ok_or_else(missing)?;
     authority.revoke_token(by, id).await?;

@@ -18,6 +18,7 @@ mod roles;
 mod rules;
 mod session;
 mod tls;
+mod token_lifetimes;
 mod txn;
 mod user_events;
 

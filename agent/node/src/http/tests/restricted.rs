@@ -74,10 +74,8 @@ async fn a_token_works_until_it_expires_or_is_revoked() {
     let all = as_operator(&agent, "GET", "tokens?all", Value::Null)
         .await
         .json();
-    assert_eq!(
-        all[0]["Expires"],
-        created["Created"].as_u64().unwrap() + 3_600_000
-    );
+    let lifetime = all[0]["Expires"].as_u64().unwrap() - created["Created"].as_u64().unwrap();
+    assert_eq!(lifetime.div_ceil(60_000), 60);
 
     let mut row = restricted_token(&agent.store.state(), id).unwrap();
     row.expires = Some(row.created);
