@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
+use swarmer_core::config::Secret;
 use swarmer_core::model::Role;
 use swarmer_core::model::grant::{Grant, RestrictedRole};
 use swarmer_plan::alerts::DeliveryStatus;
@@ -280,7 +281,7 @@ pub struct TokenSummary {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct CreatedToken {
-    pub token: String,
+    pub token: Secret,
     #[serde(flatten)]
     pub summary: TokenSummary,
 }

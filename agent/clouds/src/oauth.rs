@@ -10,6 +10,7 @@ use tokio::sync::Mutex;
 
 use super::ProviderError;
 use super::request::{json, one_line, send};
+use swarmer_core::config::Secret;
 use swarmer_runtime::http_client::{HttpClient, escape};
 use swarmer_runtime::task::clock;
 
@@ -19,7 +20,7 @@ const SPARE: Duration = Duration::from_secs(60);
 /// RFC 6749 section 5.1.
 #[derive(Deserialize)]
 pub(super) struct TokenResponse {
-    access_token: String,
+    access_token: Secret,
     /// A string in the answers of Azure's metadata service.
     #[serde(deserialize_with = "number")]
     expires_in: u64,
@@ -89,7 +90,7 @@ impl Token {
             return Ok(header.clone());
         }
         let granted = fetch.await?;
-        let header = HeaderValue::from_str(&format!("Bearer {}", granted.access_token));
+        let header = HeaderValue::from_str(&format!("Bearer {}", granted.access_token.expose()));
         let mut header = header.map_err(|_| {
             ProviderError::unreadable(call, "the token is not a valid HTTP header value")
         })?;

@@ -52,7 +52,10 @@ impl BasicAuth {
     }
 
     async fn is_valid(&self, login: &Login, password: &str) -> Option<bool> {
-        let fingerprint = digest(&SHA256, format!("{}\n{password}", login.hash).as_bytes());
+        let fingerprint = digest(
+            &SHA256,
+            format!("{}\n{password}", login.hash.expose()).as_bytes(),
+        );
         let fingerprint: [u8; 32] = fingerprint.as_ref().try_into().unwrap_or_default();
         let is_cached = || self.known.lock().contains(&fingerprint);
         if is_cached() {
@@ -64,7 +67,7 @@ impl BasicAuth {
         if is_cached() {
             return Some(true);
         }
-        let hash = login.hash.clone();
+        let hash = login.hash.expose().to_owned();
         let password = password.to_owned();
         // The permit is held until the check ends, even if the client disconnects.
         let check = move || (bcrypt::verify(password, &hash).unwrap_or(false), permit);
@@ -100,7 +103,7 @@ mod tests {
         let basic_auth = BasicAuth::new();
         let login = Login {
             name: "ann".to_owned(),
-            hash: bcrypt::hash("a secret", 4).unwrap(),
+            hash: bcrypt::hash("a secret", 4).unwrap().into(),
         };
         let site = Site {
             logins: vec![login],

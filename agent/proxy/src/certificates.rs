@@ -28,7 +28,7 @@ pub(crate) struct Certificates {
 impl Certificates {
     pub(crate) fn put(&self, name: &str, keys: Option<&Keys>) {
         let certified = keys
-            .map(|keys| certified(&keys.chain, &keys.key))
+            .map(|keys| certified(&keys.chain, keys.key.expose()))
             .transpose();
         let mut all = self.by_name.write();
         match certified {

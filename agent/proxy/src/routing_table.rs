@@ -133,7 +133,7 @@ impl Shared {
             } => {
                 let ca = &credentials.ca;
                 let certificate = &credentials.certificate;
-                match PeerTls::new(ca, certificate, &credentials.key) {
+                match PeerTls::new(ca, certificate, credentials.key.expose()) {
                     Ok(tls) => self.change(|view| view.own = Some(Own { id, address, tls })),
                     Err(error) => {
                         tracing::warn!(%error, "cannot load the proxy's certificate for connections to other nodes")

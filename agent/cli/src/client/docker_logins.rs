@@ -9,6 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use swarmer_core::config::Secret;
 
 use crate::failure::Failure;
 use crate::text_file;
@@ -31,8 +32,8 @@ struct Stored {
 #[serde(default)]
 struct Login {
     /// `user:password` in base64.
-    auth: Option<String>,
-    identitytoken: Option<String>,
+    auth: Option<Secret>,
+    identitytoken: Option<Secret>,
 }
 
 /// What a helper prints.
@@ -40,11 +41,11 @@ struct Login {
 #[serde(rename_all = "PascalCase")]
 struct Answer {
     username: String,
-    secret: String,
+    secret: Secret,
 }
 
 /// Those of `hosts` that have one.
-pub(crate) fn of(hosts: &BTreeSet<String>) -> Result<BTreeMap<String, String>, Failure> {
+pub(crate) fn of(hosts: &BTreeSet<String>) -> Result<BTreeMap<String, Secret>, Failure> {
     if hosts.is_empty() {
         return Ok(BTreeMap::new());
     }
@@ -67,7 +68,7 @@ pub(crate) fn of(hosts: &BTreeSet<String>) -> Result<BTreeMap<String, String>, F
     })?;
     let found = hosts.iter().filter_map(|host| {
         let login = stored.login(host)?;
-        Some((host.clone(), URL_SAFE.encode(login.to_string())))
+        Some((host.clone(), URL_SAFE.encode(login.to_string()).into()))
     });
     Ok(found.collect())
 }
@@ -93,7 +94,7 @@ impl Stored {
 
 impl Login {
     fn value(&self, server: &str) -> Option<Value> {
-        let both = STANDARD.decode(self.auth.as_deref()?).ok()?;
+        let both = STANDARD.decode(self.auth.as_ref()?.expose()).ok()?;
         let both = String::from_utf8(both).ok()?;
         let (user, password) = both.trim_end_matches('\0').split_once(':')?;
         Some(json!({

@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
+use swarmer_core::config::Secret;
 use swarmer_plan::network::encryption::OverlayDefaults;
 
 use super::changes::Change;
@@ -143,7 +144,7 @@ pub struct BackupSource {
     pub url: String,
     /// The credentials that restic needs for the URL.
     pub environment: BTreeMap<String, String>,
-    pub key: String,
+    pub key: Secret,
     /// The beginning of a backup's ID. `None` means the newest backup.
     pub backup: Option<String>,
     pub skips_volume_check: bool,
@@ -153,7 +154,7 @@ pub struct BackupSource {
     pub replaces_keys: bool,
     /// The server token of the new keys, if the operator has chosen it.
     #[serde(default)]
-    pub token: Option<String>,
+    pub token: Option<Secret>,
     /// The command has `--site`, so the backup's site settings are not used.
     #[serde(default)]
     pub has_site: bool,

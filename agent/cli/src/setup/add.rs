@@ -94,7 +94,8 @@ pub(crate) async fn add(arguments: &AddArguments, connect: &Connect<'_>) -> Resu
                 Request::put(&format!("{TOKENS}/create"), body.to_string()),
             )
             .await?;
-            *token = connect::parse::<CreatedToken>(&answer)?.token;
+            let created: CreatedToken = connect::parse(&answer)?;
+            created.token.expose().clone_into(token);
         }
     }
     Box::pin(finish(&plan, &status, &encryption, Some(connect)))

@@ -10,6 +10,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::pki_types::pem::PemObject as _;
 use serde::Deserialize;
+use swarmer_core::config::Secret;
 use swarmer_core::config::decode;
 
 use crate::ProviderError;
@@ -26,7 +27,7 @@ const LIFETIME: u64 = 3600;
 #[derive(Deserialize)]
 pub(super) struct Account {
     client_email: String,
-    private_key: String,
+    private_key: Secret,
     #[serde(default)]
     private_key_id: String,
     #[serde(default = "token_service")]
@@ -73,7 +74,7 @@ impl Account {
         });
         let part = |value: &serde_json::Value| URL_SAFE_NO_PAD.encode(value.to_string());
         let signed = format!("{}.{}", part(&head), part(&claims));
-        let key = PrivatePkcs8KeyDer::from_pem_slice(self.private_key.as_bytes()).ok()?;
+        let key = PrivatePkcs8KeyDer::from_pem_slice(self.private_key.expose().as_bytes()).ok()?;
         let key = RsaKeyPair::from_pkcs8(key.secret_pkcs8_der()).ok()?;
         let mut signature = vec![0; key.public_modulus_len()];
         let random = SystemRandom::new();

@@ -2,8 +2,11 @@
 
 use std::fmt;
 
-/// A text that `Debug` does not print.
-#[derive(Clone, PartialEq, Eq)]
+use serde::{Deserialize, Serialize};
+
+/// A text that `Display` and `Debug` do not print. It is serialized in full.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(transparent)]
 pub struct Secret(String);
 
 impl Secret {
@@ -19,9 +22,21 @@ impl Secret {
     }
 }
 
-impl fmt::Debug for Secret {
+impl<T: Into<String>> From<T> for Secret {
+    fn from(text: T) -> Self {
+        Self::new(text)
+    }
+}
+
+impl fmt::Display for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("[secret]")
+    }
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
     }
 }
 
@@ -59,7 +74,7 @@ const STORES: [(&str, SecretStore); 3] = [
 impl fmt::Display for SecretSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Literal(_) => f.write_str("[secret]"),
+            Self::Literal(secret) => secret.fmt(f),
             Self::File(path) => write!(f, "file:{path}"),
             Self::Environment(name) => write!(f, "${{{name}}}"),
             Self::Remote(store, name) => {
@@ -70,7 +85,7 @@ impl fmt::Display for SecretSource {
     }
 }
 
-impl serde::Serialize for SecretSource {
+impl Serialize for SecretSource {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(self)
     }
@@ -157,6 +172,13 @@ impl SecretSource {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_secret_is_stored_as_its_text_and_never_printed() {
+        let secret: Secret = serde_json::from_str(r#""s3cret""#).unwrap();
+        assert_eq!(serde_json::to_string(&secret).unwrap(), r#""s3cret""#);
+        assert_eq!(format!("{secret} {secret:?}"), "[secret] [secret]");
+    }
 
     #[test]
     fn each_form_finds_its_secret() {

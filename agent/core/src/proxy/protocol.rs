@@ -3,7 +3,6 @@
 //! must stay compatible.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
@@ -13,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::requests::RequestsByRoute;
 use super::site::Site;
 use super::traffic::TrafficBySite;
+use crate::config::Secret;
 use crate::model::NodeId;
 
 /// The port on which proxies accept connections from each other.
@@ -59,31 +59,19 @@ pub enum AgentMessage {
 }
 
 /// The credentials with which proxies authenticate each other. Nothing else accepts them.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Credentials {
     /// The CA's certificate. This field and the next two are in PEM format.
     pub ca: String,
     pub certificate: String,
-    pub key: String,
+    pub key: Secret,
 }
 
 /// A certificate's chain and its private key, in PEM.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Keys {
     pub chain: String,
-    pub key: String,
-}
-
-impl fmt::Debug for Credentials {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Credentials(..)")
-    }
-}
-
-impl fmt::Debug for Keys {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Keys(..)")
-    }
+    pub key: Secret,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

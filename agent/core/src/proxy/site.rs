@@ -8,6 +8,7 @@ use semver::Version;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::names::Place;
+use crate::config::Secret;
 use crate::model::duration;
 
 /// The version of the format of sites. A proxy or an agent closes every site that needs a later one, so raising it
@@ -159,16 +160,10 @@ pub struct ForwardAuth {
 }
 
 /// A user name, and the bcrypt hash of the user's password.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Login {
     pub name: String,
-    pub hash: String,
-}
-
-impl std::fmt::Debug for Login {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Login({})", self.name)
-    }
+    pub hash: Secret,
 }
 
 /// The host names of `sites`, including those that only redirect.

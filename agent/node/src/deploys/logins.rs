@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 use serde_json::Value;
+use swarmer_core::config::Secret;
 use swarmer_plan::deploys::logins::{
     Access, LOGINS, Logins, Offer, Refresh, SealedLogins, repository_of,
 };
@@ -99,7 +100,7 @@ impl Deploys {
                     .extend(specs.iter().map(|spec| name(spec)));
                 continue;
             }
-            if stored != Some(&offered) {
+            if stored != Some(offered.expose()) {
                 let same = deployed().filter(|spec| repository_of(spec) == *repository);
                 let same: Vec<String> = same.map(name).collect();
                 plan.new_logins.extend(same.first().map(|_| host.clone()));
@@ -128,7 +129,7 @@ impl Deploys {
         options: &StackOptions,
         logins: &Logins,
         present: &Observation,
-    ) -> Option<(String, Access)> {
+    ) -> Option<(Secret, Access)> {
         let first = specs.first()?;
         let offered = options.login(first)?;
         let has_new_image = specs.iter().any(|spec| {
@@ -141,7 +142,7 @@ impl Deploys {
                 .any(|spec| options.context.pull.contains(&name(spec)));
         let ask = |login| Box::pin(self.engine.access_soon(SpecView(first).image(), login));
         let mut offer = Offer::of(offered, logins.get(first), has_new_image, is_looked_up);
-        if options.context.inherited_logins.contains(offered) {
+        if options.context.inherited_logins.contains(&offered.into()) {
             offer = offer.when_inherited(specs.iter().all(|spec| {
                 let deployed = present.service(&name(spec));
                 deployed
@@ -158,7 +159,7 @@ impl Deploys {
             Offer::IfGranted | Offer::IfNeeded => ask(Some(offered)).await,
             Offer::Ignore => Access::Unknown,
         };
-        Some((offered.to_owned(), access))
+        Some((offered.into(), access))
     }
 
     /// Carries out what [`Self::review_logins`] has decided. This is no deploy, because a pipeline that gets a new

@@ -22,7 +22,7 @@ impl Deploys {
         let (stored, _) = self.logins(&stack.name).await?;
         for (name, spec) in &stack.services {
             let login = login.or(stored.get(spec));
-            let login = login.map(|login| (registry_host(spec), login.to_owned()));
+            let login = login.map(|login| (registry_host(spec), login.into()));
             let copy = self.copy_for_run(spec).await;
             let options = StackOptions {
                 logins: login.into_iter().collect(),

@@ -372,7 +372,7 @@ impl Engine for LocalEngine {
                 listen_addr: advertise.to_string(),
                 advertise_addr: Some(advertise.to_string()),
                 remote_addrs: vec![manager],
-                join_token: offer.token.clone(),
+                join_token: offer.token.expose().to_owned(),
                 ..SwarmJoinRequest::default()
             };
             self.call("swarm join", SWARM_TIMEOUT, async |docker| {

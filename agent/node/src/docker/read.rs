@@ -9,6 +9,7 @@ use bollard::models::{
     PortBinding, Swarm, SystemInfo,
 };
 use serde_json::Value;
+use swarmer_core::config::Secret;
 use swarmer_plan::proxy;
 use swarmer_plan::services::registrator::is_ours;
 use swarmer_plan::spec::container::{Binding, Container, Health, HealthStatus, Port, Protocol};
@@ -82,7 +83,7 @@ pub(super) fn swarm(swarm: Swarm, nodes: &[Value], services: &[Value]) -> SwarmV
         worker_token: swarm
             .join_tokens
             .and_then(|tokens| tokens.worker)
-            .unwrap_or_default(),
+            .map_or_default(Secret::new),
         service_names: names,
         lacking: views().filter_map(lacking).collect(),
         single: views()

@@ -143,7 +143,16 @@ impl ProxyConfigServer {
             size += certificate.chain.len() + certificate.key.len();
             let key = records::open_key(&self.authority, &name, &certificate.key)?;
             let chain = certificate.chain;
-            news.keys.insert(name, (index, Keys { chain, key }));
+            news.keys.insert(
+                name,
+                (
+                    index,
+                    Keys {
+                        chain,
+                        key: key.into(),
+                    },
+                ),
+            );
         }
         Ok(())
     }

@@ -345,7 +345,7 @@ impl Known {
             self.credentials = Some(Credentials {
                 ca,
                 certificate,
-                key,
+                key: key.into(),
             });
         }
         self.keys.append(&mut news.keys);

@@ -36,7 +36,7 @@ impl ProxyCommands<'_> {
                 name,
                 BY_HAND,
                 upload.chain.clone(),
-                &upload.key,
+                upload.key.expose(),
             )
         };
         let record = record_for(first)?;

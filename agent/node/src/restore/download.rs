@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use swarmer_api::credentials::ServerSecrets;
 use swarmer_cluster::membership::new_cluster::{JOIN_KEY, founding_tokens};
+use swarmer_core::config::Secret;
 use swarmer_core::config::SiteSettings;
 use swarmer_core::model::{Role, size};
 use swarmer_core::state::{ClusterInfo, State};
@@ -30,7 +31,7 @@ pub struct Source {
     pub address: String,
     /// The credentials that restic needs for the address.
     pub environment: BTreeMap<String, String>,
-    pub key: String,
+    pub key: Secret,
     /// The beginning of a backup's ID. `None` means the newest backup.
     pub backup: Option<String>,
     /// A volume whose backup cannot be read does not prevent the restore.
@@ -38,7 +39,7 @@ pub struct Source {
     pub is_rehearsal: bool,
     pub replaces_keys: bool,
     /// The server token of the new keys, if the operator has chosen it.
-    pub token: Option<String>,
+    pub token: Option<Secret>,
 }
 
 pub struct Download {
@@ -63,7 +64,7 @@ impl Download {
         let environment = source.environment.clone();
         let cache = work.join("restic");
         let repository =
-            Repository::open(&source.address, environment, &source.key, &cache).await?;
+            Repository::open(&source.address, environment, source.key.expose(), &cache).await?;
         let backups = repository.backups().await?;
         let backup = choose_backup(&backups, source.backup.as_deref()).map_err(refused)?;
         on_step("Downloading the cluster's state");
@@ -84,7 +85,7 @@ impl Download {
         let create = || {
             NewKeys::load_or_create(
                 &work.data_dir,
-                source.token.as_deref(),
+                source.token.as_ref().map(Secret::expose),
                 &cluster,
                 &contents.state,
             )

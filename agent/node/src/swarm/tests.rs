@@ -115,7 +115,7 @@ impl Engine for FakeEngine {
             let number = world.swarms.len();
             world.swarms.push(SwarmView {
                 cluster: format!("S{number}"),
-                worker_token: format!("SWMTKN-{number}"),
+                worker_token: format!("SWMTKN-{number}").into(),
                 ..SwarmView::default()
             });
             self.enter(&mut world, number, true);
@@ -134,7 +134,14 @@ impl Engine for FakeEngine {
     fn join<'a>(&'a self, offer: &'a JoinOffer, _: SocketAddr) -> Asked<'a, ()> {
         Box::pin(async {
             let mut world = self.world.lock().unwrap();
-            let number = offer.token.rsplit_once('-').unwrap().1.parse().unwrap();
+            let number = offer
+                .token
+                .expose()
+                .rsplit_once('-')
+                .unwrap()
+                .1
+                .parse()
+                .unwrap();
             self.enter(&mut world, number, false);
             Ok(())
         })

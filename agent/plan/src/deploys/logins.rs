@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use swarmer_core::config::Secret;
 use swarmer_core::state::Record;
 
 use crate::policy::repository;
@@ -32,7 +33,7 @@ pub struct SealedLogins {
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Logins {
-    pub by_repository: BTreeMap<String, String>,
+    pub by_repository: BTreeMap<String, Secret>,
     /// The services for which the Swarm still has an earlier login.
     pub outdated: BTreeSet<String>,
 }
@@ -47,7 +48,7 @@ impl Logins {
     pub fn get(&self, spec: &Value) -> Option<&str> {
         self.by_repository
             .get(&repository_of(spec))
-            .map(String::as_str)
+            .map(Secret::expose)
     }
 
     /// Stores the login of a repository. If it replaces another one, the repository's `services` are outdated.
@@ -59,8 +60,8 @@ impl Logins {
     ) {
         let before = self
             .by_repository
-            .insert(repository.to_owned(), login.to_owned());
-        if before.is_some_and(|before| before != login) {
+            .insert(repository.to_owned(), login.into());
+        if before.is_some_and(|before| before.expose() != login) {
             let users = services.filter(|spec| repository_of(spec) == repository);
             self.outdated
                 .extend(users.map(|spec| SpecView(spec).name().to_owned()));

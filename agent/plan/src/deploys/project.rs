@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use swarmer_core::config::Secret;
 use swarmer_core::model::REGISTRY_SERVICE;
 use swarmer_core::state::Record;
 
@@ -182,7 +183,7 @@ pub struct UpRequest {
     /// The proxy is enabled with this CA, unless it is enabled already.
     pub ca: Option<String>,
     /// By registry host, as Docker's API takes them.
-    pub logins: BTreeMap<String, String>,
+    pub logins: BTreeMap<String, Secret>,
 }
 
 /// The body of `PUT /v1/swarmer/projects-image`.
@@ -199,7 +200,7 @@ pub struct ImageRequest {
     /// with the deploy history.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub built: Option<String>,
-    pub logins: BTreeMap<String, String>,
+    pub logins: BTreeMap<String, Secret>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

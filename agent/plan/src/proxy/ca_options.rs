@@ -1,7 +1,7 @@
 //! The options for an ACME CA: a contact address, a private root certificate, and external account binding (EAB,
 //! RFC 8555, section 7.3.4). They are stored per CA, apart from the setting, so they survive a change of CA.
 
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 use swarmer_core::config::Secret;
 use swarmer_core::state::Record;
 
@@ -47,14 +47,9 @@ pub struct CaOptionsChange {
     pub ca_root: Option<String>,
     pub eab_key_id: Option<String>,
     /// In base64url, as CAs provide it.
-    #[serde(deserialize_with = "secret")]
     pub eab_hmac_key: Option<Secret>,
     /// Delete the stored options first.
     pub reset_ca_options: bool,
-}
-
-fn secret<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Secret>, D::Error> {
-    Ok(Option::<String>::deserialize(from)?.map(Secret::new))
 }
 
 impl CaOptionsChange {

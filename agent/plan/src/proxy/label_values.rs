@@ -127,7 +127,10 @@ pub(super) fn login(text: &str) -> Result<Login, String> {
     }
     let name = name.to_owned();
     let hash = hash.to_owned();
-    Ok(Login { name, hash })
+    Ok(Login {
+        name,
+        hash: hash.into(),
+    })
 }
 
 /// A number without a unit means seconds, as in nginx and Traefik.

@@ -154,7 +154,7 @@ mod tests {
     fn the_file_has_certificates_and_routes_only_acme_challenges() {
         let keys = Keys {
             chain: "CHAIN\n".to_owned(),
-            key: "KEY\n".to_owned(),
+            key: "KEY\n".into(),
         };
         let agent = "172.17.0.1:8500".parse().unwrap();
         let read = |text: String| serde_json::from_str::<Value>(&text).unwrap();

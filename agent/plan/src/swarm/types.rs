@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use swarmer_core::config::Secret;
 use swarmer_core::model::{Member, NodeId};
 
 use super::failover::FailoverView;
@@ -92,8 +93,8 @@ pub struct SwarmNode {
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct SwarmView {
     pub cluster: String,
-    /// The join token for workers. A secret.
-    pub worker_token: String,
+    /// The join token for workers.
+    pub worker_token: Secret,
     /// The names of all services.
     pub service_names: Vec<String>,
     /// How often the Swarm was recovered, according to its label.
@@ -175,20 +176,12 @@ pub struct SwarmCopy {
 }
 
 /// What an engine needs to join. All join as workers, so the token for managers is not recorded.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tokens {
-    /// The join token for workers. A secret.
-    pub worker: String,
+    /// The join token for workers.
+    pub worker: Secret,
     /// The managers' addresses, `address:port`, sorted.
     pub managers: Vec<String>,
-}
-
-impl fmt::Debug for Tokens {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Tokens")
-            .field("managers", &self.managers)
-            .finish_non_exhaustive()
-    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -278,14 +271,13 @@ pub enum Origin {
 }
 
 /// What an engine needs to join the Swarm. Workers get it from a server.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinOffer {
     /// The Swarm's id.
     pub cluster: String,
     /// The managers' addresses, `address:port`.
     pub remotes: Vec<String>,
-    /// A secret.
-    pub token: String,
+    pub token: Secret,
     /// The caller's node id in the Swarm, if one is recorded.
     pub node: Option<String>,
     /// How often the Swarm was recovered.
@@ -294,14 +286,4 @@ pub struct JoinOffer {
     pub gone: Vec<String>,
     /// Where managers are that the Swarm lists at a former address, by that address.
     pub moved: BTreeMap<String, String>,
-}
-
-impl fmt::Debug for JoinOffer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("JoinOffer")
-            .field("cluster", &self.cluster)
-            .field("remotes", &self.remotes)
-            .field("node", &self.node)
-            .finish_non_exhaustive()
-    }
 }

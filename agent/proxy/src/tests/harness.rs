@@ -252,7 +252,10 @@ fn new_ca() -> Ca {
 
 fn keys(ca: &Ca, host: &str) -> Keys {
     let (chain, key) = ca.sign_site(host, clock::wall()).unwrap();
-    Keys { chain, key }
+    Keys {
+        chain,
+        key: key.into(),
+    }
 }
 
 /// The TLS configuration of a backend, with a certificate that nobody trusts.
@@ -347,7 +350,7 @@ impl Proxy {
             let credentials = Credentials {
                 ca: ca.cert_pem().to_owned(),
                 certificate: certificate.unwrap(),
-                key: key.pem(),
+                key: key.pem().into(),
             };
             proxy.shared.take(AgentMessage::Node {
                 id,

@@ -169,7 +169,7 @@ async fn the_password_can_be_withheld_and_headers_are_set_on_every_response() {
         let site = Site {
             logins: vec![Login {
                 name: "ann".to_owned(),
-                hash: bcrypt::hash("secret", 4).unwrap(),
+                hash: bcrypt::hash("secret", 4).unwrap().into(),
             }],
             remove_login_header,
             response_headers: headers

@@ -35,7 +35,7 @@ pub const NO_DOCKER_CODE: &str = "no_docker";
 trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Request<'a> {
     pub method: &'a str,
     /// Path and query, escaped.

@@ -7,6 +7,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, RootCertStore};
+use swarmer_core::config::Secret;
 
 use super::proxy::certified;
 use super::tls::provider;
@@ -30,12 +31,12 @@ pub enum UploadError {
     WrongKey,
 }
 
-/// A certificate with its key. It has no `Debug`, because of the key.
+/// A certificate with its key.
 pub struct Upload {
     /// Only certificates, in PEM. The leaf is the first, and each issuer follows the certificate that it has signed.
     pub chain: String,
     /// Only the private key, in PEM.
-    pub key: String,
+    pub key: Secret,
 }
 
 impl Upload {
@@ -63,7 +64,10 @@ impl Upload {
             ordered.push(next);
         }
         let chain = ordered.concat();
-        Ok(Self { chain, key })
+        Ok(Self {
+            chain,
+            key: key.into(),
+        })
     }
 }
 
@@ -163,7 +167,7 @@ mod tests {
         ] {
             let upload = Upload::parse(&chain, given).unwrap();
             assert_eq!(upload.chain, format!("{leaf}{lower}{upper}"));
-            assert_eq!(upload.key, key);
+            assert_eq!(upload.key.expose(), key);
         }
     }
 

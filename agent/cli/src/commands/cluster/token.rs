@@ -247,7 +247,7 @@ async fn make(path: &str, body: &Value, connect: &Connect<'_>) -> Result<(), Fai
             clock::utc(expires)
         ));
     }
-    output::line(&created.token)
+    output::line(created.token.expose())
 }
 
 fn server_token() -> Result<Token, Failure> {

@@ -9,6 +9,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use swarmer_core::config::Secret;
 use swarmer_core::config::SiteSettings;
 use swarmer_plan::offsite::normal_address;
 use swarmer_plan::restore::usable_site;
@@ -161,10 +162,11 @@ impl Arguments {
                 .token_file
                 .as_deref()
                 .map(secrets::server_token)
-                .transpose()?,
+                .transpose()?
+                .map(Secret::new),
             url: url.to_owned(),
             environment: secrets::environment(url, &self.env)?,
-            key: secrets::recovery_key(self.key_file.as_deref())?,
+            key: secrets::recovery_key(self.key_file.as_deref())?.into(),
             backup: self.backup.clone(),
             skips_volume_check: self.skip_volume_check,
             is_rehearsal: self.rehearse,

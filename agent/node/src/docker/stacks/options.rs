@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use swarmer_core::config::Secret;
 use swarmer_plan::deploys::earlier_images::EarlierImages;
 use swarmer_plan::deploys::project::{Command, Settings};
 use swarmer_plan::image_copies::KeptImages;
@@ -34,11 +35,11 @@ pub struct StackOptions {
     /// Whether the services that are no longer in the stack are removed.
     pub prune: bool,
     /// The logins for registries, by host, as Docker's API takes them.
-    pub logins: BTreeMap<String, String>,
+    pub logins: BTreeMap<String, Secret>,
     /// Only in deploys that 0.7.0 or earlier stored: the logins of earlier deploys that the runs of scheduled jobs
     /// still need, by repository.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub job_logins: BTreeMap<String, String>,
+    pub job_logins: BTreeMap<String, Secret>,
     /// These services get no login from `logins`, and keep the one that the Swarm has.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub withheld_logins: BTreeSet<String>,
@@ -75,7 +76,7 @@ pub struct DeployContext {
     /// The stack was made from the deploy with this number, which must still be the newest.
     pub follows: Option<u64>,
     /// For a rollback: those of `logins` that come from an earlier deploy, and not from the user.
-    pub inherited_logins: BTreeSet<String>,
+    pub inherited_logins: BTreeSet<Secret>,
     pub login_plan: LoginPlan,
     /// The deploy may start services whose data a restore has not brought back.
     pub accepts_missing_data: bool,
@@ -132,6 +133,6 @@ impl StackOptions {
         let image = SpecView(spec).image();
         let is_withheld = self.withheld_logins.contains(SpecView(spec).name());
         let login = self.logins.get(registry_of(image)).filter(|_| !is_withheld);
-        login.map(String::as_str)
+        login.map(Secret::expose)
     }
 }

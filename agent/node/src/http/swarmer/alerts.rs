@@ -4,6 +4,7 @@ use futures_util::future::{OptionFuture, join_all};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use swarmer_api::responses::{AlertSettings, AlertTarget, AlertTests, FailedConnection};
+use swarmer_core::config::Secret;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, prepare_read, stamp_contact};
 use swarmer_plan::alerts::targets::{TARGETS, Target, TargetError, Targets};
 use swarmer_plan::alerts::{HEARTBEAT_NAME, delivery_status};
@@ -22,7 +23,7 @@ const MAX_MUTE_SECONDS: u64 = 7 * 24 * 3600;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct NewTarget {
-    url: String,
+    url: Secret,
     /// An existing target keeps its setting if this is left out.
     warnings: Option<bool>,
     #[serde(default)]
@@ -32,7 +33,7 @@ struct NewTarget {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct NewHeartbeat {
-    url: String,
+    url: Secret,
 }
 
 /// serde's error is dropped, because it may quote the URL.
@@ -102,8 +103,8 @@ pub(crate) async fn add(api: Api, request: Request) -> Outcome {
     let key = api.parts().authority()?.data_key();
     let name = request.tail();
     let new: NewTarget = body(&request)?;
-    let target = new_target(&key, &new.url, false).map_err(Problem::bad)?;
-    let has_same_url = |old: &Target| decrypt_url(&key, old).as_ref() == Some(&new.url);
+    let target = new_target(&key, new.url.expose(), false).map_err(Problem::bad)?;
+    let has_same_url = |old: &Target| decrypt_url(&key, old).as_deref() == Some(new.url.expose());
     let add = |all: &mut Targets| {
         let had_warnings = all.targets.get(name).is_some_and(|old| old.warnings);
         let target = Target {
@@ -130,10 +131,10 @@ pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
 pub(crate) async fn set_heartbeat(api: Api, request: Request) -> Outcome {
     let key = api.parts().authority()?.data_key();
     let NewHeartbeat { url } = body(&request)?;
-    let target = new_heartbeat(&key, &url).map_err(Problem::bad)?;
+    let target = new_heartbeat(&key, url.expose()).map_err(Problem::bad)?;
     let set = |all: &mut Targets| {
         all.heartbeat
-            .take_if(|old| decrypt_url(&key, old).as_ref() != Some(&url));
+            .take_if(|old| decrypt_url(&key, old).as_deref() != Some(url.expose()));
         all.heartbeat.get_or_insert_with(|| target.clone());
         Ok(())
     };

@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use swarmer_cluster::upgrade::require_finished;
+use swarmer_core::config::Secret;
 use swarmer_core::model::{Member, Requester, Topic};
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
 use swarmer_plan::proxy::{CA_OPTIONS, CHALLENGES, Inventory, Removal, SettingChange};
@@ -130,7 +131,7 @@ fn host_name(text: &str) -> String {
 #[derive(Deserialize)]
 struct Given {
     chain: String,
-    key: Option<String>,
+    key: Option<Secret>,
 }
 
 pub(crate) async fn certificates(api: Api, request: Request) -> Outcome {
@@ -144,7 +145,7 @@ pub(crate) async fn put_certificate(api: Api, request: Request) -> Outcome {
     // The parser's error is not shown, because it may quote the key.
     let wrong = |_| Problem::bad("expected JSON with `chain` and `key`, both in PEM");
     let given: Given = serde_json::from_slice(&request.body).map_err(wrong)?;
-    let upload = Upload::parse(&given.chain, given.key.as_deref());
+    let upload = Upload::parse(&given.chain, given.key.as_ref().map(Secret::expose));
     let upload = upload.map_err(|error| Problem::Bad(error.to_string()))?;
     let names = commands.upload(&upload, &request.accepted()).await?;
     Ok(Reply::json(request.pretty(), &names))

@@ -15,6 +15,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use swarmer_api::responses::StackSummary;
 use swarmer_compose::ComposeFile;
+use swarmer_core::config::Secret;
 use swarmer_core::config::{self, ConfigErrors};
 use swarmer_core::model::{Subject, duration};
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
@@ -61,7 +62,7 @@ impl From<DeployError> for Problem {
 #[derive(Deserialize)]
 struct Logins {
     #[serde(default)]
-    logins: BTreeMap<String, String>,
+    logins: BTreeMap<String, Secret>,
 }
 
 #[derive(Deserialize)]
@@ -80,7 +81,7 @@ struct Input {
     directory: Option<String>,
     /// The logins for registries, by host, as Docker's API takes them.
     #[serde(default)]
-    logins: BTreeMap<String, String>,
+    logins: BTreeMap<String, Secret>,
     #[serde(default)]
     commit: Option<Commit>,
 }

@@ -4,6 +4,7 @@ use serde_json::json;
 use swarmer_cluster::upgrade;
 use swarmer_compose::MAX_REPLICAS;
 use swarmer_compose::builds::platform;
+use swarmer_core::config::Secret;
 use swarmer_core::model::{NewEvent, Requester, Subject};
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint, restricted};
 use swarmer_plan::deploys::project::{PROJECTS, ProjectRecord, own_volumes};
@@ -219,7 +220,7 @@ pub(crate) async fn create_run(api: Api, request: Request) -> Outcome {
         };
         api.store().update(PROJECTS.named(&stack.name), add).await?;
     }
-    Box::pin(deploys.create_run(&stack, login.as_deref())).await?;
+    Box::pin(deploys.create_run(&stack, login.as_ref().map(Secret::expose))).await?;
     Ok(Reply::json(request.pretty(), &()))
 }
 

@@ -97,7 +97,7 @@ async fn make(
     let missing = "the token was created, but has not been replicated to this node yet";
     let created = CreatedToken {
         summary: view_of(api, token.id()).ok_or(Problem::Failed(missing.into()))?,
-        token: Token::expose(&token),
+        token: Token::expose(&token).into(),
     };
     Ok(Reply::json(request.pretty(), &created))
 }
@@ -127,7 +127,7 @@ pub(crate) async fn create(api: Api, request: Request) -> Outcome {
         restricted_tokens::create(api.store(), by, grant, &description, expires).await?;
     let created = CreatedToken {
         summary: restricted_view(token.id(), row),
-        token: token.expose(),
+        token: token.expose().into(),
     };
     Ok(Reply::json(request.pretty(), &created))
 }

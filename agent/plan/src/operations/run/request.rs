@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use swarmer_core::config::Secret;
 
 use crate::spec::json::{container_spec, items, items_mut, string};
 use crate::spec::labels::IMAGE_LABEL;
@@ -42,7 +43,7 @@ pub struct RunRequest {
     pub stack: Stack,
     /// For the registry of the image, as Docker's API takes it. By default, the run gets the login of its stack.
     #[serde(default)]
-    pub login: Option<String>,
+    pub login: Option<Secret>,
     #[serde(default)]
     pub is_from_project: bool,
 }

@@ -2,6 +2,7 @@
 
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use swarmer_core::config::Secret;
 use swarmer_plan::operations::run::request::{RunRequest, own_files, run_stack};
 use swarmer_plan::operations::run::{
     MainProcess, Overrides, Run, SHELL, Start, start, stop_reason,
@@ -158,7 +159,7 @@ impl<'a> Runner<'a> {
         &self,
         owner: &str,
         main: MainProcess,
-        login: Option<String>,
+        login: Option<Secret>,
     ) -> Result<String, Failure> {
         let name = run_name(name(self.plan.service), random::u64());
         let deployed = Stack {
@@ -192,7 +193,7 @@ impl<'a> Runner<'a> {
             // A server without a working engine cannot serve this route.
             Err(Failure::Refused { status: 400.., .. }) if !request.is_from_project => {
                 let create = Request {
-                    login: request.login.as_deref(),
+                    login: request.login.as_ref().map(Secret::expose),
                     ..Request::json("POST", "/services/create", &spec)
                 };
                 Box::pin(engines.manager(create)).await?;

@@ -135,7 +135,7 @@ async fn replace_own_login(ending: &str, connect: &Connect<'_>) -> Result<(), Fa
     let created: CreatedToken = connect::parse(
         &connect::ask(&connect.operator()?, Request::put(&path, body.to_string())).await?,
     )?;
-    login::change_token(&files, &created.token.parse()?).await?;
+    login::change_token(&files, &created.token.expose().parse()?).await?;
     if own_token(connect).await?.as_ref() != Some(&created.summary.id) {
         return Err(Failure::new(
             "the cluster does not accept the new login",

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use swarmer_core::config::Secret;
 use swarmer_plan::deploys::project::ImageAnswer;
 use swarmer_plan::spec::choices::{HealthTiming, ImageFacts, is_shell_command};
 use swarmer_plan::spec::json::{items, string};
@@ -62,10 +63,10 @@ impl LocalEngine {
     pub async fn fetch_image_facts(
         &self,
         image: &str,
-        logins: &BTreeMap<String, String>,
+        logins: &BTreeMap<String, Secret>,
     ) -> ImageAnswer {
         let registry = registry_of(image);
-        let login = logins.get(registry).map(String::as_str);
+        let login = logins.get(registry).map(Secret::expose);
         match self.resolve_and_pull(image, login).await {
             Ok(facts) => ImageAnswer::Found(facts),
             Err(reason) => ImageAnswer::Unknown {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
+use swarmer_core::config::Secret;
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
 use swarmer_plan::versions;
 use swarmer_plan::volumes::{Volume, VolumeJobKind, VolumeRequest, Volumes, backup_group};
@@ -163,7 +164,7 @@ struct Adoption {
     to: String,
     #[serde(default)]
     env: Environment,
-    key: String,
+    key: Secret,
 }
 
 /// Answers with the volume and its adopted backups.
@@ -176,7 +177,7 @@ pub(crate) async fn adopt(api: Api, request: Request) -> Outcome {
         key: api.parts().authority()?.data_key(),
     };
     let repository = record::repository(&restic.key, &adoption.to, adoption.env)?;
-    Box::pin(restic.adopt(name, &repository, &adoption.key)).await?;
+    Box::pin(restic.adopt(name, &repository, adoption.key.expose())).await?;
     let adopted = details(&api.store().state(), name)?;
     let what = format!(
         "volume {name} adopted the backup repository {}",
