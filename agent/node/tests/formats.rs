@@ -26,6 +26,8 @@ mod records_0_5_0;
 mod records_0_6_0;
 #[path = "formats/records_0_7_0.rs"]
 mod records_0_7_0;
+#[path = "formats/records_0_8_0.rs"]
+mod records_0_8_0;
 #[path = "formats/samples.rs"]
 mod samples;
 

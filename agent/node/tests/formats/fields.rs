@@ -28,7 +28,7 @@ use super::path;
 
 /// The newest format that a released version writes. The records of it and of all before it are never
 /// written again; the next one's has what is new.
-const RELEASED: u32 = 7;
+const RELEASED: u32 = 8;
 
 macro_rules! trace {
     ($tracer:ident, $samples:ident, $($type:ty),* $(,)?) => {

@@ -14,6 +14,7 @@ const SAMPLES: &str = concat!(
     include_str!("5.samples.txt"),
     include_str!("6.samples.txt"),
     include_str!("7.samples.txt"),
+    include_str!("8.samples.txt"),
 );
 
 /// Returns all samples with this name. There must be at least one.
