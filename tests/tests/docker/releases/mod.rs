@@ -8,5 +8,6 @@ pub(crate) mod release_0_3_0;
 mod release_0_4_0;
 mod release_0_5_0;
 pub(crate) mod release_0_6_0;
-mod release_0_7_0;
+pub(crate) mod release_0_7_0;
+mod release_0_8_0;
 pub(crate) mod server;

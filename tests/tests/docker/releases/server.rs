@@ -21,11 +21,12 @@ use serde_json::Value;
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// Longer than the cluster's CA is valid, so that a stored certificate is never renewed during a test.
 const CERTIFICATE_LIFETIME: Duration = Duration::from_hours(20 * 365 * 24);
-const HOSTS: [&str; 4] = [
+const HOSTS: [&str; 5] = [
     "shop.example.com",
     "own.example.com",
     "blog.example.com",
     "www.blog.example.com",
+    "ui.example.com",
 ];
 
 pub(super) fn needs() -> Vec<Need> {
@@ -105,6 +106,16 @@ impl Server {
         } else {
             response.json()
         }
+    }
+
+    /// The HTTP status of a GET below `/v1/swarmer/`, with the token in the file `secrets/TOKEN`.
+    pub(super) fn status_with_token(&self, token: &str, path: &str) -> Result<String> {
+        let address = self.node().address();
+        self.sh(&format!(
+            r#"swarmer ca show >cluster-ca.pem
+               curl -sS -o /dev/null -w '%{{http_code}}' --cacert cluster-ca.pem \
+                   -H "X-Consul-Token: $(cat secrets/{token})" 'https://{address}:8501/v1/swarmer/{path}'"#
+        ))
     }
 
     pub(super) fn wait<T>(&self, fact: &str, mut check: impl FnMut() -> Result<T>) -> Result<T> {

@@ -11,6 +11,7 @@ mod package;
 pub(super) mod projects;
 pub(super) mod site;
 pub(super) mod stacks;
+pub(super) mod teams;
 pub(super) mod variables;
 
 // The record is shared with the CLI's tests, which use the other readers.

@@ -87,12 +87,7 @@ fn tokens_keep_their_rights(server: &Server) -> Result<()> {
         ("deployer", "projects/other", "403"),
         ("revoked", "stacks/notes", "403"),
     ] {
-        let status = server.sh(&format!(
-            "swarmer ca show >cluster-ca.pem
-             curl -sS -o /dev/null -w '%{{http_code}}' --cacert cluster-ca.pem \
-                 -H \"X-Consul-Token: $(cat secrets/{token})\" https://{}:8501/v1/swarmer/{path}",
-            server.node().address()
-        ))?;
+        let status = server.status_with_token(token, path)?;
         ensure!(status == expected, "{token} gets {status} for {path}");
     }
     Ok(())

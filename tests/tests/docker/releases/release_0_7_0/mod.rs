@@ -1,7 +1,7 @@
 //! Release 0.7.0 added site settings, the floating IP address and the timeline.
 
 mod generate;
-mod stored_data;
+pub(crate) mod stored_data;
 
 use anyhow::{Context, Result, ensure};
 use harness::floating_ip::{self, ADDRESS};

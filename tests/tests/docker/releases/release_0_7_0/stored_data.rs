@@ -1,4 +1,4 @@
-//! Today's program opens what a server of version 0.7.0 stored, and runs a script that follows that version's manual.
+//! Today's program opens what a server of version 0.7.0 stored.
 
 use anyhow::Result;
 use harness::needs::{self, Need};
@@ -14,8 +14,7 @@ use super::{BEGAN, ENDED, FIXTURE, SITE, pass_check, serves_at_floating_address,
 /// The fields that change with time, or whose wording may change.
 const VARYING: [&str; 3] = ["changes", "now", "warnings"];
 
-#[test]
-fn the_data_and_the_script_of_0_7_0_still_work() -> Result<()> {
+pub(crate) fn check_a_year_later() -> Result<()> {
     let programs = ["faketime", "keepalived"].map(Need::Program);
     if !needs::met(&[server::needs(), programs.into()].concat()) {
         return Ok(());
@@ -35,8 +34,7 @@ fn the_data_and_the_script_of_0_7_0_still_work() -> Result<()> {
     timeline_has(&server, "printer", &[BEGAN, ENDED])?;
     timeline_has(&server, "scanner", &[BEGAN, ENDED])?;
 
-    phases.phase("JSON fields are as released, and a script written for 0.7.0 runs unchanged");
+    phases.phase("JSON fields are as released");
     interface::site::check(&server)?;
-    server.sh(&FIXTURE.path("operator-script.sh").display().to_string())?;
     server.cluster.still_serves()
 }

@@ -21,7 +21,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("a stop after a rejection", stopping::check_rejected),
     ("a stop during a start", stopping::check_interrupted_start),
 ];
-/// The release check runs these. In CI, the script of release 0.7.0 uses `stop`, `start`, `cp` and `job pause`.
+/// The release check runs these. In CI, the script of release 0.8.0 uses `stop`, `start`, `cp` and `job pause`.
 pub(crate) const VARIANTS: &[(&str, Check)] = &[
     ("run with a build", one_off::check_build),
     ("stop, start and cp", stopping::check),
