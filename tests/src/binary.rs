@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 
 /// The release from which a rolling upgrade must work. `tools/runner/parts.py` builds the newest one in `fixtures`.
-pub const PREVIOUS_RELEASE: &str = "0.7.0";
+pub const PREVIOUS_RELEASE: &str = "0.8.0";
 
 /// Where `swarmer` is: `SWARMER_BIN`, else the newer of the release and the debug build beside the tests.
 pub fn swarmer() -> Result<PathBuf> {

@@ -5,17 +5,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use swarmer_core::model::{CodecError, Op, Refusal, Reply, Requester, Saved};
-use swarmer_plan::upgrade::Version;
+use swarmer_plan::versions::OLDEST_MEMBER;
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
 use tokio::task::{JoinError, spawn_blocking};
 
-use crate::raft::handle::LARGEST;
 use crate::store::{Store, StoreError};
 use crate::upgrade::{UpgradeError, require_finished};
 
-/// The first version that can apply a staged restore.
-const STAGING_SINCE: Version = Version::new(0, 8, 0);
 /// A part is no larger than the largest value, so it delays heartbeats no more than a client's write does.
 const PART: usize = 512 * 1024;
 /// For how long a command is repeated while there is no leader, or its outcome is unknown.
@@ -27,8 +24,8 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(120);
 pub enum RestoreError {
     #[error("the snapshot's state cannot be read: {0}")]
     Content(#[from] CodecError),
-    #[error("cannot restore a snapshot of more than {} MiB yet: {}", LARGEST >> 20, .0)]
-    Unfinished(UpgradeError),
+    #[error("cannot restore the snapshot: {0}")]
+    Outdated(UpgradeError),
     #[error(
         "the restore was cancelled, because another restore began or it made no progress; check the cluster's keys, and restore the snapshot again if necessary"
     )]
@@ -44,13 +41,12 @@ pub enum RestoreError {
 /// Replaces the clients' data with an encoded [`Saved`], completely or not at all.
 pub async fn restore(store: &Store, by: Requester, encoded: Vec<u8>) -> Result<(), RestoreError> {
     if encoded.len() > PART {
-        match require_finished(store, by, &STAGING_SINCE).await {
-            Ok(()) => return restore_in_parts(store, by, encoded).await,
-            Err(UpgradeError::Store(error)) => return Err(error.into()),
-            Err(error) if encoded.len() > LARGEST => return Err(RestoreError::Unfinished(error)),
-            // Every version can apply a snapshot that fits into one entry.
-            Err(_) => {}
-        }
+        // An outdated server would exit at the commands for parts.
+        return match require_finished(store, by, &OLDEST_MEMBER).await {
+            Ok(()) => restore_in_parts(store, by, encoded).await,
+            Err(UpgradeError::Store(error)) => Err(error.into()),
+            Err(error) => Err(RestoreError::Outdated(error)),
+        };
     }
     let saved = spawn_blocking(move || postcard::from_bytes::<Saved>(&encoded)).await?;
     let saved = saved.map_err(CodecError::from)?;
@@ -136,18 +132,12 @@ impl Round for Cleanup {
 #[cfg(test)]
 mod tests {
     use swarmer_core::model::{KvEntry, Member, Role};
-    use swarmer_plan::upgrade::OLDEST_READER;
-    use swarmer_plan::versions::OLDEST_MEMBER;
 
     use super::*;
     use crate::store::test_leader::{Cluster, member};
-    use crate::upgrade;
 
-    fn cluster(version: &Version) -> Arc<Cluster> {
-        Cluster::of(vec![Member {
-            version: version.to_string(),
-            ..member(1, Role::Server)
-        }])
+    fn cluster() -> Arc<Cluster> {
+        Cluster::of(vec![member(1, Role::Server)])
     }
 
     fn snapshot(keys: usize) -> Vec<u8> {
@@ -169,35 +159,29 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn r14_a_restore_is_staged_only_after_the_upgrade_is_finished() {
-        let cluster = cluster(&OLDEST_READER);
+    async fn r14_a_restore_is_staged_only_while_no_member_is_outdated() {
+        let cluster = cluster();
         let store = cluster.store();
         let by = Requester::Agent;
-        let before = cluster.state().index();
-        let refused = restore(&store, by, vec![0; LARGEST + 1]).await;
-        assert!(matches!(refused, Err(RestoreError::Unfinished(_))));
-        restore(&store, by, snapshot(2)).await.unwrap();
-        assert_eq!(cluster.state().index(), before + 1);
-
-        upgrade::finish(&store, by).await.unwrap();
         let before = cluster.state().index();
         restore(&store, by, snapshot(3)).await.unwrap();
         assert!(cluster.state().index() > before + 3);
         assert_eq!(cluster.state().kv().len(), 3);
 
         let downgraded = Member {
-            version: OLDEST_MEMBER.to_string(),
+            version: "0.7.0".to_owned(),
             ..member(1, Role::Server)
         };
         cluster.apply(Op::MemberJoin(Box::new(downgraded)));
         let before = cluster.state().index();
-        restore(&store, by, snapshot(2)).await.unwrap();
-        assert_eq!(cluster.state().index(), before + 1);
+        let refused = restore(&store, by, snapshot(2)).await;
+        assert!(matches!(refused, Err(RestoreError::Outdated(_))));
+        assert_eq!(cluster.state().index(), before);
     }
 
     #[tokio::test]
     async fn r14_only_a_restore_without_progress_is_discarded() {
-        let cluster = cluster(&OLDEST_READER);
+        let cluster = cluster();
         let store = cluster.store();
         let mut cleanup = Cleanup { store, seen: None };
         for number in 0..2 {

@@ -147,30 +147,16 @@ async fn admit_only(
     }
 }
 
-/// Whether every member has at least this version now. The upgrade may still be rolled back.
-#[must_use]
-pub fn all_members_run(state: &State, version: &Version) -> bool {
-    Readers::default().finish(version, &members(state)).is_ok()
-}
-
-/// The one check for an operation that nodes before `version` must not meet. It fails while the cluster admits such
-/// nodes, unless it can stop admitting them without preventing a rollback.
+/// The one check for an operation that nodes before `version` must not meet. It fails while such a node is a member,
+/// even one that was downgraded, and while ceasing to admit such nodes would prevent a rollback.
 pub async fn require_finished(
     store: &Store,
     requester: Requester,
     version: &Version,
 ) -> Result<(), UpgradeError> {
     store.linearize().await?;
-    let state = store.state();
-    let (readers, _) = READERS.read_or_default(&state)?;
-    if readers.are_all(version) {
-        // A member may have been downgraded since, and would exit at an entry in a new format.
-        if *version > OLDEST_MEMBER {
-            readers.finish(version, &members(&state))?;
-        }
-        return Ok(());
-    }
-    if readers.would_prevent_rollback(version) {
+    let (readers, _) = READERS.read_or_default(&store.state())?;
+    if !readers.are_all(version) && readers.would_prevent_rollback(version) {
         return Err(UpgradeError::Unfinished(version.clone()));
     }
     admit_only(store, requester, version).await.map(drop)

@@ -137,8 +137,8 @@ mod tests {
 
     const HOUR: u64 = 60 * 60 * 1000;
     const NEW: Version = Version::new(9, 0, 0);
-    const PREVIOUS: &str = "0.7.0";
-    const OUTDATED: &str = "0.6.9";
+    const PREVIOUS: &str = "0.8.0";
+    const OUTDATED: &str = "0.7.9";
 
     fn member(name: &str, version: &str) -> Member {
         Member {
@@ -204,7 +204,7 @@ mod tests {
         let new = member("s1", "9.0.0");
         let old = member("s2", PREVIOUS);
         let older = Readers::default().finish(&NEW, &[&new, &old]).unwrap_err();
-        assert_eq!(older.members, ["s2 (0.7.0)"]);
+        assert_eq!(older.members, ["s2 (0.8.0)"]);
         let finished = Readers::default().finish(&NEW, &[&new]).unwrap();
         assert!(finished.are_all(&NEW));
         let again = finished.finish(&OLDEST_MEMBER, &[&new]).unwrap();
@@ -225,8 +225,8 @@ mod tests {
     fn u1_a_node_joins_unless_it_is_outdated_or_cannot_read_what_is_written() {
         for (readers, version, required) in [
             (Readers::default(), PREVIOUS, None),
-            (Readers::default(), OUTDATED, Some("0.7.0")),
-            (Readers::default(), "unknown", Some("0.7.0")),
+            (Readers::default(), OUTDATED, Some("0.8.0")),
+            (Readers::default(), "unknown", Some("0.8.0")),
             (Readers::of(&NEW), PREVIOUS, Some("9.0.0")),
             (Readers::of(&NEW), "9.0.1", None),
         ] {

@@ -5,10 +5,7 @@ use swarmer_core::model::{ClusterStatus, Member, MemberStatus, list};
 use swarmer_core::state::State;
 
 /// The oldest release that may be a member.
-pub const OLDEST_MEMBER: Version = Version::new(0, 7, 0);
-/// The release that has added maintainers, lists of stacks, expiring operator tokens, the web UI's host name and the
-/// label `swarmer.site-ca`. An older node would ignore or misread each of them.
-pub const TEAM_FEATURES_SINCE: Version = Version::new(0, 8, 0);
+pub const OLDEST_MEMBER: Version = Version::new(0, 8, 0);
 
 #[must_use]
 pub fn is_outdated(version: &str) -> bool {

@@ -43,7 +43,7 @@ module "cluster" {
   compute_cluster = "cluster"
   datastore       = "ssd"
   networks        = ["servers", "storage"]
-  template        = "swarmer-0.8.0"
+  template        = "swarmer-0.9.0"
   folder          = "shop-prod"
   resource_pool   = "cluster/Resources/shop"
   tag_category    = { name = "clusters", create = false }

@@ -23,7 +23,7 @@ variable "server_token" {
 variable "uploads" {
   type        = map(string)
   default     = {}
-  description = "ISOs that `make iso` made, to be uploaded, by their paths there: { \"swarmer/swarmer-0.8.0.iso\" = \"target/image/image.iso\" }."
+  description = "ISOs that `make iso` made, to be uploaded, by their paths there: { \"swarmer/swarmer-0.9.0.iso\" = \"target/image/image.iso\" }."
 }
 
 module "cluster" {
@@ -44,7 +44,7 @@ module "cluster" {
   compute_cluster = "cluster"
   datastore       = "ssd"
   networks        = ["servers", "storage"]
-  iso             = { path = "swarmer/swarmer-0.8.0.iso", uploads = var.uploads }
+  iso             = { path = "swarmer/swarmer-0.9.0.iso", uploads = var.uploads }
 }
 
 output "addresses" {

@@ -30,7 +30,7 @@ module "cluster" {
   compute_cluster = "DC0_C0"
   datastore       = "LocalDS_0"
   networks        = ["VM Network"]
-  template        = "swarmer-0.8.0"
+  template        = "swarmer-0.9.0"
 }
 
 output "addresses" {

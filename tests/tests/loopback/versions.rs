@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use harness::binary::PREVIOUS_RELEASE;
 use harness::http::Connection;
 use harness::phases::Phases;
 use harness::process::{output, printed, run};
@@ -11,7 +12,7 @@ use serde_json::Value;
 
 const WITHIN: Duration = Duration::from_secs(90);
 const VARIABLE: &str = "SWARMER_TEST_VERSION";
-const OUTDATED: &str = "0.6.0";
+const OUTDATED: &str = "0.7.0";
 
 /// Takes effect at the node's next start.
 fn install(node: &Node, version: &str) {
@@ -24,11 +25,15 @@ fn create_token(node: &Node) -> Result<String> {
     run(&mut node.swarmer_as_root(&["token", "create", "viewer"])?)
 }
 
+fn mute_alerts(node: &Node) -> Result<String> {
+    run(&mut node.swarmer_as_root(&["alert", "mute", "--for", "1h"])?)
+}
+
 fn wait_refusal(cluster: &Cluster, what: &str, act: impl Fn() -> Result<String>) -> Result<()> {
     cluster.wait(&format!("{what} is refused"), WITHIN, || {
         let answer = format!("{:?}", act());
         ensure!(
-            answer.starts_with("Err") && answer.contains("s3 (0.6.0)"),
+            answer.starts_with("Err") && answer.contains("s3 (0.7.0)"),
             "{answer}"
         );
         ensure!(answer.contains("swarmer members remove NODE"), "{answer}");
@@ -74,7 +79,7 @@ fn u2_an_outdated_node_cannot_join_or_lead_or_change_a_record() -> Result<()> {
     s3.start()?;
     wait_failures(cluster, &["members_outdated"])?;
     s3.terminate()?;
-    install(s3, "0.7.0");
+    install(s3, PREVIOUS_RELEASE);
     s3.start()?;
     wait_failures(cluster, &[])?;
     create_token(s3)?;
@@ -89,7 +94,7 @@ fn u2_an_outdated_node_cannot_join_or_lead_or_change_a_record() -> Result<()> {
     joiner.start()?;
     cluster.wait("s4 is refused", WITHIN, || {
         let log = joiner.log();
-        let refusal = "s4 runs Swarmer 0.6.0, but this cluster admits only version 0.7.0 or later";
+        let refusal = "s4 runs Swarmer 0.7.0, but this cluster admits only version 0.8.0 or later";
         ensure!(log.contains(refusal), "{log}");
         Ok(())
     })?;
@@ -100,8 +105,9 @@ fn u2_an_outdated_node_cannot_join_or_lead_or_change_a_record() -> Result<()> {
     install(s3, OUTDATED);
     s3.start()?;
     wait_failures(cluster, &["members_outdated"])?;
-    wait_refusal(cluster, "a token", || create_token(s3))?;
-    create_token(s1)?;
+    wait_refusal(cluster, "a change of the alerts", || mute_alerts(s3))?;
+    mute_alerts(s1)?;
+    wait_refusal(cluster, "a token", || create_token(s1))?;
     for route in ["volumes-restore", "volumes-undo", "volumes-copy"] {
         wait_refusal(cluster, route, || {
             let socket = s1.settings().data_dir.join("swarmer.sock");

@@ -7,7 +7,7 @@ use swarmer_plan::access::{
     RESTRICTED_TOKENS, RestrictedTokenRow, TokenRefusal, restricted_token, restricted_tokens,
     tokens_to_delete,
 };
-use swarmer_plan::versions::{OLDEST_MEMBER, TEAM_FEATURES_SINCE};
+use swarmer_plan::versions::OLDEST_MEMBER;
 use swarmer_runtime::pki::RestrictedToken;
 use swarmer_runtime::task::clock;
 
@@ -57,12 +57,7 @@ pub async fn create(
             "its description must be one line of at most {MAX_DESCRIPTION} bytes"
         )));
     }
-    let since = if grant.is_known_to_0_7() {
-        OLDEST_MEMBER
-    } else {
-        TEAM_FEATURES_SINCE
-    };
-    let finished = upgrade::require_finished(store, Requester::Operator(by), &since).await;
+    let finished = upgrade::require_finished(store, Requester::Operator(by), &OLDEST_MEMBER).await;
     finished.map_err(|error| match error {
         UpgradeError::Store(error) => error.into(),
         other => refused(other.to_string()),

@@ -210,16 +210,6 @@ pub struct InternalChange {
     pub expect: u64,
 }
 
-impl From<InternalChange> for Op {
-    fn from(change: InternalChange) -> Self {
-        Self::InternalPut {
-            key: change.key,
-            value: change.value,
-            expect: Some(change.expect),
-        }
-    }
-}
-
 impl Op {
     /// Sets or deletes an internal entry that is not a versioned record.
     #[must_use]

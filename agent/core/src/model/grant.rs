@@ -29,7 +29,7 @@ pub struct Grant {
     stacks: Arc<[String]>,
 }
 
-/// Version 0.7.0 cannot read `Stacks`, so such a token grants nothing there.
+/// The stored form. Its first two variants are older than `Stacks`.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Stored {
@@ -101,12 +101,6 @@ impl Grant {
     #[must_use]
     pub fn sees_stack(&self, stack: Option<&str>) -> bool {
         self.stacks.is_empty() || self.stacks.iter().any(|own| stack == Some(own))
-    }
-
-    /// Whether version 0.7.0 knows this kind of token.
-    #[must_use]
-    pub fn is_known_to_0_7(&self) -> bool {
-        !matches!(self.clone().into(), Stored::Stacks(..))
     }
 }
 

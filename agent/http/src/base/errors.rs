@@ -47,7 +47,7 @@ impl From<RestoreError> for Problem {
     fn from(error: RestoreError) -> Self {
         match error {
             RestoreError::Store(error) => Self::Store(error),
-            RestoreError::Unfinished(_) | RestoreError::Refused(_) => Self::bad(error),
+            RestoreError::Outdated(_) | RestoreError::Refused(_) => Self::bad(error),
             RestoreError::Content(_) | RestoreError::Cancelled | RestoreError::Thread(_) => {
                 Self::failed(error)
             }

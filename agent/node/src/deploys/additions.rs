@@ -1,7 +1,5 @@
 //! What the server adds to a stack's services: the limit on reading keys, and the site's CA certificates.
 
-use swarmer_cluster::upgrade::{all_members_run, require_finished};
-use swarmer_core::model::Requester;
 use swarmer_plan::access::containers::hide_keys;
 use swarmer_plan::access::previews::PREVIEWS;
 use swarmer_plan::spec::labels::{API_LABEL, SITE_CA_LABEL};
@@ -9,23 +7,20 @@ use swarmer_plan::spec::site_ca;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::stack_changes::StackProblem;
-use swarmer_plan::versions::TEAM_FEATURES_SINCE;
 use swarmer_runtime::site::of_this_host;
 
 use super::Deploys;
 use crate::docker::StackOptions;
 
 impl Deploys {
-    pub(super) async fn add_access(
+    pub(super) fn add_access(
         &self,
         stack: &mut Stack,
         options: &StackOptions,
         present: &Observation,
     ) -> Vec<StackProblem> {
         let is_preview = PREVIEWS.named(&stack.name).index(&self.store.state()) != 0;
-        // A node of 0.7.0 would also hide the catalog from such a service.
-        let is_from_token = (options.by_deployer || is_preview)
-            && all_members_run(&self.store.state(), &TEAM_FEATURES_SINCE);
+        let is_from_token = options.by_deployer || is_preview;
         let losing = hide_keys(
             stack,
             &present.services,
@@ -39,33 +34,24 @@ impl Deploys {
             );
             StackProblem::warning("keys_hidden", what)
         });
-        notice
-            .into_iter()
-            .chain(self.add_site_ca(stack).await)
-            .collect()
+        notice.into_iter().chain(add_site_ca(stack)).collect()
     }
+}
 
-    async fn add_site_ca(&self, stack: &mut Stack) -> Option<StackProblem> {
-        let refusal = |what: String| Some(StackProblem::failure("site_ca_unavailable", what));
-        let mut is_used = false;
-        for (name, spec) in &mut stack.services {
-            match site_ca::add(spec) {
-                Ok(has_label) => is_used |= has_label,
-                Err(why) => return refusal(format!("{name}: {why}")),
+fn add_site_ca(stack: &mut Stack) -> Option<StackProblem> {
+    let mut is_used = false;
+    for (name, spec) in &mut stack.services {
+        match site_ca::add(spec) {
+            Ok(has_label) => is_used |= has_label,
+            Err(why) => {
+                let what = format!("{name}: {why}");
+                return Some(StackProblem::failure("site_ca_unavailable", what));
             }
         }
-        if !is_used {
-            return None;
-        }
-        let since = TEAM_FEATURES_SINCE;
-        let finished = require_finished(&self.store, Requester::Agent, &since);
-        if let Err(why) = Box::pin(finished).await {
-            return refusal(format!("{SITE_CA_LABEL}: {why}"));
-        }
-        let is_empty = of_this_host().is_ok_and(|site| site.ca_certificates.is_empty());
-        is_empty.then(|| {
-            let what = format!("{SITE_CA_LABEL} adds no certificate, because the site settings have no `ca_certificates`.");
-            StackProblem::warning("site_ca_empty", what)
-        })
     }
+    let is_empty = is_used && of_this_host().is_ok_and(|site| site.ca_certificates.is_empty());
+    is_empty.then(|| {
+        let what = format!("{SITE_CA_LABEL} adds no certificate, because the site settings have no `ca_certificates`.");
+        StackProblem::warning("site_ca_empty", what)
+    })
 }

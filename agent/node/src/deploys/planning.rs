@@ -38,7 +38,7 @@ impl Deploys {
         self.store.linearize().await?;
         let Content { stack, options } = content;
         let observation = self.observe(&stack.name).await?;
-        let access_problems = Box::pin(self.add_access(stack, options, &observation)).await;
+        let access_problems = self.add_access(stack, options, &observation);
         let now = clock::unix_millis();
         let (volumes, _) = VOLUMES.read_or_default(&self.store.state())?;
         let (pins, _) = PINS.read_or_default(&self.store.state())?;

@@ -7,16 +7,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swarmer_cluster::store::StoreError;
-use swarmer_cluster::upgrade::require_finished;
+use swarmer_cluster::upgrade::{UpgradeError, require_finished};
 use swarmer_core::model::{InternalChange, Op, Requester};
 use swarmer_plan::registry::{ImageSummary, RemovalStep, Unwanted, manifest_key, tag_key};
-use swarmer_plan::upgrade::Version;
+use swarmer_plan::versions::OLDEST_MEMBER;
 use swarmer_runtime::task::clock;
 
 use super::index::Index;
 
-/// The first version that can apply [`Op::InternalBatch`].
-const BATCHES_SINCE: Version = Version::new(0, 8, 0);
 /// The number of images that one Raft entry deletes.
 const BATCH: usize = 256;
 
@@ -56,13 +54,11 @@ impl Index {
             ..RemovalStep::default()
         };
         let mut deletions = self.deletions(plan);
-        let is_atomic = !deletions.is_empty() && self.can_batch().await;
-        let size = if is_atomic { BATCH } else { 1 };
         let begun = clock::now();
         let mut done = 0;
         let mut result = Ok(());
-        while let Some(batch) = deletions[done..].chunks(size).next() {
-            match self.commit(batch, is_atomic).await {
+        while let Some(batch) = deletions[done..].chunks(BATCH).next() {
+            match self.commit(batch).await {
                 Ok(true) => {
                     step.removed
                         .extend(batch.iter().map(|(image, _)| image.clone()));
@@ -116,25 +112,17 @@ impl Index {
         deletions
     }
 
-    async fn can_batch(&self) -> bool {
-        let finished = require_finished(self.store(), Requester::Agent, &BATCHES_SINCE).await;
-        finished.is_ok()
-    }
-
     /// Returns `false` if a record has changed.
-    async fn commit(&self, batch: &[Deletion], is_atomic: bool) -> Result<bool, StoreError> {
+    async fn commit(&self, batch: &[Deletion]) -> Result<bool, StoreError> {
+        // An outdated server would exit at a batch.
+        let finished = require_finished(self.store(), Requester::Agent, &OLDEST_MEMBER).await;
+        finished.map_err(|error| match error {
+            UpgradeError::Store(error) => error,
+            other => StoreError::Denied(other.to_string()),
+        })?;
         let changes = batch.iter().flat_map(|(_, changes)| changes);
-        let changes: Vec<InternalChange> = changes.cloned().collect();
-        if is_atomic {
-            return self.apply(Op::InternalBatch(changes)).await;
-        }
-        // Images must also expire during an upgrade, while older servers know no batches.
-        for change in changes {
-            if !self.apply(change.into()).await? {
-                return Ok(false);
-            }
-        }
-        Ok(true)
+        self.apply(Op::InternalBatch(changes.cloned().collect()))
+            .await
     }
 }
 
@@ -190,22 +178,32 @@ mod tests {
 
     #[tokio::test]
     async fn i3_a_push_during_a_removal_keeps_its_manifests() {
-        for is_atomic in [true, false] {
-            let (index, plan) = planned().await;
-            let outdated = index.deletions(&plan);
-            push(&index, "again", 1, &[]).await;
-            push(&index, "index", 9, &[2]).await;
-            assert!(!index.commit(&outdated, is_atomic).await.unwrap());
-            assert_eq!(index.manifest("app", "1").is_some(), is_atomic);
+        let (index, plan) = planned().await;
+        let outdated = index.deletions(&plan);
+        push(&index, "again", 1, &[]).await;
+        push(&index, "index", 9, &[2]).await;
+        assert!(!index.commit(&outdated).await.unwrap());
+        assert!(index.manifest("app", "1").is_some());
 
-            index.carry_out(&plan, Duration::MAX).await.1.unwrap();
-            let left = index.repository("app").unwrap();
-            assert_eq!(Vec::from_iter(left.tags.into_keys()), ["again", "index"]);
-            assert_eq!(
-                Vec::from_iter(left.manifests.into_keys()),
-                [1, 2, 9].map(digest)
-            );
-        }
+        index.carry_out(&plan, Duration::MAX).await.1.unwrap();
+        let left = index.repository("app").unwrap();
+        assert_eq!(Vec::from_iter(left.tags.into_keys()), ["again", "index"]);
+        assert_eq!(
+            Vec::from_iter(left.manifests.into_keys()),
+            [1, 2, 9].map(digest)
+        );
+    }
+
+    #[tokio::test]
+    async fn u1_no_batch_is_sent_while_a_member_is_outdated() {
+        let (index, plan) = planned().await;
+        let mut outdated = member(2, Role::Server);
+        "0.7.0".clone_into(&mut outdated.version);
+        let join = Op::MemberJoin(Box::new(outdated));
+        index.store().write(join).await.unwrap();
+        let (step, result) = index.carry_out(&plan, Duration::MAX).await;
+        assert!(result.unwrap_err().to_string().contains("n2 (0.7.0)"));
+        assert_eq!(step.left, 3);
     }
 
     #[tokio::test]
@@ -227,7 +225,7 @@ mod tests {
     async fn a_removal_that_stops_is_finished_by_the_next() {
         let (index, plan) = planned().await;
         let deletions = index.deletions(&plan);
-        assert!(index.commit(&deletions[..1], true).await.unwrap());
+        assert!(index.commit(&deletions[..1]).await.unwrap());
         let (step, _) = index.carry_out(&plan, Duration::ZERO).await;
         assert!(!step.removed.is_empty());
         assert_eq!(step.removed.len() + step.left, 2);

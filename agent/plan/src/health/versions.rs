@@ -11,7 +11,7 @@ pub(super) fn finding(status: &ClusterStatus) -> Option<Finding> {
     let problem = format!("has members that are older than Swarmer {OLDEST_MEMBER}");
     let finding = Finding::fails(codes::MEMBERS_OUTDATED, "the cluster", problem)
         .evidence(format!("An older version is on {}.", older.names()))
-        .cost("Upgrades are refused, and changes of variables, tokens and replication may be. While such a node runs, deploys and the moves and restores of volumes are refused too. While it leads the Swarm, no volume is backed up.")
+        .cost("Upgrades, the removal of images, large snapshot restores and changes of variables, tokens and replication are refused. While such a node runs, deploys and the moves and restores of volumes are refused too. While it leads the Swarm, no volume is backed up.")
         .next(older.remedy());
     Some(finding)
 }
@@ -27,7 +27,7 @@ mod tests {
     #[test]
     fn all_outdated_members_are_one_failure() {
         let mut status = whole();
-        let versions = ["0.8.0", "0.7.0", "0.6.0", "0.1.0", "0.10.0"];
+        let versions = ["0.9.0", "0.8.0", "0.7.0", "0.1.0", "0.10.0"];
         for (member, version) in status.members.iter_mut().zip(versions) {
             member.version = version.into();
         }
@@ -37,7 +37,7 @@ mod tests {
         assert_eq!(found.severity, Severity::Fails);
         assert_eq!(
             found.evidence,
-            "An older version is on s3 (0.6.0) and w1 (0.1.0)."
+            "An older version is on s3 (0.7.0) and w1 (0.1.0)."
         );
         status.members[2].status = "failed".into();
         assert_eq!(finding(&status).as_ref(), Some(found));

@@ -9,7 +9,7 @@ use swarmer_core::config::Secret;
 use swarmer_core::model::{Member, Requester, Topic};
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
 use swarmer_plan::proxy::{CA_OPTIONS, CHALLENGES, Inventory, Removal, SettingChange};
-use swarmer_plan::versions::TEAM_FEATURES_SINCE;
+use swarmer_plan::versions::OLDEST_MEMBER;
 use swarmer_runtime::pki::upload::Upload;
 
 use crate::http::Api;
@@ -191,7 +191,7 @@ pub(crate) async fn set_ui(api: Api, request: Request) -> Outcome {
     let wrong = |error| Problem::Bad(format!("invalid address of the web UI: {error}"));
     let address = serde_json::from_slice(&request.body).map_err(wrong)?;
     let by = Requester::Operator(request.caller.operator());
-    require_finished(api.store(), by, &TEAM_FEATURES_SINCE).await?;
+    require_finished(api.store(), by, &OLDEST_MEMBER).await?;
     commands(&api)?.set_ui(by, Some(address)).await?;
     Ok(Reply::empty())
 }

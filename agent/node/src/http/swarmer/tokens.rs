@@ -11,7 +11,7 @@ use swarmer_core::state::State;
 use swarmer_http::base::{Object, Outcome, Problem, Reply, Request};
 use swarmer_plan::access::join_tokens::{self, TokenDate};
 use swarmer_plan::access::{self, RestrictedTokenRow};
-use swarmer_plan::versions::TEAM_FEATURES_SINCE;
+use swarmer_plan::versions::OLDEST_MEMBER;
 use swarmer_runtime::pki::Token;
 use swarmer_runtime::task::clock;
 
@@ -89,7 +89,7 @@ async fn make(
     let authority = api.parts().authority()?;
     let by = request.caller.operator();
     if expires.is_some() {
-        require_finished(api.store(), Requester::Operator(by), &TEAM_FEATURES_SINCE).await?;
+        require_finished(api.store(), Requester::Operator(by), &OLDEST_MEMBER).await?;
     }
     let token = authority
         .create_token(by, role, description, expires)

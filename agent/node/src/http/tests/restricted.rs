@@ -34,13 +34,13 @@ fn set_version(agent: &TestAgent, version: &str) {
 async fn t10_a_token_and_a_retention_wait_until_no_member_is_outdated() {
     let agent = TestAgent::new();
     let retention = json!({ "volumes": swarmer_plan::volumes::Retention::long() });
-    for (version, status) in [("0.6.0", 400), ("0.7.0", 200)] {
+    for (version, status) in [("0.7.0", 400), ("0.8.0", 200)] {
         set_version(&agent, version);
         let token = create(&agent, json!({ "Role": "viewer" })).await;
         let kept = as_operator(&agent, "PUT", "backup-retention", retention.clone()).await;
         for answer in [token, kept] {
             assert_eq!(answer.status, status, "{answer:?}");
-            assert_eq!(answer.body.contains("w1 (0.6.0)"), status == 400);
+            assert_eq!(answer.body.contains("w1 (0.7.0)"), status == 400);
         }
     }
     let join_tokens = agent.store.state().tokens().count();
@@ -69,8 +69,8 @@ async fn a_token_works_until_it_expires_or_is_revoked() {
     let worker = TestAgent::worker_of(&agent);
     assert_eq!(check(&worker.store, text), Err(TokenRefusal::NotAServer));
 
-    let for_old_commands = as_operator(&agent, "GET", "tokens", Value::Null).await;
-    assert_eq!(for_old_commands.json(), json!([]));
+    let join_tokens = as_operator(&agent, "GET", "tokens", Value::Null).await;
+    assert_eq!(join_tokens.json(), json!([]));
     let all = as_operator(&agent, "GET", "tokens?all", Value::Null)
         .await
         .json();
@@ -93,9 +93,9 @@ async fn a_token_works_until_it_expires_or_is_revoked() {
 async fn a_limit_that_a_role_cannot_have_is_refused() {
     let agent = TestAgent::new();
     for body in [
-        json!({ "Role": "operator", "Lifetime": "1h" }),
+        json!({ "Role": "worker", "Lifetime": "1h" }),
         json!({ "Role": "operator", "Stack": "shop" }),
-        json!({ "Role": "viewer", "Stack": "shop" }),
+        json!({ "Role": "viewer", "Stack": "shop-*" }),
         json!({ "Role": "viewer", "Lifetime": "0s" }),
         json!({ "Role": "viewer", "Lifetime": "30" }),
         json!({ "Role": "viewer", "Description": "two\nlines" }),
