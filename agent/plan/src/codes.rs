@@ -38,7 +38,6 @@ pub const NODE_DNS_NOT_LISTENING: &str = "node_dns_not_listening";
 pub const NODE_FIREWALL_BLOCKS_CONTAINERS: &str = "node_firewall_blocks_containers";
 pub const NODE_FIREWALL_BLOCKS_SWARM: &str = "node_firewall_blocks_swarm";
 pub const NODE_FIREWALL_FAILED: &str = "node_firewall_failed";
-pub const NODE_FIREWALL_MISSING: &str = "node_firewall_missing";
 pub const NODE_FLAPPING: &str = "node_flapping";
 pub const NODE_HOST_DNS_WRONG: &str = "node_host_dns_wrong";
 pub const NODE_IMAGES_MISSING: &str = "node_images_missing";

@@ -34,8 +34,6 @@ pub const ENGINE_NAME: Fact<String> = Fact::text("engine_name");
 pub const ENGINE_ROLE: Fact<EngineRole> = Fact::text("engine_role");
 /// Why the node cannot apply its members-only firewall. Empty if it can, and absent if the firewall is off.
 pub const FIREWALL_ERROR: Fact<String> = Fact::text("firewall_error");
-/// A public address of a node whose `swarmer.yaml` neither enables nor declines the members-only firewall.
-pub const UNPROTECTED_ADDRESS: Fact<String> = Fact::text("unprotected_address");
 /// Whether the node's kernel has IPVS, which Swarm's virtual IPs and routing mesh need.
 pub const IPVS: Fact<bool> = Fact::text("ipvs");
 /// Reported by the leader of a recovered cluster: the removed servers that still run their old state.

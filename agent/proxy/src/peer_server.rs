@@ -12,7 +12,6 @@ use bytes::Bytes;
 use futures_util::stream;
 use http_body_util::{BodyExt as _, Empty, Full, StreamBody, combinators::BoxBody};
 use hyper::body::{Frame, Incoming};
-use hyper::header::HeaderValue;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
@@ -24,8 +23,8 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::idle_timeout::DEFAULT_TIMEOUT;
 use crate::peers::{
-    CHALLENGES, ERROR_HEADER, MAX_FRAME, PER_THREAD_HEADER, READ_BUFFER, SEND_BUFFER,
-    STREAM_WINDOW, TASK_HEADER, TASK_IDS, WINDOW,
+    CHALLENGES, ERROR_HEADER, MAX_FRAME, READ_BUFFER, SEND_BUFFER, STREAM_WINDOW, TASK_HEADER,
+    TASK_IDS, WINDOW,
 };
 use crate::relay::relay;
 use crate::routing_table::{Own, RoutingTable, Shared, Target, TaskId};
@@ -119,11 +118,7 @@ async fn answer(shared: &Arc<Shared>, caller: NodeId, request: Request<Incoming>
     }
     let path = request.uri().path();
     match (request.method(), path) {
-        (&Method::GET, TASK_IDS) => {
-            let mut reply = updates(shared);
-            (reply.headers_mut()).insert(PER_THREAD_HEADER, HeaderValue::from_static("yes"));
-            reply
-        }
+        (&Method::GET, TASK_IDS) => updates(shared),
         (&Method::GET, _) => {
             let token = path.strip_prefix(CHALLENGES);
             match token.and_then(|token| view.challenges.get(token)) {

@@ -68,8 +68,6 @@ pub(crate) const CHALLENGES: &str = "/challenges/";
 pub(crate) const TASK_HEADER: HeaderName = HeaderName::from_static("swarmer-task");
 /// The response header with the reason why the remote proxy could not connect.
 pub(crate) const ERROR_HEADER: HeaderName = HeaderName::from_static("swarmer-error");
-/// Without this header on the list of tasks, a proxy of version 0.7.0 opens only one connection for all its threads.
-pub(crate) const PER_THREAD_HEADER: HeaderName = HeaderName::from_static("swarmer-per-thread");
 
 type Sender = SendRequest<Empty<Bytes>>;
 type ThreadConnection = Arc<tokio::sync::Mutex<Option<(Sender, AbortOnDrop)>>>;

@@ -25,7 +25,6 @@ fn released_node_reports_are_unchanged() {
         site::SITE_REPORT.key,
         daemon_json::START_GUARD_MISSING.key,
         facts::STOPPING_CONTAINERS.key,
-        facts::UNPROTECTED_ADDRESS.key,
         facts::USER_DATA_ERROR.key,
     ];
     is_unchanged("node report keys of 0.7.0", keys);

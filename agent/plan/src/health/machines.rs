@@ -20,7 +20,6 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
             let found = [
                 clock(member, usual),
                 firewall(member),
-                missing_firewall(member),
                 left_drained(status, member),
                 certificate(member, status.time),
             ];
@@ -83,17 +82,6 @@ fn firewall(member: &MemberSummary) -> Option<Finding> {
             .evidence(error)
             .cost("The node's members-only ports may be open to everyone, or closed to new members.")
             .next("Fix the cause, or set `firewall: { enabled: false }` in the node's swarmer.yaml and restart its agent.")
-    })
-}
-
-/// Only a node of 0.7.0 reports this. Later versions turn the firewall on.
-fn missing_firewall(member: &MemberSummary) -> Option<Finding> {
-    let address = member.reported(facts::UNPROTECTED_ADDRESS);
-    (!address.is_empty()).then(|| {
-        Finding::warns(codes::NODE_FIREWALL_MISSING, &member.name, "has a public address and no members-only firewall")
-            .evidence(format!("The node has the address {address}, and its swarmer.yaml does not set `firewall.enabled`."))
-            .cost("Unless another firewall protects the node, anyone can reach the Swarm's ports and send packets into its overlay networks.")
-            .next("Set `firewall: { enabled: true }` in the node's swarmer.yaml, or under `agent` in servers.yml, and restart its agent. If another firewall protects the node, set `enabled: false`.")
     })
 }
 
@@ -163,27 +151,6 @@ mod tests {
         assert!(
             finding.next.contains("`swarmer leave w1`") && finding.next.contains("active abc`")
         );
-    }
-
-    #[test]
-    fn only_a_node_that_reports_an_unprotected_address_gets_a_warning() {
-        let mut status = whole();
-        status.members[0].address = "203.0.113.1".into();
-        report(
-            &mut status.members[3],
-            facts::UNPROTECTED_ADDRESS,
-            "203.0.113.4",
-        );
-        status.findings = findings(&status);
-        let [finding] = &status.findings[..] else {
-            panic!("{:?}", status.findings);
-        };
-        assert_eq!(
-            finding.to_string(),
-            "w1 has a public address and no members-only firewall"
-        );
-        assert!(finding.evidence.contains("203.0.113.4"));
-        assert_eq!(super::super::upgrade_blockers(&status), []);
     }
 
     #[test]

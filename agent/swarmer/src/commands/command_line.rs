@@ -47,15 +47,7 @@ fn with_synonyms(command: Command) -> Command {
 pub(super) fn parse(
     words: impl IntoIterator<Item = OsString>,
 ) -> Result<(Arguments, Effect), Error> {
-    let mut words = Vec::from_iter(words);
-    // swarmer-entry.service of 0.7.0 runs `swarmer entry serve`. During an upgrade and its rollback, systemd may start
-    // this program from that unit.
-    if let [_, command, subcommand, ..] = words.as_mut_slice()
-        && command == "entry"
-        && (subcommand == "serve" || subcommand == "--help")
-    {
-        *command = "proxy".into();
-    }
+    let words = Vec::from_iter(words);
     let is_short = words.get(1).is_none_or(|word| word == "-h");
     parse_with(
         &mut help::lay_out(with_synonyms(Arguments::command()), is_short),
@@ -212,9 +204,6 @@ fn without_hidden(mut error: Error, command: &Command) -> Error {
 
 #[cfg(test)]
 mod tests {
-    use swarmer_cli::commands::Command as OperatorCommand;
-
-    use super::super::Program;
     use super::*;
 
     fn rewritten(line: &str) -> String {
@@ -292,17 +281,6 @@ mod tests {
         ] {
             assert_eq!(rewritten(typed), read);
         }
-    }
-
-    #[test]
-    fn the_proxy_starts_from_the_unit_of_the_previous_release() {
-        let parse = |line: &str| parse(line.split(' ').map(OsString::from));
-        let (arguments, _) = parse("swarmer entry serve").unwrap();
-        let Program::Operator(OperatorCommand::Proxy(proxy)) = arguments.program else {
-            panic!("another command was parsed");
-        };
-        assert!(proxy.serves().is_some());
-        assert!(parse("swarmer entry off").is_err());
     }
 
     #[test]
