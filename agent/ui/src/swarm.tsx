@@ -53,7 +53,7 @@ export function useSwarm() {
 interface ChangeCheck {
   refusal: { problem: string; next: string } | null;
   risks: string[];
-  risk_codes?: string[];
+  risk_codes: string[];
   start_first_risk: string | null;
 }
 
@@ -61,7 +61,7 @@ interface ChangeCheck {
 async function checkChange(name: string, query: string): Promise<Risk[]> {
   const { refusal, risks, risk_codes, start_first_risk }: ChangeCheck = await (await ask(`swarmer/swarm/change-check/${encodeURIComponent(name)}?${query}`)).json();
   if (refusal) throw new Error(`${refusal.problem}. ${refusal.next}`);
-  const found = risks.map((what, index) => ({ code: risk_codes?.[index] ?? "", what }));
+  const found = risks.map((what, index) => ({ code: risk_codes[index] ?? "", what }));
   const advice = query === "restart" ? ` \`swarmer restart ${name}\` stops the old container first.` : "";
   if (start_first_risk) found.push({ code: "writer_added", what: start_first_risk + advice });
   return found;

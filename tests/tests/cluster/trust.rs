@@ -257,7 +257,7 @@ fn t17_revoking_the_server_token_ends_its_login_and_keeps_the_operator_logged_in
         &colleague,
     )?;
 
-    // An older command sends only this request.
+    // A program that uses the API sends only this request.
     let mut rotate = Command::new("curl");
     rotate
         .current_dir(&own)

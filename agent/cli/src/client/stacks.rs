@@ -30,8 +30,6 @@ use crate::terminal::{output, progress};
 const RETRY_FOR: Duration = Duration::from_secs(45);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const BROKEN_CONNECTIONS: u32 = 3;
-/// A plan is always requested with this, and a deploy only after [`StackClient::confirm`].
-const ACCEPT_MISSING_DATA: &str = "accept_missing_data";
 
 /// The options that `swarmer deploy`, `swarmer up` and `swarmer stack rollback` share.
 #[derive(Default)]
@@ -102,10 +100,6 @@ impl StackClient {
     ) -> Result<String, Failure> {
         let confirmation = accept.confirm(question, &plan.risks())?;
         let mut query = format!("{query}&{}", confirmation.query());
-        // Servers of 0.7.0 know only this form.
-        if confirmation.accepted.contains(risks::DATA_MISSING) {
-            query = format!("{query}&{ACCEPT_MISSING_DATA}");
-        }
         if let Some(id) = plan.id.as_ref().filter(|_| confirmation.was_asked) {
             query = format!("{query}&plan={id}");
         }
@@ -165,7 +159,7 @@ impl StackClient {
     /// Returns what the deploy would change. Adds this user's logins to the body if registries require them.
     pub(crate) async fn plan(&self, query: &str, body: &mut Value) -> Result<StackPlan, Failure> {
         progress::set("Planning the changes");
-        let query = format!("dry_run&{ACCEPT_MISSING_DATA}&{query}");
+        let query = format!("dry_run&{query}");
         let plan = self.put(&query, body, false).await?;
         let logins = docker_logins::of(&plan.want_login)?;
         if logins.is_empty() {

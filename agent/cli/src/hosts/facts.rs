@@ -27,10 +27,8 @@ pub struct Facts {
     pub resolver: Resolver,
     pub firewall: HostFirewall,
     /// The output of `iptables -S`.
-    #[serde(default)]
     pub iptables: String,
     /// Whether a restore has begun on this host, and has not ended.
-    #[serde(default)]
     pub is_restoring: bool,
     /// The version of the `swarmer` package, if it is completely installed.
     pub package: Option<String>,
@@ -39,7 +37,6 @@ pub struct Facts {
     /// The text of /etc/swarmer/swarmer.yaml, if the file exists. It usually contains a token.
     pub config: Option<String>,
     /// The host's site settings, if it has valid ones. They can contain a password.
-    #[serde(default)]
     pub site: Option<String>,
     /// Whether /var/lib/swarmer holds a node's credentials.
     pub has_node_data: bool,
@@ -182,7 +179,6 @@ pub struct Resolver {
     /// The text of /etc/resolv.conf.
     pub resolv_conf: String,
     /// The text of /etc/hosts.
-    #[serde(default)]
     pub hosts: String,
     /// The file that /etc/resolv.conf is, after following symbolic links.
     pub target: String,
@@ -193,7 +189,6 @@ pub struct Resolver {
     /// Whether /etc/resolv.conf has the immutable attribute or is on a read-only mount.
     pub is_read_only: bool,
     /// The same for /etc/hosts.
-    #[serde(default)]
     pub has_read_only_hosts: bool,
 }
 

@@ -31,7 +31,6 @@ pub struct Setup {
     /// addresses, which is right only if the agent's own firewall is on.
     pub member_networks: Vec<IpNet>,
     /// The site settings to apply, as YAML.
-    #[serde(default)]
     pub site: Option<String>,
 }
 
@@ -148,15 +147,11 @@ pub struct BackupSource {
     /// The beginning of a backup's ID. `None` means the newest backup.
     pub backup: Option<String>,
     pub skips_volume_check: bool,
-    #[serde(default)]
     pub is_rehearsal: bool,
-    #[serde(default)]
     pub replaces_keys: bool,
     /// The server token of the new keys, if the operator has chosen it.
-    #[serde(default)]
     pub token: Option<Secret>,
     /// The command has `--site`, so the backup's site settings are not used.
-    #[serde(default)]
     pub has_site: bool,
 }
 
@@ -180,7 +175,6 @@ pub struct Backup {
     /// Confirms the request for new keys. The CLI of 0.7.0 reads this.
     pub replaces_keys: bool,
     /// The site settings for all hosts, as YAML, unless the command has `--site`. They can contain a password.
-    #[serde(default)]
     pub site: Option<String>,
     /// Sentences for the operator.
     pub description: Vec<String>,

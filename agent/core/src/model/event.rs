@@ -128,8 +128,7 @@ pub struct EventSummary {
     pub index: u64,
     /// When it has happened, in Unix milliseconds.
     pub time: u64,
-    /// What kind of event this is. A server of 0.7.0 sends none.
-    #[serde(default)]
+    /// What kind of event this is.
     pub code: String,
     /// For the beginning of an outage: when it has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]

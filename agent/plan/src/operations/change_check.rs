@@ -2,8 +2,6 @@
 //!
 //! A server runs this check before each such change. The CLI and the web UI show the result before they ask for it.
 
-use std::iter;
-
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -79,11 +77,10 @@ impl ChangeCheck {
         }
     }
 
-    /// The risks apart from the update order. A server of 0.7.0 sends no codes, and ignores the accepted ones.
+    /// The risks apart from the update order.
     #[must_use]
     pub fn coded_risks(&self) -> Vec<Risk> {
-        let codes = self.risk_codes.iter().map(String::as_str);
-        let risks = codes.chain(iter::repeat(WRITER_ADDED)).zip(&self.risks);
+        let risks = self.risk_codes.iter().zip(&self.risks);
         risks.map(|(code, what)| Risk::new(code, what)).collect()
     }
 

@@ -250,15 +250,6 @@ impl RollingUpgrade {
         self.machines.iter().filter(|machine| machine.is_in_hand())
     }
 
-    /// Whether a drain has announced that it scales the service to this count.
-    #[must_use]
-    pub fn adds_replica(&self, service: &str, replicas: u64) -> bool {
-        let mut before = self
-            .in_hand()
-            .filter_map(|machine| machine.more.get(service));
-        before.any(|before| before + 1 == replicas)
-    }
-
     /// The machine that was this member.
     pub fn machine(&mut self, id: NodeId) -> Option<&mut Machine> {
         self.machines.iter_mut().find(|machine| machine.id == id)

@@ -71,7 +71,6 @@ pub enum PinProgress {
     Blocked {
         reason: String,
         /// The volume has a driver or options, so waiting does not help.
-        #[serde(default)]
         is_final: bool,
     },
     Unpinning,

@@ -306,11 +306,6 @@ async fn remove(
             let path = format!("{path}step={next}");
             let request = Request::new(method, &path, "".into());
             let answer = connect::ask(&client, request).await?;
-            // An agent before version 0.8.0 removes all images at once.
-            if let Ok(all) = answer.json::<Vec<ImageSummary>>() {
-                removed.extend(all);
-                return Ok(());
-            }
             let step: RemovalStep = connect::parse(&answer)?;
             removed.extend(step.removed);
             left = step.left;

@@ -1,8 +1,7 @@
 //! Connects an operator to a TCP port of a container on this node, for `swarmer port-forward`.
 //!
 //! The request is `POST /swarmer/forward/CONTAINER/PORT`. After the response `101`, the connection carries the
-//! bytes of that port, as after Docker's own upgrades. An older agent passes the request to Docker, which
-//! answers `404`.
+//! bytes of that port, as after Docker's own upgrades.
 
 use std::io;
 use std::net::SocketAddr;

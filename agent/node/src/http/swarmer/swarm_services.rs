@@ -1,7 +1,6 @@
 //! `/v1/swarmer/swarm/`: the Swarm's services with their logs, and its nodes.
 
 use serde_json::json;
-use swarmer_cluster::upgrade;
 use swarmer_compose::MAX_REPLICAS;
 use swarmer_compose::builds::platform;
 use swarmer_core::config::Secret;
@@ -13,8 +12,6 @@ use swarmer_plan::operations::change_check::{ChangeCheck, ServiceChange};
 use swarmer_plan::operations::run::request::{RunRequest, validate};
 use swarmer_plan::spec::views::spec_of;
 use swarmer_plan::swarm::Availability;
-use swarmer_plan::upgrade::rolling::ROLLING_UPGRADE;
-use swarmer_plan::upgrade::rolling::in_place::IN_PLACE;
 use swarmer_plan::volumes::VOLUMES;
 use swarmer_plan::volumes::{VOLUMES_ANONYMOUS, lost_with_task};
 
@@ -185,19 +182,7 @@ async fn admit(
             obstacle.problem, obstacle.next
         )));
     }
-    let Err(refusal) = request.accepted().check(check.all_risks()) else {
-        return Ok(());
-    };
-    // `swarmer upgrade` of 0.7.0 names no risk, and would fail in the middle of a drain.
-    if let ServiceChange::Replicas(count) = change {
-        for record in [ROLLING_UPGRADE, IN_PLACE] {
-            let (roll, _) = upgrade::roll(api.store(), record).await?;
-            if roll.is_some_and(|roll| roll.adds_replica(name, *count)) {
-                return Ok(());
-            }
-        }
-    }
-    Err(refusal.into())
+    Ok(request.accepted().check(check.all_risks())?)
 }
 
 /// Creates the temporary service of a `swarmer run`.

@@ -167,6 +167,4 @@ fn k1_each_risk_of_a_change_has_a_code_that_yes_accepts() {
             assert_eq!(acceptance(code), Some(Acceptance::Yes));
         }
     }
-    let released: ChangeCheck = serde_json::from_value(json!({ "risks": ["a"] })).unwrap();
-    assert_eq!(released.coded_risks(), [Risk::new(WRITER_ADDED, "a")]);
 }

@@ -50,22 +50,6 @@ fn next(roll: &RollingUpgrade, status: &ClusterStatus, most: usize) -> Vec<Strin
 }
 
 #[test]
-fn a_drain_announces_one_more_replica_only_while_it_lasts() {
-    let mut roll = plan(&status());
-    roll.machines[0].more.insert("web".into(), 1);
-    for (step, service, replicas, expected) in [
-        (UpgradeStep::Empties, "web", 2, true),
-        (UpgradeStep::Empties, "web", 3, false),
-        (UpgradeStep::Empties, "db", 2, false),
-        (UpgradeStep::Done, "web", 2, false),
-    ] {
-        roll.machines[0].step = step;
-        let found = roll.adds_replica(service, replicas);
-        assert_eq!(found, expected, "{service}={replicas}");
-    }
-}
-
-#[test]
 fn new_site_settings_go_to_a_server_first() {
     let mut roll = plan(&status());
     roll.changes_site = true;
