@@ -172,7 +172,7 @@ pub struct Backup {
     pub running: Vec<IpAddr>,
     /// The addresses of all its nodes.
     pub addresses: BTreeSet<IpAddr>,
-    /// Confirms the request for new keys. The CLI of 0.7.0 reads this.
+    /// Confirms the request for new keys. The CLI of 0.8.0 cannot parse the answer without this.
     pub replaces_keys: bool,
     /// The site settings for all hosts, as YAML, unless the command has `--site`. They can contain a password.
     pub site: Option<String>,

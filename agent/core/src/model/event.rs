@@ -240,7 +240,7 @@ impl Change {
                 format!("the limit for {resource} was set to {limit}")
             }
             Self::Restored { keys } => format!("a snapshot with {keys} keys was restored"),
-            // A server of 0.7.0 compares the stored text, so it is only reworded for display.
+            // Every release has stored this event with another text.
             Self::Reported { what, seen }
                 if Details::of(name, what, seen).code == SERVICE_PASSES =>
             {

@@ -110,7 +110,7 @@ impl Site {
 }
 
 /// A reader that ignored a field could serve a site without its authentication. A site is therefore sent as closed,
-/// and only a reader that implements its format opens it. Version 0.7.0 sends and reads sites in this way.
+/// and only a reader that implements its format opens it. Version 0.8.0 sends and reads sites in this way.
 impl Serialize for Site {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let sent = Self {

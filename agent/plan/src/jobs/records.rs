@@ -57,7 +57,7 @@ pub struct Run {
     /// The ID of the request for a manual run.
     pub request: Option<String>,
     pub state: RunState,
-    /// An operator has stopped the run. Its state is `Failed`, because 0.7.0 could not read a new state.
+    /// An operator has stopped the run. Its state is `Failed`, because the previous release could not read a new state.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub was_stopped: bool,
     /// When the run's task was created. The timeout counts from this time.

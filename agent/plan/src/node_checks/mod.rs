@@ -31,7 +31,7 @@ pub const HOST_PROBLEMS: Fact<Vec<Problem>> = Fact {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Problem {
-    /// The host does not resolve the registry's name, although the agent does. The field is unused, but 0.7.0
+    /// The host does not resolve the registry's name, although the agent does. The field is unused, but 0.8.0
     /// cannot parse the problem without it.
     HostDns { uses_resolved: bool },
     /// Containers use a DNS server that does not know the cluster's names. They should use `agent`.

@@ -24,7 +24,7 @@ const SETTLED: Duration = Duration::from_secs(4);
 const FLAPS: usize = 5;
 const FLAP_WINDOW: u64 = 900_000;
 const SETTLED_AFTER_FLAPPING: Duration = Duration::from_secs(600);
-/// The codes of the events, and what each says after the service's name. A server of 0.7.0 compares these texts.
+/// The codes of the events, and what each says after the service's name.
 const ALL_FAIL: (&str, &str) = (SERVICE_FAILS_EVERYWHERE, " fails on all its nodes");
 const SOME_FAIL: (&str, &str) = (SERVICE_FAILS_PARTLY, " fails on some of its nodes");
 const PASSES: (&str, &str) = (SERVICE_PASSES, " passes again");

@@ -9,8 +9,8 @@ pub const IMAGE_LABEL: &str = "com.docker.stack.image";
 /// Marks a volume whose content need not be kept, so that it is neither pinned nor backed up.
 pub const CACHE_LABEL: &str = "swarmer.cache";
 
-/// The paths of the host directories that `swarmer up` has found marked as caches. The label lacks the prefix
-/// `swarmer.`, because the proxy of 0.7.0 closes the site of a service with an unknown label of that kind.
+/// The paths of the host directories that `swarmer up` has found marked as caches. Deployed services have
+/// this label, so it keeps its name without the prefix `swarmer.`.
 pub const CACHE_PATHS_LABEL: &str = "swarmer-cache-paths";
 
 /// Marks a volume to which the project gives several writers on purpose, or a host path that is the same on all nodes.

@@ -53,7 +53,7 @@ pub struct StackPlan {
     /// Registries that require a login.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub want_login: BTreeSet<String>,
-    /// The server decides the deploy's result, enforces its timeout and rolls it back. The CLI of 0.7.0 reads this.
+    /// The server decides the deploy's result, enforces its timeout and rolls it back. The released API has this.
     #[serde(default)]
     pub verifies: bool,
     /// The stack was made by the other one of `swarmer deploy` and `swarmer up`.
@@ -62,11 +62,11 @@ pub struct StackPlan {
     /// For a stack that needs no deploy: a clause for each URL that does not work, and never has.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failing_urls: Vec<String>,
-    /// The server requests the URLs, and applies `restart` and `required` of `depends_on`. The CLI of 0.7.0 reads this.
+    /// The server requests the URLs, and applies `restart` and `required` of `depends_on`. The released API has this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub checks_urls: bool,
-    /// How long the stack's slow containers may take to stop, which extends the default timeout. The CLI of 0.7.0
-    /// needs it even if it is 0.
+    /// How long the stack's slow containers may take to stop, which extends the default timeout. The released API
+    /// has this even if it is 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_seconds: Option<u64>,
     /// For a change of variables: the number of its revision in `swarmer env history`.
