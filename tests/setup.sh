@@ -130,8 +130,9 @@ moto() {
 }
 
 # vcsim simulates a vCenter.
+govmomi=github.com/vmware/govmomi@v0.56.2
 vcsim() {
-    go_install vcsim github.com/vmware/govmomi/vcsim@v0.46.3
+    from_source vcsim/vcsim tests/src/vcsim.go $govmomi
 }
 
 # The programs of `make check` and `make lint`, and the packages that build the web UI.
@@ -172,7 +173,7 @@ ui_packages() {
 
 # go_install PROGRAM PACKAGE@VERSION
 go_install() {
-    [ -x "$here/target/$1/$1" ] || made "target/$1" env GOBIN="$here/target/$1" go install "$2"
+    pinned "target/$1" "$2" env GOBIN="$here/target/$1" go install "$2"
 }
 
 # from_go FOLDER/PROGRAM PACKAGE@VERSION build|test ...: in a module of its own, since `go install` refuses modules
@@ -184,13 +185,23 @@ from_go() {
     tests=
     [ "$3" != test ] || tests=-t
     shift 2
-    [ -x "$folder/$program" ] || made "${folder#"$here/"}/$program" in_module "$@"
+    pinned "${folder#"$here/"}" "$package $*" in_module "$@"
 }
 
 in_module() {
     mkdir -p "$folder" &&
-        (cd "$folder" && rm -f go.mod go.sum && go mod init client && go get ${tests:+"$tests"} "$package" &&
+        (cd "$folder" && go mod init client && go get ${tests:+"$tests"} "$package" &&
             go "$@" -o "$program" "${package%@*}")
+}
+
+# from_source DIRECTORY/PROGRAM SOURCE MODULE@VERSION: builds a Go file of this project that uses the module.
+from_source() {
+    pinned "target/${1%/*}" "$3 $(sha256sum <"$here/$2")" build_source "$@"
+}
+
+build_source() {
+    mkdir -p "$directory" && cd "$directory" && cp "$here/$2" . && go mod init program && go get "$3" &&
+        go build -mod=mod -o "${1##*/}" && go vet
 }
 
 # The web app of the stories about the way in from outside: one static file.
@@ -205,12 +216,6 @@ entry_app() {
 uml_library() {
     mkdir -p "$here/target/uml" &&
         cc -std=gnu2x -O2 -Wall -Wextra -Werror -shared -fPIC -Wl,-z,now -o "$here/target/uml/xstate.so" "$here/tests/src/uml/xstate.c"
-}
-
-history_checker() {
-    mkdir -p "$here/target/porcupine" &&
-        (cd "$here/target/porcupine" && rm -f go.mod && cp "$here/tests/tests/cluster/histories/check.go" . &&
-            go mod init check && go get github.com/anishathalye/porcupine@v1.0.3 && go vet && go build -o check)
 }
 
 # etcd_and_clients VERSION SOURCE: builds etcd, and the ordinary clients of the key-value benchmarks.
@@ -538,9 +543,9 @@ go)
     # The OCI Distribution Specification's own tests.
     go_install conformance github.com/opencontainers/distribution-spec/conformance@v0.0.0-20260831232431-97274622c111
     # An S3 server that keeps objects as files and checks signatures.
-    go_install versitygw github.com/versity/versitygw/cmd/versitygw@v1.8.0
+    go_install versitygw github.com/versity/versitygw/cmd/versitygw@v1.12.0
     # The linearizability checker.
-    pinned target/porcupine "$(sha256sum <"$here/tests/tests/cluster/histories/check.go")" history_checker
+    from_source porcupine/check tests/tests/cluster/histories/check.go github.com/anishathalye/porcupine@v1.3.1
     # An ACME CA.
     from_go pebble/pebble github.com/letsencrypt/pebble/v2/cmd/pebble@v2.10.3 build
     ;;
