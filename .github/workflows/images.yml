@@ -19,11 +19,11 @@ jobs:
     continue-on-error: ${{ matrix.arch == 'arm64' }}
     timeout-minutes: 150
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           ref: ${{ inputs.ref }}
           persist-credentials: false
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: dist-linux
           path: target/dist/
@@ -33,7 +33,7 @@ jobs:
         uses: ./.github/actions/debian
         with:
           command: .ci/images ${{ matrix.targets }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: dist-images-${{ matrix.arch }}
           path: target/dist-images/

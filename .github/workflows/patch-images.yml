@@ -30,7 +30,7 @@ jobs:
           gh release download "$tag" --pattern 'swarmer_*_linux_*' --pattern NOTICES --pattern SHA256SUMS
           sha256sum --check --ignore-missing SHA256SUMS
           printf 'tag=%s\nprevious=%s\n' "$tag" "${patched:-$tag}" >>"$GITHUB_OUTPUT"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: dist-linux
           path: |
@@ -54,7 +54,7 @@ jobs:
       TAG: ${{ needs.newest.outputs.tag }}
       PREVIOUS: ${{ needs.newest.outputs.previous }}
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with: { pattern: dist-images-*, merge-multiple: true, path: new }
       - name: Compare the packages with those of the previous images, and compute the checksums
         run: |

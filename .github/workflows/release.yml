@@ -20,14 +20,14 @@ jobs:
   linux:
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Build the programs, the packages, the licence notices and their checksums
         uses: ./.github/actions/debian
         with:
           command: env SWARMER_RELEASE_URL=${{ env.SWARMER_RELEASE_URL }} .ci/release ${{ github.ref_type == 'tag' && github.ref_name || '' }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: dist-linux
           path: target/dist/
@@ -38,14 +38,14 @@ jobs:
     # A failure does not block the release. A job that exceeds its own limit would, so only the steps have limits.
     continue-on-error: true
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: rustup toolchain install
       - name: Build the operator's programs
         timeout-minutes: 90
         run: tools/dist/macos.sh build
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: dist-macos
           path: target/dist/
@@ -65,7 +65,7 @@ jobs:
     timeout-minutes: 60
     permissions: { contents: write, id-token: write, attestations: write }
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           pattern: dist-*
           merge-multiple: true

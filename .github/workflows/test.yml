@@ -19,7 +19,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           # tests/bare-debian.sh clones this checkout, and tests may build earlier releases from its history.
           fetch-depth: 0

@@ -27,15 +27,15 @@ runs:
         done
 
     # Without Go, Terraform or micromamba some tests fail.
-    - uses: actions/setup-go@v6
+    - uses: actions/setup-go@v7
       with:
         go-version: "1.27"
         cache: false
-    - uses: hashicorp/setup-terraform@v3
+    - uses: hashicorp/setup-terraform@v4
       with:
-        terraform_version: 1.11.4
+        terraform_version: 1.17.3
         terraform_wrapper: false
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@v3
       with:
         micromamba-binary-path: ${{ runner.temp }}/bin/micromamba
         init-shell: none
