@@ -85,8 +85,7 @@ from_pip() {
 
 # from_npm FOLDER PACKAGE VERSION
 from_npm() {
-    [ -d "$here/target/$1/node_modules/$2" ] ||
-        made "target/$1" npm install --prefix "$here/target/$1" --no-audit --no-fund "$2@$3"
+    pinned "target/$1" "$2@$3" npm install --prefix "$here/target/$1" --no-audit --no-fund "$2@$3"
 }
 
 # pinned DIRECTORY VERSIONS COMMAND...: runs the command to fill an empty directory, unless the directory already
@@ -138,7 +137,7 @@ vcsim() {
 # The programs of `make check` and `make lint`, and the packages that build the web UI.
 linters() {
     from_conda lint-conda cargo-deny=0.19.0 actionlint=1.7.12 shellcheck=0.11.0
-    set -- ruff==0.17.8 mypy==2.5.0
+    set -- ruff==0.17.9 mypy==2.5.0
     pinned target/lint-python "$*" sh -c 'python3 -m venv "$0" && "$0/bin/pip" install -q --no-compile "$@"' \
         "$here/target/lint-python" "$@"
     pinned agent/ui/node_modules "$(cat "$here/agent/ui/package.json" "$here/agent/ui/package-lock.json" | sha256sum)" \
@@ -240,9 +239,10 @@ image_engine() {
 newest_engine() {
     suite=forky
     engine=$here/target/engine-29
-    if [ "$(id -u)" = 0 ] && [ ! -e "$engine" ]; then
+    moby_version=v2.0.0-beta.28
+    if [ "$(id -u)" = 0 ]; then
         from_conda docker-cli docker-cli=29.5.2
-        made target/engine-29 fetch_engine build_docker_29
+        pinned target/engine-29 $moby_version fetch_engine build_docker_29
         rm -rf "$engine.new"
     fi
 }
@@ -252,8 +252,8 @@ build_docker_29() {
     rm -f "$1/usr/sbin/dockerd" "$1/usr/sbin/docker-proxy"
     cp "$here/target/docker-cli/bin/docker" "$1/usr/bin/" &&
         CGO_ENABLED=0 GOGC=400 GOBIN=$1/usr/sbin go install -gcflags=all=-dwarf=false \
-            -ldflags "-s -w -X $moby/dockerversion.Version=29.8.0" \
-            "$moby/cmd/dockerd@v2.0.0-beta.23" "$moby/cmd/docker-proxy@v2.0.0-beta.23"
+            -ldflags "-s -w -X $moby/dockerversion.Version=29.9.0" \
+            "$moby/cmd/dockerd@$moby_version" "$moby/cmd/docker-proxy@$moby_version"
 }
 
 # unpack_packages DIRECTORY SUITE PACKAGE...: unpacks packages of another Debian suite into DIRECTORY/root.
@@ -345,7 +345,7 @@ host_packages() {
 
 # The test packs target/traefik/traefik into an image.
 traefik() {
-    from_conda traefik traefik=3.6.12
+    from_conda traefik traefik=3.7.1
     [ ! -x "$here/target/traefik/bin/traefik" ] || ln -f "$here/target/traefik/bin/traefik" "$here/target/traefik/traefik"
 }
 
@@ -579,7 +579,7 @@ consul)
     from_go consul-template/consul-template github.com/hashicorp/consul-template@v0.41.1 build
     from_go vault/storage.test github.com/hashicorp/vault/physical/consul@v1.21.4 test -c
     # Debian's is built without Consul.
-    from_go prometheus/prometheus github.com/prometheus/prometheus/cmd/prometheus@v0.313.7 \
+    from_go prometheus/prometheus github.com/prometheus/prometheus/cmd/prometheus@v0.317.0 \
         build -tags remove_all_sd,enable_consul_sd
     ;;
 dist)
@@ -595,7 +595,7 @@ bench)
     set -- v3.7.5 "$here/benchmarks/src/clients.go"
     pinned target/bench-etcd "$1 $(sha256sum <"$2")" etcd_and_clients "$@"
     docker_plugins
-    from_conda bench-proxies nginx=1.31.1 traefik=3.6.12
+    from_conda bench-proxies nginx=1.31.1 traefik=3.7.1
     ;;
 esac
 if [ -n "$missing" ]; then
