@@ -214,7 +214,7 @@ entry_app() {
 # User-mode Linux needs this library on a CPU with AMX.
 uml_library() {
     mkdir -p "$here/target/uml" &&
-        cc -std=gnu2x -O2 -Wall -Wextra -Werror -shared -fPIC -Wl,-z,now -o "$here/target/uml/xstate.so" "$here/tests/src/uml/xstate.c"
+        gcc -std=gnu23 -O2 -Wall -Wextra -Werror -shared -fPIC -Wl,-z,now -o "$here/target/uml/xstate.so" "$here/tests/src/uml/xstate.c"
 }
 
 # etcd_and_clients VERSION SOURCE: builds etcd, and the ordinary clients of the key-value benchmarks.

@@ -1,5 +1,5 @@
 name: Run on Debian 12
-description: Runs a command as root in a privileged Debian 12 container that has Rust, Go, Python, Node.js, Terraform and micromamba.
+description: Runs a command as root in a privileged Debian 12 container that has Rust, Go, Python, Node.js, GCC, Terraform and micromamba.
 
 inputs:
   command:
