@@ -106,6 +106,17 @@ resource "aws_iam_role_policy_attachment" "bastion" {
   policy_arn = "arn:${local.partition}:iam::aws:policy/AmazonSSMManagedInstanceCore"
 }
 
+# That managed policy may read every parameter of the account, including a token that you have stored yourself.
+resource "aws_iam_role_policy" "bastion" {
+  count = local.has_bastion ? 1 : 0
+  name  = "no-parameters"
+  role  = aws_iam_role.bastion[0].id
+  policy = jsonencode({
+    Version   = "2012-10-17"
+    Statement = [{ Effect = "Deny", Action = "ssm:GetParameter*", Resource = "*" }]
+  })
+}
+
 resource "aws_iam_instance_profile" "bastion" {
   count = local.has_bastion ? 1 : 0
   name  = local.names["role-bastion"]

@@ -11,11 +11,13 @@ locals {
   roles = { for role, place in local.kept : role => (
     place == "" ? null :
     startswith(place, "ssm:") ? {
-      action = "ssm:GetParameter"
+      action  = "ssm:GetParameter"
+      context = "PARAMETER_ARN"
       # A name or an ARN, and perhaps a version or a label, which the parameter's own ARN does not have.
       resource = try(regex("^ssm:(arn:[^:]+:ssm:[^:]*:[^:]*:parameter/[^:]+)", place)[0], "arn:${local.partition}:ssm:${local.here}:parameter/${trimprefix(split(":", place)[1], "/")}")
       } : {
-      action = "secretsmanager:GetSecretValue"
+      action  = "secretsmanager:GetSecretValue"
+      context = "SecretARN"
       # AWS appends six random letters to a secret's name.
       resource = startswith(place, "secretsmanager:arn:") ? trimprefix(place, "secretsmanager:") : "arn:${local.partition}:secretsmanager:${local.here}:secret:${trimprefix(place, "secretsmanager:")}-??????"
     }
@@ -56,6 +58,21 @@ data "aws_iam_policy_document" "node" {
       resources = [statement.value.resource]
     }
   }
+  # AWS passes the token's ARN to KMS as the encryption context. A role can therefore decrypt its own token with any key,
+  # and no other secret that shares the key.
+  dynamic "statement" {
+    for_each = each.value == null ? [] : [each.value]
+    content {
+      sid       = "DecryptToken"
+      actions   = ["kms:Decrypt"]
+      resources = ["arn:${local.partition}:kms:*:*:key/*"]
+      condition {
+        test     = "StringLike"
+        variable = "kms:EncryptionContext:${statement.value.context}"
+        values   = [statement.value.resource]
+      }
+    }
+  }
   dynamic "statement" {
     for_each = each.key == "server" && var.registry_bucket ? [aws_s3_bucket.bucket["registry"].arn] : []
     content {
@@ -73,15 +90,15 @@ data "aws_iam_policy_document" "node" {
     }
   }
   dynamic "statement" {
-    for_each = var.kms_key_arn != null && (each.value != null || (each.key == "server" && var.registry_bucket)) ? [var.kms_key_arn] : []
+    for_each = each.key == "server" && var.registry_bucket && var.kms_key_arn != null ? [var.kms_key_arn] : []
     content {
-      sid       = "UseKey"
-      actions   = each.key == "server" && var.registry_bucket ? ["kms:Decrypt", "kms:GenerateDataKey"] : ["kms:Decrypt"]
+      sid       = "RegistryKey"
+      actions   = ["kms:Decrypt", "kms:GenerateDataKey"]
       resources = [statement.value]
       condition {
         test     = "StringLike"
         variable = "kms:ViaService"
-        values   = ["ssm.${local.region}.amazonaws.com", "secretsmanager.${local.region}.amazonaws.com", "s3.${local.region}.amazonaws.com"]
+        values   = ["s3.${local.region}.amazonaws.com"]
       }
     }
   }

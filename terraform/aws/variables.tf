@@ -13,7 +13,7 @@ variable "cluster" {
 variable "server_token" {
   type        = string
   sensitive   = true
-  description = "The token with which servers join the cluster, from `swarmer token new`. The module stores it in Parameter Store, where only the servers' IAM role may read it. To keep it out of Terraform's state too, store it yourself, and set this variable to `ssm:NAME` (a SecureString parameter) or `secretsmanager:NAME`."
+  description = "The token with which servers join the cluster, from `swarmer token new`. The module stores it in Parameter Store, and creates a KMS key with which the servers decrypt it. To keep it out of Terraform's state too, [store it yourself](../../docs/platforms/aws.md#protect-the-token), and set this variable to `ssm:NAME` (a SecureString parameter with a customer managed key) or `secretsmanager:NAME`."
 }
 
 variable "worker_token" {
@@ -170,7 +170,7 @@ variable "data_volume" {
 variable "kms_key_arn" {
   type        = string
   default     = null
-  description = "The ARN of your own KMS key for disks, buckets and SecureString parameters. The key's policy must let the service-linked role of Auto Scaling use it. By default, keys that AWS manages are used."
+  description = "The ARN of your own KMS key for disks and buckets. The key's policy must let the service-linked role of Auto Scaling use it. By default, keys that AWS manages are used."
 
   validation {
     condition     = var.kms_key_arn == null || can(regex("^arn:[a-z-]+:kms:[a-z0-9-]+:[0-9]{12}:key/\\S+$", var.kms_key_arn))

@@ -11,6 +11,7 @@ class Look:
         self.moto = moto
         self.ec2, self.groups = moto.client("ec2"), moto.client("autoscaling")
         self.iam, self.s3 = moto.client("iam"), moto.client("s3")
+        self.kms, self.ssm = moto.client("kms"), moto.client("ssm")
         self.balancers, self.resolver = moto.client("elbv2"), moto.client("route53resolver")
 
     def register_image(self, name, cpu="x86_64"):
@@ -84,6 +85,7 @@ class Look:
         ids["groups"] = [one["AutoScalingGroupName"] for one in self.groups.describe_auto_scaling_groups()["AutoScalingGroups"]]
         ids["roles"] = [one["RoleName"] for one in self.iam.list_roles()["Roles"]]
         ids["profiles"] = [one["InstanceProfileName"] for one in self.iam.list_instance_profiles()["InstanceProfiles"]]
+        ids["parameters"] = [one["Name"] for one in self.ssm.get_parameters_by_path(Path="/swarmer", Recursive=True)["Parameters"]]
         ids["buckets"] = [one["Name"] for one in self.s3.list_buckets()["Buckets"]]
         ids["balancers"] = [one["LoadBalancerName"] for one in self.balancers.describe_load_balancers()["LoadBalancers"]]
         ids["target groups"] = [one["TargetGroupName"] for one in self.balancers.describe_target_groups()["TargetGroups"]]

@@ -7,6 +7,7 @@ import subprocess
 import time
 
 import aws_checks as checks
+from aws_access import expect_private, readers
 from aws_look import Look
 from hosts import Hosts, missing, until
 from modules_story import examples
@@ -14,7 +15,7 @@ from node_file import check
 from project import SWARMER, Project, Tokens, Tree, actions, differences, swarmer
 from simulators import Moto
 from timeline import equal, expect, say, step
-from upgrade import expect_kept, first_modules, take_over
+from upgrade import expect_kept, released_modules, take_over
 
 # moto behaves like an old region, where an address needs `vpc = true`; newer providers do not support that.
 CLASSIC = """resource "aws_eip" "nat" {
@@ -192,6 +193,8 @@ def small(tree, moto, look):
         checks.security_groups(look, tag, checks.BASTION_OUT)
         checks.rights(look, f"{tag}-server", f"{tag}-registry")
         checks.buckets(look, tag, "AES256")
+    with step("only servers can decrypt the token"):
+        expect_private(look, tag, f"/swarmer/{tag}/server-token", tokens.server)
     discovered(moto, look, tag)
     hosts = None
     if missing():
@@ -223,6 +226,8 @@ def full(tree, moto, look):
         checks.buckets(look, tag, "aws:kms")
         checks.forwarding(look, project.outputs()["balancer"]["addresses"], "prod.shop")
         expect(project.outputs()["bastion"]["peers"] == {"ann": "10.99.0.2"}, project.outputs())
+    with step("only servers can decrypt the token, also with kms_key_arn"):
+        expect_private(look, tag, f"/swarmer/{tag}/server-token", tokens.server)
     discovered(moto, look, tag)
     with step("a terminated worker is replaced"):
         old = look.instances(tag, "worker")[0]["InstanceId"]
@@ -237,12 +242,33 @@ def upgraded(tree: Tree, moto: Moto, look: Look) -> None:
     tokens, before, name = Tokens(), look.everything(), "examples/aws-full"
     variables = {"server_token": tokens.server, "worker_token": tokens.worker}
     with step(f"{name}: applied with the modules of version 0.1.0"):
-        old = project_of(first_modules(tree), moto, name, variables)
+        old = project_of(released_modules(tree, "0.1.0"), moto, name, variables)
         old.apply()
     with step(f"{name}: today's modules replace and destroy nothing"):
         new = project_of(tree, moto, name, variables)
         take_over(old, new)
         expect_kept(new, lost="module.cluster.aws_lb")
+    destroyed(new, look, before)
+
+
+def reencrypted(tree: Tree, moto: Moto, look: Look) -> None:
+    """Version 0.8.0 stored the token with the account's default key."""
+    tokens, before, name, tag = Tokens(), look.everything(), "examples/aws-small", "shop-prod"
+    parameter = f"/swarmer/{tag}/server-token"
+    with step(f"{name}: with the modules of version 0.8.0, other instances can read the token"):
+        old = project_of(released_modules(tree, "0.8.0"), moto, name, {"server_token": tokens.server})
+        old.apply()
+        equal(readers(look, tag, parameter), {"server", "worker", "bastion", "other"}, "roles that can read the token")
+    with step(f"{name}: today's modules keep the token and the servers, and only servers can decrypt it"):
+        servers = ids(look, tag)
+        new = project_of(tree, moto, name, {"server_token": tokens.server})
+        take_over(old, new)
+        expect_kept(new, lost="module.cluster.aws_lb")
+        new.apply()
+        equal(ids(look, tag), servers, "servers")
+        expect_private(look, tag, parameter, tokens.server)
+    with step("the first version keeps the default key, which is why the token must be rotated"):
+        equal(readers(look, tag, parameter, version=1), {"server", "worker", "other"}, "roles that can read it")
     destroyed(new, look, before)
 
 
@@ -265,6 +291,8 @@ def own_vpc(tree, moto, look):
     subnets = [look.ec2.create_subnet(VpcId=vpc, CidrBlock=f"10.50.{number}.0/24", AvailabilityZone=f"{moto.REGION}{'abc'[number]}")["Subnet"]["SubnetId"] for number in range(3)]
     other = look.ec2.create_vpc(CidrBlock="10.60.0.0/16")["Vpc"]["VpcId"]
     wrong = look.ec2.create_subnet(VpcId=other, CidrBlock="10.60.0.0/24")["Subnet"]["SubnetId"]
+    key = look.kms.create_key()["KeyMetadata"]["Arn"]
+    look.ssm.put_parameter(Name="/swarmer/lab/dev/server", Type="SecureString", KeyId=key, Value=tokens.server)
     before = look.everything()
     project = project_of(tree, moto, "examples/aws-own-vpc", {"vpc_id": vpc, "subnet_ids": json.dumps(subnets)})
     with step("a subnet outside admin_network is refused"):
@@ -278,6 +306,7 @@ def own_vpc(tree, moto, look):
         expect("swarmer-server-" not in own, "a token is in user-data")
         rights = json.dumps(look.policies(f"{tag}-server"))
         expect("parameter/swarmer/lab/dev/server" in rights and "parameter/" not in json.dumps(look.policies(f"{tag}-worker")), rights)
+        expect_private(look, tag, "/swarmer/lab/dev/server", tokens.server)
     destroyed(project, look, before)
 
 
@@ -289,6 +318,7 @@ def story(tree, folder):
         small(tree, moto, look)
         full(tree, moto, look)
         upgraded(tree, moto, look)
+        reencrypted(tree, moto, look)
         named(tree, moto, look)
         own_vpc(tree, moto, look)
         equal(len(examples("aws")), 3, "examples in this test")

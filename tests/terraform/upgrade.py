@@ -1,6 +1,7 @@
-"""Clusters that the modules of version 0.1.0 made, and what today's modules do with them.
+"""Clusters that the modules of earlier releases made, and what today's modules do with them.
 
-Made with: git archive cb765d3 ':(glob)terraform/**/*.tf' ':(glob)terraform/**/servers.yml' | xz -9e >v0.1.0.tar.xz"""
+Made with: git archive COMMIT ':(glob)terraform/**/*.tf' ':(glob)terraform/**/servers.yml' | xz -9e >vVERSION.tar.xz
+The commit of 0.1.0 is cb765d3, and that of 0.8.0 is 5a4d8d0f."""
 
 import shutil
 import tarfile
@@ -11,11 +12,11 @@ from project import Project, Tree, actions
 from timeline import equal
 
 
-def first_modules(tree: Tree) -> Tree:
-    """The same tree with the modules and examples of version 0.1.0."""
+def released_modules(tree: Tree, version: str) -> Tree:
+    """The same tree with the modules and examples of that version."""
     old = copy(tree)
-    old.folder = tree.folder / "v0.1.0"
-    with tarfile.open(Path(__file__).with_name("v0.1.0.tar.xz")) as archive:
+    old.folder = tree.folder / f"v{version}"
+    with tarfile.open(Path(__file__).with_name(f"v{version}.tar.xz")) as archive:
         archive.extractall(old.folder)
     return old
 

@@ -8,7 +8,7 @@ from node_file import check, decoded
 from project import Project, Tokens, Tree, actions, swarmer
 from simulators import Vcsim
 from timeline import equal, expect, step
-from upgrade import first_modules, take_over
+from upgrade import released_modules, take_over
 
 # vcsim's own resources.
 PLACES = """module "cluster" {{
@@ -133,7 +133,7 @@ def upgraded(tree: Tree, vcsim: Vcsim) -> None:
     tokens, name = Tokens(), "examples/vsphere-small"
     before = vcsim.everything()
     with step(f"{name}: applied with the modules of version 0.1.0"):
-        old = project_of(first_modules(tree), vcsim, tokens, name)
+        old = project_of(released_modules(tree, "0.1.0"), vcsim, tokens, name)
         old.apply()
     with step(f"{name}: today's modules change nothing"):
         new = Project(tree, name)

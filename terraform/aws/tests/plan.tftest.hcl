@@ -8,6 +8,9 @@ mock_provider "aws" {
   mock_data "aws_region" {
     defaults = { id = "eu-central-1" }
   }
+  mock_data "aws_partition" {
+    defaults = { partition = "aws" }
+  }
   mock_data "aws_caller_identity" {
     defaults = { account_id = "123456789012" }
   }
@@ -170,6 +173,25 @@ run "the_server_token_is_not_in_the_user_data" {
   assert {
     condition     = alltrue([for name, text in module.cluster.user_data : !strcontains(text, "swarmer-server-")])
     error_message = "The user data has the server token."
+  }
+}
+
+run "the_server_token_has_its_own_key" {
+  command = plan
+  variables {
+    kms_key_arn  = "arn:aws:kms:eu-central-1:123456789012:key/shared"
+    worker_token = "ssm:/swarmer/shop/worker"
+  }
+  assert {
+    condition     = length(aws_kms_key.server_token) == 1
+    error_message = "The token must not share the key of disks and buckets."
+  }
+  assert {
+    condition = [
+      for statement in data.aws_iam_policy_document.node["worker"].statement : "${one(statement.condition).variable} ${split(":parameter", one(one(statement.condition).values))[1]}"
+      if contains(statement.actions, "kms:Decrypt")
+    ] == ["kms:EncryptionContext:PARAMETER_ARN /swarmer/shop/worker"]
+    error_message = "A worker may decrypt only its own token."
   }
 }
 

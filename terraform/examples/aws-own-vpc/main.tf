@@ -1,6 +1,9 @@
-# In an existing VPC, with the tokens in Parameter Store instead of user-data and state.
+# In an existing VPC, with the token in Parameter Store instead of Terraform's state. The parameter needs a key of its
+# own, because the whole account may use the default key.
 #
-#   swarmer token new | aws ssm put-parameter --type SecureString --name /swarmer/lab/dev/server --value file:///dev/stdin
+#   key=$(aws kms create-key --query KeyMetadata.Arn --output text)
+#   swarmer token new | aws ssm put-parameter --type SecureString --key-id "$key" \
+#     --name /swarmer/lab/dev/server --value file:///dev/stdin
 
 terraform {
   required_version = ">= 1.9"
