@@ -270,7 +270,7 @@ setup-vm: setup-image
 	@tests/setup.sh packages
 	@tests/setup.sh emulator
 
-# The first run builds the vSphere provider and govc from source.
+# The first run builds the vSphere provider, vcsim and govc from source.
 test-terraform: build
 	@tests/setup.sh terraform
 	@tests/terraform/providers.sh vsphere aws lint

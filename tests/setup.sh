@@ -564,8 +564,9 @@ emulator)
 terraform)
     moto
     vcsim
-    # The oldest version that the module accepts.
-    from_conda aws-provider terraform-provider-aws=4.9.0
+    from_source govc/govc tests/terraform/govc.go $govmomi
+    from_conda aws-provider-oldest terraform-provider-aws=4.9.0
+    from_conda aws-provider-newest terraform-provider-aws=6.46.0
     ;;
 soak)
     newest_engine

@@ -10,7 +10,7 @@ import aws_checks as checks
 from aws_access import expect_private, readers
 from aws_look import Look
 from hosts import Hosts, missing, until
-from modules_story import examples
+from modules_story import examples, valid
 from node_file import check
 from project import SWARMER, Project, Tokens, Tree, actions, differences, swarmer
 from simulators import Moto
@@ -27,14 +27,16 @@ resource "aws_eip" "bastion" {
 """
 # Attributes that moto loses or returns differently, which look like changes.
 LOST_BY_MOTO = re.compile(r"module\.cluster\.(aws_lb.*|aws_vpc_dhcp_options\S+ tags(_all)?|aws_instance\.bastion\S+ vpc_security_group_ids"
-                     r"|aws_launch_template\S+ tag_specifications|aws_autoscaling_group\S+ launch_template)")
+                     r"|aws_launch_template\S+ tag_specifications|aws_autoscaling_group\S+ (launch_template|capacity_reservation_specification)"
+                     r"|aws_s3_bucket\.\S+ tags(_all)?)")
 GROUP = 'module.cluster.aws_autoscaling_group.server["{}"]'
 
 
 def project_of(tree, moto, name, variables):
     project = Project(tree, name, {**moto.environment, **{f"TF_VAR_{key}": value for key, value in variables.items()}})
     project.write("override.tf", moto.override())
-    (tree.path("aws") / "override.tf").write_text(CLASSIC)
+    if tree.aws_provider == "oldest":
+        (tree.path("aws") / "override.tf").write_text(CLASSIC)
     project.init()
     return project
 
@@ -310,9 +312,12 @@ def own_vpc(tree, moto, look):
     destroyed(project, look, before)
 
 
-def story(tree, folder):
-    moto = Moto(folder)
+def story(provider):
+    """With the "oldest" version of the AWS provider that the module accepts, or with the "newest"."""
+    tree = Tree(provider)
+    moto = Moto(tree.folder)
     try:
+        valid(tree, "aws")
         look = Look(moto)
         look.register_image("swarmer-0.2.0-1700000000")
         small(tree, moto, look)
@@ -324,3 +329,4 @@ def story(tree, folder):
         equal(len(examples("aws")), 3, "examples in this test")
     finally:
         moto.stop()
+        tree.close()

@@ -211,7 +211,7 @@ def whole(tree):
         formatting()
     with step("changed settings replace no machines"):
         machines_stay()
-    for provider in (None, "vsphere", "aws"):
+    for provider in (None, "vsphere"):
         valid(tree, provider)
     same_as_swarmer(tree)
     with step("policy lint"):

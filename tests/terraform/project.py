@@ -49,12 +49,14 @@ class Tokens:
 class Tree:
     """The copy. Providers come from the cache, never from the network."""
 
-    def __init__(self):
+    def __init__(self, aws_provider="newest"):
+        self.aws_provider = aws_provider
         self.folder = Path(tempfile.mkdtemp(prefix="swarmer-terraform-"))
         shutil.copytree(ROOT / "terraform", self.folder / "terraform", ignore=shutil.ignore_patterns(".terraform*", "*.tfstate*"))
         settings = self.folder / "terraform.rc"
-        settings.write_text(
-            f'disable_checkpoint = true\nprovider_installation {{\n  filesystem_mirror {{\n    path = "{CACHE}/mirror"\n  }}\n}}\n')
+        paths = [CACHE / "mirror", CACHE / f"aws-{aws_provider}"]
+        mirrors = "".join(f'  filesystem_mirror {{\n    path = "{path}"\n  }}\n' for path in paths if path.is_dir())
+        settings.write_text(f"disable_checkpoint = true\nprovider_installation {{\n{mirrors}}}\n")
         self.environment = {"TF_CLI_CONFIG_FILE": str(settings), "CHECKPOINT_DISABLE": "1", "TF_IN_AUTOMATION": "1", "TF_INPUT": "0"}
 
     def path(self, name):

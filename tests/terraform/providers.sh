@@ -1,14 +1,14 @@
 #!/bin/sh
 # providers.sh [vsphere|aws|lint]...: puts the providers into target/terraform/mirror, where Terraform
-# finds them, and installs govc in target/terraform/bin and checkov in target/terraform/lint, unless they exist.
-# The vSphere provider is built from source. tests/setup.sh installs the simulators.
+# finds them, and installs checkov in target/terraform/lint, unless they exist.
+# The vSphere provider is built from source. tests/setup.sh installs the simulators and govc.
 set -eu
 here=$(CDPATH= cd "$(dirname "$0")/../.." && pwd)
 cache=${SWARMER_TERRAFORM:-$here/target/terraform}
 mirror=$cache/mirror/registry.terraform.io
 platform=$(go env GOOS)_$(go env GOARCH)
 log=$cache/build.log
-mkdir -p "$cache/bin"
+mkdir -p "$cache"
 
 # build NAME OUTPUT PACKAGE MODULE@VERSION: in a separate module, with Go's proxy and checksums.
 build() {
@@ -38,13 +38,17 @@ vsphere() {
         github.com/hashicorp/terraform-provider-vsphere github.com/hashicorp/terraform-provider-vsphere@v1.26.0
     mkdir -p "$mirror/hashicorp/${file%/*}"
     ln -f "$mirror/vmware/$file" "$mirror/hashicorp/$file"
-    build govc "$cache/bin/govc" github.com/vmware/govmomi/govc github.com/vmware/govmomi/govc@v0.46.3
 }
 
-# `tests/setup.sh terraform` installs this provider from conda-forge.
+# `tests/setup.sh terraform` installs two versions of this provider from conda-forge. Each gets its own mirror.
 aws() {
-    file=$mirror/hashicorp/aws/4.9.0/$platform/terraform-provider-aws_v4.9.0_x5
-    [ -x "$file" ] || install -D "$here/target/aws-provider/bin/terraform-provider-aws_v4.9.0_x4" "$file"
+    for age in oldest newest; do
+        version=$(cut -d = -f 2 "$here/target/aws-provider-$age/.versions")
+        directory=$cache/aws-$age/registry.terraform.io/hashicorp/aws/$version/$platform
+        rm -rf "$cache/aws-$age"
+        mkdir -p "$directory"
+        find "$here/target/aws-provider-$age" -type f -name 'terraform-provider-aws_v*' -exec ln -s {} "$directory" \;
+    done
 }
 
 # Policy lint; runs without network and account.

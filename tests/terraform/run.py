@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""run.py quick|all: tests terraform/, with a timeline."""
+"""run.py quick|all|modules|vsphere|aws-oldest|aws-newest: tests terraform/, with a timeline."""
 
 import sys
 
@@ -20,7 +20,8 @@ def main():
         if what == "quick":
             modules_story.quick(tree)
         else:
-            stories = {"modules": lambda: modules_story.whole(tree), "vsphere": lambda: vsphere_story.story(tree, tree.folder), "aws": lambda: aws_story.story(tree, tree.folder)}
+            stories = {"modules": lambda: modules_story.whole(tree), "vsphere": lambda: vsphere_story.story(tree, tree.folder),
+                       "aws-oldest": lambda: aws_story.story("oldest"), "aws-newest": lambda: aws_story.story("newest")}
             for name in stories if what == "all" else [what]:
                 print(f"\n  {name}")
                 stories[name]()

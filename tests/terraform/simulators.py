@@ -11,7 +11,7 @@ import urllib.request
 from pathlib import Path
 
 import hosts
-from project import CACHE, ROOT, run
+from project import ROOT, run
 from timeline import Failed
 
 STARTS_WITHIN = 60
@@ -70,7 +70,7 @@ class Vcsim(Simulator):
     def govc(self, *arguments):
         """Runs govc, VMware's client."""
         environment = {"GOVC_URL": f"https://user:pass@{self.address}/sdk", "GOVC_INSECURE": "1", "GOVC_DATACENTER": "DC0"}
-        return run([CACHE / "bin/govc", *arguments], environment=environment)
+        return run([ROOT / "target/govc/govc", *arguments], environment=environment)
 
     def machines(self, folder):
         """The machines in a folder, by name."""
@@ -111,13 +111,16 @@ class Moto(Simulator):
         """An override of an example's provider, with moto's address."""
         services = ["autoscaling", "ec2", "elbv2", "iam", "kms", "route53resolver", "s3", "ssm", "sts"]
         endpoints = "\n".join(f'    {service} = "{self.url}"' for service in services)
+        # The client of S3 Control puts the account's ID before the host name, so it reaches moto only as a proxy.
         return f"""provider "aws" {{
+  http_proxy                  = "{self.url}"
   skip_credentials_validation = true
   skip_metadata_api_check     = true
   s3_use_path_style           = true
   max_retries                 = 2
   endpoints {{
 {endpoints}
+    s3control = "http://s3-control.localhost:{self.port}"
   }}
 }}
 """
