@@ -20,7 +20,8 @@ const JITTER: Duration = Duration::from_millis(200);
 /// need no disk write.
 const FIRST_RETRY: Duration = Duration::from_millis(40);
 const LAST_RETRY: Duration = Duration::from_secs(1);
-/// The timeout for an election that has begun. It doubles after each election that ends without a leader.
+/// The timeout for an election that has begun. It doubles after each election that ends without a leader. Only the
+/// candidate has to wait for the voters' fsyncs, so the other servers wait half as long.
 const FIRST_ELECTION: Duration = Duration::from_secs(2);
 const LAST_ELECTION: Duration = Duration::from_secs(8);
 /// The timer runs in steps, so a pause of this server counts as one step at most.
@@ -56,6 +57,7 @@ struct Observation {
     /// The vote is committed if its candidate has become the leader.
     vote: Vote,
     leads: bool,
+    is_candidate: bool,
     /// When the leader's last message arrived, and how long ago that was.
     heard: Option<InstantOf<TypeConfig>>,
     idle: Duration,
@@ -68,6 +70,7 @@ async fn observe(raft: &Inner) -> Option<Observation> {
         Observation {
             vote: *state.vote_ref(),
             leads: state.server_state.is_leader(),
+            is_candidate: state.server_state.is_candidate(),
             heard,
             idle: heard.map_or(Duration::ZERO, |at| at.elapsed()),
         }
@@ -111,7 +114,12 @@ impl Timer {
             self.retries.reset();
             self.elections.reset();
         } else if is_new_vote && last.is_some() {
-            self.remaining = self.elections.next_delay();
+            let timeout = self.elections.next_delay();
+            self.remaining = if seen.is_candidate {
+                timeout
+            } else {
+                timeout / 2
+            };
             self.retries.reset();
         } else {
             self.remaining = self.remaining.saturating_sub(listened);
@@ -149,6 +157,7 @@ mod tests {
         Observation {
             vote: Vote::new(term, NodeId::from_u128(1)),
             leads: false,
+            is_candidate: true,
             heard: None,
             idle: Duration::ZERO,
         }
@@ -182,6 +191,17 @@ mod tests {
         }
         assert!((900..=1000).contains(&expiry(&mut timer, leader(4))));
         assert!((1000..=2000).contains(&expiry(&mut timer, candidate(5))));
+    }
+
+    #[test]
+    fn r4_a_voter_waits_less_for_a_failed_election_than_its_candidate() {
+        let mut timer = Timer::new();
+        expiry(&mut timer, leader(1));
+        let voter = Observation {
+            is_candidate: false,
+            ..candidate(2)
+        };
+        assert!((500..=1000).contains(&expiry(&mut timer, voter)));
     }
 
     #[test]

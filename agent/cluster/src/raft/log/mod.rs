@@ -1,7 +1,7 @@
 //! The durable raft log: entries, votes, commit marks, truncations and purges, as one stream of
 //! records in segment files. `docs/internals/decisions/0001-log-storage.md` says why this is not a library.
 //!
-//! An append is readable when it returns, and on disk when its callback is called. A vote is on
+//! An append is readable when it returns, and on disk when its callback is called. A new vote is on
 //! disk when `save_vote` returns. The disk always holds a prefix of the requested writes, and a
 //! commit mark never names an entry that is not on disk. One fsync serves all writes that wait. A
 //! failed write ends the process ([`error::die`]).

@@ -8,7 +8,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use super::writer::Op;
 use crate::raft::types::LogId;
 
-/// How long a commit mark waits for another write before it gets its own fsync. Losing a mark only
+/// How long a commit mark or a deferred write waits for another write before it gets its own fsync. Losing one only
 /// makes the next start slower, so it must not cost each write a second fsync.
 const MARK_DELAY: Duration = Duration::from_millis(50);
 
@@ -22,10 +22,18 @@ pub(super) struct Queue {
 #[derive(Default)]
 struct Pending {
     ops: VecDeque<Op>,
+    /// Whether somebody waits for one of `ops`.
+    is_awaited: bool,
     committed: Option<LogId>,
     closed: bool,
-    /// Whether the writer is waiting without a timeout. Only then does a commit mark have to wake it.
+    /// Whether the writer is waiting without a timeout. Only then does a deferred write have to wake it.
     asleep: bool,
+}
+
+impl Pending {
+    fn has_work(&self) -> bool {
+        !self.ops.is_empty() || self.committed.is_some()
+    }
 }
 
 impl Queue {
@@ -34,14 +42,26 @@ impl Queue {
     }
 
     pub(super) fn push(&self, op: Op) {
-        self.lock().ops.push_back(op);
+        let mut pending = self.lock();
+        pending.ops.push_back(op);
+        pending.is_awaited = true;
+        drop(pending);
         self.wake.notify_one();
+    }
+
+    /// Writes `op` together with the next write, or after a short time.
+    pub(super) fn defer(&self, op: Op) {
+        self.add_deferred(|pending| pending.ops.push_back(op));
     }
 
     /// Marks everything up to `id` as committed. Replaces a mark that is not written yet.
     pub(super) fn mark(&self, id: LogId) {
+        self.add_deferred(|pending| pending.committed = Some(id));
+    }
+
+    fn add_deferred(&self, add: impl FnOnce(&mut Pending)) {
         let mut pending = self.lock();
-        pending.committed = Some(id);
+        add(&mut pending);
         if std::mem::take(&mut pending.asleep) {
             drop(pending);
             self.wake.notify_one();
@@ -56,13 +76,12 @@ impl Queue {
     /// Waits for work and takes all of it; `None` when the log is closed and all is written.
     pub(super) fn take(&self) -> Option<(VecDeque<Op>, Option<LogId>)> {
         let mut pending = self.lock();
-        loop {
-            if !pending.ops.is_empty() {
-                break;
-            }
+        while !pending.is_awaited {
             if pending.closed {
-                pending.committed?;
-                break;
+                if pending.has_work() {
+                    break;
+                }
+                return None;
             }
             if pending.asleep {
                 self.wake.wait(&mut pending);
@@ -70,13 +89,14 @@ impl Queue {
             }
             let timeout = self.wake.wait_for(&mut pending, MARK_DELAY);
             if timeout.timed_out() {
-                if pending.committed.is_some() {
+                if pending.has_work() {
                     break;
                 }
                 pending.asleep = true;
             }
         }
         pending.asleep = false;
+        pending.is_awaited = false;
         Some((std::mem::take(&mut pending.ops), pending.committed.take()))
     }
 }

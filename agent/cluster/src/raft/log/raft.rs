@@ -102,9 +102,17 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.clone()
     }
 
+    /// The news that the stored vote's candidate has won promises nothing more, so it is written with the next entry.
+    /// An fsync of its own would delay every election twice, on the leader and then on its followers.
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let (done, written) = oneshot::channel();
-        self.shared().queue.push(Op::Vote { vote: *vote, done });
+        let op = Op::Vote { vote: *vote, done };
+        let before = self.shared().replace_vote(*vote);
+        if vote.committed && before.is_some_and(|before| before.leader_id == vote.leader_id) {
+            self.shared().queue.defer(op);
+            return Ok(());
+        }
+        self.shared().queue.push(op);
         written
             .await
             .map_err(|_| io::Error::other("the Raft log is closed"))

@@ -150,6 +150,10 @@ impl Shared {
         self.lock().vote
     }
 
+    pub(super) fn replace_vote(&self, vote: Vote) -> Option<Vote> {
+        self.lock().vote.replace(vote)
+    }
+
     pub(super) fn ends(&self) -> (Option<LogId>, Option<LogId>) {
         let state = self.lock();
         (state.index.purged(), state.index.last())
@@ -170,13 +174,12 @@ impl Shared {
         }
     }
 
-    pub(super) fn settle(&self, places: &[(Arc<Entry>, Place)], vote: Option<Vote>) {
+    pub(super) fn settle(&self, places: &[(Arc<Entry>, Place)]) {
         let mut state = self.lock();
         for (entry, place) in places {
             state.index.settle(entry, *place);
         }
         state.index.shrink();
-        state.vote = vote;
     }
 
     pub(super) fn add_segment(&self, segment: &Arc<Segment>) {

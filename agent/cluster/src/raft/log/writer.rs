@@ -197,7 +197,7 @@ impl Writer {
     fn notify(&mut self, waiting: Waiting, _proof: &Synced) {
         self.shared
             .count(self.buffer.len() as u64, waiting.places.len() as u64);
-        self.shared.settle(&waiting.places, self.facts.vote);
+        self.shared.settle(&waiting.places);
         for done in waiting.appends {
             done.io_completed(Ok(()));
         }

@@ -2,10 +2,11 @@
 
 use std::fs;
 
+use futures_util::FutureExt as _;
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 
 use super::super::LogStore;
-use super::{all, append, copy_of, entry, files, id, start_append, vote, written};
+use super::{Vote, all, append, copy_of, entry, files, id, node, start_append, vote, written};
 
 #[tokio::test]
 async fn r3_an_append_is_readable_at_once_and_on_disk_when_its_callback_fires() {
@@ -20,6 +21,30 @@ async fn r3_an_append_is_readable_at_once_and_on_disk_when_its_callback_fires() 
     let cut_off = copy_of(dir.path());
     let mut again = LogStore::open(cut_off.path()).unwrap();
     assert_eq!(all(&mut again).await, entries);
+}
+
+#[tokio::test]
+async fn r3_only_the_win_of_the_stored_candidate_waits_for_no_fsync() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = LogStore::open(dir.path()).unwrap();
+    let won = |term| Vote::new_committed(term, node());
+    let on_disk = async || {
+        let cut_off = copy_of(dir.path());
+        LogStore::open(cut_off.path())
+            .unwrap()
+            .read_vote()
+            .await
+            .unwrap()
+    };
+    log.save_vote(&vote(1)).await.unwrap();
+    assert!(log.save_vote(&won(1)).now_or_never().is_some());
+    assert_eq!(log.read_vote().await.unwrap(), Some(won(1)));
+    append(&mut log, vec![entry(1, 0, 10)]).await;
+    assert_eq!(on_disk().await, Some(won(1)));
+    let syncs = log.stats().syncs;
+    log.save_vote(&won(2)).await.unwrap();
+    assert_eq!(log.stats().syncs, syncs + 1);
+    assert_eq!(on_disk().await, Some(won(2)));
 }
 
 #[tokio::test]
