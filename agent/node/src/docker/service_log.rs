@@ -6,7 +6,7 @@ use futures_util::{StreamExt as _, stream};
 use http_body_util::BodyExt as _;
 use serde_json::Value;
 use swarmer_api::swarm::{LogLine, MAX_LOG_LINES, MAX_PERIOD_LINES, ServiceLog};
-use swarmer_plan::operations::logs::{Decoder, Line};
+use swarmer_plan::operations::logs::{Decoder, LONGEST_LINE, Line};
 use swarmer_plan::operations::stream::Channel;
 use swarmer_plan::spec::mask::Secrets;
 use swarmer_plan::spec::node::{NodeView, find_node};
@@ -22,6 +22,8 @@ use super::services::{ClusterNodes, names};
 const MAX_LINE: usize = 2000;
 /// The number of tasks whose logs are read at the same time.
 const AT_ONCE: usize = 8;
+/// A tail can begin inside a long line of each stream, so this many more lines are read, and dropped.
+const PARTIAL_LINES: usize = 2;
 const ACT: &str = "service logs";
 
 /// Times are Unix seconds.
@@ -57,11 +59,8 @@ impl LogQuery<'_> {
         log.unread.extend(more.unread);
     }
 
-    fn path(self, task: &str) -> String {
-        let tail = match self.until {
-            Some(_) => "all".to_owned(),
-            None => self.limit().to_string(),
-        };
+    fn path(self, task: &str, tail: Option<usize>) -> String {
+        let tail = tail.map_or_else(|| "all".to_owned(), |count| count.to_string());
         let task = escape_path(task);
         let since = self.since;
         format!("/tasks/{task}/logs?stdout=1&stderr=1&timestamps=1&since={since}&tail={tail}")
@@ -74,6 +73,9 @@ struct TaskLog<'t> {
     query: LogQuery<'t>,
     own_secrets: Secrets,
     log: ServiceLog,
+    decoder: Decoder,
+    /// The time of the last line that the decoder has split. Its other pieces have the same time.
+    split_line: Option<i128>,
     /// Docker has no end for the log of a task, so the reading stops at the first line after the period.
     is_complete: bool,
 }
@@ -85,6 +87,8 @@ impl<'t> TaskLog<'t> {
             query,
             own_secrets: Secrets::of_task(task),
             log: ServiceLog::default(),
+            decoder: Decoder::new(TaskView::of(task).container().has_tty()),
+            split_line: None,
             is_complete: false,
         }
     }
@@ -95,6 +99,12 @@ impl<'t> TaskLog<'t> {
             self.is_complete |= self.query.until.is_some_and(|end| seconds >= end.into());
             if self.is_complete {
                 return;
+            }
+            if self.split_line == Some(line.time) && line.channel != Channel::Engine {
+                continue;
+            }
+            if line.text.len() >= LONGEST_LINE {
+                self.split_line = Some(line.time);
             }
             let text = self.text(&line);
             if line.channel == Channel::Engine {
@@ -117,11 +127,14 @@ impl<'t> TaskLog<'t> {
         self.log.lines.len() >= self.query.limit()
     }
 
-    /// Masks before it truncates, because no mask matches half of a secret.
+    /// Masks before it truncates, because no later mask matches half of a secret.
     fn text(&self, line: &Line) -> String {
         let mut text = String::from_utf8_lossy(&line.text).into_owned();
+        if self.query.masked.is_some() || text.len() > MAX_LINE {
+            text = self.own_secrets.mask_values(&text);
+        }
         if let Some(secrets) = self.query.masked {
-            text = secrets.mask_values(&self.own_secrets.mask_values(&text));
+            text = secrets.mask_values(&text);
         }
         text[..text.floor_char_boundary(MAX_LINE)]
             .trim_end()
@@ -202,20 +215,33 @@ impl LocalEngine {
 
     /// An error keeps the lines that have arrived before it.
     async fn read_task_log(&self, task: &Value, query: LogQuery<'_>) -> ServiceLog {
-        let mut lines = TaskLog::new(task, query);
-        if lines.task.container_id().is_empty() && !lines.task.state().is_started() {
-            return lines.log;
+        let view = TaskView::of(task);
+        if view.container_id().is_empty() && !view.state().is_started() {
+            return ServiceLog::default();
         }
-        let read = self.after_ping(ACT, self.timeout, |_| self.receive(&mut lines));
-        // Swarm may have deleted the task since it was listed.
-        if let Err(error) = EngineError::optional(Box::pin(read).await) {
-            lines.log.unread.push(error.to_string());
+        let wanted = query.limit() + PARTIAL_LINES;
+        let mut tail = query.until.is_none().then_some(wanted);
+        loop {
+            let mut lines = TaskLog::new(task, query);
+            let read = self.after_ping(ACT, self.timeout, |_| self.receive(&mut lines, tail));
+            // Swarm may have deleted the task since it was listed.
+            if let Err(error) = EngineError::optional(Box::pin(read).await) {
+                lines.log.unread.push(error.to_string());
+            }
+            let has_earlier = tail.is_some_and(|tail| lines.decoder.messages() >= tail);
+            if !has_earlier || lines.log.lines.len() >= wanted {
+                return lines.log;
+            }
+            tail = tail.map(|tail| tail * 4);
         }
-        lines.log
     }
 
-    async fn receive(&self, lines: &mut TaskLog<'_>) -> Result<(), EngineError> {
-        let path = lines.query.path(lines.task.id());
+    async fn receive(
+        &self,
+        lines: &mut TaskLog<'_>,
+        tail: Option<usize>,
+    ) -> Result<(), EngineError> {
+        let path = lines.query.path(lines.task.id(), tail);
         let client = self.raw_client(self.timeout);
         let response = client.stream(Request::get(&path), false).await;
         let response =
@@ -230,14 +256,15 @@ impl LocalEngine {
             let body = body.collect().await.map_err(broken)?.to_bytes();
             return Err(EngineError::of_response(ACT, head.status.as_u16(), &body));
         }
-        let mut decoder = Decoder::new(lines.task.container().has_tty());
         while !lines.is_complete
             && let Some(frame) = body.frame().await
         {
             let bytes = frame.map_err(broken)?.into_data().unwrap_or_default();
-            lines.add(decoder.push(&bytes));
+            let complete = lines.decoder.push(&bytes);
+            lines.add(complete);
         }
-        lines.add(decoder.finish());
+        let unfinished = lines.decoder.finish();
+        lines.add(unfinished);
         Ok(())
     }
 }

@@ -136,12 +136,17 @@ impl Output {
     #[must_use]
     pub fn of(lines: &[String]) -> Self {
         let has_more = lines.len() as u64 >= Self::LINES;
-        let lines = lines.iter().skip(usize::from(has_more));
-        let text: String = lines.flat_map(|line| [line.as_str(), "\n"]).collect();
-        let start = text.ceil_char_boundary(text.len().saturating_sub(LONGEST_OUTPUT));
+        // Only whole lines are kept, because no mask matches half of a secret.
+        let mut kept = &lines[usize::from(has_more)..];
+        let mut size: usize = kept.iter().map(|line| line.len() + 1).sum();
+        while size > LONGEST_OUTPUT
+            && let Some(oldest) = kept.split_off_first()
+        {
+            size -= oldest.len() + 1;
+        }
         Self {
-            text: text[start..].to_owned(),
-            is_cut: has_more || start > 0,
+            text: kept.iter().flat_map(|line| [line.as_str(), "\n"]).collect(),
+            is_cut: kept.len() < lines.len(),
         }
     }
 }

@@ -206,8 +206,8 @@ fn only_the_end_of_the_output_is_kept() {
     assert_eq!((&*short.text, short.is_cut), ("a\nb\n", false));
     let many = Output::of(&vec!["a".to_owned(); 201]);
     assert_eq!((many.text.len(), many.is_cut), (400, true));
-    let long = Output::of(&["ü".repeat(9000), "end".to_owned()]);
-    assert!(long.is_cut && long.text.len() <= 8192 && long.text.ends_with("ü\nend\n"));
+    let long = Output::of(&vec!["a".repeat(999); 20]);
+    assert_eq!((long.text.len(), long.is_cut), (8000, true));
 }
 
 #[test]

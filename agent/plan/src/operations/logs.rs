@@ -9,7 +9,7 @@ use super::stream::{Channel, Demultiplexer};
 
 const SECOND: i128 = 1_000_000_000;
 /// Output without line feeds is split into lines of about this many bytes.
-const LONGEST_LINE: usize = 1 << 20;
+pub const LONGEST_LINE: usize = 1 << 20;
 /// Docker stores a long line in parts of 16 KiB, and sends each with a timestamp.
 const LONGEST_MESSAGE: usize = "2006-01-02T15:04:05.000000000Z ".len() + 16 * 1024;
 
@@ -33,6 +33,7 @@ pub struct Decoder {
     /// The lines whose last part has not arrived yet.
     unfinished: Vec<Line>,
     last_time: i128,
+    messages: usize,
 }
 
 impl Decoder {
@@ -44,7 +45,13 @@ impl Decoder {
             rest: Vec::new(),
             unfinished: Vec::new(),
             last_time: 0,
+            messages: 0,
         }
+    }
+
+    /// How many messages have arrived. Docker's `tail` counts these, and a long line has several.
+    pub fn messages(&self) -> usize {
+        self.messages
     }
 
     /// Returns the lines that these bytes complete.
@@ -89,6 +96,7 @@ impl Decoder {
             None => (Channel::Engine, ("", self.last_time, message)),
         };
         self.last_time = time;
+        self.messages += 1;
         let mut line = match begun {
             Some(index) => self.unfinished.remove(index),
             None => Line {
