@@ -22,7 +22,7 @@ use super::views::ContainerSpecView;
 /// Output is masked with this many more bytes than are kept, so that its limit does not cut a secret in two.
 pub const MARGIN: usize = 1024;
 /// A shorter value may be an ordinary word, so it is masked only after its variable's name.
-const SHORTEST_SECRET: usize = 6;
+pub const SHORTEST_SECRET: usize = 6;
 
 /// The labels whose values are shown. Any other label may hold a password.
 pub(crate) const PUBLIC_LABELS: [&str; 7] = [
@@ -51,14 +51,22 @@ struct Patterns {
 }
 
 static PATTERNS: LazyLock<Option<Patterns>> = LazyLock::new(|| {
-    let password = r#"(?i)((?:^|[\s"'{,;(\[])(?:[\w.-]*(?:passw(?:or)?d|passphrase)\d*\\?["']? ?[:=][ \t]*|pass\d*=))("[^"\n]*"|'[^'\n]*'|\\"[^"\n]*"|(\(hidden\)|YES\)|NO\))|\S.*)"#;
+    let announcement = [
+        r#"[\w.-]*(?:passw(?:or)?d|passphrase)\d*(?:\x1b\[[\d;]*m)*\\?["']? ?[:=][ \t]*"#,
+        r"pass\d*=",
+        r"--[\w-]*passw(?:or)?d[ \t]+",
+        r"[\w-]*authorization: *(?:bearer|basic) +",
+    ]
+    .join("|");
+    let value = r#""(?:[^"\\\n]|\\.)*"|'[^'\n]*'|\\"[^"\n]*"|(\(hidden\)|YES\)|NO\))|\S.*"#;
+    let password = format!(r#"(?i)((?:^|[\s"'{{,;(\[])(?:{announcement}))({value})"#);
     Some(Patterns {
         url_user: Regex::new(r#"://[^\s"/]+@"#).ok()?,
         url_user_unescaped: Regex::new(r#"://[^\s"/:]*:([^\s"]*/[^\s"]*|[^\d\s"@][^\n"@]*)@"#)
             .ok()?,
         url_query: Regex::new(r#"(://[^\s"?]+)\?[^\s"]*[^\s":,.)]"#).ok()?,
         mount_options: Regex::new(r#"(mount [^\n"]*?, data: )[^\n"]*: "#).ok()?,
-        password: Regex::new(password).ok()?,
+        password: Regex::new(&password).ok()?,
         variable_line: Regex::new(r"(?m)^([A-Z0-9_]*PASS(?:W(?:OR)?D|PHRASE)?\d*=).+").ok()?,
     })
 });
@@ -337,6 +345,16 @@ mod tests {
                 "at redis://app:a b@db, for me@x",
                 "at redis://(hidden)@db, for me@x",
             ),
+            (
+                r#"{"password": "a \"b c", "n": 1}"#,
+                r#"{"password": (hidden), "n": 1}"#,
+            ),
+            (
+                "\x1b[1mpassword\x1b[0m=\x1b[32ma",
+                "\x1b[1mpassword\x1b[0m=(hidden)",
+            ),
+            ("Authorization: Bearer a", "Authorization: Bearer (hidden)"),
+            ("mysql --password a -u root", "mysql --password (hidden)"),
             ("user=a,pass=b", "user=a,pass=(hidden)"),
             ("password='a b' host=db", "password=(hidden) host=db"),
             ("DB_PASSWORD=a b c\nA=1", "DB_PASSWORD=(hidden)\nA=1"),
