@@ -63,7 +63,7 @@ pub(super) struct Delivery {
 impl Delivery {
     pub(super) async fn run(context: Context, name: String, target: Target) {
         let looper = Looper::new(format!("alert target {name}"), TICK, &context.shutdown);
-        let this = Self {
+        let mut this = Self {
             changes: context.store.watch(vec![Topic::Internal]),
             context,
             name,
@@ -74,6 +74,12 @@ impl Delivery {
             refused: BTreeSet::new(),
             accepted: None,
         };
+        // Otherwise nobody would learn of an unusable URL before the first alert is lost.
+        if let Some(error) = send::open(&this.context.key, &this.target).err()
+            && let Err(error) = this.record_failure(&error).await
+        {
+            tracing::warn!(target = this.name, %error, "cannot record that an alert target is unusable");
+        }
         looper.run(this).await;
     }
 

@@ -110,7 +110,7 @@ pub(crate) async fn check_connection(key: &DataKey, target: &Target) -> Result<(
     attempt(&url, Box::pin(connection)).await
 }
 
-fn open(key: &DataKey, target: &Target) -> Result<TargetUrl, SendError> {
+pub(super) fn open(key: &DataKey, target: &Target) -> Result<TargetUrl, SendError> {
     let unreadable = "the stored URL cannot be decrypted: remove the target, and add it again";
     let url = decrypt_url(key, target).ok_or_else(|| SendError::new(unreadable))?;
     TargetUrl::parse(&url).map_err(SendError::new)
