@@ -43,7 +43,9 @@ static PROVIDER: LazyLock<Arc<CryptoProvider>> =
 static SERVER_PROVIDER: LazyLock<Arc<CryptoProvider>> =
     LazyLock::new(|| provider_with(&[X25519MLKEM768, X25519, SECP256R1]));
 
-fn provider_with(key_exchanges: &[&'static dyn SupportedKxGroup]) -> Arc<CryptoProvider> {
+pub(super) fn provider_with(
+    key_exchanges: &[&'static dyn SupportedKxGroup],
+) -> Arc<CryptoProvider> {
     Arc::new(CryptoProvider {
         kx_groups: key_exchanges.to_vec(),
         ..default_provider()

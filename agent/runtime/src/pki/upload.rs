@@ -4,10 +4,12 @@ use std::time::SystemTime;
 
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, RootCertStore};
 use swarmer_core::config::Secret;
+use x509_parser::oid_registry::OID_SIG_ED25519;
+use x509_parser::public_key::PublicKey;
 
 use super::proxy::certified;
 use super::tls::provider;
@@ -29,6 +31,10 @@ pub enum UploadError {
         "the private key is damaged, has an unsupported type, or belongs to none of the certificates"
     )]
     WrongKey,
+    #[error(
+        "browsers or older proxies cannot use this key: use RSA with 2048, 3072 or 4096 bits and the exponent 65537, ECDSA with P-256 or P-384, or Ed25519, in a file that includes the public key"
+    )]
+    UnusualKey,
 }
 
 /// A certificate with its key.
@@ -53,7 +59,11 @@ impl Upload {
         let key = key?;
         let has_key = |pem: &&String| certified(pem, &key).is_ok();
         let leaf = certificates.iter().find(has_key);
-        let mut ordered = vec![leaf.ok_or(UploadError::WrongKey)?.clone()];
+        let leaf = leaf.ok_or(UploadError::WrongKey)?;
+        if is_usual_key(leaf, &key) != Some(true) {
+            return Err(UploadError::UnusualKey);
+        }
+        let mut ordered = vec![leaf.clone()];
         certificates.retain(|pem| !ordered.contains(pem));
         while let Some(first) = certificates.first() {
             let issuer = ordered.last().and_then(|pem| Some(names(pem)?.issuer));
@@ -88,6 +98,23 @@ fn private_key(text: &str) -> Result<String, UploadError> {
         return Err(UploadError::EncryptedKey);
     }
     Ok(section)
+}
+
+/// aws-lc reads more kinds of keys than browsers and the proxy of the previous release can use.
+fn is_usual_key(certificate: &str, key: &str) -> Option<bool> {
+    let der = CertificateDer::from_pem_slice(certificate.as_bytes()).ok()?;
+    let (_, certificate) = x509_parser::parse_x509_certificate(&der).ok()?;
+    let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).ok()?;
+    Some(match certificate.public_key().parsed().ok()? {
+        PublicKey::RSA(rsa) => {
+            matches!(rsa.key_size(), 2048 | 3072 | 4096) && rsa.try_exponent() == Ok(65537)
+        }
+        PublicKey::EC(point) => {
+            let mut parts = key.secret_der().windows(point.data().len());
+            matches!(point.key_size(), 256 | 384) && parts.any(|part| part == point.data())
+        }
+        _ => certificate.public_key().algorithm.algorithm == OID_SIG_ED25519,
+    })
 }
 
 struct Names {
@@ -168,6 +195,24 @@ mod tests {
             let upload = Upload::parse(&chain, given).unwrap();
             assert_eq!(upload.chain, format!("{leaf}{lower}{upper}"));
             assert_eq!(upload.key.expose(), key);
+        }
+    }
+
+    #[test]
+    fn only_a_key_that_every_proxy_and_browser_can_use_is_accepted() {
+        for (kind, refusal) in [
+            (&rcgen::PKCS_RSA_SHA256, None),
+            (&rcgen::PKCS_ECDSA_P384_SHA384, None),
+            (&rcgen::PKCS_ED25519, None),
+            (
+                &rcgen::PKCS_ECDSA_P521_SHA512,
+                Some(UploadError::UnusualKey),
+            ),
+        ] {
+            let key = KeyPair::generate_for(kind).unwrap();
+            let certificate = CertificateParams::default().self_signed(&key).unwrap();
+            let upload = Upload::parse(&certificate.pem(), Some(&key.serialize_pem()));
+            assert_eq!(upload.err(), refusal, "{kind:?}");
         }
     }
 

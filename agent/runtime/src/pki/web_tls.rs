@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use rustls::ServerConfig;
 use rustls::crypto::CryptoProvider;
+use rustls::crypto::aws_lc_rs::kx_group::{SECP256R1, SECP384R1, X25519, X25519MLKEM768};
 use rustls::server::{Acceptor, ClientHello, ResolvesServerCert};
 use rustls::version::{TLS12, TLS13};
 use tokio::net::TcpStream;
@@ -13,21 +14,21 @@ use tokio_rustls::server::TlsStream;
 
 use super::PkiError;
 use super::proxy::ALPN;
-use super::tls::{TlsError, WallClock, provider, server_provider};
+use super::tls::{TlsError, WallClock, provider_with};
 
-pub struct WebTls {
-    preferred: Arc<ServerConfig>,
-    /// For a visitor that supports none of the preferred key exchanges.
-    complete: Arc<ServerConfig>,
-}
+/// One configuration for each choice of key exchange, the preferred one first. With a single configuration, rustls would
+/// prefer P-384, and then follow the visitor's order.
+pub struct WebTls([Arc<ServerConfig>; 3]);
 
 impl WebTls {
     /// `names` selects the certificate of each handshake.
     pub fn new(names: Arc<dyn ResolvesServerCert>) -> Result<Self, PkiError> {
-        Ok(Self {
-            preferred: config(server_provider(), Arc::clone(&names))?,
-            complete: config(provider(), names)?,
-        })
+        let with = |groups: &[_]| config(provider_with(groups), Arc::clone(&names));
+        Ok(Self([
+            with(&[X25519MLKEM768, X25519])?,
+            with(&[SECP256R1])?,
+            with(&[SECP384R1])?,
+        ]))
     }
 
     pub async fn accept(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
@@ -38,15 +39,11 @@ impl WebTls {
 
     fn config_for(&self, hello: &ClientHello<'_>) -> &Arc<ServerConfig> {
         let offered = hello.named_groups().unwrap_or_default();
-        let preferred = &self.preferred.crypto_provider().kx_groups;
-        if preferred
-            .iter()
-            .any(|group| offered.contains(&group.name()))
-        {
-            &self.preferred
-        } else {
-            &self.complete
-        }
+        let fits = |config: &&Arc<ServerConfig>| {
+            let groups = &config.crypto_provider().kx_groups;
+            groups.iter().any(|group| offered.contains(&group.name()))
+        };
+        self.0.iter().find(fits).unwrap_or(&self.0[0])
     }
 }
 

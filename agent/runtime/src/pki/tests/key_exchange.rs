@@ -48,6 +48,7 @@ async fn the_proxy_prefers_ml_kem_and_then_x25519() {
         (&TLS13, &all[2..], NamedGroup::secp256r1),
         (&TLS13, &all[3..], NamedGroup::secp384r1),
         (&TLS12, &all[..], NamedGroup::X25519),
+        (&TLS12, &[SECP384R1, SECP256R1, X25519], NamedGroup::X25519),
     ] {
         let visitor = TcpStream::connect(address).await.unwrap();
         let (accepted, _) = listener.accept().await.unwrap();
