@@ -7,7 +7,7 @@ use swarmer_core::model::{Change, ClusterStatus, Event, Subject};
 
 use super::visibility::stack_of;
 use crate::facts;
-use crate::policy::claimed_names;
+use crate::services::registrator::claimed_names;
 use crate::spec::json::items;
 use crate::spec::views::spec_of;
 

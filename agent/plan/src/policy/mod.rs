@@ -26,7 +26,6 @@ pub use self::owners::{Admission, OWNERS, Owners};
 pub use self::resources::{Kind, Resource};
 pub use self::service_names::{limit_route_tags, limit_service_names};
 pub use self::specs::host_access;
-pub(crate) use resources::claimed_names;
 
 use self::cluster::Owner;
 use self::resources::{files, uses};

@@ -10,7 +10,7 @@ use super::images;
 use super::specs::{has_driver_options, is_empty, is_reserved_label};
 use crate::access::containers::is_restriction;
 use crate::proxy::{auth_service_names, misspelled, of_traefik, sites};
-use crate::services::registrator::{given_names, given_routes};
+use crate::services::registrator::{claimed_names, given_names, given_routes, metadata_of};
 use crate::spec::json::{container_spec, entries, items, labels, string};
 use crate::spec::labels::{
     ALLOWED_NAMES, ALLOWED_ROUTES, API_LABEL, CACHE_LABEL, IMAGE_LABEL, REPLICATE_LABEL,
@@ -198,12 +198,6 @@ pub(super) fn uses(spec: &Value) -> BTreeSet<Resource> {
     all
 }
 
-/// The service's names in Docker and in the catalog.
-pub(crate) fn claimed_names(spec: &Value) -> impl Iterator<Item = &str> {
-    let given = given_names(metadata(spec)).filter(|(key, _)| *key == "name");
-    given.map(|(_, name)| name).chain([SpecView(spec).name()])
-}
-
 /// The resources that a service's stack owns because of this specification.
 pub(super) fn claims(spec: &Value) -> BTreeSet<Resource> {
     let mut all = BTreeSet::from([Resource::image(SpecView(spec).image())]);
@@ -301,9 +295,9 @@ fn settings(spec: &Value) -> Vec<String> {
         }
     }
     // Of two services with one ID, the registrator keeps only the newer.
-    let ids = given_names(metadata(spec)).filter(|(key, _)| *key == "id");
+    let ids = given_names(metadata_of(spec)).filter(|(key, _)| *key == "id");
     found.extend(ids.map(|(_, id)| format!("a SERVICE_ID={id}")));
-    for tag in given_routes(metadata(spec)) {
+    for tag in given_routes(metadata_of(spec)) {
         found.push(format!("a tag for Traefik or Fabio in SERVICE_TAGS={tag}"));
     }
     let logging = task.log_driver();
@@ -331,17 +325,6 @@ fn settings(spec: &Value) -> Vec<String> {
         found.push(format!("a generic resource={device}"));
     }
     found
-}
-
-/// The variables and labels of a service's containers.
-pub(super) fn container_metadata(spec: &Value) -> impl Iterator<Item = (&str, &str)> {
-    let container = container_spec(spec);
-    crate::spec::mask::variables(container).chain(labels(container))
-}
-
-/// Everything that the registrator reads.
-fn metadata(spec: &Value) -> impl Iterator<Item = (&str, &str)> {
-    container_metadata(spec).chain(labels(spec))
 }
 
 fn as_service(spec: &Value) -> SwarmService {

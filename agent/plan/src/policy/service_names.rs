@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::resources;
-use crate::services::registrator::{given_names, given_routes, is_route_tag};
+use crate::services::registrator::{container_metadata, given_names, given_routes, is_route_tag};
 use crate::spec::labels::{ALLOWED_NAMES, ALLOWED_ROUTES};
 use crate::spec::stack::Stack;
 use crate::spec::views::{ServiceView, SpecView, find_service};
@@ -32,7 +31,7 @@ pub fn limit_service_names(
                 ServiceView(service).spec().container().labels()[ALLOWED_NAMES].clone()
             }
             None if is_deployer => {
-                let names = given_names(resources::container_metadata(spec)).map(|(_, name)| name);
+                let names = given_names(container_metadata(spec)).map(|(_, name)| name);
                 // The parts of a name with a comma have not been checked.
                 json!(Vec::from_iter(names.filter(|name| !name.contains(','))).join(","))
             }
@@ -91,7 +90,7 @@ pub fn limit_route_tags(
 
 /// Allows these tags, and those in the specification.
 fn allow_routes(spec: &mut Value, mut tags: BTreeSet<String>) {
-    tags.extend(given_routes(resources::container_metadata(spec)));
+    tags.extend(given_routes(container_metadata(spec)));
     set_label(spec, ALLOWED_ROUTES, json!(json!(tags).to_string()));
 }
 

@@ -30,6 +30,7 @@ use crate::spec::labels::{ALLOWED_NAMES, ALLOWED_ROUTES};
 use crate::spec::mask::Secrets;
 use crate::spec::swarm::SwarmService;
 pub use checks::engine_check_id;
+pub(crate) use metadata::{claimed_names, container_metadata, metadata_of};
 pub use metadata::{given_names, given_routes, is_ours, is_route_tag};
 pub use plan::{Step, plan, suspend};
 pub use stopping::{Stopping, signal_number};
