@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use swarmer_core::model::{TokenId, duration};
-use swarmer_http::base::logins::{CODE, Login};
+use swarmer_http::base::logins::CODE;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, Via};
 use swarmer_plan::access::join_tokens::{self, TOKEN_DATES, TokenDate};
 use swarmer_runtime::pki::{Csr, random};
@@ -46,7 +46,7 @@ pub(crate) async fn login(api: Api, request: Request) -> Outcome {
         let why = "this login code has been used or is older than 5 minutes: create a new one with `swarmer ui --code`";
         return Err(Problem::Denied(why.to_owned()));
     };
-    try_to_record(&api, login).await;
+    try_to_record(&api, login.id, login.expires).await;
     Ok(Reply::json(request.pretty(), &json!({ "Token": token })))
 }
 
@@ -54,26 +54,16 @@ pub(crate) async fn login(api: Api, request: Request) -> Outcome {
 pub(crate) async fn logout(api: Api, request: Request) -> Outcome {
     let token = String::from_utf8_lossy(&request.body);
     if let Some(login) = api.logins().log_out(token.trim()) {
-        try_to_record(
-            &api,
-            Login {
-                expires: 0,
-                ..login
-            },
-        )
-        .await;
+        try_to_record(&api, login.id, clock::unix_millis()).await;
     }
     Ok(Reply::empty())
 }
 
 /// A browser must be able to log in and out during an outage too.
-async fn try_to_record(api: &Api, login: Login) {
-    let recorded = record(api, login.id, login.expires);
-    if !matches!(
-        tokio::time::timeout(RECORD_WITHIN, recorded).await,
-        Ok(Ok(()))
-    ) {
-        tracing::warn!(id = %login.id, "cannot record a browser's login, so `swarmer token list` may be out of date");
+async fn try_to_record(api: &Api, id: TokenId, expires: u64) {
+    let recorded = tokio::time::timeout(RECORD_WITHIN, record(api, id, expires)).await;
+    if !matches!(recorded, Ok(Ok(()))) {
+        tracing::warn!(%id, "cannot record a browser's login, so `swarmer token list` may be out of date");
     }
 }
 
@@ -84,7 +74,7 @@ pub(super) async fn record(api: &Api, id: TokenId, expires: u64) -> Result<(), P
     let created = join_tokens::created_at(&state, id).unwrap_or(now);
     let date = TokenDate {
         created,
-        expires: Some(expires.max(now)),
+        expires: Some(expires),
     };
     api.store()
         .write(TOKEN_DATES.named(&id.to_string()).put(Some(&date), None)?)

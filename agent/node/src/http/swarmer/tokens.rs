@@ -184,7 +184,7 @@ pub(crate) async fn revoke(api: Api, request: Request) -> Outcome {
     let state = api.store().state();
     let login = join_tokens::browser_logins(&state).find(|(login, _)| *login == id);
     if let Some(login) = login {
-        super::logins::record(&api, id, 0).await?;
+        super::logins::record(&api, id, clock::unix_millis()).await?;
         let revoked = TokenSummary {
             revoked: true,
             ..login_view(login)
