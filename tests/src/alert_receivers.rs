@@ -84,7 +84,6 @@ impl Receiver {
     }
 
     /// The URL for `swarmer alert add` or `swarmer alert heartbeat`.
-    #[must_use]
     pub fn url(&self) -> String {
         let address = self.address;
         match self.kind {
@@ -94,12 +93,10 @@ impl Receiver {
         }
     }
 
-    #[must_use]
     pub fn received(&self) -> Vec<Received> {
         lock(&self.state).received.clone()
     }
 
-    #[must_use]
     pub fn violations(&self) -> Vec<String> {
         lock(&self.state).violations.clone()
     }

@@ -32,7 +32,6 @@ pub fn swarmer() -> Result<PathBuf> {
 }
 
 /// The directory with the stored data of a release; its README says how the data was made.
-#[must_use]
 pub fn fixtures_of(version: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("fixtures/v{version}"))
 }
@@ -62,7 +61,6 @@ pub fn target_directory() -> Result<PathBuf> {
 }
 
 /// Where `program` is on the PATH, or in the places that a login shell of root adds to it.
-#[must_use]
 pub fn on_path(program: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path)

@@ -46,7 +46,6 @@ pub struct Cluster {
 
 impl Cluster {
     /// Plans a cluster of `servers` servers.
-    #[must_use]
     pub fn of(servers: usize) -> Plan {
         Plan::of(servers)
     }
@@ -130,13 +129,11 @@ impl Cluster {
     }
 
     /// An address of this cluster's that no node has had, on loopback.
-    #[must_use]
     pub fn free_address(&self, number: u8) -> IpAddr {
         self.block.address(100 + number)
     }
 
     /// All nodes, servers first.
-    #[must_use]
     pub fn nodes(&self) -> &[Node] {
         &self.nodes
     }
@@ -149,7 +146,6 @@ impl Cluster {
     ///
     /// # Panics
     /// If there is none: the test itself is wrong.
-    #[must_use]
     pub fn node(&self, name: &str) -> &Node {
         let found = self.nodes.iter().find(|node| node.name() == name);
         found.unwrap_or_else(|| panic!("this cluster has no node {name}"))
@@ -165,7 +161,6 @@ impl Cluster {
         engine.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    #[must_use]
     pub fn has_engine(&self, name: &str) -> bool {
         self.engines.contains_key(name)
     }
@@ -174,7 +169,6 @@ impl Cluster {
     ///
     /// # Panics
     /// If there is none: the test itself is wrong.
-    #[must_use]
     pub fn disk(&self, name: &str) -> &LossyDisk {
         let found = self.disks.get(name);
         found.unwrap_or_else(|| panic!("this cluster has no lossy disk for {name}"))
@@ -184,18 +178,15 @@ impl Cluster {
     ///
     /// # Panics
     /// If the cluster is not in a lab: the test itself is wrong.
-    #[must_use]
     pub fn net(&self) -> &Lab {
         self.lab.as_deref().expect("a cluster in a lab")
     }
 
-    #[must_use]
     pub fn token(&self) -> &str {
         &self.token
     }
 
     /// Where the cluster's files are.
-    #[must_use]
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }

@@ -12,7 +12,6 @@ use crate::process;
 const LINES: usize = 12;
 const TIMEOUT: Duration = Duration::from_millis(500);
 
-#[must_use]
 pub fn of(nodes: &[Node]) -> String {
     let mut text = String::new();
     for node in nodes {

@@ -119,7 +119,6 @@ impl Dig {
     }
 
     /// The data of the answers of this type, sorted.
-    #[must_use]
     pub fn data(&self, kind: &str) -> Vec<String> {
         let of_kind = self.answers.iter().filter(|record| record.kind == kind);
         let mut data: Vec<String> = of_kind.map(|record| record.data.clone()).collect();

@@ -9,7 +9,6 @@ const SEED: &str = "SWARMER_SEED";
 ///
 /// # Panics
 /// If the variable is not a number.
-#[must_use]
 pub fn rounds(least: usize, full: usize) -> usize {
     let given = std::env::var("SWARMER_ROUNDS");
     let share = given.map_or(0, |text| {
@@ -26,7 +25,6 @@ pub struct Faults {
 
 impl Faults {
     /// From `SWARMER_SEED`, else from the clock; prints the seed either way.
-    #[must_use]
     pub fn from_environment() -> Self {
         let given = std::env::var(SEED).ok().and_then(|text| text.parse().ok());
         let seed = given.unwrap_or_else(|| {
@@ -38,7 +36,6 @@ impl Faults {
         Self::seeded(seed)
     }
 
-    #[must_use]
     pub fn seeded(seed: u64) -> Self {
         Self { state: seed }
     }

@@ -34,7 +34,6 @@ pub struct Acknowledged(Arc<(Mutex<Vec<String>>, AtomicUsize)>);
 
 impl Acknowledged {
     /// Images that were acknowledged elsewhere.
-    #[must_use]
     pub fn of(lines: &str) -> Self {
         let images = Self::default();
         lines.lines().for_each(|line| images.add(line.to_owned()));
@@ -86,7 +85,6 @@ impl Client {
     }
 
     /// A curl command that requests `path` from the node's registry port, and fails on an HTTP error.
-    #[must_use]
     pub fn curl(&self, node: &Node, path: &str) -> Command {
         let mut curl = process::child_command("curl");
         curl.args(["-sS", "--fail-with-body", "--cacert"])

@@ -47,12 +47,10 @@ struct Entry {
 }
 
 impl Ledger {
-    #[must_use]
     pub fn acknowledged(&self) -> usize {
         lock(&self.acknowledged).len()
     }
 
-    #[must_use]
     pub fn tried(&self) -> usize {
         lock(&self.tried).len()
     }
@@ -72,7 +70,6 @@ impl Ledger {
     }
 
     /// For how long nobody could write, at most.
-    #[must_use]
     pub fn longest_pause(&self) -> Duration {
         lock(&self.pause).longest
     }

@@ -49,7 +49,6 @@ impl Moto {
         })
     }
 
-    #[must_use]
     pub fn url(&self) -> String {
         format!("http://{}", self.address)
     }

@@ -26,7 +26,6 @@ pub enum Need {
 ///
 /// # Panics
 /// If a need is not met and `SWARMER_NO_SKIP` is set, as it is in the Makefile.
-#[must_use]
 pub fn met(needs: &[Need]) -> bool {
     let missing: Vec<String> = needs.iter().filter_map(missing).collect();
     if missing.is_empty() {

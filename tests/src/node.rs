@@ -51,23 +51,19 @@ impl Node {
         })
     }
 
-    #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    #[must_use]
     pub fn role(&self) -> Role {
         self.role
     }
 
     /// Its address in the admin network.
-    #[must_use]
     pub fn address(&self) -> IpAddr {
         self.settings().address
     }
 
-    #[must_use]
     pub fn place(&self) -> Place {
         let place = self.place.lock().unwrap_or_else(PoisonError::into_inner);
         place.clone()
@@ -79,7 +75,6 @@ impl Node {
         self.reconfigure(|settings| settings.address = address);
     }
 
-    #[must_use]
     pub fn settings(&self) -> Settings {
         self.settings
             .lock()
@@ -98,13 +93,11 @@ impl Node {
         *own = program.map(Path::to_owned);
     }
 
-    #[must_use]
     pub fn config_path(&self) -> PathBuf {
         self.folder.join("swarmer.yaml")
     }
 
     /// Its log, of all its starts.
-    #[must_use]
     pub fn log_path(&self) -> PathBuf {
         self.folder.join("agent.log")
     }
@@ -192,7 +185,6 @@ impl Node {
     }
 
     /// True while the agent's process exists (stopped or not).
-    #[must_use]
     pub fn is_running(&self) -> bool {
         self.agent().as_mut().is_some_and(Process::is_running)
     }
@@ -212,7 +204,6 @@ impl Node {
     }
 
     /// All that the agent printed, over all its starts.
-    #[must_use]
     pub fn log(&self) -> String {
         process::tail(&self.log_path(), usize::MAX)
     }
@@ -309,7 +300,6 @@ impl Node {
     }
 
     /// A command on the node's machine.
-    #[must_use]
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
         self.place().command(program)
     }
@@ -330,7 +320,6 @@ impl Node {
     }
 
     /// Plain HTTP listens on a loopback address: the node's own, or its machine's.
-    #[must_use]
     pub fn http_address(&self) -> SocketAddr {
         let address = match self.place() {
             Place::Loopback => self.address(),
@@ -339,18 +328,15 @@ impl Node {
         SocketAddr::new(address, self.settings().ports.http)
     }
 
-    #[must_use]
     pub fn dns_address(&self) -> SocketAddr {
         SocketAddr::new(self.address(), self.settings().ports.dns)
     }
 
-    #[must_use]
     pub fn rpc_address(&self) -> SocketAddr {
         SocketAddr::new(self.address(), self.settings().ports.rpc)
     }
 
     /// The folder of its `swarmer.yaml`, log and data.
-    #[must_use]
     pub fn folder(&self) -> &Path {
         &self.folder
     }

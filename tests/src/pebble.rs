@@ -93,13 +93,11 @@ impl Pebble {
     }
 
     /// The file with the root certificate of the certificates that this Pebble issues.
-    #[must_use]
     pub fn root(&self) -> &std::path::Path {
         &self.root
     }
 
     /// Pebble's log, which has a line for each request.
-    #[must_use]
     pub fn log(&self) -> String {
         self.process.log_end(usize::MAX)
     }

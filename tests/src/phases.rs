@@ -10,7 +10,6 @@ pub struct Phases {
 }
 
 impl Phases {
-    #[must_use]
     pub fn of(name: &str) -> Self {
         eprintln!("== {name}");
         Self {
@@ -27,7 +26,6 @@ impl Phases {
         );
     }
 
-    #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }

@@ -47,7 +47,6 @@ pub enum Place {
 
 impl Place {
     /// A command that runs there, and dies with the test.
-    #[must_use]
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
         match self {
             Self::Loopback => child_command(program),

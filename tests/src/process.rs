@@ -82,7 +82,6 @@ impl Process {
     }
 
     /// The process id; also that of its group.
-    #[must_use]
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
@@ -138,7 +137,6 @@ impl Process {
     }
 
     /// The last `lines` lines that it printed.
-    #[must_use]
     pub fn log_end(&self, lines: usize) -> String {
         tail(&self.log, lines)
     }
@@ -230,7 +228,6 @@ pub fn with_input(command: &mut Command, input: &[u8]) -> Result<Output> {
 }
 
 /// All that a command printed: standard output, then standard error.
-#[must_use]
 pub fn printed(output: &Output) -> String {
     String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned()
 }

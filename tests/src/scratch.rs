@@ -35,20 +35,17 @@ impl Scratch {
         Ok(Self { path })
     }
 
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 }
 
 /// A name with this test's process id, for [`is_abandoned`].
-#[must_use]
 pub fn name(kind: &str) -> String {
     format!("{PREFIX}{}-{kind}", std::process::id())
 }
 
 /// Whether the test process that made this [`name`] is dead.
-#[must_use]
 pub fn is_abandoned(name: &str) -> bool {
     let owner = name
         .strip_prefix(PREFIX)

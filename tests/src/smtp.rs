@@ -79,7 +79,6 @@ impl SmtpServer {
     }
 
     /// The URL for `swarmer alert add`. It ends with the recipient. The server refuses `closed@example.com`.
-    #[must_use]
     pub fn url(&self, tls: Tls) -> String {
         let scheme = match tls {
             Tls::Start | Tls::Off => "smtp",

@@ -6,7 +6,6 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 
 /// Whether this run is a benchmark, in which a missed speed limit is a failure.
-#[must_use]
 pub fn is_enforced() -> bool {
     std::env::var_os("SWARMER_SPEED_LIMITS").is_some()
 }

@@ -66,13 +66,11 @@ impl Vcsim {
     }
 
     /// Host and port.
-    #[must_use]
     pub fn at(&self) -> &str {
         &self.at
     }
 
     /// The CA that signed its certificate.
-    #[must_use]
     pub fn ca(&self) -> PathBuf {
         self.scratch.path().join("ca.pem")
     }

@@ -72,7 +72,6 @@ pub struct Record {
 impl Record {
     /// Whether this server has that cluster's credentials. It cannot give up the bootstrap any more
     /// then.
-    #[must_use]
     pub fn has_credentials(&self, cluster: ClusterId) -> bool {
         match &self.state {
             BootstrapState::Member(member) => *member == cluster,
@@ -90,7 +89,6 @@ pub fn load(disk: &DataDir) -> Result<Option<NodeCredentials>, DiskError> {
 
 /// Whether `swarmer restore` has begun and has not written the credentials yet. An agent must not start then,
 /// because it could create a new cluster beside the restored Swarm.
-#[must_use]
 pub fn is_being_restored(disk: &DataDir) -> bool {
     disk.path(RESTORING).exists() && !disk.path(CREDENTIALS).exists()
 }

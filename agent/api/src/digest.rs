@@ -4,7 +4,6 @@ use aws_lc_rs::digest::{SHA256, SHA512};
 use swarmer_plan::registry::{Algorithm, Digest};
 
 /// The digest of content in memory.
-#[must_use]
 pub fn digest_of(bytes: &[u8], algorithm: Algorithm) -> Digest {
     let hash = match algorithm {
         Algorithm::Sha256 => aws_lc_rs::digest::digest(&SHA256, bytes),

@@ -112,7 +112,6 @@ impl JoinChannel {
         }
     }
 
-    #[must_use]
     pub fn is_closed(&self) -> bool {
         self.calls.is_closed()
     }

@@ -146,7 +146,6 @@ pub struct VolumeDetails {
 
 impl VolumeDetails {
     /// Describes which volumes and services a restore of the group's backups from `time` affects.
-    #[must_use]
     pub fn restore_effects(group: &[Self], time: u64) -> Vec<String> {
         let mut restored = Vec::new();
         let mut services = BTreeSet::new();
@@ -333,7 +332,6 @@ pub struct Installed {
 
 impl TokenSummary {
     /// See [`swarmer_core::model::TokenRow::is_founding`].
-    #[must_use]
     pub fn is_founding(&self) -> bool {
         self.created == 0 && self.description.is_empty()
     }

@@ -38,7 +38,6 @@ struct QueryState {
 
 impl Cloud {
     /// Finds agents on this provider's machines, at this RPC port.
-    #[must_use]
     pub fn new(provider: Arc<dyn Provider>, port: u16) -> Arc<Self> {
         let query = QueryState {
             not_before: clock::now(),
@@ -54,7 +53,6 @@ impl Cloud {
         })
     }
 
-    #[must_use]
     pub fn provider(&self) -> &Arc<dyn Provider> {
         &self.provider
     }

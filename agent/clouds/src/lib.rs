@@ -56,7 +56,6 @@ pub fn open(
 }
 
 /// How this cloud announces a machine's termination; `None`: it does not.
-#[must_use]
 pub fn termination_source(
     kind: &str,
     args: &BTreeMap<String, String>,
@@ -90,7 +89,6 @@ pub struct Sources {
 }
 
 impl Sources {
-    #[must_use]
     pub fn new(list: Vec<Source>) -> Self {
         Self { list }
     }

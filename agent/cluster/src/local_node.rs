@@ -34,13 +34,11 @@ pub struct LocalNode {
 }
 
 impl LocalNode {
-    #[must_use]
     pub fn rpc(&self) -> SocketAddr {
         SocketAddr::new(self.address, self.ports.rpc)
     }
 
     /// Builds this node's member record, also before the node has joined.
-    #[must_use]
     pub fn member(&self) -> Member {
         Member {
             id: self.id,
@@ -57,7 +55,6 @@ impl LocalNode {
     }
 
     /// Builds this node's row in the catalog.
-    #[must_use]
     pub fn catalog_row(&self) -> NodeRow {
         NodeRow {
             id: self.id,

@@ -80,7 +80,6 @@ struct Writer<'s> {
 
 /// With it `swarmer deploy` finds nothing to change; comments say what a Compose file can't. `spec` has
 /// the names of networks, not their ids, and `networks` is what Docker knows of them.
-#[must_use]
 pub fn compose_file(spec: &Value, networks: &BTreeMap<String, Value>) -> String {
     let full = string(&spec["Name"]);
     let stack = string(&spec["Labels"][STACK_LABEL]);

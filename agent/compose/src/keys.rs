@@ -275,7 +275,6 @@ impl Drop for Keys<'_, '_> {
 }
 
 /// As Docker reads sizes: `1.5g`, `512MB`, `64k`, all in powers of 1,024.
-#[must_use]
 pub fn bytes(text: &str) -> Option<i64> {
     let text = text.trim().to_ascii_lowercase();
     let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic() || c == ' ');

@@ -77,7 +77,6 @@ pub struct ComposeFile<'a> {
 }
 
 /// Returns the file's top-level `name`.
-#[must_use]
 pub fn name_in_compose_file(text: &str) -> Option<String> {
     let root = yaml::read_stack(text).ok()?;
     Field::root(&root).get("name")?.scalar()

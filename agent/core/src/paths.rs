@@ -1,20 +1,17 @@
 //! Paths as text. Nothing here looks at a file system, so symbolic links are not resolved.
 
 /// Returns the absolute path without `.` and `..` segments. A relative `path` starts at `directory`.
-#[must_use]
 pub fn absolute(directory: &str, path: &str) -> String {
     let base = if path.starts_with('/') { "" } else { directory };
     format!("/{}", components(&format!("/{base}/{path}")).join("/"))
 }
 
 /// Like [`absolute`], from the root directory.
-#[must_use]
 pub fn normalized(path: &str) -> String {
     absolute("/", path)
 }
 
 /// Returns the names in a path, after resolving `.` and `..`. As in Go, a relative path keeps its leading `..`.
-#[must_use]
 pub fn components(path: &str) -> Vec<&str> {
     let mut names = Vec::new();
     for name in path.split('/') {
@@ -28,13 +25,11 @@ pub fn components(path: &str) -> Vec<&str> {
     names
 }
 
-#[must_use]
 pub fn parent(path: &str) -> String {
     absolute(path, "..")
 }
 
 /// Returns the path as messages show it: relative, if it is inside the working directory.
-#[must_use]
 pub fn shown(working_directory: &str, path: &str) -> String {
     let inside = path.strip_prefix(working_directory);
     let inside = inside.and_then(|rest| rest.strip_prefix('/'));

@@ -117,7 +117,6 @@ impl PublicDns {
             insiders.map(|insiders| Arc::new(public::View::new(zone, addresses, insiders)));
     }
 
-    #[must_use]
     pub fn has_zone(&self) -> bool {
         self.responder
             .public
@@ -213,7 +212,6 @@ impl Dns {
         })
     }
 
-    #[must_use]
     pub fn addresses(&self) -> Vec<SocketAddr> {
         self.listeners
             .iter()

@@ -28,7 +28,6 @@ pub struct Nodes {
 }
 
 impl Nodes {
-    #[must_use]
     pub fn new(addresses: Vec<SocketAddr>) -> Self {
         Self {
             addresses: RwLock::new(addresses),

@@ -13,7 +13,6 @@ pub const STUB: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 53));
 /// The host's DNS servers without those in `own`. If systemd-resolved is one of them, its upstreams
 /// are returned instead: the stub may be configured to send its queries to us, which would be a
 /// loop.
-#[must_use]
 pub fn nameservers(own: &[IpAddr]) -> Vec<SocketAddr> {
     let read = |path| decode_lossy(&std::fs::read(path).unwrap_or_default());
     behind_stub(&read(RESOLV_CONF), || read(BEHIND_STUB), own)

@@ -30,7 +30,6 @@ pub struct DnsStats {
 }
 
 impl DnsStats {
-    #[must_use]
     pub fn metrics(&self) -> Vec<Metric> {
         let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
         let total = |name, count| Metric::counter(name, "").with(&[], read(count) as f64);

@@ -107,13 +107,11 @@ impl Block {
     }
 
     /// The address of node number `node`, from 1 to 253.
-    #[must_use]
     pub fn address(&self, node: u8) -> IpAddr {
         Ipv4Addr::new(127, self.second, self.third, node).into()
     }
 
     /// The ports of each of its nodes.
-    #[must_use]
     pub fn ports(&self) -> Ports {
         self.ports
     }

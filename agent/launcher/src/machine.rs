@@ -59,7 +59,6 @@ pub fn prepare(name: &str, address: Ipv4Addr, directory: &Path) -> io::Result<St
 }
 
 /// The script that configures `eth0`, or changes its address. It runs on the machine.
-#[must_use]
 pub fn set_address(address: Ipv4Addr, gateway: Ipv4Addr) -> String {
     format!(
         "set -e

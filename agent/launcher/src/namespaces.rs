@@ -15,7 +15,6 @@ pub const MACHINE: [&str; 4] = ["--net", "--mount", "--uts", "--ipc"];
 pub const OWN_PROCESSES: [&str; 4] = ["--pid", "--fork", "--kill-child", "--mount"];
 
 /// Returns a command that runs in the machine's namespaces of the process `pid`, and dies with its parent.
-#[must_use]
 pub fn enter(pid: u32, program: impl AsRef<OsStr>) -> Command {
     let mut command = mortal("nsenter");
     command.args(["--target", &pid.to_string()]);

@@ -8,7 +8,6 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 /// Returns a command for `program` that is killed when the thread that starts it ends.
-#[must_use]
 pub fn mortal(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new("setpriv");
     command.args(["--pdeathsig", "KILL", "--"]).arg(program);
@@ -31,7 +30,6 @@ pub fn log_to(command: &mut Command, log: &Path) -> io::Result<()> {
 }
 
 /// Returns the last `lines` lines of a file, or the reason why the file cannot be read.
-#[must_use]
 pub fn tail(file: &Path, lines: usize) -> String {
     match std::fs::read(file) {
         Ok(bytes) => {

@@ -26,7 +26,6 @@ for applet in $(busybox --list); do [ $applet = busybox ] || ln -s busybox $root
 ///
 /// Stale PID files are removed, because the engine would wait for their processes. The shell keeps running, because
 /// as PID 1 it reaps containerd's orphaned shims. The engine starts its own containerd, which inherits the `PATH`.
-#[must_use]
 pub fn engine(before: &[impl AsRef<str>], cgroup: &str) -> String {
     let before: String = before
         .iter()

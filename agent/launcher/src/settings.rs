@@ -16,7 +16,6 @@ pub enum Role {
 
 impl Role {
     /// As in the file and in tokens.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Server => "server",
@@ -53,7 +52,6 @@ pub struct Settings {
 
 impl Settings {
     /// The value of `registry` that stores images in `directory`.
-    #[must_use]
     pub fn filesystem(directory: &Path) -> String {
         format!("{{ filesystem: {} }}", quoted(directory))
     }

@@ -7,27 +7,23 @@ use std::net::Ipv4Addr;
 pub struct Subnet(pub [u8; 3]);
 
 impl Subnet {
-    #[must_use]
     pub fn address(self, host: u8) -> Ipv4Addr {
         let [a, b, c] = self.0;
         Ipv4Addr::new(a, b, c, host)
     }
 
     /// The address of the switch, which is the machines' default gateway.
-    #[must_use]
     pub fn gateway(self) -> Ipv4Addr {
         self.address(1)
     }
 
     /// The address of a machine. Machines are numbered from 1.
-    #[must_use]
     pub fn machine(self, number: u8) -> Ipv4Addr {
         self.address(10 + number)
     }
 }
 
 /// The script that sets up a switch in new namespaces.
-#[must_use]
 pub fn setup(subnet: Subnet) -> String {
     format!(
         "set -e
@@ -43,7 +39,6 @@ ip link set br0 up
 
 /// The script that connects a new `port` of the switch to a new `interface` in the network namespace of the process
 /// `pid`. It runs on the switch.
-#[must_use]
 pub fn plug(port: &str, interface: &str, pid: u32) -> String {
     format!(
         "set -e

@@ -39,7 +39,6 @@ const RELUCTANT_FOR: Duration = Duration::from_secs(30);
 const ARP_WAIT: Duration = Duration::from_millis(1500);
 
 /// Whether this host has the floating address now.
-#[must_use]
 pub fn is_held() -> bool {
     let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
     interfaces
@@ -48,7 +47,6 @@ pub fn is_held() -> bool {
 }
 
 /// This host's own IPv4 addresses, with the names of their interfaces.
-#[must_use]
 pub fn own_networks() -> Vec<(String, Ipv4Net)> {
     let interfaces = if_addrs::get_if_addrs().unwrap_or_default().into_iter();
     let own = interfaces.filter(|interface| interface.name != FLOATING_LABEL);

@@ -36,7 +36,6 @@ impl NodeMemory {
 
 /// Whether a line of `docker build` reports a step that SIGKILL has ended. Newer versions of BuildKit name the cause
 /// if the kernel has sent that signal.
-#[must_use]
 pub fn reports_killed_step(line: &str) -> bool {
     const ENDINGS: [&str; 2] = [
         ": exit code: 137",

@@ -157,7 +157,6 @@ pub const VOTERS_MISSING: &str = "voters_missing";
 pub const WORKERS_UNREACHABLE: &str = "workers_unreachable";
 
 /// Whether a finding with this code is about a service, a job or a volume.
-#[must_use]
 pub fn is_about_application(code: &str) -> bool {
     code == PROXY_CANNOT_FORWARD
         || ["service_", "job_", "volume_"]

@@ -80,18 +80,15 @@ impl DaemonJson {
         })
     }
 
-    #[must_use]
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    #[must_use]
     pub fn get(&self, key: &str) -> Option<&Value> {
         self.settings.get(key)
     }
 
     /// The containers' DNS servers.
-    #[must_use]
     pub fn dns(&self) -> Vec<IpAddr> {
         let servers = self.servers().iter();
         servers
@@ -105,13 +102,11 @@ impl DaemonJson {
     }
 
     /// Whether the user has chosen a log driver or options for it.
-    #[must_use]
     pub fn has_log_settings(&self) -> bool {
         self.get("log-driver").is_some() || self.get("log-opts").is_some()
     }
 
     /// The text with the additions. Log settings of the user are kept.
-    #[must_use]
     pub fn with(&self, additions: Additions) -> String {
         self.edit(|members| {
             if let Some(server) = additions.server
@@ -128,7 +123,6 @@ impl DaemonJson {
     }
 
     /// Whether any of the additions is still in the file as it was made.
-    #[must_use]
     pub fn has_any(&self, additions: Additions) -> bool {
         (additions.server).is_some_and(|server| self.dns().contains(&server))
             || (additions.log_limit && self.has_own_log_limit())
@@ -136,7 +130,6 @@ impl DaemonJson {
 
     /// Takes back [`Self::with`]. `original` is the text before that edit. If the user has changed a setting since,
     /// only the additions are removed. `None` means that the file is to be deleted.
-    #[must_use]
     pub fn without(&self, additions: Additions, original: Option<&str>) -> Option<String> {
         let added = Self::parse(original).and_then(|file| Self::parse(Some(&file.with(additions))));
         if added.is_ok_and(|added| added.settings == self.settings) {

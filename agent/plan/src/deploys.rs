@@ -129,7 +129,6 @@ pub struct DeploySummary {
 
 impl DeploySummary {
     /// Whether the deploy can be the default target of a rollback.
-    #[must_use]
     pub fn has_succeeded(&self) -> bool {
         self.state == DeployState::Running
             || self.report.result == Some(verdict::DeployResult::Succeeded)
@@ -143,7 +142,6 @@ pub fn histories(state: &State) -> impl Iterator<Item = (String, History)> {
 }
 
 /// Everybody may read events, and commands, variables and labels can have passwords.
-#[must_use]
 pub fn changed(plan: &StackPlan) -> Vec<Changed> {
     let is_written = |service: &&ServiceChanges| !matches!(service.act, Act::Keep | Act::Leave);
     let changed = plan.services.iter().filter(is_written).map(|service| {
@@ -166,7 +164,6 @@ pub fn changed(plan: &StackPlan) -> Vec<Changed> {
 
 impl Changed {
     /// As an event says it.
-    #[must_use]
     pub fn text(&self) -> String {
         let what = match self.act {
             Act::Create => "created",
@@ -180,7 +177,6 @@ impl Changed {
 
 impl Deploy {
     /// What the event about a changed service says besides [`Changed::text`].
-    #[must_use]
     pub fn evidence(&self, changed: &Changed) -> String {
         let rollback = self
             .back_to
@@ -194,7 +190,6 @@ impl Deploy {
         text.trim_end_matches([':', ' ']).to_owned()
     }
 
-    #[must_use]
     pub fn summary(&self) -> DeploySummary {
         let (state, error) = match &self.progress {
             Progress::Wanted => (DeployState::Wanted, None),
@@ -225,7 +220,6 @@ impl Deploy {
 
 impl History {
     /// The number of the next deploy.
-    #[must_use]
     pub fn next(&self) -> u64 {
         self.deploys.last().map_or(1, |last| last.number + 1)
     }
@@ -273,13 +267,11 @@ impl History {
         });
     }
 
-    #[must_use]
     pub fn find(&self, number: u64) -> Option<&Deploy> {
         self.deploys.iter().find(|deploy| deploy.number == number)
     }
 
     /// The last successful deploy before the one with this number.
-    #[must_use]
     pub fn ran_before(&self, number: u64) -> Option<&Deploy> {
         let mut older = self
             .deploys
@@ -290,7 +282,6 @@ impl History {
     }
 
     /// Whether no newer deploy, and no removal of the stack, has followed this deploy.
-    #[must_use]
     pub fn is_current(&self, deploy: &Deploy) -> bool {
         let newest = self.deploys.last();
         self.removed.is_none() && newest.is_some_and(|newest| newest.content == deploy.content)

@@ -21,35 +21,29 @@ const LARGEST_RESERVE: u64 = 10 * GIB;
 pub const FULL: u64 = GIB / 4;
 
 /// The space that is left for the cluster's state. It is at most a fifth of a small disk.
-#[must_use]
 pub fn registry_reserve(total: u64) -> u64 {
     (total / 10).clamp(RESERVE, LARGEST_RESERVE).min(total / 5)
 }
 
-#[must_use]
 pub fn low(total: u64) -> u64 {
     2 * registry_reserve(total)
 }
 
-#[must_use]
 pub fn history_low(total: u64) -> u64 {
     7 * registry_reserve(total) / 4
 }
 
 /// Only a successful backup deletes older ones, so with a threshold at or below the reserve, backups would fail for
 /// good instead of being thinned.
-#[must_use]
 pub fn backups_low(total: u64) -> u64 {
     3 * registry_reserve(total) / 2
 }
 
-#[must_use]
 pub fn repository_low(total: u64) -> u64 {
     (total / 5).min(backups_low(u64::MAX))
 }
 
 /// The space that is left for the node's services and state.
-#[must_use]
 pub fn volume_reserve(total: u64) -> u64 {
     (total / 10).min(RESERVE)
 }

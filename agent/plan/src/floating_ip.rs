@@ -31,7 +31,6 @@ pub struct FloatingReport {
 }
 
 /// Why a host with these `own` addresses cannot work with the floating `address`.
-#[must_use]
 pub fn refusal(address: Ipv4Addr, own: &[IpNet], is_server: bool) -> Option<String> {
     let wanted = IpAddr::V4(address);
     let why = match own.iter().find(|network| network.contains(&wanted)) {
@@ -46,7 +45,6 @@ pub fn refusal(address: Ipv4Addr, own: &[IpNet], is_server: bool) -> Option<Stri
 }
 
 /// Refuses the address of a member, which may be off, and so answer no ARP request.
-#[must_use]
 pub fn member_refusal(address: Ipv4Addr, members: &[MemberSummary]) -> Option<String> {
     let owner = members
         .iter()
@@ -57,7 +55,6 @@ pub fn member_refusal(address: Ipv4Addr, members: &[MemberSummary]) -> Option<St
     ))
 }
 
-#[must_use]
 pub fn in_use(address: Ipv4Addr) -> String {
     format!("another machine already uses the floating IP address {address}")
 }
@@ -66,7 +63,6 @@ pub fn in_use(address: Ipv4Addr) -> String {
 ///
 /// Routers use the group 224.0.0.18, so they never get ours. Switches forward all of 224.0.0.0/24 without IGMP, and
 /// 151 to 250 are unassigned. Two addresses in a network of up to /18 never share both values.
-#[must_use]
 pub fn channel(address: Ipv4Addr) -> (Ipv4Addr, u32) {
     let number = address.to_bits();
     let group = Ipv4Addr::new(224, 0, 0, 151).to_bits() + number / 255 % 100;
@@ -77,7 +73,6 @@ pub fn channel(address: Ipv4Addr) -> (Ipv4Addr, u32) {
 /// only if no other one does.
 ///
 /// No server takes the address from a living holder. With the prefix /32, the kernel never chooses it as a source.
-#[must_use]
 pub fn keepalived_configuration(
     address: Ipv4Addr,
     interface: &str,
@@ -114,7 +109,6 @@ vrrp_instance swarmer {{
 
 /// Drops the first packet of new connections, which their clients repeat after a second. The entry expires, so a table
 /// that is left behind does no harm.
-#[must_use]
 pub fn handover_table(address: Ipv4Addr) -> String {
     format!(
         "table inet {HANDOVER_TABLE} {{

@@ -38,7 +38,6 @@ pub enum Obstacle {
 
 impl Obstacle {
     /// Recognizes the errors of Docker, restic and rustls.
-    #[must_use]
     pub fn find(error: &str) -> Option<Self> {
         let error = error.to_ascii_lowercase();
         let has = |signs: &[&str]| signs.iter().any(|sign| error.contains(sign));
@@ -56,7 +55,6 @@ impl Obstacle {
     }
 
     /// The remedy for a request to `server`, which is `HOST` or `HOST:PORT`, from a program that may have a proxy.
-    #[must_use]
     pub fn advice(self, server: &str, has_proxy: bool) -> Option<&'static str> {
         match self {
             _ if server.starts_with(&format!("{REGISTRY_SERVICE}.service.")) => None,
@@ -68,7 +66,6 @@ impl Obstacle {
 }
 
 /// Appends the advice, if there is any, to an error.
-#[must_use]
 pub fn advised(error: &str, advice: Option<&str>) -> String {
     match advice {
         Some(advice) => format!("{}. {advice}", error.trim_end_matches('.')),
@@ -83,14 +80,12 @@ fn is_outside(server: &str) -> bool {
 }
 
 /// Whether the engine with this `/info` has a proxy for registries. The proxy's URL may contain a password.
-#[must_use]
 pub fn engine_has_proxy(info: &Value) -> bool {
     !InfoView(info).https_proxy().is_empty()
 }
 
 /// Whether the engine with this `/info` sends its requests for `registry`, which is `NAME:PORT`, to a proxy. These
 /// are the rules of Go's `httpproxy`. Unlike curl's, they have ports and `*.`, and a network never matches a name.
-#[must_use]
 pub fn engine_proxies(info: &Value, registry: &str) -> bool {
     let registry = registry.to_ascii_lowercase();
     let (name, port) = split_port(&registry);

@@ -87,7 +87,6 @@ pub const KINDS: &[(&str, Acceptance)] = &[
 ];
 
 /// Returns `None` if the code is not that of a risk.
-#[must_use]
 pub fn acceptance(code: &str) -> Option<Acceptance> {
     let mut kinds = KINDS.iter();
     kinds.find(|(kind, _)| *kind == code).map(|(_, how)| *how)
@@ -101,7 +100,6 @@ pub struct Risk {
 }
 
 impl Risk {
-    #[must_use]
     pub fn new(code: &str, what: impl Into<String>) -> Self {
         Self {
             code: code.to_owned(),
@@ -121,18 +119,15 @@ impl fmt::Display for Risk {
 pub struct Accepted(pub BTreeSet<String>);
 
 impl Accepted {
-    #[must_use]
     pub fn parse(list: &str) -> Self {
         let codes = list.split(',').filter(|code| !code.is_empty());
         Self(codes.map(str::to_owned).collect())
     }
 
-    #[must_use]
     pub fn of(risks: &[Risk]) -> Self {
         Self(risks.iter().map(|risk| risk.code.clone()).collect())
     }
 
-    #[must_use]
     pub fn contains(&self, code: &str) -> bool {
         self.0.contains(code)
     }

@@ -59,7 +59,6 @@ pub struct SiteHost<'h> {
 }
 
 /// Every file that Swarmer owns for the site settings, by its path.
-#[must_use]
 pub fn files(site: &SiteSettings, host: &SiteHost<'_>) -> BTreeMap<String, SiteFile> {
     let mut files = BTreeMap::new();
     let mut add = |path: &str, text: Option<String>, is_private, reload| {
@@ -113,7 +112,6 @@ fn generated(lines: impl Iterator<Item = String>) -> String {
 }
 
 /// The proxy's variables. Programs differ in whether they read the upper-case or the lower-case names.
-#[must_use]
 pub fn environment(proxy: &HttpProxy, config: Option<&Config>) -> BTreeMap<String, String> {
     let url = proxy.url_with_credentials().expose().to_owned();
     let direct = exceptions(proxy, config).join(",");
@@ -195,7 +193,6 @@ fn covers(exception: &str, host: &str) -> bool {
 }
 
 /// Whether Docker must restart to change from one site to the other. It reads these settings only at its start.
-#[must_use]
 pub fn restarts_docker(before: &SiteSettings, after: &SiteSettings) -> bool {
     before.proxy != after.proxy
         || before.ca_certificates != after.ca_certificates
@@ -203,7 +200,6 @@ pub fn restarts_docker(before: &SiteSettings, after: &SiteSettings) -> bool {
 }
 
 /// The keys of the settings that a running engine does not have. `info` is Docker's `/info`.
-#[must_use]
 pub fn missing_in_engine(site: &SiteSettings, info: &Value) -> Vec<String> {
     let lacks_proxy = site
         .proxy
@@ -223,7 +219,6 @@ pub fn missing_in_engine(site: &SiteSettings, info: &Value) -> Vec<String> {
 }
 
 /// The `HOST:PORT` of the engine's proxy, or an empty string.
-#[must_use]
 pub fn engine_proxy(info: &Value) -> &str {
     let url = InfoView(info).https_proxy().trim_end_matches('/');
     url.rsplit(['@', '/']).next().unwrap_or_default()

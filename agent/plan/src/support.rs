@@ -54,7 +54,6 @@ static DEBUG_LEVEL: LazyLock<Option<Regex>> =
     LazyLock::new(|| Regex::new(r#"(?i)level"?[=:]"?(debug|trace)|\dZ\S* +\S*(debug|trace)"#).ok());
 
 /// Hides the parts of a text that may be secrets, and removes its colours.
-#[must_use]
 pub fn mask(text: &str) -> String {
     let (Some(patterns), Some(colour)) = (PATTERNS.as_ref(), COLOUR.as_ref()) else {
         return HIDDEN.to_owned();
@@ -78,7 +77,6 @@ pub fn mask_json(value: &mut Value) {
 }
 
 /// Debug lines are left out, because Docker's quote whole requests with their variables.
-#[must_use]
 pub fn is_debug_line(line: &str) -> bool {
     DEBUG_LEVEL
         .as_ref()
@@ -86,7 +84,6 @@ pub fn is_debug_line(line: &str) -> bool {
 }
 
 /// Tells the proxy's own lines in the journal from its access log, which has visitors' addresses and URLs.
-#[must_use]
 pub fn is_proxy_message(line: &str) -> bool {
     line.split_once("]: ").is_some_and(|(source, message)| {
         let starts = ["{\"timestamp\"", "swarmer: ", "thread '"];
@@ -95,7 +92,6 @@ pub fn is_proxy_message(line: &str) -> bool {
 }
 
 /// The fields of an object that `names` lists, separated by spaces.
-#[must_use]
 pub fn choose(object: &Value, names: &str) -> Value {
     let fields = names
         .split(' ')
@@ -104,7 +100,6 @@ pub fn choose(object: &Value, names: &str) -> Value {
 }
 
 /// A node's settings, without its token, its metadata, the arguments of cloud discovery, and the bucket's keys.
-#[must_use]
 pub fn settings(config: &Config) -> Value {
     let recursors = |recursors: &Recursors| match recursors {
         Recursors::Auto => json!("auto"),
@@ -175,7 +170,6 @@ pub fn reduce_status(status: &mut ClusterStatus) {
 }
 
 /// The chosen fields of an event. The evidence about a service is left out if it may be the service's output.
-#[must_use]
 pub fn event(event: &EventSummary, time: &str) -> Value {
     let is_harmless =
         event.kind != "service" || [FAILURE_BEGAN, FAILURE_ENDED].contains(&event.code.as_str());
@@ -187,7 +181,6 @@ pub fn event(event: &EventSummary, time: &str) -> Value {
 }
 
 /// The exit code and the time of the last health check in `docker inspect`, if the checks fail. Their output stays out.
-#[must_use]
 pub fn failed_health_check(container: &Value) -> Option<Value> {
     let streak = ContainerView(container).failing_streak()?;
     let last = failed_checks(container).last().filter(|_| streak > 0)?;
@@ -195,7 +188,6 @@ pub fn failed_health_check(container: &Value) -> Option<Value> {
 }
 
 /// The most bytes that each file may have, so that all fit into `total`. Only the largest files are cut.
-#[must_use]
 pub fn file_limit(mut sizes: Vec<usize>, total: usize) -> usize {
     sizes.sort_unstable();
     let mut left = total;

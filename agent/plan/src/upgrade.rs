@@ -55,7 +55,6 @@ impl Default for Readers {
 
 impl Readers {
     /// Whether all readers have at least `version`, so that what it brought may be written.
-    #[must_use]
     pub fn are_all(&self, version: &Version) -> bool {
         self.oldest >= *version
     }
@@ -74,7 +73,6 @@ impl Readers {
 
     /// What the record becomes as time goes by, or `None` if it stays. It records [`OLDEST_MEMBER`] as soon as no
     /// member is outdated, and a later version that is `wanted` a day after the last older member has gone.
-    #[must_use]
     pub fn next(&self, wanted: &Version, now: ClusterTime, members: &[&Member]) -> Option<Self> {
         let supported = self.finish(&OLDEST_MEMBER, members);
         let supported = supported.unwrap_or_else(|_| self.clone());
@@ -114,7 +112,6 @@ impl Readers {
 
     /// Whether admitting only `version` or later would rule out a rollback that an operator may still want. That is
     /// not so for [`OLDEST_MEMBER`], or if all members have had the version since the cluster was founded.
-    #[must_use]
     pub fn would_prevent_rollback(&self, version: &Version) -> bool {
         let gone = self.gone.as_ref();
         let is_founding = gone.is_some_and(|gone| gone.since_founding && gone.before >= *version);

@@ -7,7 +7,6 @@ use swarmer_core::state::State;
 /// The oldest release that may be a member.
 pub const OLDEST_MEMBER: Version = Version::new(0, 8, 0);
 
-#[must_use]
 pub fn is_outdated(version: &str) -> bool {
     Version::parse(version).is_ok_and(|version| version < OLDEST_MEMBER)
 }
@@ -40,12 +39,10 @@ impl OlderMembers {
         })
     }
 
-    #[must_use]
     pub fn names(&self) -> String {
         list(&Vec::from_iter(self.members.iter().map(String::as_str)))
     }
 
-    #[must_use]
     pub fn problem(&self) -> String {
         format!(
             "every member needs Swarmer {} or later, but an older version is on {}",
@@ -54,7 +51,6 @@ impl OlderMembers {
         )
     }
 
-    #[must_use]
     pub fn remedy(&self) -> String {
         format!(
             "Install version {} or later on each such node, or remove it with `swarmer members remove NODE`.",

@@ -1,7 +1,6 @@
 //! The machine that this program was built for.
 
 /// The architecture of this program, as Debian names it.
-#[must_use]
 pub fn own_architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",

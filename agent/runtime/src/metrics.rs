@@ -20,7 +20,6 @@ pub struct Sample {
 }
 
 impl Metric {
-    #[must_use]
     pub fn gauge(name: &str, help: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -30,7 +29,6 @@ impl Metric {
         }
     }
 
-    #[must_use]
     pub fn counter(name: &str, help: &str) -> Self {
         Self {
             is_counter: true,

@@ -17,7 +17,6 @@ pub fn set(table: BTreeMap<IpAddr, IpAddr>) {
 }
 
 /// The address to connect to in order to reach `address`.
-#[must_use]
 pub fn outside(mut address: SocketAddr) -> SocketAddr {
     if let Some(ip) = OUTSIDE.read().get(&address.ip()) {
         address.set_ip(*ip);

@@ -24,13 +24,11 @@ pub struct NotifySocket {
 
 impl NotifySocket {
     /// Returns `None` if `NOTIFY_SOCKET` is unset or unusable.
-    #[must_use]
     pub fn from_environment() -> Option<Self> {
         Self::of(std::env::var_os(NAME))
     }
 
     /// Opens the socket that `wanted`, the value of `NOTIFY_SOCKET`, names.
-    #[must_use]
     pub fn of(wanted: Option<OsString>) -> Option<Self> {
         let wanted = wanted.filter(|text| !text.is_empty())?;
         match open(&wanted) {

@@ -5,7 +5,6 @@ use std::time::{Duration, SystemTime};
 use jiff::fmt::rfc2822::DateTimeParser;
 
 /// Parses a number of seconds or a date (RFC 9110, section 10.2.3). A date in the past asks for no delay.
-#[must_use]
 pub fn parse(value: &str, now: SystemTime) -> Option<Duration> {
     let value = value.trim();
     if let Ok(seconds) = value.parse() {

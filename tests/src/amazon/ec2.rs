@@ -46,7 +46,6 @@ impl Ec2 {
     }
 
     /// The entry of `join` for it.
-    #[must_use]
     pub fn source(&self) -> String {
         let at = self.address;
         let secret = Self::SECRET;
@@ -61,7 +60,6 @@ impl Ec2 {
     }
 
     /// The bodies of all requests so far.
-    #[must_use]
     pub fn requests(&self) -> Vec<String> {
         lock(&self.shared).asked.clone()
     }

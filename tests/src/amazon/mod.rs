@@ -155,12 +155,10 @@ impl Amazon {
     }
 
     /// The calls so far, each as `ACTION OBJECT`.
-    #[must_use]
     pub fn calls(&self) -> Vec<String> {
         self.lock().calls.clone()
     }
 
-    #[must_use]
     pub fn count(&self, call: &str) -> usize {
         self.lock()
             .calls

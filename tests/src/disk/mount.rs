@@ -43,7 +43,6 @@ impl LossyDisk {
         })
     }
 
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -69,13 +68,11 @@ impl LossyDisk {
     }
 
     /// How many bytes it holds.
-    #[must_use]
     pub fn used(&self) -> usize {
         lock(&self.tree).used()
     }
 
     /// How often something was synced since it was mounted.
-    #[must_use]
     pub fn syncs(&self) -> u64 {
         lock(&self.tree).syncs()
     }

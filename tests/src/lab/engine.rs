@@ -163,7 +163,6 @@ impl Engine {
         Ok(())
     }
 
-    #[must_use]
     pub fn machine(&self) -> &Arc<Machine> {
         &self.machine
     }

@@ -50,13 +50,11 @@ impl Holder {
         Ok(Self { process })
     }
 
-    #[must_use]
     pub fn pid(&self) -> u32 {
         self.process.pid()
     }
 
     /// Returns a command that runs in the namespaces.
-    #[must_use]
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
         namespaces::enter(self.pid(), program)
     }
@@ -157,31 +155,26 @@ impl Machine {
         process::run(self.command("sh").args(["-c", &script])).map(drop)
     }
 
-    #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
     /// The machine's initial address.
-    #[must_use]
     pub fn address(&self) -> Ipv4Addr {
         self.address
     }
 
     /// The path on the host of a file in the machine.
-    #[must_use]
     pub fn path(&self, inside: &str) -> PathBuf {
         PathBuf::from(format!("/proc/{}/root{inside}", self.pid()))
     }
 
     /// The machine's directory on the host.
-    #[must_use]
     pub fn folder(&self) -> &Path {
         &self.folder
     }
 
     /// A command that runs on the machine as root, and dies with the test.
-    #[must_use]
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = self.holder.command(program);
         command.env("HOME", self.folder.join("home"));

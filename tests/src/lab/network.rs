@@ -142,7 +142,6 @@ impl Lab {
     }
 
     /// A command on the switch itself, 10.77.0.1, which is outside of the cluster.
-    #[must_use]
     pub fn command(&self, program: &str) -> Command {
         self.switch.command(program)
     }

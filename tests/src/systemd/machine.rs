@@ -108,12 +108,10 @@ impl BootedMachine {
         self.directory.path().join("seed")
     }
 
-    #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    #[must_use]
     pub fn address(&self) -> Ipv4Addr {
         self.address
     }
@@ -199,7 +197,6 @@ impl BootedMachine {
     }
 
     /// The command lines of the processes that run on the machine now.
-    #[must_use]
     pub fn command_lines(&self) -> Vec<String> {
         let Ok(first) = self.first_process() else {
             return Vec::new();
@@ -221,7 +218,6 @@ impl BootedMachine {
     }
 
     /// What the machine printed before systemd ran.
-    #[must_use]
     pub fn boot_log(&self) -> String {
         process::tail(&self.directory.path().join("boot.log"), 20)
     }

@@ -65,7 +65,6 @@ impl Trait {
         Self::NoDocker,
     ];
 
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Resolved => "resolved",
@@ -167,25 +166,21 @@ impl Site {
     }
 
     /// A command on the router, as root.
-    #[must_use]
     pub fn on_router(&self, program: impl AsRef<OsStr>) -> Command {
         self.router.command(program)
     }
 
     /// The operator's home directory. `ssh.log` in it has the arguments of every `ssh` that the operator has run.
-    #[must_use]
     pub fn home(&self) -> PathBuf {
         self.directory.path().join("home")
     }
 
     /// The operator's `swarmer`.
-    #[must_use]
     pub fn program(&self) -> PathBuf {
         self.directory.path().join("bin/swarmer")
     }
 
     /// A command in the operator's home directory. The operator is not root.
-    #[must_use]
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let directory = self.directory.path().display();
         let home = self.home();

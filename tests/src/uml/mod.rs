@@ -125,12 +125,10 @@ impl Guest {
         Ok(output.trim_end_matches(SUCCESS).to_owned())
     }
 
-    #[must_use]
     pub fn name(&self) -> &str {
         self.machine.name()
     }
 
-    #[must_use]
     pub fn address(&self) -> Ipv4Addr {
         self.machine.address()
     }

@@ -170,7 +170,6 @@ impl Guest {
     }
 
     /// The ends of the services' logs, for the message of a failure.
-    #[must_use]
     pub fn logs(&self) -> String {
         let logs = self.sh("tail -n 20 /run/*.log | cut -c 1-400");
         let logs = logs.unwrap_or_else(|error| format!("{error:#}"));

@@ -23,13 +23,11 @@ impl Operator {
         Ok(this)
     }
 
-    #[must_use]
     pub fn machine(&self) -> &Machine {
         &self.0
     }
 
     /// The directory in which the operator's commands run.
-    #[must_use]
     pub fn project(&self) -> PathBuf {
         self.0.folder().join("shop")
     }

@@ -82,7 +82,6 @@ impl Libvirt {
     }
 
     /// A command in the namespace from which the machines can be reached.
-    #[must_use]
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
         self.holder.command(program)
     }

@@ -72,14 +72,12 @@ impl Project {
     }
 
     /// One of the operator's files: `ca.pem`, `token`, …
-    #[must_use]
     pub fn operator_file(&self, name: &str) -> PathBuf {
         let home = self.home();
         home.join(".swarmer/vagrant/dev").join(name)
     }
 
     /// The end of a machine's console.
-    #[must_use]
     pub fn console(&self, name: &str, lines: usize) -> String {
         let folder = self.folder.path().join("consoles");
         process::tail(&folder.join(format!("{name}.console")), lines)

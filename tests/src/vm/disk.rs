@@ -36,7 +36,6 @@ impl DataDisk {
         Ok(())
     }
 
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }

@@ -68,7 +68,6 @@ impl Vm {
         })
     }
 
-    #[must_use]
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
@@ -200,20 +199,17 @@ impl Vm {
     }
 
     /// The serial console of this boot, without escape sequences.
-    #[must_use]
     pub fn console(&self) -> String {
         let bytes = fs::read(self.console_file()).unwrap_or_default();
         plain(&String::from_utf8_lossy(&bytes))
     }
 
     /// Its DNS, forwarded to this host over TCP.
-    #[must_use]
     pub fn dns(&self) -> SocketAddr {
         (Ipv4Addr::LOCALHOST, self.ports.dns).into()
     }
 
     /// Its Docker Engine's TLS port, forwarded to this host.
-    #[must_use]
     pub fn engine(&self) -> SocketAddr {
         (Ipv4Addr::LOCALHOST, self.ports.engine).into()
     }

@@ -20,7 +20,6 @@ pub struct Seed {
 
 impl Seed {
     /// For a machine of this name, without a configuration.
-    #[must_use]
     pub fn of(name: &str) -> Self {
         Self {
             name: name.to_owned(),

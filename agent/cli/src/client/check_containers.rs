@@ -50,7 +50,6 @@ impl CheckEngine {
         Self(engine)
     }
 
-    #[must_use]
     pub fn local(socket: &Path) -> Self {
         Self::new(Engine {
             name: "this host".to_owned(),

@@ -34,24 +34,20 @@ pub(crate) struct Candidate {
 
 impl Candidate {
     /// The host's swarmer.yaml, if it exists and is valid.
-    #[must_use]
     pub(crate) fn config(&self) -> Option<Config> {
         Config::parse(node_config::PATH, self.facts.config.as_deref()?).ok()
     }
 
     /// The host's configuration, if the host is already a member of a cluster.
-    #[must_use]
     pub(crate) fn membership(&self) -> Option<Config> {
         self.config().filter(|_| self.facts.has_node_data)
     }
 
     /// Whether the data directory is left over from a node that was uninstalled.
-    #[must_use]
     pub(crate) fn has_old_data(&self) -> bool {
         self.facts.has_node_data && self.facts.config.is_none() && !self.facts.is_restoring
     }
 
-    #[must_use]
     pub(crate) fn swarm(&self) -> Option<&Swarm> {
         self.facts.swarm()
     }
@@ -64,7 +60,6 @@ impl Candidate {
     }
 
     /// The address that the host's swarmer.yaml selects.
-    #[must_use]
     pub(crate) fn configured_address(&self) -> Option<IpAddr> {
         let wanted = self.config()?.admin_network;
         let found = self
@@ -82,12 +77,10 @@ impl Candidate {
     }
 
     /// A problem that stops the run. The text continues the host's label.
-    #[must_use]
     pub(crate) fn error(&self, text: impl AsRef<str>, next: impl Into<String>) -> Problem {
         error(format!("{}: {}", self.label, text.as_ref()), next)
     }
 
-    #[must_use]
     pub(crate) fn warning(&self, text: impl AsRef<str>, next: impl Into<String>) -> Problem {
         warning(format!("{}: {}", self.label, text.as_ref()), next)
     }
@@ -95,7 +88,6 @@ impl Candidate {
 
 /// Finds hosts that were given twice, configurations that must not be replaced, and wrong clocks.
 /// `cluster_clock` is the offset of the existing cluster's clock, if there is one.
-#[must_use]
 pub(crate) fn problems(hosts: &[Candidate], cluster_clock: Option<i64>) -> Vec<Problem> {
     let mut found = Vec::new();
     for (index, host) in hosts.iter().enumerate() {

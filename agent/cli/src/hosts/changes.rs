@@ -61,7 +61,6 @@ pub enum Change {
 
 impl Change {
     /// Whether other hosts cannot reach this one before the change.
-    #[must_use]
     pub(crate) fn is_firewall(&self) -> bool {
         matches!(self, Self::OpenUfw { .. })
     }
@@ -69,7 +68,6 @@ impl Change {
 
 /// Returns the position of the first change that belongs to starting the agent. Containers have no DNS between
 /// Docker's restart and the agent's start, so one `apply` must make all these changes.
-#[must_use]
 pub(crate) fn agent_start(changes: &[Change]) -> Option<usize> {
     (0..changes.len()).find(|index| {
         matches!(
@@ -121,7 +119,6 @@ impl fmt::Display for Change {
 }
 
 /// Announces a restart of Docker with the containers that it interrupts.
-#[must_use]
 pub fn restart_text(containers: &[String]) -> String {
     const SHOWN: usize = 8;
     let names: Vec<&str> = containers.iter().take(SHOWN).map(String::as_str).collect();
@@ -140,7 +137,6 @@ pub fn restart_text(containers: &[String]) -> String {
 }
 
 /// The changes in the order in which they must be made.
-#[must_use]
 pub(crate) fn changes(facts: &Facts, setup: &Setup) -> Vec<Change> {
     let mut changes = Vec::new();
     let (early, late) = ufw_rules(facts, setup);
@@ -196,7 +192,6 @@ pub(crate) fn changes(facts: &Facts, setup: &Setup) -> Vec<Change> {
 
 /// The changes that `swarmer restore` makes to the machine on which it runs. It starts the agent itself, and installs
 /// nothing. ufw is opened only if the agent's firewall protects the ports.
-#[must_use]
 pub fn before_restore(facts: &Facts, setup: &Setup, has_firewall: bool) -> Vec<Change> {
     let mut changes = changes(facts, setup);
     changes.retain(|change| match change {
@@ -220,7 +215,6 @@ pub(super) fn lacks_registry(facts: &Facts, setup: &Setup) -> bool {
 }
 
 /// Whether a container may have to be started after Docker's restart. Swarm replaces its tasks.
-#[must_use]
 pub fn needs_start(container: &Container) -> bool {
     !container.is_task && !container.auto_remove
 }
@@ -317,7 +311,6 @@ pub(super) fn bridge(file: &DaemonJson) -> IpAddr {
 
 /// The text of swarmer.yaml. If daemon.json names DNS servers of the user, the agent forwards the
 /// containers' queries to them, because they may know names that the host's servers do not.
-#[must_use]
 pub fn config_text(setup: &Setup, daemon_json: Option<&str>) -> String {
     let has_dns = setup.config.lines().any(|line| line.starts_with("dns:"));
     // A file that the user wrote stays as it is.
@@ -355,7 +348,6 @@ fn data_root(facts: &Facts) -> Option<String> {
     (!["", DEFAULT_DATA_ROOT].contains(&path.trim_end_matches('/'))).then_some(path)
 }
 
-#[must_use]
 pub fn data_root_drop_in(path: &str) -> String {
     let path = path.replace('\\', "\\\\").replace('"', "\\\"");
     let path = path.replace('%', "%%");

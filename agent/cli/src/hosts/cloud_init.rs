@@ -11,7 +11,6 @@ use super::changes::bridge;
 
 /// `earlier` is the DNS server that Swarmer has added before. `has_flag` tests the command line of dockerd, which does
 /// not start if a setting is both a flag and in the file.
-#[must_use]
 pub fn docker_additions(
     config: &Config,
     address: IpAddr,

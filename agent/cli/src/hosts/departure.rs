@@ -16,7 +16,6 @@ pub(crate) enum Departure {
 }
 
 impl Departure {
-    #[must_use]
     pub(crate) fn text(&self) -> Vec<String> {
         match self {
             Self::Leave { costs } => {
@@ -126,7 +125,6 @@ pub(crate) fn plan(
 
 /// Continues a run that was interrupted after it had begun to stop all agents of a cluster. Each host comes with
 /// that run's decision whether it leaves the Swarm, and with whether its agent responds.
-#[must_use]
 pub(crate) fn resume(hosts: &[(&Candidate, Option<bool>, bool)]) -> Option<Departures> {
     // If all agents run, the operator may have decided to keep the cluster.
     if hosts.iter().all(|(_, _, responds)| *responds) {

@@ -10,7 +10,6 @@ pub const PATH: &str = "/etc/hosts";
 const MARK: &str = " # kept by swarmer-hosts.service";
 
 /// The file with the registry's line. The file need not be UTF-8.
-#[must_use]
 pub fn with_registry(file: &[u8], address: IpAddr, stack: &str, dc: &str) -> Vec<u8> {
     let line = format!("{address} {}{MARK}\n", registry_names(stack, dc).join(" "));
     if own_lines(file, true) == line.as_bytes() {
@@ -25,7 +24,6 @@ pub fn with_registry(file: &[u8], address: IpAddr, stack: &str, dc: &str) -> Vec
     text
 }
 
-#[must_use]
 pub fn without_registry(file: &[u8]) -> Vec<u8> {
     own_lines(file, false)
 }

@@ -50,7 +50,6 @@ pub struct Facts {
 }
 
 impl Facts {
-    #[must_use]
     pub fn engine(&self) -> Option<&Engine> {
         match &self.docker {
             Docker::Running(engine) => Some(engine),
@@ -58,7 +57,6 @@ impl Facts {
         }
     }
 
-    #[must_use]
     pub fn swarm(&self) -> Option<&Swarm> {
         self.engine()?.swarm.as_ref()
     }

@@ -57,7 +57,6 @@ pub enum HostDns {
 
 impl HostDns {
     /// Returns `None` if the host's resolver must be left alone.
-    #[must_use]
     pub fn of(resolver: &Resolver) -> Option<Self> {
         let is_link = resolver.target.starts_with(RESOLVED_FILES);
         let is_stub = is_stub(&resolver.resolv_conf);
@@ -70,7 +69,6 @@ impl HostDns {
     }
 
     /// The files to write, each with its text.
-    #[must_use]
     pub fn files(self, setup: &Setup) -> Vec<(&'static str, String)> {
         match self {
             Self::Resolved => {
@@ -87,7 +85,6 @@ impl HostDns {
 }
 
 /// The method that must be set up, or `None` if the host already asks the agent.
-#[must_use]
 pub(crate) fn needed(facts: &Facts, setup: &Setup) -> Option<HostDns> {
     let method = HostDns::of(&facts.resolver)?;
     let files = method.files(setup);
@@ -113,7 +110,6 @@ fn is_stub(resolv_conf: &str) -> bool {
 
 /// The file that takes the place of a link to one of [`RESOLVED_FILES`], or `None` if the link must stay, because a
 /// copy of the servers behind it would become outdated.
-#[must_use]
 pub fn instead_of_link(link: &str, resolv_conf: &str) -> Option<Vec<u8>> {
     let others = without_agent(resolv_conf.as_bytes());
     let others = String::from_utf8_lossy(&others);
@@ -126,7 +122,6 @@ pub fn instead_of_link(link: &str, resolv_conf: &str) -> Option<Vec<u8>> {
 }
 
 /// The link that [`instead_of_link`] has replaced.
-#[must_use]
 pub fn replaced_link(resolv_conf: &str) -> Option<&str> {
     resolv_conf
         .lines()
@@ -135,7 +130,6 @@ pub fn replaced_link(resolv_conf: &str) -> Option<&str> {
 
 /// Decides whether the watcher repairs resolv.conf once more. `earlier` has the times of its repairs in seconds, and the
 /// result is the list to keep. Some programs, such as tailscaled, undo each change at once.
-#[must_use]
 pub fn next_repair(earlier: &[u64], now: u64) -> Option<Vec<u64>> {
     let recent = earlier
         .iter()
@@ -147,7 +141,6 @@ pub fn next_repair(earlier: &[u64], now: u64) -> Option<Vec<u64>> {
 
 /// Exactly the cluster's own domains. The agent forwards other names to the machine's resolvers, so
 /// routing a wider domain to it could cause a loop.
-#[must_use]
 pub(crate) fn domains(stack: &str, dc: &str) -> Vec<String> {
     let shared = [stack, dc, "consul", &format!("{dc}.consul")].map(str::to_owned);
     let below = shared
@@ -175,14 +168,12 @@ pub(super) fn rotates(resolv_conf: &str) -> bool {
 }
 
 /// resolv.conf with the agent as its first nameserver. The file need not be UTF-8.
-#[must_use]
 pub fn with_agent(resolv_conf: &[u8]) -> Vec<u8> {
     let ours = format!("{MARK}\n{NAMESERVER}\n");
     [ours.as_bytes(), &without_agent(resolv_conf)].concat()
 }
 
 /// resolv.conf without the lines that [`with_agent`] added.
-#[must_use]
 pub fn without_agent(resolv_conf: &[u8]) -> Vec<u8> {
     let mut kept = Vec::new();
     let mut is_marked = false;

@@ -27,7 +27,6 @@ pub(crate) struct Problem {
     pub is_fatal: bool,
 }
 
-#[must_use]
 pub(crate) fn error(text: impl Into<String>, next: impl Into<String>) -> Problem {
     Problem {
         text: text.into(),
@@ -36,7 +35,6 @@ pub(crate) fn error(text: impl Into<String>, next: impl Into<String>) -> Problem
     }
 }
 
-#[must_use]
 pub(crate) fn warning(text: impl Into<String>, next: impl Into<String>) -> Problem {
     Problem {
         is_fatal: false,
@@ -44,7 +42,6 @@ pub(crate) fn warning(text: impl Into<String>, next: impl Into<String>) -> Probl
     }
 }
 
-#[must_use]
 pub(crate) fn problems(facts: &Facts, setup: &Setup) -> Vec<Problem> {
     let mut problems = Vec::new();
     problems.extend(system(facts));

@@ -15,7 +15,6 @@ const A_CONTAINER: Ipv4Addr = Ipv4Addr::new(172, 18, 0, 2);
 const BRIDGES: [Bridge; 3] = [Bridge::Default, Bridge::Gateway, Bridge::UserDefined];
 
 /// Lists all rules at once if the host drops packets from containers or from `nodes`.
-#[must_use]
 pub(crate) fn problem(facts: &Facts, setup: &Setup, nodes: &[IpAddr]) -> Option<Problem> {
     let (IpAddr::V4(destination), HostFirewall::None) = (setup.address, &facts.firewall) else {
         return None;

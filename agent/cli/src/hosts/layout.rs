@@ -33,7 +33,6 @@ pub(crate) struct Layout {
 }
 
 /// The UDP port of the overlay networks. An existing Swarm cannot change its port.
-#[must_use]
 pub(crate) fn data_port(hosts: &[Candidate]) -> u16 {
     let of_swarm = hosts.iter().find_map(|host| host.swarm()?.data_port);
     of_swarm
@@ -42,7 +41,6 @@ pub(crate) fn data_port(hosts: &[Candidate]) -> u16 {
 }
 
 /// The server token that an earlier `init` wrote to one of these hosts.
-#[must_use]
 pub(crate) fn earlier_token(hosts: &[Candidate]) -> Option<String> {
     // A member's token comes first, because a host that never joined may have an older one.
     let is_formed = hosts.iter().any(|host| host.membership().is_some());

@@ -39,7 +39,6 @@ pub(crate) struct Node {
 }
 
 /// Values are written as JSON, so that YAML does not read a name like `no` or `12` as another type.
-#[must_use]
 pub(crate) fn render(cluster: &Cluster, node: &Node, token: &str) -> String {
     let servers = cluster.servers.iter().map(|server| match server.port() {
         DEFAULT_RPC_PORT => server.ip().to_string(),
@@ -73,13 +72,11 @@ pub(crate) fn render(cluster: &Cluster, node: &Node, token: &str) -> String {
     lines.join("\n") + "\n"
 }
 
-#[must_use]
 pub(crate) fn is_generated(config: &str) -> bool {
     config.starts_with(HEADER)
 }
 
 /// Whether the host entered its Swarm only through Swarmer.
-#[must_use]
 pub(crate) fn has_own_swarm(config: &str) -> bool {
     config.lines().any(|line| line == OWN_SWARM)
 }

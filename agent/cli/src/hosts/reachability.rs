@@ -26,7 +26,6 @@ pub(crate) struct Target {
 }
 
 /// The ports on which nodes connect to each other.
-#[must_use]
 pub(crate) fn ports(data_port: u16) -> Vec<Port> {
     let tcp = [DEFAULT_RPC_PORT, 8501, 5000, 8303, 2377, 7946].map(Port::Tcp);
     tcp.into_iter()
@@ -35,7 +34,6 @@ pub(crate) fn ports(data_port: u16) -> Vec<Port> {
 }
 
 /// Explains the results of one host's probes. `source` has the address `own`.
-#[must_use]
 pub(crate) fn problems(
     source: &Candidate,
     own: IpAddr,

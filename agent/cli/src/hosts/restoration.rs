@@ -23,7 +23,6 @@ pub(crate) fn forget_interrupted_swarm(host: &mut Candidate) {
 }
 
 /// Whether an earlier run has already made one of the hosts the cluster's server.
-#[must_use]
 pub(crate) fn is_resumed(hosts: &[Candidate]) -> bool {
     hosts
         .iter()
@@ -31,7 +30,6 @@ pub(crate) fn is_resumed(hosts: &[Candidate]) -> bool {
 }
 
 /// Refuses hosts that are in a cluster or a Swarm, unless this restore has put them there.
-#[must_use]
 pub(crate) fn problems(hosts: &[Candidate]) -> Vec<Problem> {
     let is_resumed = is_resumed(hosts);
     let problem = |host: &Candidate| {

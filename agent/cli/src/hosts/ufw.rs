@@ -86,7 +86,6 @@ fn parts(line: &str) -> Option<(&str, String, &str)> {
 
 /// The action that the host already has for `rule`. Adding the rule again would replace that action,
 /// even if it is `deny`.
-#[must_use]
 pub fn action<'a>(added: &'a [String], rule: &str) -> Option<&'a str> {
     let mut lines = added.iter().filter_map(|line| parts(line));
     let found = lines.find(|(_, present, _)| present == rule);
@@ -94,7 +93,6 @@ pub fn action<'a>(added: &'a [String], rule: &str) -> Option<&'a str> {
 }
 
 /// The rules that Swarmer added.
-#[must_use]
 pub fn own_rules(added: &[String]) -> Vec<String> {
     let lines = added.iter().filter_map(|line| parts(line));
     let own = lines.filter(|(action, _, comment)| *action == "allow" && *comment == COMMENT);

@@ -96,7 +96,6 @@ impl Api {
         })
     }
 
-    #[must_use]
     pub fn imds(&self) -> &super::imds::Imds {
         &self.inner.env.imds
     }

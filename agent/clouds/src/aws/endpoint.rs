@@ -72,7 +72,6 @@ const DOMAINS: [(&str, &str); 6] = [
 ];
 
 /// The domain of AWS's services in a region.
-#[must_use]
 pub fn domain(region: &str) -> &'static str {
     let own = DOMAINS.iter().find(|(start, _)| region.starts_with(start));
     own.map_or("amazonaws.com", |(_, domain)| domain)

@@ -55,7 +55,6 @@ struct Token {
 impl Imds {
     /// Configured by `AWS_EC2_METADATA_SERVICE_ENDPOINT`,
     /// `AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE`, `AWS_EC2_METADATA_DISABLED`.
-    #[must_use]
     pub fn from_environment() -> Self {
         Self::new(&Variables::of_this_process(), crate::request::http_client())
     }

@@ -37,7 +37,6 @@ pub struct Client {
 pub struct Recording(Option<Box<(Arc<Recorder>, Entry)>>);
 
 impl Recorder {
-    #[must_use]
     pub fn new(node: String, store: Arc<Store>) -> Arc<Self> {
         Arc::new(Self {
             node,

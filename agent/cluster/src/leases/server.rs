@@ -175,7 +175,6 @@ impl LeaseServer {
     }
 
     /// Returns, for the next leader, the nodes that were unreachable in `term`, and for how many milliseconds.
-    #[must_use]
     pub fn unheard(&self, term: u64) -> Vec<(NodeId, u64)> {
         let unheard = self.memory.unheard(term).into_iter();
         unheard

@@ -31,7 +31,6 @@ impl LocalServices {
         self.apply_registrator(steps).await
     }
 
-    #[must_use]
     pub fn is_engine_stopping(&self) -> bool {
         let since = self.engine_stop.lock().announced;
         since.is_some_and(|since| clock::now().saturating_duration_since(since) < STOP_TAKES)
@@ -46,7 +45,6 @@ impl LocalServices {
         self.engine_stop.lock().keeps_containers = keeps;
     }
 
-    #[must_use]
     pub fn engine_keeps_containers(&self) -> bool {
         self.engine_stop.lock().keeps_containers
     }

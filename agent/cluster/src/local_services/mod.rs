@@ -87,7 +87,6 @@ impl LocalServices {
         }))
     }
 
-    #[must_use]
     pub fn node(&self) -> &NodeRow {
         &self.node
     }
@@ -105,7 +104,6 @@ impl LocalServices {
         node
     }
 
-    #[must_use]
     pub fn rows(&self) -> LocalRows {
         self.rows.lock().clone()
     }
@@ -116,13 +114,11 @@ impl LocalServices {
     }
 
     /// The time since [`Self::open`], which is the clock for [`LocalCheck::beat`].
-    #[must_use]
     pub fn now(&self) -> Duration {
         clock::now().saturating_duration_since(self.origin)
     }
 
     /// Wakes when anything changed since the receiver last looked.
-    #[must_use]
     pub fn changes(&self) -> signal::Receiver<u64> {
         self.changed.subscribe()
     }

@@ -64,7 +64,6 @@ pub struct Authority {
 }
 
 impl Authority {
-    #[must_use]
     pub fn new(
         node: Arc<LocalNode>,
         cluster: ClusterId,
@@ -158,14 +157,12 @@ impl Authority {
     }
 
     /// Whether the token is one of this cluster's and not revoked.
-    #[must_use]
     pub fn accepts(&self, token: &Token) -> bool {
         let known = self.proof_key(token.id(), token.role());
         known.is_ok_and(|key| key.same(&token.proof_key()))
     }
 
     /// Returns the role that a token grants and the token's ID, or `None` if the token is invalid.
-    #[must_use]
     pub fn granted(&self, text: &str) -> Option<(Role, TokenId)> {
         let token: Token = text.parse().ok()?;
         let accepted = self.accepts(&token);
@@ -173,7 +170,6 @@ impl Authority {
     }
 
     /// Whether `mac` proves that a client presented a valid, unrevoked worker token to another node.
-    #[must_use]
     pub fn is_worker_token(&self, id: TokenId, mac: &[u8]) -> bool {
         let known = self.proof_key(id, Role::Worker);
         known.is_ok_and(|key| proof::is_shown_mac(&key, mac))
@@ -360,7 +356,6 @@ pub fn sign_with(
 }
 
 /// The floating IP address of this host's site. Each server may come to hold it, so their certificates name it.
-#[must_use]
 pub fn floating_ip() -> Option<IpAddr> {
     Some(of_this_host().ok()?.floating_ip?.into())
 }

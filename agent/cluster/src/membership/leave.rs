@@ -66,7 +66,6 @@ impl LeaveRequest {
     }
 
     /// Whether the latest request accepts this loss. That request may have arrived while the node was leaving.
-    #[must_use]
     pub fn accepts(&self, loss: Force) -> bool {
         *self.force.borrow() >= loss
     }

@@ -33,7 +33,6 @@ pub enum NewClusterError {
 }
 
 /// Creates this node's proposal to bootstrap a new cluster.
-#[must_use]
 pub fn propose(node: &LocalNode, members: BTreeSet<NodeId>) -> Proposal {
     Proposal {
         cluster: ClusterId::from_u128(random::u128()),

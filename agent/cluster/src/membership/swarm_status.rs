@@ -17,13 +17,11 @@ pub enum SwarmStatus {
 
 impl SwarmStatus {
     /// Whether the engine takes part in the cluster's Swarm.
-    #[must_use]
     pub fn is_ready(&self) -> bool {
         matches!(self, Self::Known(status) if status.is_ready())
     }
 
     /// Whether the engine of a leaving node has left the Swarm, or is not going to.
-    #[must_use]
     pub fn is_settled(&self) -> bool {
         matches!(
             self,

@@ -17,7 +17,6 @@ pub struct WaitReasons {
 }
 
 impl WaitReasons {
-    #[must_use]
     pub fn new(status: WaitStatus) -> Self {
         Self {
             log: RepeatedLog::every(Duration::from_secs(10)),

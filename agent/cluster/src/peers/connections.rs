@@ -41,7 +41,6 @@ pub enum PeersError {
 
 impl PeersError {
     /// Whether the request may have reached the other side.
-    #[must_use]
     pub fn may_have_arrived(&self) -> bool {
         matches!(
             self,
@@ -64,7 +63,6 @@ pub struct Peers {
 }
 
 impl Peers {
-    #[must_use]
     pub fn new(cluster: ClusterId, tls: ClientTls) -> Arc<Self> {
         Arc::new(Self {
             cluster,

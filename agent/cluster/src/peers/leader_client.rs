@@ -58,7 +58,6 @@ enum Miss {
 }
 
 impl LeaderClient {
-    #[must_use]
     pub fn new(
         me: (NodeId, BootId),
         store: Arc<Store>,
@@ -96,7 +95,6 @@ impl LeaderClient {
     }
 
     /// Workers: the last known leader.
-    #[must_use]
     pub fn known_leader(&self) -> Option<NodeId> {
         self.servers.read().list.leader
     }
@@ -118,7 +116,6 @@ impl LeaderClient {
 
     /// Whether a leader has renewed this node's lease recently. If so, a server that reports no leader must be cut off
     /// from the leader.
-    #[must_use]
     pub fn is_led(&self) -> bool {
         let confirmed = *self.confirmed.lock();
         confirmed.is_some_and(|at| at.elapsed() < clock::scaled(LOST) / 2)
@@ -130,7 +127,6 @@ impl LeaderClient {
     }
 
     /// The servers, in the order in which this node tries them.
-    #[must_use]
     pub fn candidates(&self) -> Vec<(NodeId, SocketAddr)> {
         self.servers.read().candidates()
     }

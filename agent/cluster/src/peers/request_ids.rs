@@ -24,7 +24,6 @@ pub struct OpenRequest<'a> {
 }
 
 impl Requests {
-    #[must_use]
     pub fn new(node: NodeId, boot: BootId) -> Self {
         Self {
             node,
@@ -36,7 +35,6 @@ impl Requests {
         }
     }
 
-    #[must_use]
     pub fn begin(&self) -> OpenRequest<'_> {
         let mut inner = self.inner.lock();
         let seq = inner.next;

@@ -295,7 +295,6 @@ impl From<openraft::raft::VoteRequest<TypeConfig>> for VoteRequest {
 impl VoteRequest {
     /// The message does not name the leader that transfers its role, so the leader in the receiver's `own_vote` is
     /// assumed. A wrong guess only ends that leader's lease early, and no read relies on a lease (R6).
-    #[must_use]
     pub fn received(self, own_vote: types::Vote) -> openraft::raft::VoteRequest<TypeConfig> {
         openraft::raft::VoteRequest {
             vote: self.vote.into(),

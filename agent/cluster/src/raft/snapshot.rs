@@ -138,7 +138,6 @@ impl Snapshots {
         Ok(disk::read(&self.file)?)
     }
 
-    #[must_use]
     pub fn name(&self) -> String {
         self.file.display().to_string()
     }

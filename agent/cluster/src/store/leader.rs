@@ -154,13 +154,11 @@ pub struct Contact {
 
 impl Contact {
     /// The age in milliseconds, as it is reported to clients. See [`duration::NEVER`].
-    #[must_use]
     pub fn millis(&self) -> u64 {
         duration::millis(self.age)
     }
 
     /// Returns a message for users about since when and why there is no leader, or `None` if there is a leader.
-    #[must_use]
     pub fn problem(&self) -> Option<String> {
         let since = match self.age {
             _ if self.leader.is_some() => return None,

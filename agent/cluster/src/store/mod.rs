@@ -64,7 +64,6 @@ pub struct Latencies {
 
 impl Store {
     /// An empty copy. `replica`: this node is a server and holds all of the state.
-    #[must_use]
     pub fn new(replica: bool) -> Arc<Self> {
         Arc::new(Self {
             published: RwLock::default(),
@@ -91,24 +90,20 @@ impl Store {
     }
 
     /// The TLS configuration for RPC to any member. Only servers have one.
-    #[must_use]
     pub fn member_tls(&self) -> Option<&Arc<rustls::ClientConfig>> {
         self.member_tls.get()
     }
 
     /// The newest recovery that this node has followed. The state may still be that of an earlier epoch.
-    #[must_use]
     pub fn recovery(&self) -> Option<Arc<Recovery>> {
         self.recovery.borrow().clone()
     }
 
-    #[must_use]
     pub fn is_rehearsal(&self) -> bool {
         self.recovery()
             .is_some_and(|recovery| recovery.is_rehearsal())
     }
 
-    #[must_use]
     pub fn epoch(&self) -> Epoch {
         self.recovery()
             .map(|recovery| recovery.epoch)
@@ -116,13 +111,11 @@ impl Store {
     }
 
     /// Whether this node has followed a recovery, and has not received the recovered state yet.
-    #[must_use]
     pub fn is_before_epoch(&self) -> bool {
         self.state().index() < self.epoch().first_index()
     }
 
     /// Whether a recovery has removed this server.
-    #[must_use]
     pub fn is_former(&self, node: NodeId) -> bool {
         self.recovery()
             .is_some_and(|recovery| recovery.former.contains_key(&node))
@@ -130,7 +123,6 @@ impl Store {
 
     /// Returns `Some` once a server has reported this node's removal, with the reason why the node does not join again.
     /// The reason is empty while it is unknown. A removed node's copy of the state never shows the removal.
-    #[must_use]
     pub fn removal(&self) -> Option<String> {
         self.removal.read().clone()
     }
@@ -158,13 +150,11 @@ impl Store {
     }
 
     /// Whether this is a server's copy, with all of the state.
-    #[must_use]
     pub fn is_replica(&self) -> bool {
         self.replica
     }
 
     /// The current copy of the state. The returned value never changes; later copies replace it.
-    #[must_use]
     pub fn state(&self) -> Arc<State> {
         Arc::clone(&self.published.read())
     }
@@ -176,7 +166,6 @@ impl Store {
     }
 
     /// The copy, and the raft index that it has reached.
-    #[must_use]
     pub fn state_at(&self) -> (Arc<State>, u64) {
         let published = self.published.read();
         (Arc::clone(&published), *self.applied.borrow())
@@ -192,7 +181,6 @@ impl Store {
     }
 
     /// Waits for changes of any of `topics`. Subscribe first, read afterwards.
-    #[must_use]
     pub fn watch(&self, topics: Vec<Topic>) -> Watch {
         self.watches.subscribe(topics)
     }
@@ -300,7 +288,6 @@ impl Store {
     }
 
     /// The leader, and when it was last heard from.
-    #[must_use]
     pub fn contact(&self) -> Contact {
         self.leader
             .get()

@@ -48,7 +48,6 @@ impl Report {
         (changed, inner.1)
     }
 
-    #[must_use]
     pub fn all(&self) -> BTreeMap<String, String> {
         self.inner.lock().0.clone()
     }

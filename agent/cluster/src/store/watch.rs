@@ -33,7 +33,6 @@ pub struct Watch {
 }
 
 impl Watches {
-    #[must_use]
     pub fn subscribe(&self, topics: Vec<Topic>) -> Watch {
         let id = NEXT.fetch_add(1, Ordering::Relaxed);
         let notify = Arc::new(Notify::new());

@@ -15,7 +15,6 @@ pub struct Dockerfile {
 }
 
 impl Dockerfile {
-    #[must_use]
     pub fn parse(text: &str, args: &BTreeMap<String, String>) -> Self {
         let mut found = Self::default();
         let mut variables = BTreeMap::new();
@@ -60,13 +59,11 @@ impl Dockerfile {
         found
     }
 
-    #[must_use]
     pub fn copies_everything(&self) -> bool {
         self.sources.contains("")
     }
 
     /// Whether an instruction names this directory of the context, or a path below it.
-    #[must_use]
     pub fn names(&self, directory: &str) -> bool {
         let depth = directory.split('/').count();
         self.sources.iter().any(|source| {

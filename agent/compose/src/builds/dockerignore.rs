@@ -55,14 +55,12 @@ impl Dockerignore {
     }
 
     /// `path` is relative to the context. The last matching pattern decides.
-    #[must_use]
     pub fn ignores(&self, path: &str) -> bool {
         let last = self.patterns.iter().rfind(|pattern| pattern.matches(path));
         last.is_some_and(|pattern| !pattern.is_exception)
     }
 
     /// Whether a directory is ignored with everything in it, so that it need not be read.
-    #[must_use]
     pub fn ignores_all_of(&self, directory: &str) -> bool {
         let below = format!("{directory}/");
         for pattern in self.patterns.iter().rev() {
@@ -121,7 +119,6 @@ impl Pattern {
 }
 
 /// Returns a pattern that matches exactly this path.
-#[must_use]
 pub fn literal(path: &str) -> String {
     // The leading slash keeps a `#` or `!` from having its special meaning.
     let mut pattern = "/".to_owned();

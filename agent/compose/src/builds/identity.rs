@@ -9,7 +9,6 @@ use crate::Build;
 /// has the same tag. Like BuildKit's cache, the tag does not depend on the values of secrets.
 ///
 /// A change to this text makes the next `swarmer up` rebuild every image.
-#[must_use]
 pub fn settings(build: &Build, platform: &str) -> String {
     let url = |context: &str| is_remote(context).then(|| context.to_owned());
     let additional = build.additional_contexts.iter();
@@ -27,7 +26,6 @@ pub fn settings(build: &Build, platform: &str) -> String {
 }
 
 /// Whether a context is a URL. The loader has made every local path absolute.
-#[must_use]
 pub fn is_remote(context: &str) -> bool {
     !context.starts_with('/')
 }
@@ -37,7 +35,6 @@ pub fn is_remote(context: &str) -> bool {
 ///
 /// A change to a file that the Dockerfile does not use gives the same image a second tag. The result is then the name
 /// in `deployed`, so that nothing restarts.
-#[must_use]
 pub fn reference(
     images: &[ImageSummary],
     host: &str,

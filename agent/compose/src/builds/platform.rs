@@ -25,7 +25,6 @@ fn of_platform(platform: &str) -> &str {
 }
 
 /// Reduces Docker's list of nodes to what decides a build's platform, for a client without access to the Docker API.
-#[must_use]
 pub fn summaries(nodes: &Value, sees_volume: impl Fn(&str) -> bool) -> Value {
     let summary = |node: &Value| {
         let description = &node["Description"];
@@ -49,7 +48,6 @@ pub fn summaries(nodes: &Value, sees_volume: impl Fn(&str) -> bool) -> Value {
 
 /// The platform of most of the nodes that constraints and pinned volumes allow for these services. Nodes that are down
 /// count too, so that an outage does not change the platform and with it every image.
-#[must_use]
 pub fn most_common(nodes: &Value, services: &[&Value]) -> String {
     let mut allowed: Vec<&Value> = items(nodes).collect();
     for spec in services {
@@ -66,7 +64,6 @@ pub fn most_common(nodes: &Value, services: &[&Value]) -> String {
 }
 
 /// The names of the nodes that cannot run images of this platform.
-#[must_use]
 pub fn other_nodes<'n>(nodes: &'n Value, platform: &str) -> Vec<&'n str> {
     items(nodes)
         .filter(|node| !["", of_platform(platform)].contains(&of_node(node)))
@@ -75,7 +72,6 @@ pub fn other_nodes<'n>(nodes: &'n Value, platform: &str) -> Vec<&'n str> {
 }
 
 /// In a cluster of mixed architectures, the constraint that keeps a service and its volumes on this platform.
-#[must_use]
 pub fn constraint(nodes: &Value, platform: &str) -> Option<String> {
     let node = items(nodes).find(|node| of_node(node) == of_platform(platform))?;
     let reported = NodeView(node).architecture();
@@ -85,7 +81,6 @@ pub fn constraint(nodes: &Value, platform: &str) -> Option<String> {
 
 /// The IDs of the nodes that can build for a platform, best first. Workers come before managers, because a build
 /// can take all of a node's CPU time. The order is stable, so that the next build finds the cache.
-#[must_use]
 pub fn builders<'n>(nodes: &'n Value, platform: &str) -> Vec<&'n str> {
     let can_build = |node: &NodeView| node.is_ready() && of_node(node.0) == of_platform(platform);
     let mut ready: Vec<_> = items(nodes).map(NodeView).filter(can_build).collect();

@@ -126,7 +126,6 @@ pub fn read_env_file(
 }
 
 /// Returns an env file from which Compose reads exactly these variables.
-#[must_use]
 pub fn write_env_file(variables: &Variables) -> String {
     let escapes = [
         ('\\', r"\\"),

@@ -128,13 +128,11 @@ impl Project<'_> {
     }
 
     /// Returns the project's name without loading its services, or `None` outside a project.
-    #[must_use]
     pub fn find_name(&self) -> Option<String> {
         Selection::of(self).ok()?.name(self).ok()
     }
 
     /// Returns the variables of the local `.env`, even if stored variables replace it.
-    #[must_use]
     pub fn local_variables(&self) -> Option<BTreeMap<String, String>> {
         let directory = self.find_directory()?;
         let budget = Budget::default();
@@ -143,13 +141,11 @@ impl Project<'_> {
     }
 
     /// Returns the project's directory without loading its services, or `None` outside a project.
-    #[must_use]
     pub fn find_directory(&self) -> Option<String> {
         Some(Selection::of(self).ok()?.directory)
     }
 
     /// Returns a variable from the shell, or else from the project's `.env`, without loading the services.
-    #[must_use]
     pub fn find_variable(&self, name: &str) -> Option<String> {
         (self.variable)(name).or_else(|| Selection::of(self).ok()?.variable(self, name))
     }
@@ -161,7 +157,6 @@ impl LoadedProject {
     }
 
     /// Returns the file and the line of a key, or of the nearest key above it that exists.
-    #[must_use]
     pub fn line(&self, path: &[&str]) -> Option<(String, usize)> {
         let mut field = Field::root(&self.root).get(path.first()?)?;
         for name in path.iter().skip(1) {
@@ -174,13 +169,11 @@ impl LoadedProject {
     }
 
     /// Returns a variable from the shell, or else from the project's `.env`.
-    #[must_use]
     pub fn variable(&self, name: &str, shell: &dyn Fn(&str) -> Option<String>) -> Option<String> {
         shell(name).or_else(|| self.variables.get(name).cloned())
     }
 
     /// Returns the merged tree, which corresponds to the output of `docker compose config`.
-    #[must_use]
     pub fn to_json(&self) -> serde_json::Value {
         tree::to_json(&self.root)
     }

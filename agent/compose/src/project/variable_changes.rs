@@ -100,7 +100,6 @@ pub fn end_overrides(stack: &mut Stack, names: &BTreeSet<String>) {
 }
 
 /// The variables that have changed, and that only `swarmer up` can apply everywhere.
-#[must_use]
 pub fn outdated(stack: &Stack, stored: &Variables) -> BTreeSet<String> {
     let services = stack.services.keys();
     let of_services = services.filter_map(|service| stack.variables_by_service.get(service));
@@ -111,7 +110,6 @@ pub fn outdated(stack: &Stack, stored: &Variables) -> BTreeSet<String> {
 
 /// One problem for each [`outdated`] variable of a rollback's target, whose environments have the stored values.
 /// It is a risk if the `newest` deploy has replaced the value, unless that value only selects an image.
-#[must_use]
 pub fn rollback_problems(stack: &Stack, newest: &Stack, stored: &Variables) -> Vec<StackProblem> {
     let problem = |name: String| {
         let in_environment = users_of(stack, &[name.clone()].into(), stored);
@@ -262,7 +260,6 @@ fn sources(template: &EnvironmentTemplate, key: &str, stored: &Variables) -> BTr
 }
 
 /// The services whose environment may contain one of these variables.
-#[must_use]
 pub fn users_of(stack: &Stack, names: &BTreeSet<String>, stored: &Variables) -> BTreeSet<String> {
     let users = stack.environments.iter().filter(|(_, template)| {
         let mut keys = template.values.keys();
@@ -273,7 +270,6 @@ pub fn users_of(stack: &Stack, names: &BTreeSet<String>, stored: &Variables) -> 
 }
 
 /// The keys in which the environments of two specifications differ.
-#[must_use]
 pub fn differing_keys(one: &Value, other: &Value) -> BTreeSet<String> {
     let one: BTreeSet<_> = entries(one).collect();
     let other: BTreeSet<_> = entries(other).collect();
@@ -282,7 +278,6 @@ pub fn differing_keys(one: &Value, other: &Value) -> BTreeSet<String> {
 }
 
 /// The variables of which a deployed stack has other values than the `stored` ones.
-#[must_use]
 pub fn undeployed(stack: &Stack, stored: &Variables) -> BTreeSet<String> {
     let mut names = outdated(stack, stored);
     let mut wanted = stack.clone();

@@ -86,7 +86,6 @@ pub struct Translation {
 impl Translation {
     /// Returns the named services with those that a deploy of them includes: their dependencies, and the services and
     /// jobs that start again after them. All have their names in Docker.
-    #[must_use]
     pub fn with_related(&self, named: &BTreeSet<String>) -> BTreeSet<String> {
         let stack = &self.stack;
         let restarted = stack

@@ -11,7 +11,6 @@ const VOLUME_SLUG: usize = 60;
 
 /// Returns the key under which a stack remembers the bind mount of `path`, which may be relative to the
 /// project's directory. The key has one of the forms `./data`, `../data`, `~/data` and `/srv/data`.
-#[must_use]
 pub fn mount_key(path: &str, project_directory: &str, home: Option<&str>) -> String {
     if path == "~" || path.starts_with("~/") {
         return join("~", &normalized(&path[1..])[1..]);
@@ -63,14 +62,12 @@ pub(super) fn file_name(path: &str) -> &str {
 }
 
 /// The volume that replaces a bind-mounted directory, such as `shop_dir-data` for `./data`.
-#[must_use]
 pub fn directory_volume(stack: &str, key: &str) -> String {
     let path = key.strip_prefix("./").unwrap_or(key);
     format!("{stack}_dir-{}", unique_slug(path))
 }
 
 /// The volume that replaces an anonymous one, such as `shop_db.var-lib-mysql`.
-#[must_use]
 pub fn anonymous_volume(stack: &str, service: &str, target: &str) -> String {
     let slug = unique_slug(target.trim_start_matches('/'));
     format!("{stack}_{service}.{slug}")

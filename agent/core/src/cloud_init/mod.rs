@@ -24,7 +24,6 @@ pub struct Seed {
 impl Seed {
     /// Renders the data for `machine`, which is one of `servers`. `token` is the join token for the machine's role, and
     /// `multiplier` is `timing.multiplier`, unless `servers` sets that key.
-    #[must_use]
     pub fn new(servers: &Servers, machine: &Machine, token: &Secret, multiplier: u32) -> Self {
         let stack = &servers.stack;
         let dc = &servers.dc;
@@ -37,7 +36,6 @@ impl Seed {
     }
 
     /// An ISO image that the NoCloud datasource finds by its label, `CIDATA`.
-    #[must_use]
     pub fn iso(&self) -> Vec<u8> {
         iso::image(
             "CIDATA",

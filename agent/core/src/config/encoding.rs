@@ -31,7 +31,6 @@ pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
 }
 
 /// Replaces invalid bytes with U+FFFD. This is for the formats of other programs, which allow any bytes in comments.
-#[must_use]
 pub fn decode_lossy(bytes: &[u8]) -> String {
     UTF_8.decode(bytes).0.into_owned()
 }

@@ -19,7 +19,6 @@ pub enum AdminNetwork {
 
 impl AdminNetwork {
     /// Returns `None` if the text is not a network, an address or a valid interface name.
-    #[must_use]
     pub fn read(text: &str) -> Option<Self> {
         if let Ok(network) = text.parse::<IpNet>() {
             return Some(Self::Cidr(network.trunc()));
@@ -39,7 +38,6 @@ impl AdminNetwork {
 
     /// Picks the first matching address, preferring IPv4. `host` lists the host's interface names and addresses in the
     /// system's order. The floating IP address is never picked.
-    #[must_use]
     pub fn pick(&self, host: &[(String, IpAddr)]) -> Option<IpAddr> {
         let own = host.iter().filter(|(name, _)| name != FLOATING_LABEL);
         let mut fitting = own.filter(|(interface, address)| match self {

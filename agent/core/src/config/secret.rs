@@ -10,13 +10,11 @@ use serde::{Deserialize, Serialize};
 pub struct Secret(String);
 
 impl Secret {
-    #[must_use]
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
 
     /// The text. Do not print it.
-    #[must_use]
     pub fn expose(&self) -> &str {
         &self.0
     }
@@ -126,7 +124,6 @@ impl SecretSource {
     }
 
     /// Parses a literal secret, `file:/path` or `${NAME}`. Returns `None` if the text has none of these forms.
-    #[must_use]
     pub fn read(text: &str) -> Option<Self> {
         if let Some(path) = text.strip_prefix("file:") {
             return path.starts_with('/').then(|| Self::File(path.to_owned()));

@@ -90,13 +90,11 @@ impl Servers {
     }
 
     /// Whether a document lists machines, and so is no node's configuration.
-    #[must_use]
     pub fn is_document(text: &str) -> bool {
         let root = yaml::read(text);
         root.is_ok_and(|root| Field::root(&root).get("servers").is_some())
     }
 
-    #[must_use]
     pub fn machine(&self, name: &Name) -> Option<&Machine> {
         self.servers.iter().find(|machine| machine.name == *name)
     }
@@ -219,7 +217,6 @@ fn duplicate(machines: &[Machine], ip: Ipv4Addr) -> Option<String> {
 }
 
 /// The JSON Schema of `servers.yml`.
-#[must_use]
 pub fn servers_schema() -> Value {
     let description = "The machines of one Swarmer cluster, for Vagrant and swarmer cloud-init.";
     file_schema::<Servers>("servers.yml", description)

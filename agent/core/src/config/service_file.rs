@@ -87,7 +87,6 @@ const CHECK: [&str; 43] = [
 
 /// Returns a message for each key of a service or its checks that Consul would ignore, such as
 /// `unknown key "prot", did you mean "port"?`.
-#[must_use]
 pub fn unknown_service_keys(service: &Map<String, Value>) -> Vec<String> {
     let mut found = unknown(service, &SERVICE);
     for (key, value) in service {
@@ -103,7 +102,6 @@ pub fn unknown_service_keys(service: &Map<String, Value>) -> Vec<String> {
 }
 
 /// Returns a message for each key of a check that Consul would ignore.
-#[must_use]
 pub fn unknown_check_keys(check: &Map<String, Value>) -> Vec<String> {
     unknown(check, &CHECK)
 }
@@ -119,7 +117,6 @@ fn unknown(object: &Map<String, Value>, known: &[&str]) -> Vec<String> {
 }
 
 /// Normalizes the spelling of a key, because Consul accepts both `TaggedAddresses` and `tagged_addresses`.
-#[must_use]
 pub fn fold_key(key: &str) -> String {
     let letters = key.chars().filter(|c| *c != '_');
     letters.flat_map(char::to_lowercase).collect()

@@ -71,7 +71,6 @@ impl SiteSettings {
     }
 
     /// Whether a document's first-level keys show that it has site settings, and is no node's configuration.
-    #[must_use]
     pub fn is_document(text: &str) -> bool {
         yaml::read(text).is_ok_and(|root| {
             let map = Field::root(&root);
@@ -102,13 +101,11 @@ impl SiteSettings {
         self.ca_certificates.dedup();
     }
 
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
     /// The document, with the proxy's password. It names no files, and equal settings give equal documents.
-    #[must_use]
     pub fn to_json(&self) -> Value {
         let proxy = self.proxy.as_ref().map(|proxy| {
             without_empty(json!({
@@ -129,7 +126,6 @@ impl SiteSettings {
     }
 
     /// Names the keys that are set, as in `the site settings [proxy, time_servers]`.
-    #[must_use]
     pub fn describe(&self) -> String {
         let document = self.to_json();
         let keys = document.as_object().into_iter().flat_map(Map::keys);
@@ -138,7 +134,6 @@ impl SiteSettings {
     }
 
     /// One line for each setting, with its value. The proxy's password is left out.
-    #[must_use]
     pub fn summary(&self) -> Vec<String> {
         let count = self.ca_certificates.len();
         let listed = |values: &[String]| (!values.is_empty()).then(|| values.join(", "));
@@ -163,7 +158,6 @@ impl SiteSettings {
     }
 
     /// [`Self::to_json`] as the text of `site.yaml`.
-    #[must_use]
     pub fn to_yaml(&self) -> String {
         yaml::write(&self.to_json())
     }
@@ -171,7 +165,6 @@ impl SiteSettings {
 
 impl HttpProxy {
     /// The URL with the percent-encoded user name and password.
-    #[must_use]
     pub fn url_with_credentials(&self) -> Secret {
         let Some(user) = &self.user else {
             return Secret::new(&self.url);
@@ -182,7 +175,6 @@ impl HttpProxy {
     }
 
     /// The proxy's `HOST:PORT`.
-    #[must_use]
     pub fn address(&self) -> &str {
         self.url.trim_start_matches("http://")
     }
@@ -204,7 +196,6 @@ impl HttpProxy {
 }
 
 /// The JSON Schema of `site.yaml`.
-#[must_use]
 pub fn site_schema() -> Value {
     let description = "The settings that all nodes of a Swarmer cluster need at their site.";
     file_schema::<SiteSettings>("site.yaml", description)

@@ -15,7 +15,6 @@ pub enum Part {
 
 impl Template {
     /// Parses a template. Returns `None` if the text is empty, or if braces contain anything but a field path.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let mut parts = Vec::new();
         let mut rest = text;
@@ -38,7 +37,6 @@ impl Template {
         (!parts.is_empty()).then_some(Self(parts))
     }
 
-    #[must_use]
     pub fn parts(&self) -> &[Part] {
         &self.0
     }

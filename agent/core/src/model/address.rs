@@ -17,7 +17,6 @@ pub const PRIVATE_NETWORKS: [&str; 7] = [
 ];
 
 /// The address to which a socket binds in order to reach `peer` from any local address and port.
-#[must_use]
 pub fn any_address_for(peer: SocketAddr) -> SocketAddr {
     match peer {
         SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
@@ -26,7 +25,6 @@ pub fn any_address_for(peer: SocketAddr) -> SocketAddr {
 }
 
 /// Whether an address may be reachable from the Internet.
-#[must_use]
 pub fn is_public(address: IpAddr) -> bool {
     match address {
         IpAddr::V4(address) => {

@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 use unit_prefix::{NumberPrefix, Prefix};
 
 /// Formats a number of bytes with decimal units, as Docker does.
-#[must_use]
 pub fn size(bytes: u64) -> String {
     match NumberPrefix::decimal(bytes as f64) {
         NumberPrefix::Standalone(_) | NumberPrefix::Prefixed(Prefix::Kilo, _) => {
@@ -30,7 +29,6 @@ pub enum Resource {
 impl Resource {
     pub const ALL: [Self; 3] = [Self::Keys, Self::Sessions, Self::Services];
 
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Keys => "keys",
@@ -68,7 +66,6 @@ impl Amount {
     pub const ROW: u64 = 256;
 
     /// Returns the amount for one row whose strings and values have these lengths.
-    #[must_use]
     pub fn row(lengths: impl IntoIterator<Item = usize>) -> Self {
         let texts: usize = lengths.into_iter().sum();
         Self {
@@ -131,7 +128,6 @@ impl Amounts {
         },
     };
 
-    #[must_use]
     pub fn of(&self, resource: Resource) -> Amount {
         match resource {
             Resource::Keys => self.keys,

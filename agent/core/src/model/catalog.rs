@@ -26,14 +26,12 @@ pub const REGISTRY_SERVICE: &str = "registry";
 const RESERVED_PREFIX: &str = "swarmer:";
 
 /// Whether `check` is the ID of a maintenance check, which fails on purpose.
-#[must_use]
 pub fn is_maintenance(check: &str) -> bool {
     check == NODE_MAINTENANCE || check.starts_with(SERVICE_MAINTENANCE)
 }
 
 /// Whether this service or check name or ID is reserved for the agents. Clients cannot register, replace or remove such
 /// rows. The comparison ignores case, as the catalog does.
-#[must_use]
 pub fn is_reserved(name: &str) -> bool {
     let own = [AGENT_SERVICE, REGISTRY_SERVICE, SERF_HEALTH];
     let prefix = name.get(..RESERVED_PREFIX.len());
@@ -45,7 +43,6 @@ pub fn is_reserved(name: &str) -> bool {
 pub const META_PAIRS: usize = 64;
 
 /// Validates a metadata pair. Returns Consul's error message if the pair is invalid.
-#[must_use]
 pub fn meta_problem(key: &str, value: &str) -> Option<&'static str> {
     const KEY: usize = 128;
     const VALUE: usize = 512;
@@ -85,7 +82,6 @@ pub struct NodeRow {
 }
 
 /// Returns the tagged addresses of a member's node. Swarmer assumes that there is no NAT, so `wan` equals `lan`.
-#[must_use]
 pub fn tagged_addresses_of(address: IpAddr) -> BTreeMap<String, String> {
     let tags = match address {
         IpAddr::V4(_) => ["lan", "lan_ipv4", "wan", "wan_ipv4"],
@@ -148,7 +144,6 @@ pub struct ServiceRow {
 
 impl ServiceRow {
     /// Creates an instance whose ID is the service's name. It uses the node's address, and has no tags or metadata.
-    #[must_use]
     pub fn new(node: &str, name: &str, port: u16) -> Self {
         Self {
             node: node.to_owned(),
@@ -178,7 +173,6 @@ pub enum CheckStatus {
 }
 
 impl CheckStatus {
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Passing => "passing",
@@ -235,7 +229,6 @@ pub struct CheckRow {
 
 impl CheckRow {
     /// A check of the node itself, whose status the cluster sets.
-    #[must_use]
     pub fn of_node(node: &str, id: &str, name: &str, status: CheckStatus, output: &str) -> Self {
         Self {
             node: node.to_owned(),

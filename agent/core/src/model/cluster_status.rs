@@ -109,18 +109,15 @@ impl ClusterStatus {
         self.members.iter().filter(|member| member.is_server())
     }
 
-    #[must_use]
     pub fn member(&self, id: NodeId) -> Option<&MemberSummary> {
         self.members.iter().find(|member| member.id == id)
     }
 
-    #[must_use]
     pub fn member_named(&self, name: &str) -> Option<&MemberSummary> {
         self.members.iter().find(|member| member.name == name)
     }
 
     /// Reads a fact from the report of the cluster's leader, or else of another server.
-    #[must_use]
     pub fn fact<T>(&self, fact: Fact<T>) -> Option<T> {
         let servers = self
             .servers()
@@ -132,7 +129,6 @@ impl ClusterStatus {
 
     /// Whether the answering server is still catching up, so that its member list is out of date. This is the case if
     /// the list lacks the leader, or a voter or learner that the leader names.
-    #[must_use]
     pub fn is_outdated(&self) -> bool {
         let knows = |name: &String| self.members.iter().any(|member| member.name == *name);
         let mut named = self.voters.iter().chain(&self.learners);
@@ -166,7 +162,6 @@ pub struct FailingInstance {
 impl FailingInstance {
     /// Describes the failure with the first line of the check's output, or with the check's name if there is no output:
     /// `server-1: HTTP GET http://…: 503 Service Unavailable`.
-    #[must_use]
     pub fn text(&self) -> String {
         const MOST: usize = 200;
         let mut lines = self.output.lines().map(str::trim);
@@ -221,7 +216,6 @@ pub struct MemberSummary {
 
 impl MemberSummary {
     /// Returns the member's address with the selected port, or `None` if that port is 0 or the address is invalid.
-    #[must_use]
     pub fn address_of(&self, port: impl FnOnce(&Ports) -> u16) -> Option<SocketAddr> {
         let ip: IpAddr = self.address.parse().ok()?;
         let port = port(&self.ports);
@@ -229,7 +223,6 @@ impl MemberSummary {
     }
 
     /// `leader`, `voter` or `server` for a server, else its role.
-    #[must_use]
     pub fn raft_role(&self) -> String {
         match &self.role {
             Lenient::Known(Role::Server) if self.leader => "leader".to_owned(),
@@ -238,25 +231,21 @@ impl MemberSummary {
         }
     }
 
-    #[must_use]
     pub fn is_server(&self) -> bool {
         self.role == Role::Server
     }
 
     /// Whether the member's lease has expired.
-    #[must_use]
     pub fn is_unreachable(&self) -> bool {
         matches!(self.status, Lenient::Known(status) if status.is_unreachable())
     }
 
     /// Returns `None` if the node does not report the fact, or if its value is unreadable.
-    #[must_use]
     pub fn fact<T>(&self, fact: Fact<T>) -> Option<T> {
         fact.get(&self.report)
     }
 
     /// Like [`Self::fact`], but a missing value is empty.
-    #[must_use]
     pub fn reported<T: Default>(&self, fact: Fact<T>) -> T {
         self.fact(fact).unwrap_or_default()
     }

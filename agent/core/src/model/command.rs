@@ -65,7 +65,6 @@ pub struct Command {
 
 impl Command {
     /// Creates a command of the leader itself, without a request ID or a wall-clock time.
-    #[must_use]
     pub fn new(time: ClusterTime, op: Op) -> Self {
         Self {
             request: None,
@@ -212,7 +211,6 @@ pub struct InternalChange {
 
 impl Op {
     /// Sets or deletes an internal entry that is not a versioned record.
-    #[must_use]
     pub fn put_raw(key: String, value: Option<Bytes>) -> Self {
         let expect = None;
         Self::InternalPut { key, value, expect }

@@ -146,7 +146,6 @@ fn split_digits(text: &str) -> (&str, &str) {
 }
 
 /// What Go's `Duration.String` prints: `0s`, `1.5ms`, `2m0s`, `1h0m0.5s`.
-#[must_use]
 pub fn format(span: Duration) -> String {
     let nanos = u64::try_from(span.as_nanos()).unwrap_or(u64::MAX);
     match nanos {
@@ -204,13 +203,11 @@ fn quote(text: &str) -> String {
 pub const NEVER: u64 = 9_223_372_036_854;
 
 /// Converts an age to milliseconds, capped at [`NEVER`].
-#[must_use]
 pub fn millis(age: Duration) -> u64 {
     u64::try_from(age.as_millis()).map_or(NEVER, |millis| millis.min(NEVER))
 }
 
 /// Formats an age as `340 ms ago`, or as `never`.
-#[must_use]
 pub fn ago(millis: u64) -> String {
     if millis >= NEVER {
         "never".to_owned()
@@ -220,7 +217,6 @@ pub fn ago(millis: u64) -> String {
 }
 
 /// Formats an age with a single unit: `340 ms`, `12 s`, `5 min`, `3 h` or `2 d`.
-#[must_use]
 pub fn age(millis: u64) -> String {
     let seconds = millis / 1000;
     match seconds {

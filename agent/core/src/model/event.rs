@@ -152,7 +152,6 @@ pub struct EventSummary {
 }
 
 impl Subject {
-    #[must_use]
     pub fn name(&self) -> &str {
         match self {
             Self::Cluster => "",
@@ -163,7 +162,6 @@ impl Subject {
 
 impl Event {
     /// Whether the node or service `name` is the event's subject, or is the node that made the change.
-    #[must_use]
     pub fn is_about(&self, name: &str) -> bool {
         let by = match &self.by {
             Author::Leader => "",
@@ -174,7 +172,6 @@ impl Event {
             .any(|known| known.eq_ignore_ascii_case(name))
     }
 
-    #[must_use]
     pub fn summary(&self) -> EventSummary {
         let kind = match &self.subject {
             Subject::Cluster => "cluster",
@@ -203,7 +200,6 @@ impl Event {
 }
 
 impl Author {
-    #[must_use]
     pub fn text(&self) -> String {
         match self {
             Self::Leader => "the leader".to_owned(),

@@ -68,14 +68,12 @@ impl NewEvent {
         self
     }
 
-    #[must_use]
     pub fn details(&self) -> Details<'_> {
         Details::of(self.subject.name(), &self.what, &self.seen)
     }
 }
 
 impl Event {
-    #[must_use]
     pub fn details(&self) -> Option<Details<'_>> {
         match &self.change {
             Change::Reported { what, seen } => Some(Details::of(self.subject.name(), what, seen)),
@@ -84,14 +82,12 @@ impl Event {
     }
 
     /// When the event has happened, in Unix milliseconds.
-    #[must_use]
     pub fn happened(&self) -> u64 {
         self.details()
             .and_then(|details| details.time)
             .unwrap_or(self.time)
     }
 
-    #[must_use]
     pub fn code(&self) -> &str {
         match &self.change {
             Change::Joined { .. } => "node_joined",

@@ -18,7 +18,6 @@ pub struct Fact<T> {
 
 impl<T> Fact<T> {
     /// Returns `None` if the report lacks this fact, or has a value that this version cannot read.
-    #[must_use]
     pub fn get(&self, report: &BTreeMap<String, String>) -> Option<T> {
         (self.decode)(report.get(self.key)?)
     }

@@ -46,7 +46,6 @@ pub enum Severity {
 }
 
 impl Finding {
-    #[must_use]
     pub fn fails(code: &str, subject: impl Into<String>, problem: impl Into<String>) -> Self {
         Self {
             code: code.to_owned(),
@@ -63,7 +62,6 @@ impl Finding {
         }
     }
 
-    #[must_use]
     pub fn warns(code: &str, subject: impl Into<String>, problem: impl Into<String>) -> Self {
         Self {
             severity: Severity::Warns,
@@ -134,7 +132,6 @@ impl Finding {
     }
 
     /// The steps of the advice, however many there are.
-    #[must_use]
     pub fn advice(&self) -> Vec<String> {
         if self.steps.is_empty() && !self.next.is_empty() {
             return vec![self.next.clone()];

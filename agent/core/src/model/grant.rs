@@ -58,25 +58,21 @@ impl Grant {
         }
     }
 
-    #[must_use]
     pub fn role(&self) -> RestrictedRole {
         self.role
     }
 
     /// The stacks to which the token is limited, or `None` if it sees the whole cluster.
-    #[must_use]
     pub fn stacks(&self) -> Option<&[String]> {
         (!self.stacks.is_empty()).then_some(&self.stacks)
     }
 
     /// The stacks as the API lists them.
-    #[must_use]
     pub fn stack_list(&self) -> Option<String> {
         self.stacks().map(|stacks| stacks.join(","))
     }
 
     /// Names the stacks in a sentence, as in `the stack shop`.
-    #[must_use]
     pub fn describe_stacks(&self) -> String {
         match &*self.stacks {
             [] => "all stacks".to_owned(),
@@ -85,12 +81,10 @@ impl Grant {
         }
     }
 
-    #[must_use]
     pub fn may_deploy(&self) -> bool {
         self.role != RestrictedRole::Viewer
     }
 
-    #[must_use]
     pub fn pattern(&self) -> Option<&str> {
         let first = self.stacks.first().map(String::as_str);
         first.filter(|name| name.ends_with('*'))
@@ -98,7 +92,6 @@ impl Grant {
 
     /// Whether the holder may see an object of this stack. `None` is an object outside all stacks. This function does
     /// not match a pattern against its preview stacks.
-    #[must_use]
     pub fn sees_stack(&self, stack: Option<&str>) -> bool {
         self.stacks.is_empty() || self.stacks.iter().any(|own| stack == Some(own))
     }
@@ -149,7 +142,6 @@ impl fmt::Display for Grant {
 }
 
 impl RestrictedRole {
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Viewer => "viewer",

@@ -12,7 +12,6 @@ macro_rules! uuid_type {
         pub struct $name(pub uuid::Uuid);
 
         impl $name {
-            #[must_use]
             pub const fn from_u128(number: u128) -> Self {
                 Self(uuid::Uuid::from_u128(number))
             }

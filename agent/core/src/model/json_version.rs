@@ -20,18 +20,15 @@ impl JsonVersion {
     pub const FIRST: Self = Self { upgrades: &[] };
 
     /// Returns the version that `upgrades` lead to. The first upgrade converts version 1 to version 2, and so on.
-    #[must_use]
     pub const fn after(upgrades: &'static [Upgrade]) -> Self {
         Self { upgrades }
     }
 
-    #[must_use]
     pub fn number(self) -> u32 {
         u32::try_from(self.upgrades.len()).map_or(u32::MAX, |older| older.saturating_add(1))
     }
 
     /// Converts a value of version `found` to this version. Returns `None` if `found` is 0 or a newer version.
-    #[must_use]
     pub fn read(self, found: u32, value: Value) -> Option<Value> {
         let done = usize::try_from(found.checked_sub(1)?).ok()?;
         let missing = self.upgrades.get(done..)?;

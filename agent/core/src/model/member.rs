@@ -23,7 +23,6 @@ pub enum Role {
 }
 
 impl Role {
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Server => "server",
@@ -85,13 +84,11 @@ pub enum MemberStatus {
 
 impl MemberStatus {
     /// Whether the node's lease has expired.
-    #[must_use]
     pub fn is_unreachable(self) -> bool {
         matches!(self, Self::Lapsed | Self::Failed)
     }
 
     /// Returns the status as it is spelled in JSON.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Alive => "alive",
@@ -123,12 +120,10 @@ pub struct Member {
 }
 
 impl Member {
-    #[must_use]
     pub fn is_live_server(&self) -> bool {
         self.role == Role::Server && self.status == MemberStatus::Alive
     }
 
-    #[must_use]
     pub fn rpc(&self) -> SocketAddr {
         SocketAddr::new(self.address, self.ports.rpc)
     }

@@ -41,7 +41,6 @@ impl Name {
         Self(String::new())
     }
 
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }

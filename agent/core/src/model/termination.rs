@@ -40,7 +40,6 @@ pub enum Action {
 
 /// A node leaves the cluster only if its machine will be terminated. A stopped one comes back with
 /// its disk, and a rebalance recommendation may never be followed by an interruption.
-#[must_use]
 pub fn plan(notices: &Notices) -> Action {
     let leave = |why, patience| Action::Leave(Termination { why, patience });
     if notices.spot.as_deref() == Some("terminate") {

@@ -4,7 +4,6 @@
 pub const HIDDEN: &str = "(hidden)";
 
 /// Formats names as `a`, `a and b` or `a, b and c`. Names after the tenth are only counted.
-#[must_use]
 pub fn list(names: &[&str]) -> String {
     const SHOWN: usize = 10;
     match names {

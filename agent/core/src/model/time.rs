@@ -21,7 +21,6 @@ impl ClusterTime {
     }
 
     /// Zero if `earlier` is later.
-    #[must_use]
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_millis(self.0.saturating_sub(earlier.0))
     }

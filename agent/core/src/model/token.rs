@@ -48,7 +48,6 @@ pub struct TokenRow {
 
 impl TokenRow {
     /// Whether this is the server token with which the cluster's keys were created, or was derived from it.
-    #[must_use]
     pub fn is_founding(&self) -> bool {
         self.created == ClusterTime::default() && self.description.is_empty()
     }

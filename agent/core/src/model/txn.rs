@@ -45,7 +45,6 @@ pub enum TxnOp {
 
 impl TxnOp {
     /// Whether the operation only reads.
-    #[must_use]
     pub fn is_read(&self) -> bool {
         !matches!(
             self,
@@ -63,7 +62,6 @@ pub enum RowId {
 }
 
 impl RowId {
-    #[must_use]
     pub fn node(&self) -> &str {
         match self {
             Self::Node(node) | Self::Service { node, .. } | Self::Check { node, .. } => node,
@@ -74,7 +72,6 @@ impl RowId {
 impl Registration {
     /// Identifies the row that a transaction writes with this registration: its check if it has one, otherwise its
     /// service if it has one, otherwise its node.
-    #[must_use]
     pub fn row_id(&self) -> RowId {
         let node = self.node.name.clone();
         if let Some(check) = self.checks.first() {
@@ -118,7 +115,6 @@ pub struct TxnOutcome {
 
 impl TxnOutcome {
     /// Whether the outcome contains no values and no catalog rows, so that it is small enough to store for a retry.
-    #[must_use]
     pub fn is_small(&self) -> bool {
         let is_small = |result: &TxnResult| match result {
             TxnResult::Entry(entry) => entry.value.is_empty(),

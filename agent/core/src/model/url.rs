@@ -58,7 +58,6 @@ impl fmt::Debug for SecretUrl {
 }
 
 /// Splits `HOST`, `HOST:PORT` or `[IPV6]:PORT`, without checking the parts. The host loses its brackets.
-#[must_use]
 pub fn split_port(address: &str) -> (&str, Option<&str>) {
     let split = address.rsplit_once(':');
     let split = split.filter(|(host, _)| host.ends_with(']') || !host.contains(':'));

@@ -30,19 +30,16 @@ impl UserEvent {
     pub const LIMIT: usize = 512;
 
     /// Returns the event's ID. Clients XOR its two halves to get the index for their next blocking query.
-    #[must_use]
     pub fn id(&self) -> Uuid {
         Uuid::from_u64_pair(self.random, self.random ^ self.index)
     }
 
-    #[must_use]
     pub fn size(&self) -> usize {
         let filters = [&self.node_filter, &self.service_filter, &self.tag_filter];
         let filters: usize = filters.into_iter().map(String::len).sum();
         filters + self.name.len() + self.payload.len()
     }
 
-    #[must_use]
     pub fn is_for(&self, node: NodeId) -> bool {
         self.nodes
             .as_ref()

@@ -43,13 +43,11 @@ impl Place {
         Ok(Self { host, path })
     }
 
-    #[must_use]
     pub fn is_wildcard(&self) -> bool {
         self.host.starts_with("*.")
     }
 
     /// Whether `path` is this place's path or lies below it.
-    #[must_use]
     pub fn has(&self, path: &str) -> bool {
         let rest = path.strip_prefix(self.path.as_str());
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/') || self.path.is_empty())
@@ -97,13 +95,11 @@ fn invalid_because(host: &str) -> Option<&'static str> {
 pub struct Zones(Vec<String>);
 
 impl Zones {
-    #[must_use]
     pub fn new(stack: &str, dc: &str) -> Self {
         let zones = [stack, dc, "consul", "localhost", DOMAIN];
         Self(zones.map(str::to_ascii_lowercase).into())
     }
 
-    #[must_use]
     pub fn has(&self, host: &str) -> bool {
         let mut zones = self.0.iter();
         // `web.localhost` is allowed, because the nodes' certificates contain only the bare name `localhost`.

@@ -47,13 +47,11 @@ impl Requests {
         }
     }
 
-    #[must_use]
     pub fn count(&self) -> u64 {
         self.latency.iter().copied().fold(0, u64::saturating_add)
     }
 
     /// The seconds within which this share of the requests was answered. `None`: there were no requests.
-    #[must_use]
     pub fn latency(&self, share: f64) -> Option<f64> {
         let mut left = self.count() as f64 * share;
         for (exponent, &count) in (FIRST_EXPONENT..).zip(&self.latency) {

@@ -26,7 +26,6 @@ pub enum Response {
 
 impl Response {
     /// Whether the status is below 500. A 404 or a login page also shows that the application works.
-    #[must_use]
     pub fn is_good(&self) -> bool {
         matches!(self, Self::Status(..500))
     }
@@ -34,7 +33,6 @@ impl Response {
 
 impl Route {
     /// Returns no route for a site that refuses all requests, or whose check is turned off.
-    #[must_use]
     pub fn of(site: &Site) -> Vec<Self> {
         if site.skips_check || site.closed || site.stopped {
             return Vec::new();
@@ -53,24 +51,20 @@ impl Route {
     }
 
     /// Identifies the route, whichever path is requested.
-    #[must_use]
     pub fn id(&self) -> String {
         self.place.to_string()
     }
 
-    #[must_use]
     pub fn host(&self) -> String {
         self.place.host.replace('*', "swarmer-check")
     }
 
     /// The URL that is requested, without its query, which may have a token.
-    #[must_use]
     pub fn url(&self) -> String {
         format!("https://{}{}", self.host(), without_query(&self.path))
     }
 
     /// The path to request after a response, if that is a redirect within this route.
-    #[must_use]
     pub fn follow(&self, status: u16, location: &str) -> Option<String> {
         let origin = format!("https://{}", self.host());
         let path = location.strip_prefix(&origin).unwrap_or(location);

@@ -68,13 +68,11 @@ pub struct Site {
 
 impl Site {
     /// The Swarm's ID of the service, which all of its sites share.
-    #[must_use]
     pub fn service_id(&self) -> &str {
         self.id.split_once(':').map_or(&self.id, |(id, _)| id)
     }
 
     /// Describes the settings that differ from the defaults. Values that may be secret are left out.
-    #[must_use]
     pub fn settings(&self) -> Vec<String> {
         let mut settings = Vec::new();
         settings.extend(self.port.map(|port| format!("port {port}")));
@@ -167,7 +165,6 @@ pub struct Login {
 }
 
 /// The host names of `sites`, including those that only redirect.
-#[must_use]
 pub fn wanted(sites: &[Site]) -> BTreeSet<&str> {
     let names = sites.iter().flat_map(|site| {
         let hosts = site.places.iter().map(|place| place.host.as_str());
@@ -177,13 +174,11 @@ pub fn wanted(sites: &[Site]) -> BTreeSet<&str> {
 }
 
 /// The site for a request: among the sites with this host name, or else its wildcard, the one with the longest path.
-#[must_use]
 pub fn find<'s>(sites: &'s [Site], host: &str, path: &str) -> Option<&'s Site> {
     find_place(sites, host, path).map(|(site, _)| site)
 }
 
 /// Like [`find`], and also returns the place that matches.
-#[must_use]
 pub fn find_place<'s>(sites: &'s [Site], host: &str, path: &str) -> Option<(&'s Site, &'s Place)> {
     let named = |host: &str| {
         let places = sites

@@ -55,7 +55,6 @@ pub enum Check {
 }
 
 impl Check {
-    #[must_use]
     pub fn has_failed(self) -> bool {
         matches!(self, Self::Failed(_))
     }

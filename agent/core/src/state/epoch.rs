@@ -28,20 +28,17 @@ pub struct Epoch {
 
 impl Epoch {
     /// The Raft index at which this epoch begins.
-    #[must_use]
     pub fn first_index(self) -> u64 {
         self.number << INDEX_BITS
     }
 }
 
 /// The first index of the epoch that `index` belongs to.
-#[must_use]
 pub fn first_index(index: u64) -> u64 {
     index >> INDEX_BITS << INDEX_BITS
 }
 
 /// The epoch of the history that a server's state belongs to.
-#[must_use]
 pub fn epoch_of(state: &State) -> Epoch {
     let recovery = RECOVERY.read(state).ok().and_then(|(found, _)| found);
     recovery.map(|recovery| recovery.epoch).unwrap_or_default()
@@ -96,7 +93,6 @@ impl Recovery {
 
     /// Builds the recovery with which the server `me` begins the epoch after `newest`. The recovery removes the servers
     /// of `state` that are not in `kept`.
-    #[must_use]
     pub fn after(
         state: &State,
         newest: Epoch,
@@ -127,7 +123,6 @@ impl Recovery {
     }
 
     /// The recovery with which a cluster that is restored from a backup begins. `me` is its only server.
-    #[must_use]
     pub fn of_restore(state: &State, newest: Epoch, me: &Member, time: u64, random: u64) -> Self {
         let kept = BTreeMap::from([(me.id, me.rpc())]);
         let mut recovery = Self::after(state, newest, me, kept, (time, random));

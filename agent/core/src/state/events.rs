@@ -40,13 +40,11 @@ impl Events {
     }
 
     /// Index of the last event; at least 1.
-    #[must_use]
     pub fn index(&self) -> u64 {
         self.last.max(1)
     }
 
     /// Returns the events about a node or service, with their causes and consequences, oldest first.
-    #[must_use]
     pub fn about(&self, name: &str) -> Vec<&Arc<Event>> {
         // Maps each event to the first event of its causal chain. A cause has a lower index than its consequences.
         let mut first = std::collections::BTreeMap::new();
@@ -66,7 +64,6 @@ impl Events {
     }
 
     /// If the node is unreachable, leaving or removed, returns the index of the newest event about that absence.
-    #[must_use]
     pub fn absence(&self, node: &str) -> Option<u64> {
         let of_node = self.by_subject.get(&Subject::Node(node.to_owned()))?;
         let mut events = of_node
@@ -135,7 +132,6 @@ fn cut(text: &str, most: usize) -> String {
 
 impl State {
     /// What changed in the cluster, and why.
-    #[must_use]
     pub fn events(&self) -> &Events {
         &self.events
     }
@@ -230,7 +226,6 @@ impl State {
     }
 
     /// Returns the author that an event names for a request that the agent of node `from` received.
-    #[must_use]
     pub fn author(&self, from: Option<NodeId>, requester: Requester) -> Author {
         let Some(node) = from.map(|node| self.name_of(node)) else {
             return Author::Leader;

@@ -53,7 +53,6 @@ impl State {
 
     /// Returns the differences that turn the public part of `old` into that of `new`. The cost depends on the number of
     /// differences, not on the size of the state.
-    #[must_use]
     pub fn delta(old: &Self, new: &Self) -> Vec<Row> {
         let mut rows = Vec::new();
         if (old.index, old.time) != (new.index, new.time) {

@@ -22,7 +22,6 @@ pub struct Kv {
 }
 
 impl Kv {
-    #[must_use]
     pub fn get(&self, key: &str) -> Option<Arc<KvEntry>> {
         self.entries.by_key().get(key).cloned()
     }
@@ -35,7 +34,6 @@ impl Kv {
 
     /// The keys that begin with `prefix`, sorted. Each is truncated after the first `separator` that follows the prefix,
     /// and such a directory is listed once.
-    #[must_use]
     pub fn names(&self, prefix: &str, separator: Option<&str>) -> Vec<&str> {
         let mut names = Vec::new();
         let mut entries = self.entries.starting_at(Bound::Included(prefix));
@@ -53,19 +51,16 @@ impl Kv {
         names
     }
 
-    #[must_use]
     pub fn len(&self) -> usize {
         self.entries.by_key().len()
     }
 
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.by_key().is_empty()
     }
 
     /// `X-Consul-Index` of a read of one key: its modify index, or the whole store's while there
     /// is no such key. At least 1.
-    #[must_use]
     pub fn key_index(&self, key: &str) -> u64 {
         let index = self
             .entries
@@ -77,7 +72,6 @@ impl Kv {
 
     /// `X-Consul-Index` of a read of all keys under `prefix`: the last change or deletion there,
     /// or the whole store's index if nothing is known of that prefix. At least 1.
-    #[must_use]
     pub fn prefix_index(&self, prefix: &str) -> u64 {
         if prefix.is_empty() {
             return self.table.max(1);

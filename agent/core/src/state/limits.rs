@@ -67,7 +67,6 @@ pub(super) fn of_check(row: &CheckRow) -> Amount {
 
 impl State {
     /// Returns the current storage usage. Each active lock-delay counts as a key.
-    #[must_use]
     pub fn stored(&self) -> Amounts {
         Amounts {
             keys: self.kv.stored().plus(self.lock_delays.stored()),
@@ -77,7 +76,6 @@ impl State {
     }
 
     /// How much clients may store.
-    #[must_use]
     pub fn limits(&self) -> Amounts {
         self.cluster().map_or(Amounts::LIMITS, |info| info.limits)
     }
@@ -98,7 +96,6 @@ impl State {
     }
 
     /// Returns a refusal if a client's command would exceed a storage limit.
-    #[must_use]
     pub fn over_limit(&self, op: &Op) -> Option<Refusal> {
         let (resource, more) = match op {
             Op::Kv(

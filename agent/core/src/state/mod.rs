@@ -87,52 +87,43 @@ pub struct State {
 
 impl State {
     /// The raft index of the last command applied; 0 before the first.
-    #[must_use]
     pub fn index(&self) -> u64 {
         self.index
     }
 
     /// The cluster time of the last command. It never decreases (safety.md R9).
-    #[must_use]
     pub fn time(&self) -> ClusterTime {
         self.time
     }
 
     /// Which cluster this is; `None` before `InitCluster`.
-    #[must_use]
     pub fn cluster(&self) -> Option<&ClusterInfo> {
         self.cluster.as_deref()
     }
 
-    #[must_use]
     pub fn kv(&self) -> &Kv {
         &self.kv
     }
 
-    #[must_use]
     pub fn sessions(&self) -> &Sessions {
         &self.sessions
     }
 
     /// Returns the end of the lock-delay on `key`, if one is active. No session can lock the key until then.
-    #[must_use]
     pub fn lock_delay(&self, key: &str) -> Option<ClusterTime> {
         self.lock_delays.until(key, self.time)
     }
 
     /// Nodes, services and checks.
-    #[must_use]
     pub fn catalog(&self) -> &Catalog {
         &self.catalog
     }
 
-    #[must_use]
     pub fn member(&self, id: NodeId) -> Option<&Arc<Member>> {
         self.members.get(id)
     }
 
     /// The member's name for people, or its id if there is no such member.
-    #[must_use]
     pub fn name_of(&self, id: NodeId) -> String {
         let member = self.members.get(id);
         member.map_or_else(|| id.to_string(), |member| member.name.to_string())
@@ -148,37 +139,31 @@ impl State {
         self.members().filter(|member| member.role == Role::Server)
     }
 
-    #[must_use]
     pub fn has_other_live_server(&self, node: NodeId) -> bool {
         let mut members = self.members();
         members.any(|member| member.id != node && member.is_live_server())
     }
 
     /// The ports at which the members serve the registry.
-    #[must_use]
     pub fn registry_ports(&self) -> BTreeSet<u16> {
         self.members().map(|member| member.ports.registry).collect()
     }
 
     /// The member with this name, whatever the case.
-    #[must_use]
     pub fn member_named(&self, name: &str) -> Option<&Arc<Member>> {
         self.members.named(name)
     }
 
     /// Whether this id was removed from the cluster and is never admitted again.
-    #[must_use]
     pub fn is_fenced(&self, id: NodeId) -> bool {
         self.members.is_fenced(id)
     }
 
     /// Index of the last change of a member; at least 1.
-    #[must_use]
     pub fn members_index(&self) -> u64 {
         self.members.index()
     }
 
-    #[must_use]
     pub fn ca(&self) -> Option<&CaRow> {
         self.trust.ca()
     }
@@ -188,7 +173,6 @@ impl State {
         self.trust = Trust::with_ca(ca);
     }
 
-    #[must_use]
     pub fn token(&self, id: TokenId) -> Option<&Arc<TokenRow>> {
         self.trust.token(id)
     }
@@ -199,13 +183,11 @@ impl State {
     }
 
     /// Whether a token was revoked. This information is also available on workers.
-    #[must_use]
     pub fn is_revoked(&self, token: TokenId) -> bool {
         self.trust.revoked().contains(&token)
     }
 
     /// An internal entry: its value, and the index of the command that set it.
-    #[must_use]
     pub fn internal(&self, key: &str) -> Option<(&Bytes, u64)> {
         self.internal.get(key)
     }

@@ -21,7 +21,6 @@ pub struct Queries {
 }
 
 impl Queries {
-    #[must_use]
     pub fn get(&self, id: QueryId) -> Option<&Arc<PreparedQuery>> {
         self.rows.get(&id)
     }
@@ -32,7 +31,6 @@ impl Queries {
     }
 
     /// Index of the last change; at least 1.
-    #[must_use]
     pub fn index(&self) -> u64 {
         self.table.max(1)
     }
@@ -66,7 +64,6 @@ impl Queries {
 }
 
 impl State {
-    #[must_use]
     pub fn queries(&self) -> &Queries {
         &self.queries
     }

@@ -51,7 +51,6 @@ struct OnlyVersion {
 }
 
 impl<T> Record<T> {
-    #[must_use]
     pub const fn new(prefix: &'static str) -> Self {
         Self {
             prefix,
@@ -67,13 +66,11 @@ impl<T> Record<T> {
         Self { name, ..self }
     }
 
-    #[must_use]
     pub fn key(&self) -> String {
         format!("{}{}", self.prefix, self.name)
     }
 
     /// Returns the index of the record's last change without decoding it, or 0 if the record is absent.
-    #[must_use]
     pub fn index(&self, state: &State) -> u64 {
         state.internal(&self.key()).map_or(0, |(_, index)| index)
     }

@@ -9,7 +9,6 @@ use crate::model::{Change, KvEntry, Refusal, Registration, Reply, Saved, Subject
 
 impl State {
     /// Returns the content of a snapshot: the KV entries, and the catalog rows of nodes without an agent.
-    #[must_use]
     pub fn saved(&self) -> Saved {
         let nodes = self.catalog.nodes().filter(|node| node.owner.is_none());
         Saved {

@@ -20,7 +20,6 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    #[must_use]
     pub fn get(&self, id: &SessionId) -> Option<&Arc<Session>> {
         self.rows.get(id)
     }
@@ -37,7 +36,6 @@ impl Sessions {
     }
 
     /// Index of the last change of any session; at least 1.
-    #[must_use]
     pub fn index(&self) -> u64 {
         self.table.max(1)
     }

@@ -65,7 +65,6 @@ impl Saved {
 
 impl State {
     /// The index of the newest staged part, or `None` if no restore is in progress.
-    #[must_use]
     pub fn staged_restore(&self) -> Option<u64> {
         self.internal.under(STAGED).map(|(.., index)| index).max()
     }

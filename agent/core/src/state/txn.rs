@@ -16,7 +16,6 @@ const READ_LIMIT: u64 = 32 * 1024 * 1024;
 
 impl State {
     /// Answers a transaction that only reads.
-    #[must_use]
     pub fn read_txn(&self, ops: &[TxnOp]) -> TxnOutcome {
         let mut changes = Changes::new(self.index, self.time);
         if ops.iter().all(TxnOp::is_read) {

@@ -62,7 +62,6 @@ impl FromRequestParts<Self> for Api {
 impl Api {
     /// `waits` describes what the node is waiting for before it becomes a member, or is empty. `metrics` are the
     /// sources that other modules add to `/metrics`.
-    #[must_use]
     pub fn new(
         node: Arc<LocalNode>,
         store: Arc<Store>,

@@ -52,7 +52,6 @@ pub struct Caller {
 
 impl Caller {
     /// A client of the plain HTTP port.
-    #[must_use]
     pub fn plain(via: Via) -> Self {
         Self {
             role: None,
@@ -65,7 +64,6 @@ impl Caller {
         }
     }
 
-    #[must_use]
     pub fn socket() -> Self {
         Self {
             role: Some(Role::Operator),
@@ -79,7 +77,6 @@ impl Caller {
     }
 
     /// A TLS client. `proven` is the role and node that its certificate or token proved.
-    #[must_use]
     pub fn tls(proven: Option<(Role, Option<NodeId>)>) -> Self {
         Self {
             role: proven.map(|(role, _)| role),
@@ -93,7 +90,6 @@ impl Caller {
     }
 
     /// Another node's agent, known by its certificate.
-    #[must_use]
     pub fn rpc(role: Role, node: NodeId) -> Self {
         Self {
             role: Some(role),
@@ -107,7 +103,6 @@ impl Caller {
     }
 
     /// A TLS client with a valid restricted token.
-    #[must_use]
     pub fn restricted(grant: Grant, token: TokenId) -> Self {
         Self {
             token: Some(token),
@@ -123,25 +118,21 @@ impl Caller {
     }
 
     /// The stacks to which the caller's token is limited.
-    #[must_use]
     pub fn stacks(&self) -> Option<&[String]> {
         self.grant.as_ref()?.stacks()
     }
 
     /// Whether the rules for deployers apply to the caller's deploys, as they do to a maintainer's.
-    #[must_use]
     pub fn is_deployer(&self) -> bool {
         self.grant.as_ref().is_some_and(Grant::may_deploy)
     }
 
     /// The pattern of stack names, if the caller has a deployer token for previews.
-    #[must_use]
     pub fn pattern(&self) -> Option<&str> {
         self.grant.as_ref()?.pattern()
     }
 
     /// Whether this caller may use `method` on an endpoint with this `access`.
-    #[must_use]
     pub fn may(&self, access: Access, method: &str) -> bool {
         match (access, self.via) {
             (Access::Anyone, _) => true,

@@ -42,7 +42,6 @@ pub struct Server {
 }
 
 impl Server {
-    #[must_use]
     pub fn new(api: Api, table: Vec<Endpoint>) -> Arc<Self> {
         Arc::new(Self {
             hosts: Hosts::new(api.node().name.as_str()),

@@ -84,7 +84,6 @@ impl Decision {
 }
 
 impl ContainerPolicy {
-    #[must_use]
     pub fn new(default: ContainerAccess, look_up: Option<LookUpLabels>) -> Arc<Self> {
         Arc::new(Self {
             default,

@@ -100,7 +100,6 @@ pub enum AgentError {
 
 impl AgentError {
     /// Whether starting again is useless until the config was changed.
-    #[must_use]
     pub fn is_configuration(&self) -> bool {
         matches!(
             self,

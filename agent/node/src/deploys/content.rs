@@ -38,7 +38,6 @@ pub struct Content {
 }
 
 impl Content {
-    #[must_use]
     pub fn of(stack: Stack) -> Self {
         let options = StackOptions::default();
         Self { stack, options }

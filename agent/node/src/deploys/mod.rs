@@ -155,7 +155,6 @@ pub struct Deploys {
 }
 
 impl Deploys {
-    #[must_use]
     pub fn new(
         node: NodeId,
         store: Arc<Store>,
@@ -180,7 +179,6 @@ impl Deploys {
     }
 
     /// All histories, by the names of their stacks.
-    #[must_use]
     pub fn histories(&self) -> BTreeMap<String, History> {
         histories(&self.store.state()).collect()
     }

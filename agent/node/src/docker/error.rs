@@ -202,20 +202,17 @@ impl EngineError {
         }
     }
 
-    #[must_use]
     pub fn is_not_manager(&self) -> bool {
         matches!(self, Self::Api { message, .. } if message.starts_with(NOT_MANAGER))
     }
 
     /// Whether the engine does not run, as far as the socket tells.
-    #[must_use]
     pub fn is_not_running(&self) -> bool {
         matches!(self, Self::NoSocket(_) | Self::Refused(_))
     }
 
     /// Whether another manager, or this one a little later, may do what was asked: the engine is starting, or
     /// the Swarm elects a leader.
-    #[must_use]
     pub fn may_pass(&self) -> bool {
         match self {
             Self::Api {
@@ -226,7 +223,6 @@ impl EngineError {
     }
 
     /// Whether the engine did not answer at all, as opposed to an error response.
-    #[must_use]
     pub fn is_unreachable(&self) -> bool {
         !matches!(self, Self::Api { .. } | Self::NoManager(_) | Self::Stopped)
     }

@@ -54,7 +54,6 @@ impl LocalEngine {
 
 impl Inventory {
     /// The names of the Swarm services that have a running task on this node.
-    #[must_use]
     pub fn services(&self) -> BTreeSet<String> {
         self.tasks().map(|(_, name)| name.to_owned()).collect()
     }

@@ -67,7 +67,6 @@ pub struct LocalEngine {
 
 impl LocalEngine {
     /// `socket` is usually `/var/run/docker.sock`. It is opened with the first call.
-    #[must_use]
     pub fn new(socket: &Path) -> Self {
         Self {
             socket: socket.to_owned(),
@@ -82,7 +81,6 @@ impl LocalEngine {
     }
 
     /// How fast the engine has answered recently.
-    #[must_use]
     pub fn latency(&self) -> Latency {
         *self.latency.lock()
     }

@@ -26,7 +26,6 @@ const RETRY: Duration = Duration::from_millis(200);
 /// Returns the MTU of the interface that has this address.
 ///
 /// /sys may show another network namespace, so this asks for the route to the link's multicast group. Nothing is sent.
-#[must_use]
 pub fn mtu_at(address: IpAddr) -> Option<u32> {
     let socket = UdpSocket::bind((address, 0)).ok()?;
     if address.is_ipv4() {

@@ -76,7 +76,6 @@ impl Directory {
 
 impl RealMounts {
     /// The immovable mounts that have data, in a fixed order. This blocks.
-    #[must_use]
     pub fn with_data(&self) -> Vec<ImmovableMount> {
         let used = self.immovable.iter().filter(|(mount, directory)| {
             // The agent's mount namespace may not show what Docker has mounted on a bound volume.

@@ -36,7 +36,6 @@ pub struct Api {
 
 impl Api {
     /// See [`base::Api::new`].
-    #[must_use]
     pub fn new(
         node: Arc<LocalNode>,
         store: Arc<Store>,

@@ -36,7 +36,6 @@ pub(crate) fn table() -> Vec<Endpoint> {
 }
 
 /// Every endpoint as `PATH METHODS ACCESS`, in the order of their paths.
-#[must_use]
 pub fn endpoints() -> Vec<String> {
     let line = |endpoint: &Endpoint| {
         format!(

@@ -15,13 +15,11 @@ pub(crate) fn built() -> Option<u64> {
 }
 
 /// Why the user data was rejected.
-#[must_use]
 pub fn user_data_error() -> Option<String> {
     one_line(ERROR)
 }
 
 /// The parts of the user data that have no effect.
-#[must_use]
 pub fn user_data_notes() -> Option<String> {
     one_line(NOTES)
 }

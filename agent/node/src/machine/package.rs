@@ -46,7 +46,6 @@ pub(crate) enum PackageError {
 }
 
 /// Whether this machine was created from Swarmer's image.
-#[must_use]
 pub fn is_machine_image() -> bool {
     Path::new(super::image::MANIFEST).exists()
 }

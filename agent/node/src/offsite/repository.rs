@@ -65,7 +65,6 @@ impl Repository {
     }
 
     /// restic's environment, with the address and the password.
-    #[must_use]
     pub fn environment(&self) -> &Environment {
         &self.environment
     }

@@ -71,7 +71,6 @@ pub struct Front {
 
 impl Front {
     /// `tls` requests a client certificate, but does not require one.
-    #[must_use]
     pub fn new(
         tls: Arc<ServerConfig>,
         authorize: Authorizer,

@@ -76,7 +76,6 @@ impl Peer {
 
 impl Peers {
     /// `tls` has this node's certificate and trusts only the cluster's CA.
-    #[must_use]
     pub fn new(me: NodeId, store: Arc<Store>, tls: Arc<ClientConfig>, copies: usize) -> Self {
         Self {
             me,

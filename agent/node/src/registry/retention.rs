@@ -147,7 +147,6 @@ impl Images {
     }
 
     /// The images that a plan would remove.
-    #[must_use]
     pub fn planned(&self, plan: &RemovalPlan) -> Vec<ImageSummary> {
         let deletions = self.index.deletions(plan).into_iter();
         deletions.map(|(image, _)| image).collect()
@@ -210,7 +209,6 @@ fn removal(gone: &[ImageSummary], seen: &str) -> NewEvent {
 
 /// The cluster's rules, the first that is about a repository counts. None, if one has a field of a later
 /// version: without it, more might be removed than was asked for.
-#[must_use]
 pub fn policy(store: &Store) -> Vec<Retention> {
     let state = store.state();
     let policy = state.internal(POLICY);

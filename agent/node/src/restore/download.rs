@@ -135,12 +135,10 @@ impl Download {
         Ok(())
     }
 
-    #[must_use]
     pub fn is_rehearsal(&self) -> bool {
         self.source.is_rehearsal
     }
 
-    #[must_use]
     pub fn replaces_keys(&self) -> bool {
         self.new_keys.is_some()
     }
@@ -164,19 +162,16 @@ impl Download {
         &self.contents.manifest
     }
 
-    #[must_use]
     pub fn site(&self) -> &SiteSettings {
         &self.contents.site
     }
 
     /// The certificate of the cluster's CA, in PEM.
-    #[must_use]
     pub fn ca(&self) -> &str {
         &self.contents.secrets.authority.cert_pem
     }
 
     /// The address of the manager whose Swarm state is in the backup.
-    #[must_use]
     pub fn former_manager(&self) -> Option<SocketAddr> {
         self.swarm.as_ref()?.manager.parse().ok()
     }
@@ -207,13 +202,11 @@ impl Download {
     }
 
     /// The state in the backup, with the former members.
-    #[must_use]
     pub fn state(&self) -> &State {
         &self.contents.state
     }
 
     /// Sentences about what the restored cluster will lack.
-    #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         [&self.contents.manifest.omitted[..], &self.volumes.warnings].concat()
     }

@@ -62,7 +62,6 @@ impl Installed {
     }
 
     /// Whether a restore has begun to change this machine, and has not ended.
-    #[must_use]
     pub fn is_unfinished(data_dir: &Path) -> bool {
         [RESTORING, FILE]
             .iter()

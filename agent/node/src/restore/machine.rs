@@ -164,7 +164,6 @@ async fn check_engine(config: &Config) -> Result {
 }
 
 /// The address of this machine from which its routes lead to `other`. No packet is sent.
-#[must_use]
 pub fn local_address_towards(other: SocketAddr) -> Option<IpAddr> {
     let socket = UdpSocket::bind(any_address_for(other)).ok()?;
     socket.connect(other).ok()?;

@@ -108,7 +108,6 @@ pub(crate) fn mark_rolled_back(disk: &DataDir) -> Result<(), DiskError> {
 
 /// The id of the Swarm that the engine manages, read from its disk while it is off. `data_dir`: the
 /// agent's.
-#[must_use]
 pub fn swarm_on_disk(data_dir: &Path) -> Option<String> {
     let record = fs::read(data_dir.join(MEMORY)).ok();
     let record = record.and_then(|text| serde_json::from_slice::<Value>(&text).ok());

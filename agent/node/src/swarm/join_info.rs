@@ -80,14 +80,12 @@ pub fn offer_to(state: &State, caller: NodeId) -> Result<Option<JoinOffer>, Reco
 }
 
 /// The newest copy of the Swarm's state.
-#[must_use]
 pub fn newest_copy(state: &State) -> Option<SwarmCopy> {
     COPY.read(state).ok()?.0
 }
 
 /// The Swarm's id of the node of the member with this name. Host names are not unique there: a dead
 /// predecessor may be listed too.
-#[must_use]
 pub fn swarm_node_named(state: &State, name: &str) -> Option<String> {
     let is_meant = |member: &&Arc<Member>| member.name.as_str().eq_ignore_ascii_case(name);
     let member = state.members().find(is_meant)?.id;

@@ -111,7 +111,6 @@ struct Observed {
 
 impl SwarmLoop {
     /// The loop, and its status.
-    #[must_use]
     pub fn new(
         node: &LocalNode,
         store: Arc<Store>,

@@ -21,7 +21,6 @@ const INTERVAL: Duration = Duration::from_secs(60);
 
 /// Returns the network settings for a Swarm that this host creates. `members` are the addresses of the cluster's
 /// nodes, which may be in subnets that this host reaches only by its default route.
-#[must_use]
 pub fn networks(docker: &Docker, admin: &AdminNetwork, members: &[IpAddr]) -> Networks {
     let mut in_use = in_use(admin);
     in_use.extend(members.iter().filter_map(|address| match address {

@@ -51,7 +51,6 @@ pub struct StartGuard {
 }
 
 impl StartGuard {
-    #[must_use]
     pub fn new(bundles: Bundles, docker_socket: &Path, agent_socket: &Path) -> Self {
         let agent = AgentClient::new(Target::Socket(agent_socket.to_owned()));
         Self {

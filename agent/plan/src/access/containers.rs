@@ -20,7 +20,6 @@ const RECORD_LAG: u64 = 10_000;
 const CATALOG: &str = "catalog";
 
 /// `None`: the value is invalid. YAML 1.1 turns an unquoted `off` into `false`.
-#[must_use]
 pub fn parse_access(value: &str) -> Option<ContainerAccess> {
     match value.trim().to_ascii_lowercase().as_str() {
         "full" => Some(ContainerAccess::Full),
@@ -32,7 +31,6 @@ pub fn parse_access(value: &str) -> Option<ContainerAccess> {
 }
 
 /// Whether the service with this specification may write through the API on every node.
-#[must_use]
 pub fn has_full_access(spec: &Value) -> bool {
     SpecView(spec).find_label(API_LABEL).and_then(parse_access) == Some(ContainerAccess::Full)
 }
@@ -92,7 +90,6 @@ pub fn inherit_access(run: &mut Value, original: &Value) {
 /// The values of the label `swarmer.api`, by service ID.
 pub type ApiLabels = BTreeMap<String, String>;
 
-#[must_use]
 pub fn api_labels(services: &[SwarmService]) -> ApiLabels {
     let label =
         |service: &SwarmService| Some((service.id.clone(), service.labels.get(API_LABEL)?.clone()));
@@ -127,7 +124,6 @@ pub struct ContainerAddresses {
 
 impl ContainerAddresses {
     /// `gateway` has the addresses on `docker_gwbridge` by container ID, which a container's inspection omits.
-    #[must_use]
     pub fn of(
         containers: &BTreeMap<String, Container>,
         gateway: &BTreeMap<String, IpAddr>,
@@ -153,18 +149,15 @@ impl ContainerAddresses {
         Self { clients, labels }
     }
 
-    #[must_use]
     pub fn client(&self, address: IpAddr) -> Option<&Client> {
         self.clients.get(&address)
     }
 
-    #[must_use]
     pub fn has_labels(&self) -> bool {
         !self.labels.is_empty()
     }
 
     /// The access of an address, or `None` while it is unknown. `default` is the node's setting.
-    #[must_use]
     pub fn access(
         &self,
         address: IpAddr,
@@ -191,7 +184,6 @@ impl ContainerAddresses {
 
 impl Client {
     /// Whether the registrator's label gives this access, so that the registrator will notice when it changes.
-    #[must_use]
     pub fn has_access(&self, access: ContainerAccess, default: ContainerAccess) -> bool {
         self.label
             .as_deref()
@@ -199,7 +191,6 @@ impl Client {
             == access
     }
 
-    #[must_use]
     pub fn is_task(&self) -> bool {
         self.service.is_some()
     }

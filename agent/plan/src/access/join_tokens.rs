@@ -19,7 +19,6 @@ pub struct TokenDate {
     pub expires: Option<u64>,
 }
 
-#[must_use]
 pub fn expires_at(state: &State, id: TokenId) -> Option<u64> {
     TOKEN_DATES
         .named(&id.to_string())
@@ -47,7 +46,6 @@ pub fn browser_logins(state: &State) -> impl Iterator<Item = (TokenId, TokenDate
 }
 
 /// The date of a token from an earlier version is known only while its event is kept.
-#[must_use]
 pub fn created_at(state: &State, id: TokenId) -> Option<u64> {
     let (recorded, _) = TOKEN_DATES.named(&id.to_string()).read(state).ok()?;
     let event = || {
@@ -71,7 +69,6 @@ fn founding(state: &State, role: Role) -> Option<TokenId> {
 }
 
 /// The revoked server token that still logs in, because its derived operator token is valid.
-#[must_use]
 pub fn revoked_with_login(state: &State) -> Option<TokenId> {
     let operator = founding(state, Role::Operator)?;
     founding(state, Role::Server)

@@ -32,7 +32,6 @@ pub struct OwnObjects {
 
 impl OwnObjects {
     /// `services` is Docker's list of services.
-    #[must_use]
     pub fn of(stacks: &[String], services: &Value) -> Self {
         let mut own = Self {
             stacks: stacks.iter().cloned().collect(),
@@ -80,7 +79,6 @@ impl OwnObjects {
 
     /// The free text of an event about a node or the cluster may name any stack, so such events are not shown.
     /// `changed_stack` is the stack whose variables the event has changed.
-    #[must_use]
     pub fn shows_event(&self, event: &Event, changed_stack: Option<&str>) -> bool {
         match &event.subject {
             Subject::Service(name) => self.services.contains(name),

@@ -18,7 +18,6 @@ pub struct Preview {
     pub is_claimed: bool,
 }
 
-#[must_use]
 pub fn matches(pattern: &str, stack: &str) -> bool {
     let rest = pattern
         .strip_suffix('*')
@@ -30,14 +29,12 @@ pub fn matches(pattern: &str, stack: &str) -> bool {
 }
 
 /// The pattern whose token has created the stack.
-#[must_use]
 pub fn claimed_by(state: &State, stack: &str) -> Option<String> {
     let preview = PREVIEWS.named(stack).read(state).ok()?.0?;
     preview.is_claimed.then_some(preview.pattern)
 }
 
 /// Like [`Grant::sees_stack`], including a pattern's previews.
-#[must_use]
 pub fn sees_stack(state: &State, grant: &Grant, stack: Option<&str>) -> bool {
     match grant.pattern() {
         Some(own) => stack
@@ -67,13 +64,11 @@ impl RemovedPreviews {
         }
     }
 
-    #[must_use]
     pub fn contains(&self, stack: &str) -> bool {
         self.removals.iter().any(|(name, _)| name == stack)
     }
 
     /// A time in the future comes from a wrong clock, and must not block deploys.
-    #[must_use]
     pub fn was_removed_since(&self, stack: &str, started: u64, now: u64) -> bool {
         let mut removals = self.removals.iter();
         removals.any(|(name, time)| name == stack && started < *time && *time <= now)

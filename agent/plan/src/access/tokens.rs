@@ -62,20 +62,17 @@ impl RestrictedTokenRow {
 }
 
 /// A record that this version cannot read grants nothing.
-#[must_use]
 pub fn restricted_token(state: &State, id: TokenId) -> Option<RestrictedTokenRow> {
     RESTRICTED_TOKENS.named(&id.to_string()).read(state).ok()?.0
 }
 
 /// Whether a token that can deploy is valid at `now`.
-#[must_use]
 pub fn has_deployer_token(state: &State, now: u64) -> bool {
     let mut rows = restricted_tokens(state).into_iter().map(|(_, row)| row);
     rows.any(|row| row.grant.may_deploy() && row.ended(now).is_none())
 }
 
 /// All restricted tokens, the oldest first.
-#[must_use]
 pub fn restricted_tokens(state: &State) -> Vec<(TokenId, RestrictedTokenRow)> {
     let entries = RESTRICTED_TOKENS.entries(state);
     let mut all: Vec<(TokenId, RestrictedTokenRow)> = entries

@@ -26,7 +26,6 @@ const HIDDEN_IN_SPEC: [&str; 4] = [
 ];
 
 /// The stack of a service or of a run, from its labels.
-#[must_use]
 pub fn stack_of(spec: &Value) -> Option<&str> {
     let spec = SpecView(spec);
     spec.stack().or_else(|| spec.find_label(RUN_STACK_LABEL))
@@ -44,7 +43,6 @@ pub struct Mask {
 impl Mask {
     /// `services` is Docker's list of services. A deployer's mask has only its own stack's values, because it
     /// could otherwise print guesses and watch which ones are masked.
-    #[must_use]
     pub fn of_stacks(is_visible: impl Fn(Option<&str>) -> bool, services: &Value) -> Self {
         let specs = items(services).flat_map(both_specs);
         let mut secrets = Secrets::default();
@@ -184,7 +182,6 @@ pub fn mask_spec(spec: &mut Value) {
 }
 
 /// A service of Docker's list with a masked specification. It keeps the labels with which Swarmer records its state.
-#[must_use]
 pub fn masked_service(service: &Value) -> Value {
     let mut spec = spec_of(service).clone();
     mask_spec(&mut spec);
@@ -197,7 +194,6 @@ pub fn masked_service(service: &Value) -> Value {
 }
 
 /// A task of Docker's list without its specification.
-#[must_use]
 pub fn masked_task(task: &Value) -> Value {
     let fields = "ID CreatedAt ServiceID Slot NodeID Status DesiredState".split(' ');
     let mut masked: Value = fields.map(|name| (name, task[name].clone())).collect();

@@ -19,7 +19,6 @@ const ZERO_WIDTH_SPACE: char = '\u{200b}';
 
 /// The JSON body for a generic webhook. It has no field `text`, so a chat server whose URL was added without
 /// `slack+` refuses the request instead of rendering unescaped text.
-#[must_use]
 pub fn webhook(message: &Message) -> String {
     fit(message, DEFAULT_LIMIT, |message| {
         let body = json!({
@@ -47,7 +46,6 @@ pub fn webhook(message: &Message) -> String {
 
 /// The JSON body for a Slack-compatible incoming webhook. The text is a code block, because Mattermost and Discord
 /// ignore `"mrkdwn": false`.
-#[must_use]
 pub fn slack(message: &Message) -> String {
     let text = fit(message, CHAT_LIMIT, |message| {
         let text = format!("{}\n{}", title(message), text(message));
@@ -59,7 +57,6 @@ pub fn slack(message: &Message) -> String {
 }
 
 /// The JSON body for ntfy's root URL. Unlike ntfy's other request format, it puts no text into headers.
-#[must_use]
 pub fn ntfy(message: &Message, topic: &str) -> String {
     let (priority, tag) = match (message.kind, message.severity) {
         (Kind::Test, _) => (3, "bell"),
@@ -80,7 +77,6 @@ pub fn ntfy(message: &Message, topic: &str) -> String {
 }
 
 /// The subject and the plain-text body of a mail.
-#[must_use]
 pub fn mail(message: &Message) -> (String, String) {
     // A mail client would decode `=?` as the start of an encoded word (RFC 2047).
     let subject = title(&shorten(message, TITLE_LIMIT)).replace("=?", "= ?");
@@ -145,7 +141,6 @@ fn shorten(message: &Message, limit: usize) -> Message {
 }
 
 /// Returns at most `limit` bytes of `text` without line breaks, control characters and changes of writing direction.
-#[must_use]
 pub fn one_line(text: &str, limit: usize) -> String {
     truncate(printable(text).trim(), limit)
 }

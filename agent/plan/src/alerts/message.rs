@@ -78,7 +78,6 @@ impl Message {
     }
 
     /// The message that `server` sends for `swarmer alert test`. Its ID differs from those of the other servers.
-    #[must_use]
     pub fn test(cluster: &str, server: &str, now: u64) -> Self {
         let finding = Finding::warns(codes::TEST, "this target", "receives the cluster's alerts")
             .evidence(format!("`swarmer alert test` sent this message from {server}. Each server sends one. No action is needed."));
@@ -108,13 +107,11 @@ impl Message {
     }
 
     /// `[lab:prod] w1 is unreachable`.
-    #[must_use]
     pub fn title(&self) -> String {
         format!("[{}] {}", self.cluster, self.headline())
     }
 
     /// The evidence, the consequences, the cost and the next step, as lines of plain text.
-    #[must_use]
     pub fn body(&self) -> String {
         let mut lines = vec![self.evidence.clone()];
         lines.extend(

@@ -49,7 +49,6 @@ pub struct Observation {
 
 impl Observation {
     /// `status` must come from a leader. `seen` has the newest deploy of each stack that needs no further message.
-    #[must_use]
     pub fn new(
         state: &State,
         status: &ClusterStatus,

@@ -14,7 +14,6 @@ const SAME_FAILURE: u64 = 15_000;
 const SAME_OUTAGE: u64 = 45_000;
 
 /// `events` are in the order of their indexes. The result has the oldest first.
-#[must_use]
 pub fn in_order(events: &[&Event]) -> Vec<EventSummary> {
     let mut all: Vec<EventSummary> = events.iter().map(|event| event.summary()).collect();
     let position = |index: u64| {

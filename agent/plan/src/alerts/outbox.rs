@@ -38,7 +38,6 @@ impl Outbox {
 
     /// The message to send after this many failed attempts in a row. A target may refuse one message for its
     /// content, so the first messages of the other incidents take turns after a few failures.
-    #[must_use]
     pub fn next_for<'a>(&'a self, target: &'a str, failures: usize) -> Option<&'a Message> {
         let firsts: Vec<&Message> = self.first_of_each_incident(target).collect();
         let turn = failures
@@ -48,7 +47,6 @@ impl Outbox {
     }
 
     /// A message that is not among the `refused` ones. It need not wait for the pause between their attempts.
-    #[must_use]
     pub fn untried_for<'a>(
         &'a self,
         target: &'a str,

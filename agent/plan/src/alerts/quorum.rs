@@ -29,7 +29,6 @@ pub struct QuorumLoss {
 impl QuorumLoss {
     /// `status` is this server's own, without a leader. The ID depends only on what has not changed since the
     /// previous loss, so that servers whose copies of the state differ in the last writes agree on it.
-    #[must_use]
     pub fn new(state: &State, alerts: &Alerts, status: &ClusterStatus, lasted: Duration) -> Self {
         let cluster = format!("{}:{}", status.stack, status.dc);
         let cluster_id = status.cluster.as_deref().unwrap_or_default();

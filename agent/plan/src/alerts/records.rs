@@ -54,7 +54,6 @@ impl Alerts {
     }
 
     /// Whether nothing is left of earlier targets, and the heartbeat does not fail.
-    #[must_use]
     pub fn is_idle(&self) -> bool {
         let mut deliveries = self.deliveries.iter();
         self.incidents.is_empty()
@@ -82,7 +81,6 @@ impl Alerts {
     }
 
     /// The findings about the targets that keep failing.
-    #[must_use]
     pub fn findings(&self, now: u64) -> Vec<Finding> {
         let all = self.deliveries.iter();
         all.filter_map(|(name, status)| status.finding(name, now))
@@ -90,7 +88,6 @@ impl Alerts {
     }
 }
 
-#[must_use]
 pub fn delivery_status(state: &State, target: &str) -> DeliveryStatus {
     let (alerts, _) = ALERTS.read_or_default(state).unwrap_or_default();
     DeliveryStatus {

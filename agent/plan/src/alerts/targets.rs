@@ -68,7 +68,6 @@ pub enum TargetError {
 }
 
 impl Format {
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Webhook => "webhook",
@@ -79,7 +78,6 @@ impl Format {
     }
 
     /// The pause between two messages. Slack allows one message per second, and ntfy one per five seconds.
-    #[must_use]
     pub fn min_interval(self) -> Duration {
         match self {
             Self::Webhook => Duration::ZERO,

@@ -18,7 +18,6 @@ fn lacks_reason(finding: &Finding) -> bool {
 }
 
 /// Whether [`add_task_failures`] could add something.
-#[must_use]
 pub fn needs_task_failures(findings: &[Finding]) -> bool {
     let mut findings = findings.iter();
     findings.any(|finding| lacks_reason(finding) || finding.code == codes::NODE_UNREACHABLE)

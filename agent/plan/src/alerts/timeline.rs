@@ -58,7 +58,6 @@ pub struct Leaderless {
 }
 
 /// The services that a running deploy changes.
-#[must_use]
 pub fn deployed_services(state: &State) -> BTreeSet<String> {
     let mut services = BTreeSet::new();
     for (_, history) in histories(state) {
@@ -104,7 +103,6 @@ impl Timeline {
     }
 
     /// Whether it is too early to record the time, because the leader keeps getting lost.
-    #[must_use]
     pub fn postpones(&self, time: &Leaderless, now: u64) -> bool {
         self.leader_losses >= SINGLE_LOSSES
             && time.began < self.leader_returned + LEADER_SETTLED

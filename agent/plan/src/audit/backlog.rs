@@ -63,7 +63,6 @@ impl Backlog {
     }
 
     /// The next entries to store. They stay here until [`Self::stored`] is called.
-    #[must_use]
     pub fn next_batch(&self) -> Option<(Class, Vec<Entry>)> {
         let (class, entries) = self.closed.first_key_value()?;
         Some((*class, entries.iter().take(BATCH).cloned().collect()))
@@ -81,7 +80,6 @@ impl Backlog {
         classes.flat_map(|(class, entries)| entries.iter().map(|entry| (*class, entry)))
     }
 
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries().next().is_none()
     }

@@ -52,7 +52,6 @@ pub enum Kind {
 }
 
 /// Whether a request is a read or a heartbeat, and is therefore not recorded. `target` is its path and query.
-#[must_use]
 pub fn is_read(api: Interface, method: &str, target: &str) -> bool {
     let path = || target.split('?').next().unwrap_or_default();
     let is_get = matches!(method, "GET" | "HEAD" | "OPTIONS");
@@ -88,7 +87,6 @@ impl Class {
     ];
 
     /// The class of a finished request; `None` if it is not recorded.
-    #[must_use]
     pub fn of(entry: &Entry) -> Option<Self> {
         let role = entry.by.role;
         let path = entry.path.as_str();
@@ -133,14 +131,12 @@ impl Class {
     }
 
     /// Whether equal requests are counted for a while, instead of being stored at once.
-    #[must_use]
     pub fn is_summarised(self) -> bool {
         !Kind::Changes.includes(self)
     }
 }
 
 impl Kind {
-    #[must_use]
     pub fn includes(self, class: Class) -> bool {
         let of_class = match class {
             Class::Operators | Class::Deployers | Class::Workers => Self::Changes,

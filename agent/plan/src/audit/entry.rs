@@ -89,7 +89,6 @@ pub struct Entry {
 }
 
 impl Actor {
-    #[must_use]
     pub fn new(role: impl Into<ActorRole>, token: Option<TokenId>) -> Self {
         Self {
             role: role.into(),
@@ -147,7 +146,6 @@ impl Entry {
     }
 
     /// Whether the sender, the client's address, the node or the request contains `text`, in any case.
-    #[must_use]
     pub fn mentions(&self, text: &str) -> bool {
         let from = self.from.map(|from| from.to_string()).unwrap_or_default();
         let line = format!("{} {from} {} {}", self.by, self.node, self.request());
@@ -155,7 +153,6 @@ impl Entry {
     }
 
     /// For example `docker POST /v1.47/services/create`.
-    #[must_use]
     pub fn request(&self) -> String {
         let api = match self.api {
             Interface::Http => "",
@@ -167,7 +164,6 @@ impl Entry {
 }
 
 /// Who requested a deploy on the server `node`, as a stack's history shows it.
-#[must_use]
 pub fn deploy_author(state: &State, node: NodeId, operator: Operator) -> String {
     if let Operator::Token(id) = operator
         && restricted_token(state, id).is_some()
@@ -194,7 +190,6 @@ pub fn deploy_author(state: &State, node: NodeId, operator: Operator) -> String 
 }
 
 /// The path and query of a request, without anything that may be a secret.
-#[must_use]
 pub fn without_secrets(target: &str) -> String {
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     // A client's address may end in a slash.

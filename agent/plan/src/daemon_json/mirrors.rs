@@ -12,7 +12,6 @@ pub const INSECURE_REGISTRIES: MirrorList = ("insecure-registries", "--insecure-
 
 impl DaemonJson {
     /// The entries of a list that are not among Swarmer's `own`.
-    #[must_use]
     pub fn foreign_entries(&self, key: &str, own: &[String]) -> Vec<String> {
         let listed = self.get(key).and_then(Value::as_array);
         let listed = listed.into_iter().flatten().filter_map(Value::as_str);
@@ -23,7 +22,6 @@ impl DaemonJson {
     }
 
     /// The text in which the list has exactly these entries.
-    #[must_use]
     pub fn with_entries(&self, key: &str, entries: &[String]) -> String {
         if self.foreign_entries(key, &[]) == entries {
             self.text.clone()

@@ -45,7 +45,6 @@ pub enum Obstacle {
 impl Obstacle {
     /// What to report for an engine that `is_guarded` or not, and that `has_run_script` for `docker info` or has failed
     /// to. A guard that works is not missing, even if the agent could not install it again.
-    #[must_use]
     pub fn reported(self, is_guarded: bool, has_run_script: bool) -> Option<Self> {
         match self {
             Self::OldEngine | Self::NotRemoved => Some(self),
@@ -55,7 +54,6 @@ impl Obstacle {
     }
 
     /// Whether it also endangers containers that have no data.
-    #[must_use]
     pub fn is_harmful(self) -> bool {
         matches!(self, Self::NotRemoved | Self::ScriptBroken)
     }
@@ -73,14 +71,12 @@ pub struct MissingGuard {
 
 /// Before version 25, Docker crashes after a reload that drops the default runtime's entry but sets no other default.
 /// A version without a number is a recent build from source.
-#[must_use]
 pub fn supports_runtime(version: &str) -> bool {
     let major = version.split('.').next().unwrap_or_default();
     major.parse().ok().is_none_or(|major: u32| major >= 25)
 }
 
 /// Whether a containerd with this `PATH` runs [`PATH_WRAPPER`] in place of runc.
-#[must_use]
 pub fn finds_path_wrapper(path: &str) -> bool {
     let first = path.trim_end().split(':').next();
     first.map(Path::new) == Path::new(PATH_WRAPPER).parent()
@@ -120,7 +116,6 @@ impl DaemonJson {
     }
 
     /// The text in which the wrapper is not the default runtime, but keeps its entry.
-    #[must_use]
     pub fn without_default_runtime(&self) -> String {
         if self.has_wrapper()
             && self
@@ -135,7 +130,6 @@ impl DaemonJson {
 
     /// The text that makes a running engine return to runc, unless it names a default runtime. A reload keeps the
     /// present default if the file has none.
-    #[must_use]
     pub fn with_explicit_default_runtime(&self) -> String {
         match self.get(DEFAULT_RUNTIME) {
             Some(_) => self.text.clone(),
@@ -144,7 +138,6 @@ impl DaemonJson {
     }
 
     /// Takes back [`Self::with_runtime`]. Returns `None` if the file does not have the wrapper.
-    #[must_use]
     pub fn without_runtime(&self) -> Option<String> {
         if !self.has_wrapper() {
             return None;
@@ -160,7 +153,6 @@ impl DaemonJson {
     }
 
     /// Like [`Self::without_runtime`], but `runtimes` stays, because a reload keeps the entries if the file lacks it.
-    #[must_use]
     pub fn without_runtime_entry(&self) -> String {
         let text = self.without_runtime().unwrap_or_else(|| self.text.clone());
         match edited(&text) {

@@ -75,7 +75,6 @@ pub struct NewDeploy<'a> {
 
 impl NewDeploy<'_> {
     /// Returns `None` if the deploy needs no backup. `previous` is the backup of the deploy before it.
-    #[must_use]
     pub fn backup(&self, previous: Option<&DeployBackup>) -> Option<DeployBackup> {
         let last = self.history.deploys.last();
         let planned = &self.plan.services;
@@ -225,7 +224,6 @@ impl DeployBackup {
     }
 
     /// The deploy's next step, unless it may write.
-    #[must_use]
     pub fn step(&self, is_late: bool) -> Option<RolloutStep> {
         let step = match &self.stop_reason {
             Some(reason) if is_late => RolloutStep::Fail(Failure::timeout(reason)),
@@ -261,7 +259,6 @@ impl DeployBackup {
     }
 
     /// Returns `None` while the deploy waits for its backup, or if it has ended before that.
-    #[must_use]
     pub fn link(&self, all: &Volumes) -> Option<BackupLink> {
         let mut ids = BTreeMap::new();
         let mut volumes = BTreeSet::new();

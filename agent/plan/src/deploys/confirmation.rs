@@ -30,20 +30,17 @@ impl<'o> Container<'o> {
         chosen.collect()
     }
 
-    #[must_use]
     pub fn id(&self) -> &'o str {
         self.task.container_id()
     }
 
     /// The ID of its node in the Swarm.
-    #[must_use]
     pub fn node(&self) -> &'o str {
         self.task.node_id()
     }
 }
 
 /// The last step of a deploy. `unconfirmed` has the IDs of the containers that their engines do not report as running.
-#[must_use]
 pub fn decide(
     containers: &[Container<'_>],
     unconfirmed: &BTreeSet<String>,

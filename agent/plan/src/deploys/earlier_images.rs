@@ -12,14 +12,12 @@ pub struct EarlierImages(Vec<(String, String)>);
 
 impl EarlierImages {
     /// `expired` has the last images of a history that has been deleted.
-    #[must_use]
     pub fn of(history: &History, expired: &BTreeMap<String, String>) -> Self {
         let deploys = history.deploys.iter().rev().map(|deploy| &deploy.images);
         Self(deploys.chain([expired]).flat_map(Clone::clone).collect())
     }
 
     /// The image with its digest. The service's own comes first, and another service's covers a rename.
-    #[must_use]
     pub fn find(&self, service: &str, tagged: &str) -> Option<&str> {
         let mut same_tag = self.0.iter().filter(|(_, image)| {
             ImageRef(image).digest().is_some() && ImageRef(image).without_digest() == tagged

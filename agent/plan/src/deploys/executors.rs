@@ -49,14 +49,12 @@ impl Executors {
     }
 
     /// The server that gets a deploy when the engine of `me` cannot execute it.
-    #[must_use]
     pub fn after(&self, me: NodeId) -> NodeId {
         let next = self.all.iter().find(|id| **id > me);
         next.or(self.all.first()).copied().unwrap_or(me)
     }
 
     /// `verdict` is that of the newest deploy. `now` is in Unix milliseconds.
-    #[must_use]
     pub fn turn(
         &self,
         me: NodeId,

@@ -38,7 +38,6 @@ impl ExitCauses {
         self.signalled.insert(container);
     }
 
-    #[must_use]
     pub fn is_signalled(&self, container: &str) -> bool {
         self.signalled.contains(container)
     }
@@ -65,13 +64,11 @@ impl ExitCauses {
         }
     }
 
-    #[must_use]
     pub fn to_fact(&self) -> Vec<(String, ExitCause)> {
         self.exits.clone().into()
     }
 
     /// `None` if the fact does not mention the container.
-    #[must_use]
     pub fn find(fact: &str, container: &str) -> Option<ExitCause> {
         let exits = (EXIT_CAUSES.decode)(fact)?;
         let found = exits.into_iter().find(|(id, _)| id == short(container));

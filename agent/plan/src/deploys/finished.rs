@@ -33,13 +33,11 @@ const EXIT_CODE: &str = "exit:";
 /// The exit codes of a container that Docker could not start, or that a signal has ended.
 const INTERRUPTED: RangeInclusive<i64> = 128..=159;
 
-#[must_use]
 pub fn is_finished(spec: &Value) -> bool {
     SpecView(spec).has_label(FINISHED_LABEL) && SpecView(spec).replicas() == Some(0)
 }
 
 /// The exit code of a finished service whose command has failed.
-#[must_use]
 pub fn failure_code(spec: &Value) -> Option<i64> {
     let label = SpecView(spec).label(FINISHED_LABEL);
     let code = label.strip_prefix(EXIT_CODE)?.parse().ok();
@@ -66,20 +64,17 @@ fn set_may_finish(spec: &mut Value, may_finish: bool) {
 }
 
 /// Whether the service has finished since a deploy was planned with the specification `wanted`.
-#[must_use]
 pub fn has_finished_meanwhile(present: &Value, wanted: &Value) -> bool {
     is_finished(present) && has_may_finish(wanted)
 }
 
 /// Whether an exit of this service may still mean that it has finished. `now` is in Unix milliseconds.
-#[must_use]
 pub fn is_watched(service: &Value, now: u64) -> bool {
     has_may_finish(spec_of(service))
         && now.saturating_sub(ServiceView(service).updated()) < FINISHES_WITHIN
 }
 
 /// Whether the task has ended in a way that finishes a command. `restart: on-failure` asks for further attempts.
-#[must_use]
 pub fn ends_command(task: TaskView<'_>) -> bool {
     let is_own_code = |code| code > 0 && !INTERRUPTED.contains(&code);
     match task.state() {
@@ -103,7 +98,6 @@ pub struct Exit {
 }
 
 /// The exit of the service's last task, if it ends a command and no other task has started since.
-#[must_use]
 pub fn last_exit(observation: &Observation, service: &Value) -> Option<Exit> {
     let tasks = observation.tasks_of(service);
     let started = tasks.filter(|task| task.has_ended() || task.state().is_started());
@@ -116,7 +110,6 @@ pub fn last_exit(observation: &Observation, service: &Value) -> Option<Exit> {
 }
 
 /// The newest task of the service's present version that [`ends_command`].
-#[must_use]
 pub fn ended_task<'o>(observation: &'o Observation, service: &'o Value) -> Option<TaskView<'o>> {
     let tasks = observation.tasks_of(service);
     let ended = tasks.filter(|task| ends_command(*task) && task.is_current(service));
@@ -124,7 +117,6 @@ pub fn ended_task<'o>(observation: &'o Observation, service: &'o Value) -> Optio
 }
 
 /// The exit that finishes a service after its deploy, unless the container was stopped.
-#[must_use]
 pub fn late_exit(observation: &Observation, service: &Value) -> Option<Exit> {
     let spec = spec_of(service);
     let may_finish = has_may_finish(spec) && is_single_command(spec);
@@ -132,7 +124,6 @@ pub fn late_exit(observation: &Observation, service: &Value) -> Option<Exit> {
 }
 
 /// Whether Swarm still wants to run a task of a finished service.
-#[must_use]
 pub fn has_stray_task(observation: &Observation, service: &Value) -> bool {
     is_finished(spec_of(service)) && observation.tasks_of(service).any(|task| task.is_wanted())
 }
@@ -168,7 +159,6 @@ pub fn keep_labels(stack: &mut Stack, candidates: &BTreeSet<String>, present: &O
 
 /// Those of `candidates` that may finish in this deploy. `has_succeeded` says whether a service was part of the
 /// last successful deploy: unless it had finished there it is a server, whose exit is a failure.
-#[must_use]
 pub fn may_finish(
     stack: &Stack,
     candidates: &BTreeSet<String>,

@@ -58,7 +58,6 @@ pub struct Commit {
 
 impl ProjectInputs {
     /// The variables that the services' env files no longer set, and whose values the plan changes.
-    #[must_use]
     pub fn vanished_variables(&self, now: &Self, plan: &StackPlan) -> Option<String> {
         let changes = || plan.services.iter().flat_map(|service| &service.changes);
         list(
@@ -91,7 +90,6 @@ impl Commit {
 }
 
 /// Reduces the URL of a Git remote to `HOST/PATH`, without credentials. Returns `None` for a local path.
-#[must_use]
 pub fn repository(url: &str) -> Option<String> {
     let (authority, path) = match url.split_once("://") {
         Some((_, rest)) => rest.split_once('/')?,
@@ -126,7 +124,6 @@ pub struct Comparison<'c> {
 
 impl Comparison<'_> {
     /// Returns a sentence for each likely mistake. A plan that changes nothing has none.
-    #[must_use]
     pub fn input_checks(&self, stack: &Stack, plan: &StackPlan) -> Vec<String> {
         if !plan.changes() {
             return Vec::new();

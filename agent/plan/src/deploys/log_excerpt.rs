@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 const OF_ONE_FORM: usize = 3;
 
 /// The last `most` lines, in their order, but repeated lines do not push earlier ones out.
-#[must_use]
 pub fn log_excerpt(lines: Vec<String>, most: usize) -> Vec<String> {
     let mut seen: BTreeMap<String, usize> = BTreeMap::new();
     let newest_first = lines.into_iter().enumerate().rev().map(|(at, line)| {

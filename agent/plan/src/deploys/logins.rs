@@ -38,13 +38,11 @@ pub struct Logins {
     pub outdated: BTreeSet<String>,
 }
 
-#[must_use]
 pub fn repository_of(spec: &Value) -> String {
     repository(&original_of(spec))
 }
 
 impl Logins {
-    #[must_use]
     pub fn get(&self, spec: &Value) -> Option<&str> {
         self.by_repository
             .get(&repository_of(spec))
@@ -93,7 +91,6 @@ pub enum Offer {
 
 impl Offer {
     /// `is_looked_up`: the deploy asks the registry for the image anyway.
-    #[must_use]
     pub fn of(
         offered: &str,
         stored: Option<&str>,
@@ -134,7 +131,6 @@ pub enum Refresh {
 impl Refresh {
     /// Swarm keeps a running task if only the login has changed, or only the constraints, but not if both have.
     /// `service` and `tasks` are as Docker lists them.
-    #[must_use]
     pub fn of(service: &Value, tasks: &[Value]) -> Self {
         let spec = ServiceView(service).spec();
         let summary = Tasks::of(service, tasks);

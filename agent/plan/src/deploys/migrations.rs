@@ -10,7 +10,6 @@ use crate::stacks::observation::Observation;
 
 /// Rule D4: a sentence for each running job that a deploy must not interrupt. `changed` has the services that the
 /// deploy writes or removes. A job may use any database of its stack, whatever its `depends_on` says.
-#[must_use]
 pub fn waits(stack: &Stack, present: &Observation, changed: &BTreeSet<&str>) -> Vec<String> {
     let mut services = changed.iter().filter_map(|name| present.service(name));
     let changes_data = services.any(|service| has_data(spec_of(service)));

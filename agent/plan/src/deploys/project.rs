@@ -264,7 +264,6 @@ impl Command {
 }
 
 /// Whether an image is in the cluster's own registry, which can be asked without the Internet.
-#[must_use]
 pub fn is_in_cluster_registry(image: &str) -> bool {
     let host = ImageRef(image).host().unwrap_or_default();
     host.starts_with(&format!("{REGISTRY_SERVICE}.service."))
@@ -285,7 +284,6 @@ pub fn own_volumes<'s>(stack: &str, specs: impl Iterator<Item = &'s Value>) -> B
 
 /// The problems of the orphans that keep running. A renamed database must not run twice on one volume.
 /// `orphans` is `None` for a stack file. `present`: the specifications of the stack's services in the Swarm.
-#[must_use]
 pub fn orphan_problems(
     stack: &Stack,
     orphans: Option<&BTreeSet<String>>,

@@ -17,7 +17,6 @@ pub struct Releases<'h> {
 }
 
 impl<'h> Releases<'h> {
-    #[must_use]
     pub fn of(history: &'h History, verdicts: &Verdicts) -> Self {
         let mut release_of = BTreeMap::<u64, u64>::new();
         let mut rolled_back = BTreeSet::new();

@@ -41,7 +41,6 @@ pub struct Restarts<'r> {
 
 /// The restarts that the previous deploy has not reached, although it has replaced other services. Their causes
 /// are no changes any more, so the next deploy would not find them again.
-#[must_use]
 pub fn left_over(previous: &Deploy, verdict: &Verdict) -> BTreeSet<String> {
     let is_interrupted = !previous.ran && !verdict.attempted.is_empty();
     let restarts = previous
@@ -168,7 +167,6 @@ impl Restarts<'_> {
 }
 
 /// The services that must restart if these are replaced, because those have no virtual IP.
-#[must_use]
 pub fn front_servers(stack: &Stack, replaced: &BTreeSet<String>) -> Vec<String> {
     let jobs = jobs(stack);
     let names = stack.services.keys();

@@ -112,7 +112,6 @@ pub struct Rollout {
 
 impl Goal {
     /// `skipped`: the jobs that a rollback does not run. Neither their results nor conditions on them count.
-    #[must_use]
     pub fn of(stack: &Stack, skipped: &BTreeSet<String>) -> Self {
         let counts = |name: &String| stack.services.contains_key(name) && !skipped.contains(name);
         let services = stack.services.keys().filter(|name| counts(name));
@@ -140,7 +139,6 @@ impl Goal {
     }
 
     /// Such as `shop_migrate has completed`. `None` if the service waits for nothing.
-    #[must_use]
     pub fn conditions(&self, service: &str) -> Option<String> {
         let conditions = self.services.get(service)?.iter();
         let conditions: Vec<String> = conditions.map(describe).collect();
@@ -149,7 +147,6 @@ impl Goal {
 
     /// The services that Docker has given up on, and that only a forced update starts again. `replaced`: the
     /// deploy changes the tasks of these services.
-    #[must_use]
     pub fn stuck(
         &self,
         observation: &Observation,
@@ -168,7 +165,6 @@ impl Goal {
     }
 
     /// Whether all services are stable and all jobs have completed already, by the Swarm's own timestamps.
-    #[must_use]
     pub fn is_met(&self, observation: &Observation, now: u64) -> bool {
         self.services().all(|name| {
             let readiness = self.check_present(name, observation, now);
@@ -229,7 +225,6 @@ fn describe((service, condition): (&String, &Condition)) -> String {
 
 impl Failure {
     /// For a failure that no single task explains.
-    #[must_use]
     pub fn new(reason: String) -> Self {
         Self {
             reason,
@@ -237,7 +232,6 @@ impl Failure {
         }
     }
 
-    #[must_use]
     pub fn timeout(why: &str) -> Self {
         Self {
             timed_out: true,
@@ -250,7 +244,6 @@ impl Failure {
 type Services = BTreeMap<String, (Readiness, bool)>;
 
 impl Rollout {
-    #[must_use]
     pub fn new(goal: Goal, deadline: u64) -> Self {
         Self {
             goal,
@@ -280,7 +273,6 @@ impl Rollout {
         self.goal.may_finish.remove(service);
     }
 
-    #[must_use]
     pub fn is_all_applied(&self) -> bool {
         self.goal
             .services()
@@ -288,7 +280,6 @@ impl Rollout {
     }
 
     /// Whether the deploy has no service to write.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.goal.services.is_empty()
     }

@@ -46,7 +46,6 @@ struct Problem {
 }
 
 impl Evidence<'_> {
-    #[must_use]
     pub fn decide(&self) -> SitesStep {
         let starting = self.unreachable.iter();
         let starting = starting.filter(|(_, diagnosis)| diagnosis.starting && !self.is_late);

@@ -93,7 +93,6 @@ pub fn keep_databases(target: &mut Stack, mut running: Stack) -> BTreeSet<String
 }
 
 /// Why a rollback with this plan must not start without a person. `kept` is the result of [`keep_databases`].
-#[must_use]
 pub fn objection(plan: &StackPlan, target: u64, kept: Option<&BTreeSet<String>>) -> Option<String> {
     if let Some(problem) = plan.problems.iter().find(|problem| problem.fails) {
         return Some(problem.what.clone());
@@ -123,7 +122,6 @@ pub fn objection(plan: &StackPlan, target: u64, kept: Option<&BTreeSet<String>>)
 
 /// The services that were added after the deploy `target`, which a rollback therefore removes. A service that
 /// already ran then stays, even if that deploy's file lacks it.
-#[must_use]
 pub fn added_since(history: &History, target: u64) -> BTreeSet<String> {
     let mut first_acts = BTreeMap::new();
     for deploy in history

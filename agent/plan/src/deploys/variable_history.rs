@@ -83,7 +83,6 @@ pub struct RevisionSummary {
 const EVENT: [&str; 2] = ["the variables of ", " were changed"];
 
 /// The event about a change, which has only the names of the variables.
-#[must_use]
 pub fn change_event(stack: &str, before: &Variables, after: &Variables) -> NewEvent {
     let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
     let changes = names
@@ -98,7 +97,6 @@ pub fn change_event(stack: &str, before: &Variables, after: &Variables) -> NewEv
 }
 
 /// The stack or pattern whose variables an event is about.
-#[must_use]
 pub fn stack_of_change(event: &Event) -> Option<&str> {
     let Change::Reported { what, .. } = &event.change else {
         return None;
@@ -107,7 +105,6 @@ pub fn stack_of_change(event: &Event) -> Option<&str> {
 }
 
 impl RevisionSummary {
-    #[must_use]
     pub fn names(&self) -> BTreeSet<String> {
         &(&self.added | &self.changed) | &self.removed
     }
@@ -115,7 +112,6 @@ impl RevisionSummary {
 
 impl VariableHistory {
     /// The history of variables that were stored before the cluster kept one.
-    #[must_use]
     pub fn starting_with(values: Variables) -> Self {
         Self {
             values,
@@ -161,7 +157,6 @@ impl VariableHistory {
     }
 
     /// The revision that a request with this ID has made.
-    #[must_use]
     pub fn requested(&self, request: &str) -> Option<u64> {
         let mut revisions = self.revisions.iter();
         let found = revisions.find(|revision| revision.origin.request == request);
@@ -238,7 +233,6 @@ impl VariableHistory {
     }
 
     /// The newest is first.
-    #[must_use]
     pub fn summaries(&self) -> Vec<RevisionSummary> {
         self.revisions.iter().rev().map(Revision::summary).collect()
     }

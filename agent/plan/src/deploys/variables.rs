@@ -61,7 +61,6 @@ pub struct VariableChange {
     pub is_import: bool,
 }
 
-#[must_use]
 pub fn is_variable_name(name: &str) -> bool {
     !name.is_empty()
         && name
@@ -80,7 +79,6 @@ pub struct VariableDeploy {
 }
 
 impl VariableChange {
-    #[must_use]
     pub fn names(&self) -> BTreeSet<String> {
         self.set.keys().chain(&self.remove).cloned().collect()
     }
@@ -117,7 +115,6 @@ impl VariableChange {
 }
 
 /// Whether the cluster has no record of a stack with this name.
-#[must_use]
 pub fn is_new_stack(state: &State, stack: &str) -> bool {
     [
         DEPLOYS.named(stack).index(state),
@@ -129,7 +126,6 @@ pub fn is_new_stack(state: &State, stack: &str) -> bool {
 
 /// Whether a token with a pattern has created the stack, or such a stack was purged and its name is unused since.
 /// A name that merely fits a pattern may be an operator's.
-#[must_use]
 pub fn is_or_was_preview(state: &State, stack: &str) -> bool {
     let (removed, _) = REMOVED_PREVIEWS.read_or_default(state).unwrap_or_default();
     claimed_by(state, stack).is_some() || removed.contains(stack) && is_new_stack(state, stack)

@@ -140,14 +140,12 @@ pub struct Report {
 }
 
 /// The timeout of the automatic rollback of a deploy with this timeout.
-#[must_use]
 pub fn rollback_timeout(timeout: Duration) -> Duration {
     timeout.max(SHORTEST_ROLLBACK)
 }
 
 impl Verdict {
     /// `now` is in Unix milliseconds.
-    #[must_use]
     pub fn new(now: u64, timeout: Duration) -> Self {
         Self {
             begun: now,
@@ -170,12 +168,10 @@ impl Verdict {
         self.begun = now;
     }
 
-    #[must_use]
     pub fn timeout(&self) -> Duration {
         Duration::from_millis(self.deadline.saturating_sub(self.begun))
     }
 
-    #[must_use]
     pub fn wants_rollback(&self) -> bool {
         let has_failed = matches!(self.outcome, Some(Outcome::Failed { .. }));
         has_failed && self.rollback_on_failure && self.declined.is_none()
@@ -197,13 +193,11 @@ impl Verdict {
 pub struct Verdicts(pub BTreeMap<u64, Verdict>);
 
 /// Returns `None` also for a record that cannot be read.
-#[must_use]
 pub fn verdict_of(state: &State, deploy: &Deploy) -> Option<Verdict> {
     VERDICTS.named(&deploy.content).read(state).ok()?.0
 }
 
 impl Verdicts {
-    #[must_use]
     pub fn read(state: &State, history: &History) -> Self {
         let deploys = history.deploys.iter();
         let found = deploys.filter_map(|deploy| Some((deploy.number, verdict_of(state, deploy)?)));
@@ -211,7 +205,6 @@ impl Verdicts {
     }
 
     /// The number of the deploy that a request with this ID has started.
-    #[must_use]
     pub fn requested(&self, request: &str) -> Option<u64> {
         let mut all = self.0.iter();
         let found = all.find(|(_, verdict)| verdict.request.as_deref() == Some(request));
@@ -219,7 +212,6 @@ impl Verdicts {
     }
 
     /// The variables that `swarmer env` has set or removed in the deploys after this one.
-    #[must_use]
     pub fn variables_set_after(&self, number: u64) -> BTreeSet<String> {
         let later = self.0.iter().filter(|(other, _)| **other > number);
         let changes = later.filter_map(|(_, verdict)| verdict.variables.as_ref());
@@ -236,7 +228,6 @@ impl Verdicts {
     }
 
     /// The log is left empty, because only a server can decrypt it.
-    #[must_use]
     pub fn summary(&self, history: &History, deploy: &Deploy) -> DeploySummary {
         let mut deploy = deploy.clone();
         let mut report = self.report(history, &deploy);

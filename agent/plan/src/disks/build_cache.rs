@@ -42,7 +42,6 @@ pub struct CacheRecord {
 
 impl CacheRecord {
     /// Reads the answer to `GET /system/df`.
-    #[must_use]
     pub fn parse_all(answer: &Value) -> Vec<Self> {
         let records = super::listed(answer, "BuildCache", "BuildCacheUsage").map(|record| {
             let created = unix_millis(&record["CreatedAt"]);
@@ -64,7 +63,6 @@ impl CacheRecord {
 pub struct Builds(pub(super) Vec<Build>);
 
 impl Builds {
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -87,7 +85,6 @@ impl Builds {
 
     /// Returns the IDs of the records to delete. The newest comes first, because BuildKit keeps a record while it has
     /// children.
-    #[must_use]
     pub fn unwanted_cache(&self, records: &[CacheRecord], is_low: bool, now: u64) -> Vec<String> {
         let is_unwanted = |record: &&CacheRecord| {
             let build = self.0.iter().find(|build| build.has_created(record));

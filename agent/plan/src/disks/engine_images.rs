@@ -25,7 +25,6 @@ pub struct EngineImage {
 
 impl EngineImage {
     /// Reads the answer to `GET /images/json`.
-    #[must_use]
     pub fn parse_all(answer: &Value) -> Vec<Self> {
         let images = items(answer).map(|image| {
             let all = items(&image["RepoTags"]).chain(items(&image["RepoDigests"]));

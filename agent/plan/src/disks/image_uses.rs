@@ -22,7 +22,6 @@ pub struct ImageUse {
 pub type ImageUses = BTreeMap<String, ImageUse>;
 
 /// Looks up a node's references, each with either a tag or a digest, among the images of services and histories.
-#[must_use]
 pub fn image_uses(references: &[String], services: &[String], histories: &[String]) -> ImageUses {
     let [services, histories] = [services, histories].map(|images| {
         images

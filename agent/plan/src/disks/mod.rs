@@ -62,7 +62,6 @@ pub struct LowDisk {
 
 impl LowDisk {
     /// Returns `None` for a disk that has enough room.
-    #[must_use]
     pub fn of(free: u64, total: u64) -> Option<Self> {
         (free < disk_limits::low(total).max(disk_limits::FULL)).then(|| Self {
             free,
@@ -71,7 +70,6 @@ impl LowDisk {
         })
     }
 
-    #[must_use]
     pub fn is_full(&self) -> bool {
         self.free < disk_limits::FULL
     }
@@ -79,7 +77,6 @@ impl LowDisk {
 
 /// Whether an engine lets container logs grow without a limit, given its default `driver`, the arguments of `dockerd`
 /// and the text of its daemon.json. All other drivers rotate their files, or send the logs elsewhere.
-#[must_use]
 pub fn has_unlimited_logs(driver: &str, arguments: &[&str], daemon_json: &str) -> bool {
     let settings: Value = serde_json::from_str(daemon_json).unwrap_or_default();
     driver == "json-file"
@@ -102,7 +99,6 @@ fn listed<'a>(
 }
 
 /// Reads an answer to `GET /system/df`. The kinds that it does not have are left out.
-#[must_use]
 pub fn engine_usage(answer: &Value) -> BTreeMap<Usage, u64> {
     let bytes = |value: &Value| value.as_u64().unwrap_or(0);
     let images = bytes(&answer["LayersSize"]).max(bytes(&answer["ImageUsage"]["TotalSize"]));
@@ -127,7 +123,6 @@ pub fn engine_usage(answer: &Value) -> BTreeMap<Usage, u64> {
 
 /// Where the host's containerd keeps the images of the engine with this `info`, regardless of Docker's `data-root`.
 /// `config` is containerd's configuration file. `None`: the images are in Docker's data directory.
-#[must_use]
 pub fn containerd_root<'c>(info: &Value, config: &'c str) -> Option<&'c str> {
     let has_store =
         items(&info["DriverStatus"]).any(|row| row[1] == "io.containerd.snapshotter.v1");

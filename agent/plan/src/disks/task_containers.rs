@@ -9,7 +9,6 @@ use crate::spec::json::items;
 use crate::spec::views::ListedContainerView;
 
 /// Returns the IDs of the stopped tasks in the answer to `GET /containers/json`.
-#[must_use]
 pub fn stopped_tasks(containers: &Value) -> Vec<&str> {
     let is_stopped_task = |container: &ListedContainerView| {
         // `docker commit` copies the labels into an image, so a user's container can have them too.

@@ -43,7 +43,6 @@ pub(super) fn group_symptoms(status: &ClusterStatus, mut symptoms: Vec<Finding>)
 }
 
 /// The findings that have no other finding as their cause, each with its consequences.
-#[must_use]
 pub fn by_cause(findings: &[Finding]) -> Vec<(&Finding, Vec<&Finding>)> {
     let causes = findings.iter().filter(|finding| finding.cause.is_none());
     causes

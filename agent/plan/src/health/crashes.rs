@@ -96,7 +96,6 @@ pub struct MemoryKill {
 
 impl Crash {
     /// Reads a task as Docker lists it. `None` if the task has not ended within [`QUIET`], or was shut down.
-    #[must_use]
     pub fn read(task: &Value, node: &str, now: u64) -> Option<Self> {
         let task = TaskView::of(task);
         let time = task.since();
@@ -120,21 +119,18 @@ impl Crash {
     }
 
     /// Whether this is a crash only if the container has failed its health check.
-    #[must_use]
     pub fn is_clean_exit(&self) -> bool {
         self.error == UNHEALTHY_EXIT
     }
 
     /// Whether Docker may have caused the exit. It reports 255 for a container that it finds dead after a reboot, and
     /// 137 or 143 for one that it has stopped. A stop after a failed health check is the service's own failure.
-    #[must_use]
     pub fn is_doubtful(&self) -> bool {
         [KILLED, 143, 255].contains(&self.exit_code) && !is_unhealthy(&self.error)
     }
 
     /// Whether a node has seen the container exit without a signal from Docker. `causes` has each node's fact
     /// [`EXIT_CAUSES`].
-    #[must_use]
     pub fn is_confirmed(&self, causes: &[&String]) -> bool {
         causes
             .iter()
@@ -142,7 +138,6 @@ impl Crash {
     }
 
     /// Everybody may read events, so the event has neither the log nor Docker's message.
-    #[must_use]
     pub fn event(&self, service: &str) -> NewEvent {
         let seen = format!(
             "exit code {}; further crashes of this series add no events",
@@ -213,13 +208,11 @@ impl Crashes {
 
 impl MemoryKill {
     /// Whether this kill has ended the container of a crash of the same service.
-    #[must_use]
     pub fn explains(&self, crash: &Crash) -> bool {
         crash.exit_code == KILLED && self.time.abs_diff(crash.time) <= KILL_MARGIN
     }
 
     /// What has happened, without a subject.
-    #[must_use]
     pub fn problem(&self) -> &'static str {
         if self.is_confirmed {
             "was killed for lack of memory"
@@ -229,7 +222,6 @@ impl MemoryKill {
     }
 
     /// The limit and the largest container, as a sentence without its full stop.
-    #[must_use]
     pub fn circumstances(&self) -> String {
         let limit = self.limit.map_or("no memory limit".to_owned(), |limit| {
             format!("a memory limit of {} MiB", limit >> 20)
@@ -243,7 +235,6 @@ impl MemoryKill {
         format!("the container had {limit}{}", largest.unwrap_or_default())
     }
 
-    #[must_use]
     pub fn event(&self) -> NewEvent {
         let what = format!("{} {}", self.service, self.problem());
         let subject = Subject::Service(self.service.clone());

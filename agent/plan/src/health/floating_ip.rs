@@ -23,7 +23,6 @@ pub struct Holders<'s> {
 }
 
 /// There are two addresses while a rolling upgrade changes the setting.
-#[must_use]
 pub fn holders(status: &ClusterStatus) -> BTreeMap<Ipv4Addr, Holders<'_>> {
     let mut all: BTreeMap<Ipv4Addr, Holders<'_>> = BTreeMap::new();
     for server in status.members.iter().filter(|member| is_alive(member)) {
@@ -44,7 +43,6 @@ pub fn holders(status: &ClusterStatus) -> BTreeMap<Ipv4Addr, Holders<'_>> {
 
 impl Holders<'_> {
     /// Who holds the address, for `swarmer status`.
-    #[must_use]
     pub fn text(&self) -> String {
         match &self.names[..] {
             [] if self.answers && self.is_proxy_on => "an unknown server".to_owned(),

@@ -7,7 +7,6 @@ use crate::{codes, facts};
 const DAY: u64 = 86_400_000;
 
 /// The warning for a cluster with a deployer token, if some node lets all its containers write through the API.
-#[must_use]
 pub fn deployer_can_write(status: &ClusterStatus) -> Option<Finding> {
     let open = status
         .members

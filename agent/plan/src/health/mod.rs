@@ -54,7 +54,6 @@ const RENEWAL_IN_TRANSIT: Duration = Duration::from_millis(200);
 
 /// All findings, the worst first; none if the cluster is healthy. A finding that is only a consequence of
 /// another one names it as its `cause`.
-#[must_use]
 pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings = rolled_back::findings(status);
     if let Some(finding) = servers::no_leader(status) {
@@ -102,7 +101,6 @@ pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
 
 /// Whether as many machines are members as somebody expects. The cluster itself can't know: it soon
 /// forgets a removed machine, and the next one may not have started yet.
-#[must_use]
 pub fn missing_machines(status: &ClusterStatus, expected: usize) -> Option<Finding> {
     let alive = status.members.iter().filter(|member| is_alive(member));
     let alive = alive.count();
@@ -117,7 +115,6 @@ pub fn missing_machines(status: &ClusterStatus, expected: usize) -> Option<Findi
 }
 
 /// How many more servers may fail now before nothing can be written.
-#[must_use]
 pub fn spare_servers(status: &ClusterStatus) -> usize {
     let voters = status.voters.len();
     let counts = |member: &&MemberSummary| {
@@ -130,7 +127,6 @@ pub fn spare_servers(status: &ClusterStatus) -> usize {
 /// What must be over before the next node may be replaced: what fails, but for services that have
 /// failed for other reasons, which the new nodes may mend. After an election also that the leader has
 /// heard every member: one may have died with the old leader.
-#[must_use]
 pub fn upgrade_blockers(status: &ClusterStatus) -> Vec<Finding> {
     let fails = |finding: &&Finding| finding.severity == Severity::Fails && !finding.apart;
     let findings = status.findings.iter().filter(fails).cloned();
@@ -143,7 +139,6 @@ pub fn upgrade_blockers(status: &ClusterStatus) -> Vec<Finding> {
 
 /// The members that count as alive, but have not renewed their leases since a command began. A destroyed node keeps
 /// its lease for a moment (L6). `waited` is the time from the command's start until it requested this status.
-#[must_use]
 pub fn unconfirmed(status: &ClusterStatus, waited: Duration) -> Vec<&str> {
     let is_confirmed = |member: &MemberSummary| {
         is_heard(member)
@@ -159,7 +154,6 @@ pub fn unconfirmed(status: &ClusterStatus, waited: Duration) -> Vec<&str> {
 }
 
 /// `healthy`, or the worst cause in a sentence and how many more causes there are.
-#[must_use]
 pub fn summary(findings: &[Finding]) -> String {
     match &by_cause(findings)[..] {
         [] => "healthy".to_owned(),

@@ -15,7 +15,6 @@ const REPORTED_FOR: u64 = 24 * 3_600_000;
 const GRACE: u64 = 10 * 60_000;
 
 /// Describes where the backups are, and how old. Returns `None` if no server reports on them.
-#[must_use]
 pub fn backups_line(status: &ClusterStatus) -> Option<String> {
     let offsite = summary(status)?;
     let age = |time: u64| duration::age(status.time.saturating_sub(time));

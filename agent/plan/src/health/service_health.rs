@@ -42,7 +42,6 @@ pub enum Mode {
 }
 
 impl Mode {
-    #[must_use]
     pub fn is_job(self) -> bool {
         matches!(self, Self::ReplicatedJob | Self::GlobalJob)
     }
@@ -104,7 +103,6 @@ pub struct Verdict {
 }
 
 impl Task {
-    #[must_use]
     pub fn state(&self) -> TaskState {
         TaskState::parse(&self.state)
     }
@@ -140,7 +138,6 @@ impl Task {
     }
 
     /// Whether the task is running on a reachable node, and is meant to keep running.
-    #[must_use]
     pub fn is_available(&self) -> bool {
         self.state() == TaskState::Running
             && self.is_wanted()
@@ -189,7 +186,6 @@ impl Service {
 
     /// The tasks that are not history: those that Swarm wants to run, and those that ended and were not
     /// replaced. Each task comes with whether it is one of them, and these come first.
-    #[must_use]
     pub fn current_first(&self) -> Vec<(&Task, bool)> {
         let slots = self.slots();
         let is_current = |task: &Task| {
@@ -210,14 +206,12 @@ impl Service {
     }
 
     /// The number of failed tasks of the current version. Swarm keeps only the last few of each slot.
-    #[must_use]
     pub fn restarts(&self) -> u64 {
         let is_counted = |task: &&Task| task.up_to_date && task.has_failed();
         self.tasks.iter().filter(is_counted).count() as u64
     }
 
     /// `now` is in Unix milliseconds.
-    #[must_use]
     pub fn verdict(&self, now: u64) -> Verdict {
         let is_new =
             |task: &Task| task.is_available() && now.saturating_sub(task.since) < REQUESTS_GRACE;
@@ -237,7 +231,6 @@ impl Service {
     }
 
     /// How the containers of a service have failed, if that makes the service fail.
-    #[must_use]
     pub fn exit_kind(&self, now: u64) -> Option<ExitKind> {
         let kind = |slot: &Slot<'_>| {
             if self.mode.is_job() {

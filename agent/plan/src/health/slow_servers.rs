@@ -35,7 +35,6 @@ impl Samples {
         self.0.push_front(sample);
     }
 
-    #[must_use]
     pub fn latency(&self) -> Latency {
         let recent = (0..SAMPLES).map(|age| self.0.get(age).copied().unwrap_or_default());
         Latency {
@@ -64,7 +63,6 @@ pub struct Measurement {
 
 impl Measurement {
     /// Returns `None` if no server is slow. Without a leader, one slow sample is enough to explain the outage.
-    #[must_use]
     pub fn slow_servers(&self, multiplier: u32) -> Option<SlowServers> {
         let above = |limit: Duration, latency_of: fn(&ServerLatency) -> Latency| {
             let figures = self.servers.iter().filter_map(|(name, server)| {
@@ -94,7 +92,6 @@ pub(super) fn finding(status: &ClusterStatus) -> Option<Finding> {
 }
 
 /// Explains a missing leader, if slow servers and not lost ones are the cause.
-#[must_use]
 pub fn explain_no_leader(status: &ClusterStatus) -> Option<String> {
     let slow = status.slow_servers.as_ref()?;
     let figures = figures(slow);

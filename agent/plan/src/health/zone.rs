@@ -9,7 +9,6 @@ use crate::codes;
 use crate::proxy::zone::{PUBLIC_ZONE, PublicZone, ZoneReport};
 
 /// The problems of the name servers' own records, which need no probe.
-#[must_use]
 pub fn record_findings(zone: &PublicZone) -> Vec<Finding> {
     let mut findings = Vec::new();
     let private = zone.private_among_public();
@@ -38,7 +37,6 @@ pub fn record_findings(zone: &PublicZone) -> Vec<Finding> {
 pub struct ZoneHealth<'s>(Vec<(&'s str, ZoneReport)>);
 
 impl<'s> ZoneHealth<'s> {
-    #[must_use]
     pub fn of(status: &'s ClusterStatus) -> Self {
         let alive = status.members.iter().filter(|member| is_alive(member));
         Self(
@@ -83,7 +81,6 @@ impl<'s> ZoneHealth<'s> {
         findings
     }
 
-    #[must_use]
     pub fn findings(&self) -> Vec<Finding> {
         let Some((_, ZoneReport { zone, .. })) = self.0.first() else {
             return Vec::new();
@@ -138,7 +135,6 @@ impl<'s> ZoneHealth<'s> {
     }
 
     /// Names the record that must change before a server is removed.
-    #[must_use]
     pub fn removal_cost(&self, server: &MemberSummary) -> Option<String> {
         if !server.is_server() {
             return None;

@@ -11,7 +11,6 @@ use crate::spec::views::{SpecView, both_specs};
 
 /// Returns the repositories of the copies that no history and no service needs. `services` is Docker's list, whose
 /// previous specifications count too. A deploy enters the history before it copies, so no copy expires half made.
-#[must_use]
 pub fn expired<'r>(
     repositories: impl Iterator<Item = &'r str>,
     histories: &BTreeMap<String, History>,

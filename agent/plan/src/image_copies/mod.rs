@@ -62,7 +62,6 @@ pub struct KeptImages(Vec<(String, Architectures)>);
 
 impl KeptImages {
     /// The image with this digest. For a name without a digest: the newest image that was deployed with its tag.
-    #[must_use]
     pub fn find(&self, image: &str) -> Option<&str> {
         self.entry(image).map(|(kept, _)| kept.as_str())
     }
@@ -101,7 +100,6 @@ pub struct Copies {
 }
 
 impl Copies {
-    #[must_use]
     pub fn of(state: &State) -> Self {
         let mut indexes: BTreeMap<String, BTreeMap<_, _>> = BTreeMap::new();
         let prefix = format!("{PREFIX}{COPIES}");
@@ -127,13 +125,11 @@ impl Copies {
         }
     }
 
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.indexes.is_empty()
     }
 
     /// The images that a deploy of the stack must copy. `nodes` is Docker's list.
-    #[must_use]
     pub fn missing(&self, state: &State, stack: &Stack, nodes: &[Value]) -> Vec<MissingCopy> {
         let Some(host) = &self.host else {
             return Vec::new();
@@ -163,7 +159,6 @@ impl Copies {
     }
 
     /// The copy that a service gets when its tasks are replaced. Every node that may run the service can pull it.
-    #[must_use]
     pub fn for_service(&self, spec: &Value, nodes: &[Value]) -> Option<String> {
         let needed = self.architectures(spec, nodes);
         let copy = self.name(stack_of(spec), &original_of(spec), &needed);
@@ -172,7 +167,6 @@ impl Copies {
 
     /// The copy that the `present` specification names, if the `wanted` one can keep it. A node with a new architecture
     /// must not send a service back to an original that may be gone.
-    #[must_use]
     pub fn still_named(&self, present: &Value, wanted: &Value) -> Option<String> {
         let image = SpecView(present).image();
         let exists = repository_of_copy(image)
@@ -182,12 +176,10 @@ impl Copies {
     }
 
     /// The stack's copy of an image, for any architecture.
-    #[must_use]
     pub fn any(&self, stack: &str, image: &str) -> Option<String> {
         self.name(stack, image, &BTreeSet::new())
     }
 
-    #[must_use]
     pub fn kept_images(&self, stack: &str, history: &History) -> KeptImages {
         let images = history
             .deploys
@@ -201,7 +193,6 @@ impl Copies {
     }
 
     /// Whether a backup with these copies, this `state` and these `blobs` has the image of a service.
-    #[must_use]
     pub fn is_in_backup(&self, spec: &Value, state: &State, blobs: &BTreeSet<Digest>) -> bool {
         let image = SpecView(spec).image();
         if is_own(state, image) {
@@ -367,13 +358,11 @@ pub fn label_problems(stack: &Stack) -> impl Iterator<Item = StackProblem> {
 
 /// Whether a disk of `total` bytes with `free` bytes can take a copy of this size. A copy must not be the reason
 /// why deploy histories are shortened and backups are thinned.
-#[must_use]
 pub fn has_capacity(total: u64, free: u64, bytes: u64) -> bool {
     free.saturating_sub(bytes) >= disk_limits::low(total)
 }
 
 /// Returns the tag and the content of a copy's index. `parts` has the descriptor of each architecture's manifest.
-#[must_use]
 pub fn index_of(parts: &BTreeMap<String, Value>) -> (String, Value) {
     let is_oci = |part: &Value| string(&part["mediaType"]).contains(".oci.");
     let media_type = if parts.values().any(is_oci) {

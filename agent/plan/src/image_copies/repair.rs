@@ -18,14 +18,12 @@ const PULL_ERRORS: [&str; 3] = ["no such image", "pull", "failed to resolve"];
 
 impl Copies {
     /// Whether a failed pull on any node could be repaired, so that the service's tasks are worth reading.
-    #[must_use]
     pub fn may_repair(&self, service: &Value, nodes: &[Value]) -> bool {
         let mut candidates = self.candidates(spec_of(service), nodes).into_iter();
         candidates.any(|node| self.alternative(service, node, nodes).is_some())
     }
 
     /// Returns the service's new specification. All objects are as Docker lists them.
-    #[must_use]
     pub fn repair(&self, service: &Value, tasks: &[Value], nodes: &[Value]) -> Option<Value> {
         let mut lacking = lacking_nodes(service, tasks, nodes).into_iter();
         lacking.find_map(|node| self.alternative(service, node, nodes))
@@ -95,13 +93,11 @@ fn lacking_nodes<'n>(service: &Value, tasks: &[Value], nodes: &'n [Value]) -> Ve
     lacking.collect()
 }
 
-#[must_use]
 pub fn names_copy(spec: &Value) -> bool {
     repository_of_copy(SpecView(spec).image()).is_some()
 }
 
 /// The service's specification with its original image, if a node cannot pull the copy that it names.
-#[must_use]
 pub fn without_copy(service: &Value, tasks: &[Value], nodes: &[Value]) -> Option<Value> {
     let is_failing = names_copy(spec_of(service))
         && may_change(service)

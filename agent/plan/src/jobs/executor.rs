@@ -39,14 +39,12 @@ impl Schedulers {
         is_valid.then_some(recorded.server)
     }
 
-    #[must_use]
     pub fn current(&self) -> NodeId {
         self.handed_to().unwrap_or_else(|| self.first())
     }
 
     /// The record to write when the current server's engine does not answer. A cluster without known jobs tries each
     /// server once after a deploy, so it does not keep writing while no engine answers.
-    #[must_use]
     pub fn hand_over(&self) -> Option<Executor> {
         let current = self.current();
         let later = self.capable.iter().find(|id| **id > current);

@@ -13,7 +13,6 @@ const REPORTED: usize = 50;
 const SKIPPED_BEFORE_WARNING: u64 = 3;
 
 /// What is wrong with a job. The subject and the problem stay the same from run to run.
-#[must_use]
 pub fn finding(name: &str, job: &Job, now: u64) -> Option<Finding> {
     let (finding, began) = problem(name, job)?;
     Some(with_age(finding, began, now))
@@ -82,7 +81,6 @@ fn failure(job: &Job, run: &Run) -> String {
 }
 
 /// The value of the fact [`facts::JOB_FINDINGS`].
-#[must_use]
 pub fn report(state: &State) -> Vec<(Finding, Option<u64>)> {
     let mut problems: Vec<_> = all(state)
         .filter_map(|(name, job)| problem(&name, &job))
@@ -93,7 +91,6 @@ pub fn report(state: &State) -> Vec<(Finding, Option<u64>)> {
 }
 
 /// The findings that the leader has reported, or else another server.
-#[must_use]
 pub fn reported(status: &ClusterStatus) -> Vec<Finding> {
     let problems = status.fact(facts::JOB_FINDINGS).into_iter().flatten();
     problems

@@ -123,7 +123,6 @@ pub fn all(state: &State) -> impl Iterator<Item = (String, Job)> {
 }
 
 /// `None` if the run has not ended, or has printed nothing.
-#[must_use]
 pub fn output(state: &State, run: &Run) -> Option<EncryptedOutput> {
     let (output, _) = OUTPUTS.named(&run.service).read(state).ok()?;
     output.filter(|_| run.state.has_ended())
@@ -133,7 +132,6 @@ impl Output {
     /// The number of lines to read from the run's log. The first of that many lines only shows that more exist.
     pub const LINES: u64 = 201;
 
-    #[must_use]
     pub fn of(lines: &[String]) -> Self {
         let has_more = lines.len() as u64 >= Self::LINES;
         // Only whole lines are kept, because no mask matches half of a secret.
@@ -152,17 +150,14 @@ impl Output {
 }
 
 impl RunState {
-    #[must_use]
     pub fn has_ended(self) -> bool {
         !matches!(self, Self::Pending | Self::Running)
     }
 
-    #[must_use]
     pub fn is_failure(self) -> bool {
         matches!(self, Self::Failed | Self::TimedOut)
     }
 
-    #[must_use]
     pub fn text(self) -> &'static str {
         match self {
             Self::Pending => "pending",
@@ -177,7 +172,6 @@ impl RunState {
 
 impl Run {
     /// The state, as people read it.
-    #[must_use]
     pub fn result(&self) -> &'static str {
         if self.was_stopped {
             "stopped"
@@ -210,7 +204,6 @@ impl Run {
 
 impl Job {
     /// The next due time, or `None` if the job is not scheduled.
-    #[must_use]
     pub fn next_due(&self, now: u64) -> Option<u64> {
         if self.is_removed || self.error.is_some() || self.is_paused || self.is_stopped {
             return None;
@@ -219,7 +212,6 @@ impl Job {
     }
 
     /// The run that is pending or running. A job has at most one.
-    #[must_use]
     pub fn active(&self) -> Option<&Run> {
         self.runs.iter().find(|run| !run.state.has_ended())
     }
@@ -229,7 +221,6 @@ impl Job {
     }
 
     /// The newest run that has succeeded or failed by itself.
-    #[must_use]
     pub fn last_result(&self) -> Option<&Run> {
         let mut newest_first = self.runs.iter().rev();
         newest_first
@@ -237,7 +228,6 @@ impl Job {
     }
 
     /// Formats a time in the job's time zone, such as `2026-12-27 03:00 CET`.
-    #[must_use]
     pub fn local_time(&self, time: u64) -> String {
         self.settings.local_time(time)
     }

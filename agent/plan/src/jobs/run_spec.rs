@@ -17,7 +17,6 @@ use crate::spec::views::{ContainerSpecView, SpecView, networks_without_aliases};
 pub const JOB_LABEL: &str = "swarmer:job";
 
 /// Returns the name of the template, if this is the specification of a run.
-#[must_use]
 pub fn job_of(spec: &Value) -> Option<&str> {
     SpecView(spec).find_label(JOB_LABEL)
 }
@@ -32,7 +31,6 @@ pub fn service_name(job: &str, id: &str) -> String {
 }
 
 /// The disabled service `name` for a run of `template`. `is_pinned` says whether a volume is pinned.
-#[must_use]
 pub fn run_spec(template: &Value, name: &str, is_pinned: impl Fn(&str) -> bool) -> Value {
     let job = SpecView(template).name();
     let mut task = SpecView(template).template().0.clone();

@@ -51,7 +51,6 @@ pub struct Observation {
 }
 
 /// The volumes that are being moved or restored, or are about to be. That would stop a run that uses them.
-#[must_use]
 pub fn busy_volumes(volumes: &Volumes) -> BTreeSet<String> {
     let stops_tasks = |kind| matches!(kind, VolumeJobKind::Move | VolumeJobKind::Restore);
     let busy = volumes.volumes.iter().filter(|(_, volume)| {
@@ -112,14 +111,12 @@ fn is_service_of(run: &Run, service: &Value) -> bool {
 }
 
 /// Whether the service of a run is to be removed. `job` must have been read linearizably, after the service.
-#[must_use]
 pub fn is_obsolete(service: &Value, job: Option<&Job>) -> bool {
     let active = job.and_then(Job::active);
     !active.is_some_and(|run| is_service_of(run, service))
 }
 
 /// `stored` is `None` for a template that has no record yet.
-#[must_use]
 pub fn step<'a>(name: &str, stored: Option<&Job>, swarm: &'a Observation, now: u64) -> Step<'a> {
     let mut job = stored.cloned().unwrap_or_default();
     let template = swarm.template(name);

@@ -8,7 +8,6 @@ use swarmer_core::state::{Catalog, Instance};
 const CHECK: &str = "swarmer:flapping";
 
 /// Whether `node` is reachable, although its check `serfHealth` is still critical.
-#[must_use]
 pub fn is_marked(catalog: &Catalog, node: &str) -> bool {
     // A mark that predates the lease's last change is outdated.
     let mark = catalog.check(node, CHECK);
@@ -18,7 +17,6 @@ pub fn is_marked(catalog: &Catalog, node: &str) -> bool {
 }
 
 /// Whether only the flapping of its node keeps this instance out of DNS.
-#[must_use]
 pub fn is_last_resort(catalog: &Catalog, instance: &Instance) -> bool {
     let mut checks = instance.checks.iter();
     is_marked(catalog, &instance.node.name)
@@ -27,7 +25,6 @@ pub fn is_last_resort(catalog: &Catalog, instance: &Instance) -> bool {
 }
 
 /// The next command that makes the member's mark match `is_flapping`, if one is needed.
-#[must_use]
 pub fn plan(catalog: &Catalog, member: &Member, is_flapping: bool) -> Option<Op> {
     let node = member.name.as_str();
     if catalog.check(node, CHECK).is_some() {

@@ -7,7 +7,6 @@ use swarmer_core::model::{Session, SessionId};
 
 /// Sessions that were not renewed for twice their TTL. Consul promises not to expire them before
 /// the TTL; the rest is for renewals that are under way.
-#[must_use]
 pub fn plan<'a>(
     sessions: impl Iterator<Item = &'a Session>,
     renewed: &BTreeMap<SessionId, Duration>,

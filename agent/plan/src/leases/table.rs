@@ -179,14 +179,12 @@ impl LeaseTable {
     }
 
     /// Whether the node's agent has said that it restarts, and has not come back yet.
-    #[must_use]
     pub fn is_restarting(&self, node: NodeId) -> bool {
         let entry = self.entries.get(&node);
         entry.is_some_and(|entry| entry.hold_until.is_some())
     }
 
     /// Whether the node renews its lease, but does not count as alive yet, because it has lost it too often (L2).
-    #[must_use]
     pub fn is_flapping(&self, node: NodeId) -> bool {
         let entry = self.entries.get(&node);
         entry.is_some_and(|entry| entry.stable_at.is_some())
@@ -238,7 +236,6 @@ impl LeaseTable {
 
     /// How long until the next lease expires, unless it is renewed. Counts from the last
     /// [`Self::plan`], so it is zero for one that has expired since.
-    #[must_use]
     pub fn until_next_expiry(&self, now: Duration, lease: Duration) -> Option<Duration> {
         let ends = self.entries.values().map(|entry| entry.heard + lease);
         let next = ends.filter(|end| Some(*end) >= self.last_tick).min()?;

@@ -55,7 +55,6 @@ pub struct LossesInput<'a> {
     pub images: Option<Vec<String>>,
 }
 
-#[must_use]
 pub fn losses(input: LossesInput<'_>) -> Losses {
     let volumes = input.volumes.volumes.iter().filter_map(|(name, volume)| {
         let owner = volume.owner.as_ref()?;
@@ -95,7 +94,6 @@ pub fn losses(input: LossesInput<'_>) -> Losses {
 }
 
 /// Names the images that need any of the `lost` content, directly or through one of their platforms' manifests.
-#[must_use]
 pub fn lost_images(
     repositories: &BTreeMap<String, Repository>,
     lost: &BTreeSet<Digest>,
@@ -128,7 +126,6 @@ pub fn lost_images(
 }
 
 /// Whether restic can open a repository that has these files. The names are relative to the repository.
-#[must_use]
 pub fn can_be_opened(files: &BTreeSet<String>) -> bool {
     files.contains("config") && files.iter().any(|name| name.starts_with("keys/"))
 }

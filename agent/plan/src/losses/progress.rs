@@ -24,7 +24,6 @@ pub struct AfterRecovery {
 
 impl AfterRecovery {
     /// Returns `None` if the cluster was never recovered or restored.
-    #[must_use]
     pub fn of(state: &State) -> Option<Self> {
         let recovery = RECOVERY.read(state).ok()?.0?;
         let recorded = AFTER_RECOVERY.read_or_default(state).ok()?.0;
@@ -46,7 +45,6 @@ impl AfterRecovery {
     }
 
     /// Whether it is known which backups of this volume's group are complete. External repositories lose nothing.
-    #[must_use]
     pub fn has_checked(&self, name: &str, all: &Volumes) -> bool {
         backup_group(name, &all.summaries()).iter().all(|name| {
             let is_external = all

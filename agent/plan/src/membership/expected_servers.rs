@@ -3,7 +3,6 @@
 use swarmer_core::model::{ClusterStatus, Impact};
 
 /// `voters`: how many shall vote from now on.
-#[must_use]
 pub fn impact(status: &ClusterStatus, voters: usize) -> Impact {
     let servers = status.servers().count();
     let vote = status.voters.len();

@@ -27,7 +27,6 @@ pub enum Verdict {
     NotThere,
 }
 
-#[must_use]
 pub fn judge(view: &AddressInput<'_>) -> Verdict {
     let key = Some(view.member.key);
     let moved = view.member.rpc() != view.now.rpc();
@@ -43,7 +42,6 @@ pub fn judge(view: &AddressInput<'_>) -> Verdict {
 }
 
 /// The member's row with what may change while it stays the same member.
-#[must_use]
 pub fn updated(member: &Member, now: &Member) -> Member {
     Member {
         address: now.address,

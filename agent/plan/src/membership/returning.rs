@@ -42,7 +42,6 @@ pub enum Readmission {
 }
 
 /// Whether a member stays although it has been unreachable for longer than `timing.reap`.
-#[must_use]
 pub fn is_awaited(state: &State, member: &Member, voters: &BTreeSet<NodeId>) -> bool {
     if member.status != MemberStatus::Failed {
         return false;
@@ -63,7 +62,6 @@ pub fn is_awaited(state: &State, member: &Member, voters: &BTreeSet<NodeId>) -> 
 }
 
 /// Whether a member has been unreachable for longer than `timing.reap`. New volumes no longer wait for its report.
-#[must_use]
 pub fn is_overdue(state: &State, member: &Member) -> bool {
     member.status == MemberStatus::Failed
         && ABSENT
@@ -73,7 +71,6 @@ pub fn is_overdue(state: &State, member: &Member) -> bool {
 
 /// Whether a server in the epoch `own` may decide about a node in the epoch `theirs`. After a recovery, the old servers
 /// may still run, and must not lure the recovered cluster's nodes back (E2).
-#[must_use]
 pub fn has_authority(own: Epoch, theirs: Epoch) -> bool {
     theirs == own || theirs.number < own.number
 }
@@ -94,7 +91,6 @@ impl AbsentNodes {
     }
 
     /// The node with this name or ID that could still rejoin.
-    #[must_use]
     pub fn find(&self, name_or_id: &str) -> Option<(NodeId, &AbsentNode)> {
         let mut nodes = self.nodes.iter().filter(|(_, node)| !node.is_barred);
         let found = nodes.find(|(id, node)| {
@@ -116,7 +112,6 @@ impl AbsentNodes {
         });
     }
 
-    #[must_use]
     pub fn readmission(&self, state: &State, id: NodeId) -> Readmission {
         match self.nodes.get(&id) {
             _ if !state.is_fenced(id) => Readmission::Unknown,

@@ -52,7 +52,6 @@ impl ServerLogs {
 
 /// Whether a log with the entry `leaders` cannot contain the `applied` entry. Both are a term and an index. Terms
 /// never decrease along a log.
-#[must_use]
 pub fn contradicts(applied: (u64, u64), leaders: (u64, u64)) -> bool {
     leaders.1 <= applied.1 && leaders.0 > applied.0
         || leaders.1 >= applied.1 && leaders.0 < applied.0

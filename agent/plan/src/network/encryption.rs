@@ -58,13 +58,11 @@ impl OverlayDefaults {
 }
 
 /// Whether a network, as Docker lists it, is encrypted.
-#[must_use]
 pub fn is_encrypted(network: &Value) -> bool {
     NetworkView(network).options().get(ENCRYPTED).is_some()
 }
 
 /// The hosts' MTU that a network, as Docker lists it, was created for.
-#[must_use]
 pub fn mtu_of(network: &Value) -> u32 {
     let option = NetworkView(network).options()[MTU].as_str();
     let option = option.and_then(|text| text.parse().ok());
@@ -74,7 +72,6 @@ pub fn mtu_of(network: &Value) -> u32 {
 /// Explains which of these Docker Engines cannot exchange encrypted traffic. Each comes as its host and its version.
 ///
 /// A few releases derive other IPsec security parameter indexes than all releases before and after them.
-#[must_use]
 pub fn incompatible_engines(engines: &[(&str, &str)]) -> Option<String> {
     let differs = |version: &str| {
         let numbers = version.split(|letter: char| !letter.is_ascii_digit());

@@ -51,7 +51,6 @@ pub struct Exchange {
 }
 
 impl Exchange {
-    #[must_use]
     pub fn new(request: &EspRequest) -> Self {
         let own = request.address;
         let mut peers: BTreeSet<IpAddr> = request.hosts.iter().copied().collect();
@@ -73,7 +72,6 @@ impl Exchange {
     }
 
     /// The packets to send now, with their recipients.
-    #[must_use]
     pub fn packets(&self) -> Vec<(IpAddr, Vec<u8>)> {
         let recipients = self.called.union(&self.heard);
         let packets = recipients.map(|peer| (*peer, self.packet(self.heard.contains(peer))));
@@ -90,12 +88,10 @@ impl Exchange {
     }
 
     /// Whether packets have passed in both directions between this host and all others.
-    #[must_use]
     pub fn is_complete(&self) -> bool {
         self.confirmed == self.peers
     }
 
-    #[must_use]
     pub fn heard(&self) -> Vec<IpAddr> {
         self.heard.iter().copied().collect()
     }
@@ -106,7 +102,6 @@ impl Exchange {
 }
 
 /// Returns why these hosts cannot use encrypted overlay networks. Each report comes with its host's name.
-#[must_use]
 pub fn problems(reports: &[(String, EspReport)]) -> Vec<String> {
     let mut problems = Vec::new();
     let mut capable = Vec::new();

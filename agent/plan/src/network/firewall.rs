@@ -121,7 +121,6 @@ fn address(text: &str) -> Option<IpAddr> {
 
 /// Whether an interface begins like Docker's bridges (`br-` and 12 hexadecimal digits) without being one.
 /// Such an interface, like `br-lan` or `br-ex`, often leads to other hosts.
-#[must_use]
 pub fn is_foreign_bridge(interface: &str) -> bool {
     interface.strip_prefix("br-").is_some_and(|id| {
         let is_dockers = id.len() == 12 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -131,7 +130,6 @@ pub fn is_foreign_bridge(interface: &str) -> bool {
 
 impl Rules {
     /// Returns the table in the syntax of `nft`.
-    #[must_use]
     pub fn table(&self) -> String {
         let mut containers = "iifname \"br-*\"".to_owned();
         for interface in &self.foreign_bridges {
@@ -169,7 +167,6 @@ impl Rules {
 }
 
 /// Limits strangers' packets to a public zone's `addresses`, before they can fill the socket that containers use too.
-#[must_use]
 pub fn zone_table(addresses: &BTreeSet<IpAddr>, insiders: &[IpNet]) -> String {
     let mut rules = vec!["iifname { \"lo\", \"docker0\", \"docker_gwbridge\" } accept".to_owned()];
     rules.extend(matching("saddr", insiders.iter().copied(), "accept"));

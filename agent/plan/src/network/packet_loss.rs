@@ -36,7 +36,6 @@ pub struct Arrivals(BTreeMap<(IpAddr, usize), usize>);
 
 impl Arrivals {
     /// Reads nft's listing of the probes' table.
-    #[must_use]
     pub fn read(listing: &str) -> Self {
         let words = listing.split([' ', '\t', '\n', ',']);
         let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
@@ -53,7 +52,6 @@ impl Arrivals {
         Self(counts)
     }
 
-    #[must_use]
     pub fn is_complete(&self) -> bool {
         self.0.values().all(|count| *count >= BURST)
     }
@@ -68,7 +66,6 @@ impl Arrivals {
     }
 
     /// The percentage of the sender's packets that were lost. `None` if none has arrived.
-    #[must_use]
     pub fn loss_from(&self, sender: IpAddr) -> Option<usize> {
         let bursts = self.0.range((sender, 0)..(sender, ROUNDS));
         let sent = bursts.clone().count() * BURST;

@@ -44,7 +44,6 @@ pub enum Probe {
 
 impl Probe {
     /// The probes of a node with this MTU.
-    #[must_use]
     pub fn all(mtu: u32, uses_esp: bool) -> BTreeSet<Self> {
         let full = mtu.min(DEFAULT_MTU);
         let sizes = USUAL_MTUS.into_iter().filter(|size| *size < full);
@@ -53,7 +52,6 @@ impl Probe {
     }
 
     /// What follows the UDP header, or for ESP the IP header.
-    #[must_use]
     pub fn payload(self, to: IpAddr) -> Vec<u8> {
         let ip_header = if to.is_ipv4() { 20 } else { 40 };
         let (mut payload, length) = match self {
@@ -97,7 +95,6 @@ pub fn smallest_mtu<'r>(
 }
 
 /// [`ProbeReport::networks`] for Docker's list of overlay networks.
-#[must_use]
 pub fn networks_by_mtu(listed: &Value) -> BTreeMap<u32, Vec<String>> {
     let mut grouped: BTreeMap<u32, Vec<String>> = BTreeMap::new();
     for network in items(listed) {
@@ -128,7 +125,6 @@ pub fn neighbours<'m>(
 }
 
 /// Returns the table in the syntax of `nft`. It is empty without senders.
-#[must_use]
 pub fn table(senders: &BTreeSet<IpAddr>) -> String {
     let Some(first) = senders.first() else {
         return String::new();
@@ -160,7 +156,6 @@ pub fn table(senders: &BTreeSet<IpAddr>) -> String {
 }
 
 /// The probes from `sender` in nft's listing of the table.
-#[must_use]
 pub fn heard(listing: &str, sender: IpAddr) -> BTreeSet<Probe> {
     let words = listing.split([' ', '\t', '\n', ',']);
     let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();

@@ -28,7 +28,6 @@ pub struct EngineDns {
 
 impl EngineDns {
     /// The engine's own setting, from the arguments of `dockerd` and the text of its daemon.json.
-    #[must_use]
     pub fn configured(arguments: &[&str], daemon_json: &str) -> Option<Self> {
         let settings: Value = serde_json::from_str(daemon_json).unwrap_or_default();
         let (source, server) = match option(arguments, "--dns") {
@@ -41,7 +40,6 @@ impl EngineDns {
 
     /// What an engine without a setting takes from /etc/resolv.conf. If that file names only the stub of
     /// systemd-resolved, Docker reads `behind_stub` instead.
-    #[must_use]
     pub fn inherited(resolv_conf: &str, behind_stub: &str) -> Self {
         let is_stub = nameservers(resolv_conf).eq([STUB]);
         let servers = nameservers(if is_stub { behind_stub } else { resolv_conf });
@@ -54,13 +52,11 @@ impl EngineDns {
 }
 
 /// The path of the daemon.json that a `dockerd` with these arguments reads.
-#[must_use]
 pub fn config_file<'a>(arguments: &[&'a str]) -> &'a str {
     option(arguments, "--config-file").unwrap_or("/etc/docker/daemon.json")
 }
 
 /// The names under which Docker pulls from the cluster's registry.
-#[must_use]
 pub fn registry_names(stack: &str, dc: &str) -> [String; 3] {
     [&format!("{dc}.{stack}"), stack, dc].map(|zone| format!("registry.service.{zone}"))
 }

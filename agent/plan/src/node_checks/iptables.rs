@@ -42,7 +42,6 @@ enum Outcome {
 }
 
 impl Rules {
-    #[must_use]
     pub fn parse(listing: &str) -> Self {
         let mut rules = Self::default();
         for line in listing.lines() {
@@ -63,7 +62,6 @@ impl Rules {
     }
 
     /// `ufw disable` leaves some empty chains behind, so only a chain with rules counts.
-    #[must_use]
     pub fn firewall(&self) -> Firewall {
         if self.chains.contains_key("ufw-before-input") {
             Firewall::Ufw
@@ -73,7 +71,6 @@ impl Rules {
     }
 
     /// Whether the packet is certainly dropped or rejected.
-    #[must_use]
     pub fn drops(&self, packet: &Packet<'_>) -> bool {
         match self.walk("INPUT", packet, 0, &mut 0) {
             Outcome::Dropped => true,

@@ -52,7 +52,6 @@ pub enum Problem {
 
 impl Problem {
     /// Reads a node's report. Problems that only a newer version knows are left out.
-    #[must_use]
     pub fn parse_all(report: &str) -> Vec<Self> {
         let all: Vec<Value> = serde_json::from_str(report).unwrap_or_default();
         let known = all.into_iter().map(serde_json::from_value);
@@ -81,7 +80,6 @@ pub enum Bridge {
 
 impl Bridge {
     /// Returns `None` for an interface that is not one of Docker's bridges, such as a host's own `br-lan`.
-    #[must_use]
     pub fn of(interface: &str) -> Option<Self> {
         let is_network_id = |id: &str| id.len() == 12 && id.bytes().all(|c| c.is_ascii_hexdigit());
         match interface {
@@ -94,7 +92,6 @@ impl Bridge {
     }
 
     /// The name that matches these interfaces in a rule of ufw or iptables.
-    #[must_use]
     pub fn pattern(self) -> &'static str {
         match self {
             Self::Default => "docker0",
@@ -117,13 +114,11 @@ impl Port {
     /// All engines exchange the addresses of containers on this TCP and UDP port.
     pub const GOSSIP: u16 = 7946;
 
-    #[must_use]
     pub fn number(self) -> u16 {
         let (Self::Tcp(number) | Self::Udp(number)) = self;
         number
     }
 
-    #[must_use]
     pub fn protocol(self) -> &'static str {
         match self {
             Self::Tcp(_) => "tcp",
@@ -150,7 +145,6 @@ pub fn public_address<'a>(
 }
 
 /// The TCP ports on which the engine of a node with this role listens.
-#[must_use]
 pub fn swarm_tcp_ports(role: Role) -> &'static [u16] {
     match role {
         Role::Server => &[Port::MANAGER, Port::GOSSIP],
@@ -160,7 +154,6 @@ pub fn swarm_tcp_ports(role: Role) -> &'static [u16] {
 
 /// The members that the node `own` probes: the servers, and the workers that follow it in the order of IDs. So every
 /// node is probed, and the number of probes grows only linearly with the cluster.
-#[must_use]
 pub fn peers<'a>(own: NodeId, members: impl Iterator<Item = &'a Member>) -> Vec<&'a Member> {
     let others = members.filter(|member| {
         member.id != own && member.status == MemberStatus::Alive && member.ports.docker != 0

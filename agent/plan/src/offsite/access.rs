@@ -9,7 +9,6 @@ const KEY_DIGITS: usize = 64;
 const CLOUD_STORAGE: &str = "storage.example";
 
 /// Removes surrounding whitespace and trailing slashes, with which an address names the same repository.
-#[must_use]
 pub fn normal_address(address: &str) -> &str {
     let address = address.trim();
     let shorter = address.trim_end_matches('/');
@@ -22,7 +21,6 @@ pub fn normal_address(address: &str) -> &str {
 
 /// Accepts a recovery key that was pasted with its label, in quotes, in upper case or over several lines. Any other
 /// text is only trimmed, because an operator may have added a password with `restic key add`.
-#[must_use]
 pub fn normal_key(text: &str) -> String {
     let mut digits = text.to_ascii_lowercase();
     digits.retain(|character| !character.is_whitespace() && !"\"'\u{feff}".contains(character));
@@ -46,13 +44,11 @@ fn server(address: &str) -> Option<(&str, &str)> {
 }
 
 /// Whether the credentials of one repository may be sent to the other.
-#[must_use]
 pub fn is_same_server(one: &str, other: &str) -> bool {
     server(one).is_some() && server(one) == server(other)
 }
 
 /// The remedy for an error of restic that a missing HTTP proxy or CA may have caused.
-#[must_use]
 pub fn connection_advice(address: &str, error: &str, has_proxy: bool) -> Option<&'static str> {
     let (_, server) = server(address)?;
     let host = match server.rsplit('@').next()? {
@@ -72,7 +68,6 @@ pub enum Purpose {
 }
 
 /// Names the likely mistake and the next step, after restic has failed to open the repository with `error`.
-#[must_use]
 pub fn advice(
     purpose: Purpose,
     address: &str,

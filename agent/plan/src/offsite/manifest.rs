@@ -72,7 +72,6 @@ impl Manifest {
     }
 
     /// The size of everything that a restore writes.
-    #[must_use]
     pub fn bytes(&self) -> u64 {
         let files = self.files.values().map(|file| file.bytes);
         let images = self.images.iter().map(|images| images.bytes);
@@ -82,7 +81,6 @@ impl Manifest {
     }
 
     /// Whether a later release than `version` made the backup. Its state may have records that `version` misreads.
-    #[must_use]
     pub fn is_newer_than(&self, version: &str) -> bool {
         self.format > FORMAT || release(&self.version) > release(version)
     }

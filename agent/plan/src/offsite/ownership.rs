@@ -23,7 +23,6 @@ pub struct Owner {
 
 impl Owner {
     /// The cluster that has this state.
-    #[must_use]
     pub fn of(state: &State) -> Option<Self> {
         let cluster = state.cluster()?.cluster;
         let epoch = epoch_of(state);
@@ -60,7 +59,6 @@ impl Claim {
     }
 
     /// The claim that counts. Repositories that version 0.2.0 wrote have none.
-    #[must_use]
     pub fn newest(snapshots: &[Snapshot]) -> Option<Self> {
         let claims = snapshots
             .iter()
@@ -69,13 +67,11 @@ impl Claim {
     }
 
     /// The claim with which `owner` takes the repository over.
-    #[must_use]
     pub fn next(snapshots: &[Snapshot], owner: Owner) -> Self {
         let number = Self::newest(snapshots).map_or(1, |claim| claim.number.saturating_add(1));
         Self { number, owner }
     }
 
-    #[must_use]
     pub fn tags(&self) -> Vec<String> {
         let Epoch { number, time, id } = self.owner.epoch;
         vec![
@@ -97,7 +93,6 @@ pub enum Ownership {
 }
 
 /// Decides whether the cluster `me` may write to the repository that has these snapshots.
-#[must_use]
 pub fn ownership(snapshots: &[Snapshot], me: Owner) -> Ownership {
     match Claim::newest(snapshots).map(|claim| claim.owner) {
         Some(owner) if owner == me => Ownership::Owned,

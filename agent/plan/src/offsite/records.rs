@@ -136,13 +136,11 @@ pub struct Details {
 }
 
 /// Returns `None` if no server reports on the off-site backup.
-#[must_use]
 pub fn summary(status: &ClusterStatus) -> Option<Summary> {
     status.fact(OFFSITE_BACKUP)
 }
 
 impl Offsite {
-    #[must_use]
     pub fn summary(&self) -> Summary {
         let Some(setting) = &self.setting else {
             return Summary {
@@ -161,7 +159,6 @@ impl Offsite {
         }
     }
 
-    #[must_use]
     pub fn details(&self) -> Details {
         Details {
             summary: self.summary(),
@@ -172,7 +169,6 @@ impl Offsite {
     }
 
     /// Whether a scheduled backup is due. A new `epoch` soon takes the repository over with a backup.
-    #[must_use]
     pub fn is_due(&self, epoch: Epoch, now: u64) -> bool {
         let progress = &self.progress;
         let is_urgent = progress.health.failure.is_some() || progress.epoch != Some(epoch);

@@ -24,7 +24,6 @@ fn kept_ids<'a>(
 /// Returns the IDs of the expired backups, and of the snapshots of images and volumes that no remaining backup uses.
 /// An incomplete backup never displaces a complete one. Backups of a newer format and the snapshots of other
 /// programs stay. `short` means that the repository's disk is nearly full.
-#[must_use]
 pub fn expired(snapshots: &[Snapshot], retention: Retention, short: bool) -> Vec<String> {
     let all = backups(snapshots);
     let known = || all.iter().filter(|backup| backup.format <= FORMAT);

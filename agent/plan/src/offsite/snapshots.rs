@@ -40,14 +40,12 @@ impl Snapshot {
     }
 
     /// The snapshot's time in Unix seconds.
-    #[must_use]
     pub fn unix_seconds(&self) -> Option<u64> {
         let time: Timestamp = self.time.parse().ok()?;
         u64::try_from(time.as_second()).ok()
     }
 
     /// restic 0.14 reports only the first eight digits of a new snapshot's ID.
-    #[must_use]
     pub fn has_id(&self, id: &str) -> bool {
         !id.is_empty() && self.id.starts_with(id)
     }
@@ -82,7 +80,6 @@ pub struct OffsiteBackup {
 }
 
 /// The tags of a cluster snapshot. Listing and retention need only these, so they download no manifest.
-#[must_use]
 pub fn cluster_tags(manifest: &Manifest, requested: bool) -> Vec<String> {
     let mut tags = vec![
         CLUSTER_TAG.to_owned(),
@@ -97,7 +94,6 @@ pub fn cluster_tags(manifest: &Manifest, requested: bool) -> Vec<String> {
 }
 
 /// Returns the backups, the oldest first.
-#[must_use]
 pub fn backups(snapshots: &[Snapshot]) -> Vec<OffsiteBackup> {
     let exists = |id: &str| snapshots.iter().any(|snapshot| snapshot.has_id(id));
     let backup = |snapshot: &Snapshot| OffsiteBackup {
@@ -118,7 +114,6 @@ pub fn backups(snapshots: &[Snapshot]) -> Vec<OffsiteBackup> {
 }
 
 /// Finds what `restic copy` has made of the snapshot `original` of a volume.
-#[must_use]
 pub fn copy_of<'a>(snapshots: &'a [Snapshot], original: &str) -> Option<&'a Snapshot> {
     let mut all = snapshots.iter();
     all.find(|snapshot| !original.is_empty() && snapshot.original.starts_with(original))

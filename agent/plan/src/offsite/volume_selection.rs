@@ -10,7 +10,6 @@ use crate::volumes::{Backup, BackupStates, Pins, VolumeJobKind, Volumes, backup_
 
 /// Returns each volume's part of the newest backup that is complete for its whole group. If a group has no such
 /// backup, each volume's own newest complete one is taken. A volume without any is left out.
-#[must_use]
 pub fn newest_backups(all: &Volumes, states: &BackupStates) -> BTreeMap<String, Backup> {
     let complete = |name: &String| -> Vec<&Backup> {
         let Some(volume) = all.volumes.get(name) else {
@@ -52,7 +51,6 @@ pub struct CarriedOver {
 /// Keeps the `previous` backup's parts for the `absent` volumes of a backup that is made at `now`. An absent volume has
 /// the cause of its failure, or `None` if it has no backup in the cluster. After a failure, the volume's whole group
 /// is carried over, so that its data matches.
-#[must_use]
 pub fn carry_over(
     all: &Volumes,
     mut absent: BTreeMap<String, Option<String>>,
@@ -94,7 +92,6 @@ pub fn carry_over(
 
 /// Returns the snapshots of an external repository from which a volume may be restored, the oldest first. The
 /// repository of a whole cluster has snapshots of other volumes, so only the `recorded` one is taken from it.
-#[must_use]
 pub fn restorable(mut snapshots: Vec<Snapshot>, recorded: &str) -> Vec<Snapshot> {
     let is_shared = !backups(&snapshots).is_empty();
     snapshots.retain(|snapshot| {
@@ -105,7 +102,6 @@ pub fn restorable(mut snapshots: Vec<Snapshot>, recorded: &str) -> Vec<Snapshot>
 }
 
 /// Whether a repair may forget this snapshot if it is incomplete. A volume that waits for its restore has no other data.
-#[must_use]
 pub fn repair_may_forget(snapshot: &Snapshot, all: &Volumes, pins: &Pins) -> bool {
     let volumes = all.volumes.iter();
     let mut awaited = volumes.filter_map(|(name, volume)| pins.awaited(name, volume));
@@ -126,7 +122,6 @@ pub struct Refresh {
 
 /// Finds the volumes that have no backup from `since` or later. A volume whose schedule is off is not paused,
 /// and one that waits for its restore has no data to back up.
-#[must_use]
 pub fn refresh(all: &Volumes, pins: &Pins, since: u64) -> Refresh {
     let mut refresh = Refresh::default();
     for (name, volume) in &all.volumes {
@@ -151,7 +146,6 @@ pub fn refresh(all: &Volumes, pins: &Pins, since: u64) -> Refresh {
 }
 
 /// Sentences about the volumes that [`refresh`] has skipped, and of which `included` has an older backup.
-#[must_use]
 pub fn unscheduled(
     all: &Volumes,
     included: &BTreeMap<String, VolumePart>,

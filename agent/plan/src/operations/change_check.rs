@@ -36,7 +36,6 @@ pub enum ServiceChange {
 
 impl ServiceChange {
     /// The specification with which this change starts a service that has no tasks, apart from its replica count.
-    #[must_use]
     pub fn started_spec<'s>(&self, service: &'s Value) -> Option<&'s Value> {
         let spec = spec_of(service);
         let previous = ServiceView(service).previous_spec().0;
@@ -78,14 +77,12 @@ impl ChangeCheck {
     }
 
     /// The risks apart from the update order.
-    #[must_use]
     pub fn coded_risks(&self) -> Vec<Risk> {
         let risks = self.risk_codes.iter().zip(&self.risks);
         risks.map(|(code, what)| Risk::new(code, what)).collect()
     }
 
     /// The risks that a request for the change must accept.
-    #[must_use]
     pub fn all_risks(&self) -> Vec<Risk> {
         let order = self.start_first_risk.iter();
         let order = order.map(|what| Risk::new(WRITER_ADDED, what));
@@ -108,7 +105,6 @@ pub struct ServiceState<'a> {
 
 impl ServiceState<'_> {
     /// `writers` has the running services that write to the data of [`ServiceChange::started_spec`].
-    #[must_use]
     pub fn check(&self, change: &ServiceChange, mut writers: Vec<Value>) -> ChangeCheck {
         let spec = spec_of(self.service);
         let checked = match change {
@@ -303,7 +299,6 @@ impl ServiceState<'_> {
 }
 
 /// Why a restart would start no task. `short` is the name by which the operator addresses the service.
-#[must_use]
 pub fn nothing_to_restart(service: &Value, short: &str) -> Option<Obstacle> {
     let name = name(service);
     let spec = spec_of(service);
@@ -327,7 +322,6 @@ pub fn nothing_to_restart(service: &Value, short: &str) -> Option<Obstacle> {
 }
 
 /// Any update of a Swarm job would run it again, and so would one of a run.
-#[must_use]
 pub fn unstoppable(spec: &Value) -> Option<Obstacle> {
     let name = SpecView(spec).name();
     let is_job = Replicas::of_spec(spec).is_none() && !SpecView(spec).is_global();

@@ -37,7 +37,6 @@ pub struct Decoder {
 }
 
 impl Decoder {
-    #[must_use]
     pub fn new(has_tty: bool) -> Self {
         Self {
             has_tty,
@@ -127,7 +126,6 @@ fn rfc_3339(text: &str) -> Option<i128> {
 }
 
 /// Parses `--since` and `--until` into Unix nanoseconds. A time without a zone is in UTC.
-#[must_use]
 pub fn parse_time(text: &str, now_millis: u64) -> Option<i128> {
     if let Ok(seconds) = text.parse::<u32>() {
         return Some(i128::from(seconds) * SECOND);
@@ -141,7 +139,6 @@ pub fn parse_time(text: &str, now_millis: u64) -> Option<i128> {
 }
 
 /// Formats Unix nanoseconds for Docker's `since` and `until`.
-#[must_use]
 pub fn query_time(time: i128) -> String {
     let time = time.max(0);
     format!("{}.{:09}", time / SECOND, time % SECOND)

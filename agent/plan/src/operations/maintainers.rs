@@ -5,7 +5,6 @@ use crate::policy::Policy;
 
 /// A restart runs what an operator has deployed, so it gives no access to the host. Scaling could take a service's
 /// access to further hosts.
-#[must_use]
 pub fn refusal_to_maintain(
     policy: &Policy<'_>,
     service: &str,

@@ -12,7 +12,6 @@ pub enum Progress {
 }
 
 /// `health` and `reason` are the server's verdict on the service. `outdated`: the running tasks that have to stop.
-#[must_use]
 pub fn progress(health: Health, reason: Option<&str>, outdated: usize) -> Progress {
     let reason = reason.unwrap_or("its tasks are starting").to_owned();
     match (health, outdated) {
@@ -25,7 +24,6 @@ pub fn progress(health: Health, reason: Option<&str>, outdated: usize) -> Progre
 
 /// Whether the tasks that a change has created are still on their way. Until then, the service's health shows the
 /// failures of earlier tasks, such as those that a restore has lost.
-#[must_use]
 pub fn is_too_early(earlier: &[Task], tasks: &[Task]) -> bool {
     let mut new = tasks
         .iter()

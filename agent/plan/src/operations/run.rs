@@ -100,7 +100,6 @@ fn words(list: &Value) -> Option<Vec<String>> {
 
 impl Run<'_> {
     /// What the operator has to confirm: the service's own command would write to its data a second time.
-    #[must_use]
     pub fn risk(&self) -> Option<String> {
         let name = name(self.service);
         let data = written_data(spec_of(self.service));
@@ -211,7 +210,6 @@ impl Run<'_> {
     }
 
     /// The entrypoint with its arguments, by Docker's rules. `image` is the image's configuration.
-    #[must_use]
     pub fn command(&self, image: &Value) -> Vec<String> {
         let container = ServiceView(self.service).spec().container().0;
         let (entrypoint, default) = match (&self.overrides.entrypoint, words(&container["Command"]))
@@ -338,7 +336,6 @@ pub enum Start {
 }
 
 /// How far the run's task has come, `elapsed` after its service was created.
-#[must_use]
 pub fn start(task: &Task, main: MainProcess, elapsed: Duration) -> Start {
     use TaskState::{Assigned, New, Pending};
     let error = match task.error.as_str() {
@@ -358,7 +355,6 @@ pub fn start(task: &Task, main: MainProcess, elapsed: Duration) -> Start {
 }
 
 /// Whether the servers remove this service, because its client is gone or its detached command ended long ago.
-#[must_use]
 pub fn is_abandoned(
     service: &Value,
     tasks: &[Task],

@@ -9,12 +9,10 @@ use crate::spec::views::ServiceView;
 
 const LIST_ALL: &str = "Run `swarmer ps` to list all services.";
 
-#[must_use]
 pub fn name(service: &Value) -> &str {
     ServiceView(service).name()
 }
 
-#[must_use]
 pub fn stack(service: &Value) -> Option<&str> {
     ServiceView(service).spec().stack()
 }
@@ -27,7 +25,6 @@ fn short_name(service: &Value) -> &str {
 }
 
 /// The shortest name under which the operator can address the service.
-#[must_use]
 pub fn display_name<'s>(service: &'s Value, project: Option<&str>) -> &'s str {
     if project.is_some() && stack(service) == project {
         short_name(service)

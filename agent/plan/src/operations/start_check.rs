@@ -20,7 +20,6 @@ pub enum StartRisk {
 }
 
 impl StartRisk {
-    #[must_use]
     pub fn into_risk(self) -> Risk {
         match self {
             Self::MissingData(what) => Risk::new(DATA_MISSING, what),
@@ -30,7 +29,6 @@ impl StartRisk {
 }
 
 /// Whether the service is stopped or scaled to 0. Scheduled jobs and finished commands always have 0 replicas.
-#[must_use]
 pub fn is_idle(spec: &Value) -> bool {
     let is_scaled_to_zero =
         SpecView(spec).replicas() == Some(0) && !is_template(spec) && !is_finished(spec);
@@ -38,7 +36,6 @@ pub fn is_idle(spec: &Value) -> bool {
 }
 
 /// The command that starts an idle service.
-#[must_use]
 pub fn start_command(spec: &Value) -> String {
     let name = SpecView(spec).name();
     if is_held_by_restore(spec) {
@@ -51,7 +48,6 @@ pub fn start_command(spec: &Value) -> String {
 }
 
 /// The risk of starting the service, or a run of it, after a restore that has not brought back its data.
-#[must_use]
 pub fn missing_data(present: &Value) -> Option<String> {
     let reasons = SpecView(present).find_label(MISSING_DATA_LABEL)?;
     is_idle(present).then(|| {
@@ -63,13 +59,11 @@ pub fn missing_data(present: &Value) -> Option<String> {
 }
 
 /// Whether replacing the `present` specification with the `wanted` one starts the service.
-#[must_use]
 pub fn starts(present: &Value, wanted: &Value) -> bool {
     is_idle(present) && wanted.is_object() && !is_idle(wanted)
 }
 
 /// The risks of a start. `writers` has the specifications of the running services that write to the same data.
-#[must_use]
 pub fn risks(present: &Value, wanted: &Value, writers: &[Value]) -> Vec<StartRisk> {
     let missing = missing_data(present).map(StartRisk::MissingData);
     let writers = writers

@@ -13,7 +13,6 @@ use crate::spec::views::SpecView;
 pub type Dependencies = BTreeMap<String, BTreeSet<String>>;
 
 /// Adds everything that the services depend on, directly or not.
-#[must_use]
 pub fn with_dependencies(mut names: BTreeSet<String>, all: &Dependencies) -> BTreeSet<String> {
     let mut open = Vec::from_iter(names.clone());
     while let Some(name) = open.pop() {
@@ -28,7 +27,6 @@ pub fn with_dependencies(mut names: BTreeSet<String>, all: &Dependencies) -> BTr
 }
 
 /// Services start in the ascending order of this number, and stop in the descending order.
-#[must_use]
 pub fn start_rank(name: &str, all: &Dependencies) -> usize {
     with_dependencies([name.to_owned()].into(), all).len()
 }
@@ -59,7 +57,6 @@ impl StopProgress {
 
 /// The data that the `stopped` service would write to at the same time as `other`. That may be the service itself,
 /// whose previous container is still stopping.
-#[must_use]
 pub fn contested_data<'s>(stopped: &'s Value, other: &Value) -> Vec<&'s str> {
     let name = SpecView(stopped).name();
     let other_name = SpecView(other).name();
@@ -73,7 +70,6 @@ pub fn contested_data<'s>(stopped: &'s Value, other: &Value) -> Vec<&'s str> {
 }
 
 /// Describes what [`contested_data`] has found for a service that is running.
-#[must_use]
 pub fn second_writer(stopped: &Value, other: &Value) -> String {
     let name = SpecView(stopped).name();
     let data = contested_data(stopped, other);

@@ -20,7 +20,6 @@ pub struct Demultiplexer {
 }
 
 impl Demultiplexer {
-    #[must_use]
     pub fn new(has_tty: bool) -> Self {
         Self {
             has_tty,

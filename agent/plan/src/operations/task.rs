@@ -30,7 +30,6 @@ pub struct Task {
 
 impl Task {
     /// Reads Docker's list of tasks, and sorts it by age, oldest first.
-    #[must_use]
     pub fn list(listed: &Value) -> Vec<Self> {
         let mut tasks: Vec<Self> = items(listed).map(Self::of).collect();
         tasks.sort_by_key(|task| task.created);
@@ -54,19 +53,16 @@ impl Task {
         }
     }
 
-    #[must_use]
     pub fn state(&self) -> TaskState {
         TaskState::parse(&self.state)
     }
 
     /// A task stays in the state `starting` until its health check has passed.
-    #[must_use]
     pub fn is_running(&self) -> bool {
         self.state().is_started() && !self.container.is_empty()
     }
 
     /// A manager rejects or orphans a task without waiting for its container. All other ends are reported by its node.
-    #[must_use]
     pub fn may_have_running_container(&self) -> bool {
         use TaskState::{Complete, Failed, Shutdown};
         let has_exited = matches!(self.state(), Complete | Failed | Shutdown);
@@ -78,7 +74,6 @@ impl Task {
         !self.is_wanted && !matches!(self.state(), TaskState::Complete | TaskState::Failed)
     }
 
-    #[must_use]
     pub fn has_ended(&self) -> bool {
         self.state().is_final()
     }
@@ -120,7 +115,6 @@ pub fn choose_replica<'t>(
 }
 
 /// The named volumes and the host directories that a service's containers may write to, except for caches.
-#[must_use]
 pub fn written_data(spec: &Value) -> Vec<&str> {
     let mounts = SpecView(spec).mounts();
     let sources = mounts

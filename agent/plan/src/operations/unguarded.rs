@@ -16,7 +16,6 @@ use crate::stacks::stack_changes::{StackPlan, StackProblem};
 use crate::swarm::Nodes;
 
 /// The services that the plan writes, and that have data of their own.
-#[must_use]
 pub fn written_with_data<'s>(stack: &'s Stack, plan: &StackPlan) -> Vec<(&'s String, &'s Value)> {
     let written = plan.services.iter().filter(|service| service.is_written());
     written
@@ -26,7 +25,6 @@ pub fn written_with_data<'s>(stack: &'s Stack, plan: &StackPlan) -> Vec<(&'s Str
 }
 
 /// The names of the members without a start guard, by the IDs of their Swarm nodes.
-#[must_use]
 pub fn unguarded_nodes<'s>(status: &'s ClusterStatus, nodes: &Nodes) -> BTreeMap<String, &'s str> {
     let members = status.members.iter();
     members
@@ -39,7 +37,6 @@ pub fn unguarded_nodes<'s>(status: &'s ClusterStatus, nodes: &Nodes) -> BTreeMap
 }
 
 /// `nodes` is Docker's list of the Swarm's nodes.
-#[must_use]
 pub fn unguarded_problems(
     services: &[(&String, &Value)],
     unguarded: &BTreeMap<String, &str>,

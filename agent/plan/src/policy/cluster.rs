@@ -63,12 +63,10 @@ pub struct Cluster {
 
 impl Cluster {
     /// Whether a service's label lets it write through the HTTP API.
-    #[must_use]
     pub fn grants_api_writes(&self) -> bool {
         self.services.iter().any(has_full_access)
     }
 
-    #[must_use]
     pub fn new(mut services: Vec<Value>, owners: Owners) -> Self {
         // A run is a copy of its service, and has no stack label.
         services.retain(|spec| SpecView(spec).labels()[RUN_STACK_LABEL].is_null());

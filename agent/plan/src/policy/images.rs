@@ -78,7 +78,6 @@ pub(super) fn has_outside_name(image: &str) -> bool {
 }
 
 /// Whether no push to the cluster's registry can change this image. A name without a host may resolve to a mirror.
-#[must_use]
 pub fn is_in_another_registry(image: &str, ports: &BTreeSet<u16>) -> bool {
     image.contains('/') && has_outside_name(image) && !is_internal(image, ports)
 }
@@ -88,7 +87,6 @@ pub(super) fn is_below(stack: &str, image: &str) -> bool {
 }
 
 /// The image with its tag, as Docker shortens it. An image that has only a digest keeps that.
-#[must_use]
 pub fn without_digest(image: &str) -> String {
     let image = HUB.iter().fold(image, |name, prefix| {
         name.strip_prefix(prefix).unwrap_or(name)
@@ -102,7 +100,6 @@ pub fn without_digest(image: &str) -> String {
 }
 
 /// The image's registry and repository, without tag and digest.
-#[must_use]
 pub fn repository(image: &str) -> String {
     ImageRef(&without_digest(image)).repository().to_owned()
 }

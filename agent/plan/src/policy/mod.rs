@@ -51,7 +51,6 @@ pub struct Policy<'a> {
 }
 
 impl<'a> Policy<'a> {
-    #[must_use]
     pub fn new(stack: &'a str, cluster: &'a Cluster) -> Self {
         let mut policy = Self {
             stack,
@@ -144,7 +143,6 @@ impl<'a> Policy<'a> {
     }
 
     /// Why the deployer may not start a run of this scheduled job.
-    #[must_use]
     pub fn refusal_to_run(&self, service: &str) -> Option<String> {
         match self.present(service) {
             Some(_) => self.refusal_to("run it", service),
@@ -153,14 +151,12 @@ impl<'a> Policy<'a> {
     }
 
     /// Why the deployer may not ask for the volumes and ports of this image.
-    #[must_use]
     pub fn refusal_to_inspect(&self, image: &str) -> Option<String> {
         let why = self.image_problem("", image)?;
         Some(format!("stack {} {why}", self.stack))
     }
 
     /// What must be verified before a service may run this image.
-    #[must_use]
     pub fn image_check(&self, service: &str, image: &str) -> Option<ImageCheck> {
         let present = self.present(service);
         if present.is_some_and(|spec| SpecView(spec).image() == image) {

@@ -44,7 +44,6 @@ pub struct Admission {
 
 impl Admission {
     /// Whether the service exists, and the deployer may change it.
-    #[must_use]
     pub fn may_change(&self, service: &str) -> bool {
         self.running.contains_key(service)
     }
@@ -136,7 +135,6 @@ impl Owners {
 
     /// The names in an operator's deploy that another stack's deployer has claimed first. That deployer could
     /// read the data of such a volume, or the traffic of such a network.
-    #[must_use]
     pub fn conflicts(&self, stack: &Stack) -> Vec<StackProblem> {
         let mut problems = Vec::new();
         for wanted in stack_claims(stack)
@@ -194,7 +192,6 @@ impl Owners {
     }
 
     /// The names of this kind that the stack's deployers have created, and that no other stack was given.
-    #[must_use]
     pub fn created_by_deployers(&self, stack: &str, kind: Kind) -> BTreeSet<String> {
         let others = self.stacks().filter(|other| *other != stack);
         let lent: Vec<&Resource> = others

@@ -101,7 +101,6 @@ impl Kind {
 pub struct Resource(pub Kind, pub String);
 
 impl Resource {
-    #[must_use]
     pub fn new(kind: Kind, name: &str) -> Self {
         match kind {
             Kind::ServiceName | Kind::Alias => Self(kind, name.to_lowercase()),

@@ -12,7 +12,6 @@ use crate::spec::views::{SpecView, spec_of};
 use crate::stacks::stack_changes::StackProblem;
 
 /// `services` are those of the Swarm, with the names of their networks.
-#[must_use]
 pub fn side_effects(stack: &Stack, services: &[Value]) -> Vec<StackProblem> {
     let before: Vec<&Value> = services
         .iter()

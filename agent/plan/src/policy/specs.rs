@@ -51,7 +51,6 @@ const PUBLIC_PATHS: [&str; 3] = ["/etc/localtime", "/etc/timezone", site_ca::HOS
 const NODE_NETWORKS: [&str; 2] = ["host", "bridge"];
 
 /// How a service has access to its host. The answer completes "The service". Networks must have their names.
-#[must_use]
 pub fn host_access(spec: &Value) -> Option<String> {
     let task = SpecView(spec).template();
     let container = container_spec(spec);

@@ -11,7 +11,6 @@ use crate::spec::stack::Stack;
 
 impl Policy<'_> {
     /// The services whose environment a deployer's input must not decide. An operator's own stack has none.
-    #[must_use]
     pub fn protected_in(&self, stack: &Stack) -> BTreeSet<String> {
         if stack.template_author == TemplateAuthor::Operator {
             return BTreeSet::new();

@@ -33,7 +33,6 @@ pub struct Registration {
 
 impl CaOptions {
     /// Whether the account must be replaced. A binding can only be given when an account is created.
-    #[must_use]
     pub fn needs_new_account(&self, registered: &Registration) -> bool {
         !self.eab_key_id.is_empty() && self.eab_key_id != registered.eab_key_id
     }
@@ -61,7 +60,6 @@ impl CaOptionsChange {
         "reset_ca_options",
     ];
 
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         let values = [&self.contact, &self.ca_root, &self.eab_key_id];
         values.iter().all(|value| value.is_none())
@@ -84,7 +82,6 @@ impl CaOptionsChange {
     }
 
     /// The options after this change. `encrypted_hmac_key` is [`Self::eab_hmac_key`] as it is stored.
-    #[must_use]
     pub fn apply(&self, stored: CaOptions, encrypted_hmac_key: Option<String>) -> CaOptions {
         let stored = if self.reset_ca_options {
             CaOptions::default()

@@ -55,7 +55,6 @@ impl Inventory {
     }
 
     /// The managed host names whose last order has failed.
-    #[must_use]
     pub fn failing(&self) -> Vec<&str> {
         let all = self.certificates.iter();
         let failing =
@@ -65,7 +64,6 @@ impl Inventory {
 
     /// How to remove `record` when nobody has confirmed its loss, as in a script. Such a removal takes no site
     /// down, and deletes no valid certificate that a public CA would have to issue again.
-    #[must_use]
     pub fn unconfirmed_removal(&self, name: &str, record: &Certificate) -> Removal {
         if !record.is_valid(self.now) || !is_public(&record.by) {
             return Removal::Delete;
@@ -83,7 +81,6 @@ impl Inventory {
     }
 
     /// A record whose failures happened at a CA that is no longer configured, and no longer matter.
-    #[must_use]
     pub fn stale_failure(&self) -> Option<&str> {
         let mut all = self.certificates.iter();
         let found = all.find(|(_, certificate)| {

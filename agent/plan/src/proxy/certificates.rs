@@ -55,22 +55,18 @@ pub struct Certificate {
 
 impl Certificate {
     /// Whether the record holds a certificate, which may have expired.
-    #[must_use]
     pub fn is_there(&self) -> bool {
         !self.chain.is_empty()
     }
 
-    #[must_use]
     pub fn is_valid(&self, now: u64) -> bool {
         self.is_there() && self.ends > now
     }
 
-    #[must_use]
     pub fn is_issued_by(&self, ca: &str) -> bool {
         self.is_there() && is_same_ca(&self.by, ca)
     }
 
-    #[must_use]
     pub fn has_order_at(&self, ca: &str) -> bool {
         !self.order.is_empty() && is_same_ca(&self.order_at, ca)
     }
@@ -97,19 +93,16 @@ impl Certificate {
 }
 
 /// The encryption context of a host name's private keys.
-#[must_use]
 pub fn key_context(name: &str) -> String {
     CERTIFICATES.named(name).key()
 }
 
 /// The default renewal time: when a third of the lifetime is left, as Let's Encrypt recommends.
-#[must_use]
 pub fn renewal(begins: u64, ends: u64) -> u64 {
     ends - ends.saturating_sub(begins) / 3
 }
 
 /// Whether a certificate for `name` is valid for `host`.
-#[must_use]
 pub fn covers(name: &str, host: &str) -> bool {
     let parent = || host.split_once('.').map(|(_, domain)| domain);
     name == host
@@ -119,7 +112,6 @@ pub fn covers(name: &str, host: &str) -> bool {
 }
 
 /// The wildcard name that covers `host`, unless `host` is a wildcard itself.
-#[must_use]
 pub fn wildcard_of(host: &str) -> Option<String> {
     let (label, domain) = host.split_once('.')?;
     (label != "*").then(|| format!("*.{domain}"))
@@ -129,7 +121,6 @@ pub fn wildcard_of(host: &str) -> Option<String> {
 ///
 /// A valid certificate beats an expired one. Uploads and certificates of the configured public CA beat all others.
 /// Of two equal ones, the name keeps its own until the last hour, unless an uploaded wildcard lasts longer.
-#[must_use]
 pub fn prefers_wildcard(own: &Certificate, wildcard: &Certificate, ca: &str, now: u64) -> bool {
     let rank = |certificate: &Certificate| {
         let is_trusted = certificate.is_uploaded() || is_public(ca) && certificate.is_issued_by(ca);
@@ -171,7 +162,6 @@ pub struct Inventory {
 impl Inventory {
     /// Whether an upload covers `host`, so that the cluster orders no certificate. Only a public CA replaces an upload
     /// that is still valid.
-    #[must_use]
     pub fn has_upload_for(&self, host: &str) -> bool {
         let wildcard = wildcard_of(host);
         let names = [host].into_iter().chain(wildcard.as_deref());
@@ -184,7 +174,6 @@ impl Inventory {
     }
 
     /// The uploads in use that expire soon or have expired, and that no public CA will replace, with their expiry.
-    #[must_use]
     pub fn expiring_uploads(&self) -> BTreeMap<String, u64> {
         let expiring = self.certificates.iter().filter(|(name, certificate)| {
             !is_public(&self.ca)
@@ -205,13 +194,11 @@ impl Inventory {
     }
 
     /// Whether the cluster obtains and renews the certificate of `name` itself.
-    #[must_use]
     pub fn is_managed(&self, name: &str) -> bool {
         self.wanted.contains(name) && !self.has_upload_for(name)
     }
 
     /// Whether a service depends on the certificate that is stored under `name`.
-    #[must_use]
     pub fn is_in_use(&self, name: &str) -> bool {
         self.hosts_covered_by(name).next().is_some() && !self.is_replaced(name)
     }
@@ -228,7 +215,6 @@ impl Inventory {
     }
 
     /// When the next order for `name` starts, or `None` if the cluster does not manage that name.
-    #[must_use]
     pub fn due_at(&self, name: &str) -> Option<u64> {
         let record = self.certificates.get(name);
         let at = record.map_or(0, |record| record.due_at(&self.ca));
@@ -243,7 +229,6 @@ impl Inventory {
 
     /// The next order. New names come first, then the certificates that expire soonest. Names that have failed
     /// and have no valid certificate come last, because they may have been abandoned.
-    #[must_use]
     pub fn due(&self) -> Due {
         let priority = |name: &&str| {
             self.certificates
@@ -262,7 +247,6 @@ impl Inventory {
     }
 
     /// Whether the CA may still validate a challenge, so that the tokens must be kept.
-    #[must_use]
     pub fn has_open_order(&self) -> bool {
         let mut all = self.certificates.iter();
         all.any(|(name, certificate)| certificate.has_order_at(&self.ca) && self.is_managed(name))
@@ -280,7 +264,6 @@ impl Inventory {
 
     /// A record to delete: an unused certificate that expired long ago, or a removed upload that no host name
     /// needs any more.
-    #[must_use]
     pub fn outdated(&self) -> Option<&str> {
         let is_outdated = |name: &str, certificate: &Certificate| match certificate.by.as_str() {
             BY_HAND => false,

@@ -33,7 +33,6 @@ pub struct Unreachable {
 }
 
 impl Unreachable {
-    #[must_use]
     pub fn describe(&self, node: &str) -> String {
         let Self {
             service,
@@ -50,7 +49,6 @@ impl Unreachable {
 }
 
 /// Returns at most one problem for each service, and prefers one that waiting does not solve.
-#[must_use]
 pub fn diagnose(sites: &[Site], tasks: &[Task], inspections: &Inspections) -> Vec<Unreachable> {
     let found = site_tasks(sites, tasks).filter_map(|(site, task)| {
         let (error, fix, starting) = problem(site, task, inspections.get(&task.id))?;

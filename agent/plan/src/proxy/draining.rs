@@ -43,7 +43,6 @@ impl Draining {
 
 /// The containers to drain, with the IDs of their nodes. `tasks` is in Docker's JSON, and `now` is in Unix
 /// milliseconds.
-#[must_use]
 pub fn stopping_containers(tasks: &[Value], now: u64) -> BTreeMap<String, String> {
     let has_grace = |task: &TaskView| {
         let age = now.checked_sub(task.updated());
@@ -64,7 +63,6 @@ fn has_overlay(task: TaskView) -> bool {
 }
 
 /// The time until the tasks of an update are listed again. `unchanged`: for how long the list has been the same.
-#[must_use]
 pub fn drain_poll_interval(tasks: &[Value], unchanged: Duration) -> Duration {
     if unchanged >= STUCK_AFTER || running(tasks).all(has_overlay) {
         POLL_WITH_OVERLAY

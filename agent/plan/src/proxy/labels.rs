@@ -88,7 +88,6 @@ const SYNONYMS: [(&str, &str); 19] = [
 ];
 
 /// Whether a service's label is for the proxy. Unknown `swarmer.` labels count, because they may be mistyped ones.
-#[must_use]
 pub fn is_ours(key: &str) -> bool {
     key.starts_with(PREFIX)
         && ![

@@ -37,7 +37,6 @@ pub struct Preflight {
 impl Preflight {
     /// `present`: the Swarm's services, except those that the deploy removes.
     /// `wanted`: the specifications of the stack's services, by name.
-    #[must_use]
     pub fn of(
         present: &[SwarmService],
         wanted: &BTreeMap<String, Value>,

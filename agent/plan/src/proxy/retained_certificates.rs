@@ -10,7 +10,6 @@ use super::setting::{directory_of, is_same_ca};
 pub const RETAINED: Record<Certificate> = Record::new("entry/retained/");
 
 /// The record that retains the certificate of `issuer` for the host `name`.
-#[must_use]
 pub fn retained_record(name: &str, issuer: &str) -> Record<Certificate> {
     let issuer = directory_of(issuer).unwrap_or(issuer);
     RETAINED.named(&format!("{name}/{issuer}"))
@@ -18,7 +17,6 @@ pub fn retained_record(name: &str, issuer: &str) -> Record<Certificate> {
 
 impl Certificate {
     /// What to retain of this record when a certificate from `successor` replaces it.
-    #[must_use]
     pub fn to_retain(&self, successor: &str, now: u64) -> Option<Self> {
         let is_from_acme = directory_of(&self.by).is_some();
         let is_retained = is_from_acme && self.is_valid(now) && !is_same_ca(&self.by, successor);
@@ -40,7 +38,6 @@ impl Inventory {
 
     /// A retained certificate that should be served again, with its host name: one from the configured CA,
     /// or a removed upload for a host name that has no other certificate.
-    #[must_use]
     pub fn restorable(&self) -> Option<&(String, Certificate)> {
         self.retained.iter().find(|(name, retained)| {
             if retained.is_uploaded() {
@@ -61,7 +58,6 @@ impl Inventory {
     }
 
     /// A retained certificate to delete: it has expired, or it or a successor from its CA is in service.
-    #[must_use]
     pub fn obsolete_retained(&self) -> Option<&(String, Certificate)> {
         self.retained.iter().find(|(name, retained)| {
             let is_superseded = self.certificates.get(name).is_some_and(|current| {

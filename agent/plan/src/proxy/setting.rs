@@ -37,13 +37,11 @@ pub(super) fn directory_of(ca: &str) -> Option<&str> {
 }
 
 /// Whether two issuers are the same. Let's Encrypt can be given by its name or by its URL.
-#[must_use]
 pub fn is_same_ca(one: &str, other: &str) -> bool {
     directory_of(one).unwrap_or(one) == directory_of(other).unwrap_or(other)
 }
 
 /// Whether browsers may trust the certificates of `issuer`. Uploads and unknown ACME CAs count as public.
-#[must_use]
 pub fn is_public(issuer: &str) -> bool {
     issuer != CLUSTER && !is_same_ca(issuer, STAGING)
 }
@@ -161,7 +159,6 @@ impl Setting {
     }
 
     /// The named workers that have left the cluster.
-    #[must_use]
     pub fn gone(&self, members: &[&Member]) -> Vec<&str> {
         let is_there = |id: &NodeId| members.iter().any(|member| member.id == *id);
         let names = self.nodes.iter().map(String::as_str);
@@ -170,13 +167,11 @@ impl Setting {
     }
 
     /// The URL of the ACME directory, or `None` for the cluster's own CA.
-    #[must_use]
     pub fn directory(&self) -> Option<&str> {
         directory_of(&self.ca)
     }
 
     /// Whether this member runs the proxy or Traefik, and therefore gets the private keys.
-    #[must_use]
     pub fn serves(&self, member: &Member) -> bool {
         match member.role {
             Role::Server => true,

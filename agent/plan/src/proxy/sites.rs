@@ -33,7 +33,6 @@ pub struct Sites {
 type Owners = BTreeMap<(String, String), String>;
 
 /// Computes the sites of all services. `zones`: the names that the cluster's own CA must not sign, if it is in use.
-#[must_use]
 pub fn sites(all: &[SwarmService], zones: Option<&Zones>) -> Sites {
     let labelled = |service: &&SwarmService| service.labels.keys().any(|key| is_ours(key));
     let mut services: Vec<&SwarmService> = all.iter().filter(labelled).collect();
@@ -115,7 +114,6 @@ fn reserved_host(labels: &ServiceLabels, zones: Option<&Zones>) -> Option<String
 /// The names that a service's label `swarmer.forward-auth` can refer to: first a service of the same stack, then one
 /// with exactly that name. Within a stack, a short name never refers to a service outside it: an unrelated service
 /// must not decide about access while the intended one is absent.
-#[must_use]
 pub fn auth_service_names(labels: &BTreeMap<String, String>) -> Vec<String> {
     let Some(Ok(endpoint)) = labels.get(FORWARD_AUTH).map(|value| auth_endpoint(value)) else {
         return Vec::new();

@@ -31,7 +31,6 @@ pub struct Task {
 
 impl Task {
     /// Returns `None` if the container does not belong to a Swarm service.
-    #[must_use]
     pub fn of(container: &Container) -> Option<Self> {
         let (service, name) = container.task_of()?;
         let health = container.health.as_ref();
@@ -51,7 +50,6 @@ impl Task {
     }
 
     /// The port to which the site's requests go. `None` if neither a label nor the image determines it.
-    #[must_use]
     pub fn port(&self, site: &Site) -> Option<u16> {
         site.port.or(match self.ports[..] {
             [only] => Some(only),
@@ -86,7 +84,6 @@ pub enum Probe {
 
 impl Inspection {
     /// The task's overlay address, if the task listens on this port there but not on its bridge address.
-    #[must_use]
     pub fn overlay_address(&self, task: &Task, port: u16) -> Option<IpAddr> {
         let listeners = self.listeners.iter().flatten();
         let on_port = listeners.filter(|listener| listener.port() == port);
@@ -125,7 +122,6 @@ pub struct Instances {
 
 impl Instances {
     /// `draining` has the IDs of the containers that Swarm is about to stop.
-    #[must_use]
     pub fn of(
         sites: &[Site],
         tasks: &[Task],

@@ -18,14 +18,12 @@ const CHALLENGE: &str = "PathPrefix(`/.well-known/acme-challenge/`)";
 const MATCHERS: [&str; 3] = ["Host", "HostHeader", "HostSNI"];
 
 /// Whether a service's label is the rule of a Traefik router.
-#[must_use]
 pub fn is_rule(key: &str) -> bool {
     let of_router = ["traefik.http.routers.", "traefik.tcp.routers."];
     of_router.iter().any(|begin| key.starts_with(begin)) && key.ends_with(".rule")
 }
 
 /// The services that have host names in Traefik's labels. `zones`: names that the cluster's own CA must not sign.
-#[must_use]
 pub fn of_traefik(services: &[SwarmService], zones: Option<&Zones>) -> Vec<Site> {
     let site = |service: &SwarmService| {
         let rules = service.labels.iter().filter(|(key, _)| is_rule(key));
@@ -75,7 +73,6 @@ fn hosts(rule: &str) -> Vec<Place> {
 }
 
 /// Renders the file for Traefik as JSON, which is valid YAML. `agent`: where Traefik reaches this node's agent.
-#[must_use]
 pub fn file<'k>(certificates: impl IntoIterator<Item = &'k Keys>, agent: SocketAddr) -> String {
     let router = |tls: Option<Value>| {
         let mut router = json!({ "rule": CHALLENGE, "priority": FIRST, "service": "swarmer-acme" });

@@ -7,7 +7,6 @@ use super::certificates::{Certificate, Inventory, prefers_wildcard, wildcard_of}
 impl Inventory {
     /// The certificates that are served now, and in whose place `upload` would be served if it were stored under
     /// `names`, by host name. A name's own certificate can displace a wildcard, and the other way round.
-    #[must_use]
     pub fn displaced_by(
         &self,
         names: &[String],

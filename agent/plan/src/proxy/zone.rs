@@ -150,14 +150,12 @@ impl PublicZone {
     }
 
     /// The addresses to publish. Version 0.5.0 may have stored some that are not.
-    #[must_use]
     pub fn addresses(&self) -> BTreeSet<IpAddr> {
         let stored = self.name_servers.values().flatten().copied();
         stored.filter(|address| is_remote(*address)).collect()
     }
 
     /// The name servers' private addresses, if the zone has public ones too.
-    #[must_use]
     pub fn private_among_public(&self) -> BTreeSet<IpAddr> {
         let networks: Vec<IpNet> = PRIVATE_NETWORKS
             .iter()
@@ -198,7 +196,6 @@ impl PublicZone {
         self.has_resolved |= lookups.resolves;
     }
 
-    #[must_use]
     pub fn is_delegated(&self) -> bool {
         self.resolves
             && self
@@ -277,7 +274,6 @@ impl AddressHealth {
         self.0 = next.collect();
     }
 
-    #[must_use]
     pub fn failing(&self) -> BTreeSet<IpAddr> {
         self.0
             .iter()
@@ -288,7 +284,6 @@ impl AddressHealth {
 
     /// The healthy addresses, or all if none is healthy (Z1). This host may lack an IP version, so a version without
     /// a healthy address gets those of the name servers that are healthy in the other.
-    #[must_use]
     pub fn answers(&self, zone: &PublicZone) -> Vec<IpAddr> {
         let probed: BTreeSet<IpAddr> = self.0.keys().copied().collect();
         let healthy = &probed - &self.failing();

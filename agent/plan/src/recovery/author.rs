@@ -20,7 +20,6 @@ pub struct AuthorStatus<'a> {
 
 /// Whether the recovering server had been removed from this node's cluster before it made the recovery. Old servers
 /// with a quorum also remove it afterwards, because it no longer answers them. That removal does not count.
-#[must_use]
 pub fn has_removed_author(recovery: &Recovery, author: &AuthorStatus<'_>) -> bool {
     if author.is_former {
         return true;

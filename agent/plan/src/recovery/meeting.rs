@@ -71,7 +71,6 @@ pub enum Reaction {
     Report,
 }
 
-#[must_use]
 pub fn react(me: Position, recovery: &Recovery) -> Reaction {
     if recovery.epoch <= me.epoch || me.has_removed_author {
         return Reaction::Ignore;

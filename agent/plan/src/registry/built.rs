@@ -17,7 +17,6 @@ const LATER_DEPLOYS: usize = 10;
 /// Builds of different contexts can give the same image. It keeps so many of their tags.
 const TAGS_PER_IMAGE: usize = 20;
 
-#[must_use]
 pub fn is_build_tag(tag: &str) -> bool {
     let hash = tag.strip_suffix(CHANGED_SUFFIX).unwrap_or(tag);
     hash.len() == BUILD_TAG_LENGTH && hash.bytes().all(|byte| byte.is_ascii_hexdigit())
@@ -38,7 +37,6 @@ impl Repository {
 
 /// A stack's unused images expire if they were built before this time. Later ones may be waiting for their deploy.
 /// `deploys` has the times at which the stack's deploys began, the newest last. Times are in seconds.
-#[must_use]
 pub fn expiry_time(deploys: &[u64], grace: u64, now: u64) -> u64 {
     let by_deploys = deploys.iter().rev().nth(LATER_DEPLOYS - 1);
     now.saturating_sub(grace)
@@ -47,7 +45,6 @@ pub fn expiry_time(deploys: &[u64], grace: u64, now: u64) -> u64 {
 
 /// Returns the tags and manifests of the repository `name` that were built before the time `before`, and that neither
 /// `in_use` nor anything that a user has pushed needs.
-#[must_use]
 pub fn expired_builds(
     name: &str,
     repository: &Repository,

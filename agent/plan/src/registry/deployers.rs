@@ -44,7 +44,6 @@ pub struct StackContent {
 }
 
 impl StackContent {
-    #[must_use]
     pub fn has_blob(&self, digest: &Digest) -> bool {
         let mut manifests = self
             .repositories

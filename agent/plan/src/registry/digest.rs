@@ -13,7 +13,6 @@ pub enum Algorithm {
 impl Algorithm {
     pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
 
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Sha256 => "sha256",
@@ -49,7 +48,6 @@ impl From<Digest> for String {
 }
 
 impl Digest {
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (name, hex) = text.split_once(':')?;
         let mut algorithms = Algorithm::ALL.into_iter();
@@ -60,12 +58,10 @@ impl Digest {
         (is_hex && hex.len() == algorithm.letters()).then(|| Self(text.to_owned()))
     }
 
-    #[must_use]
     pub fn new(algorithm: Algorithm, hash: &[u8]) -> Self {
         Self(format!("{}:{}", algorithm.as_str(), hex::encode(hash)))
     }
 
-    #[must_use]
     pub fn algorithm(&self) -> Algorithm {
         if self.0.starts_with("sha512") {
             Algorithm::Sha512
@@ -74,12 +70,10 @@ impl Digest {
         }
     }
 
-    #[must_use]
     pub fn hex(&self) -> &str {
         self.0.split_once(':').map_or("", |(_, hex)| hex)
     }
 
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }

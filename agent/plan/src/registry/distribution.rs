@@ -23,7 +23,6 @@ pub enum OldFile {
     },
 }
 
-#[must_use]
 pub fn blob_path(digest: &Digest) -> String {
     let algorithm = digest.algorithm().as_str();
     let hex = digest.hex();
@@ -33,7 +32,6 @@ pub fn blob_path(digest: &Digest) -> String {
 
 impl OldFile {
     /// `None`: it is of no use for us.
-    #[must_use]
     pub fn parse(path: &str) -> Option<Self> {
         let path = path.strip_prefix(ROOT)?;
         if let Some(blob) = path.strip_prefix("/blobs/") {

@@ -10,7 +10,6 @@ const LONGEST_REPOSITORY: usize = 255;
 const LONGEST_TAG: usize = 128;
 
 /// `team/app`: parts of lower-case letters and digits, which `.`, `_`, `__` or dashes may join.
-#[must_use]
 pub fn is_repository(name: &str) -> bool {
     let is_part = |part: &str| {
         let is_letter = |letter: char| letter.is_ascii_lowercase() || letter.is_ascii_digit();
@@ -26,7 +25,6 @@ pub fn is_repository(name: &str) -> bool {
 }
 
 /// Whether the repository is below the stack's name, as `shop/web` is for `shop`. Copies belong to the cluster.
-#[must_use]
 pub fn belongs_to_stack(repository: &str, stack: &str) -> bool {
     repository
         .split_once('/')
@@ -34,7 +32,6 @@ pub fn belongs_to_stack(repository: &str, stack: &str) -> bool {
         && !is_copy_repository(repository)
 }
 
-#[must_use]
 pub fn is_tag(tag: &str) -> bool {
     let is_letter = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     (1..=LONGEST_TAG).contains(&tag.len())
@@ -52,14 +49,12 @@ pub struct ImageName {
 
 impl ImageName {
     /// As the engine reads it: a registry's host may stand before it, and is left out.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         Self::after_host(text, |_| true)
     }
 
     /// As people name an image of this registry: `example.com/app` is a repository here, and another one
     /// than `app`.
-    #[must_use]
     pub fn parse_own(text: &str) -> Option<Self> {
         let own = format!("{REGISTRY_SERVICE}.service.");
         Self::after_host(text, |host| host.contains(':') || host.starts_with(&own))
@@ -83,7 +78,6 @@ impl ImageName {
     }
 
     /// Without tag and digest, `latest` is meant.
-    #[must_use]
     pub fn tag(&self) -> Option<&str> {
         let latest = || self.digest.is_none().then_some("latest");
         self.tag.as_deref().or_else(latest)

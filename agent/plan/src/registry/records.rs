@@ -40,7 +40,6 @@ pub struct ManifestRecord {
 
 impl ManifestRecord {
     /// `size`: of the manifest itself. `pushed`: now, in Unix seconds.
-    #[must_use]
     pub fn new(manifest: Manifest, size: usize, pushed: u64) -> Self {
         Self {
             media_type: manifest.media_type,
@@ -73,7 +72,6 @@ pub struct TagRecord {
 }
 
 impl TagRecord {
-    #[must_use]
     pub fn new(digest: Digest, pushed: u64) -> Self {
         Self {
             digest,
@@ -106,7 +104,6 @@ pub struct ImageSummary {
 
 impl Repository {
     /// How much an image takes that may be a list of others.
-    #[must_use]
     pub fn bytes(&self, digest: &Digest) -> u64 {
         let Some(record) = self.manifests.get(digest) else {
             return 0;
@@ -121,7 +118,6 @@ impl Repository {
     }
 
     /// Tags in their order, then what has none and is no part of another image.
-    #[must_use]
     pub fn images(&self, name: &str) -> Vec<ImageSummary> {
         let image = |tag: Option<&String>, digest: &Digest, pushed| ImageSummary {
             repository: name.to_owned(),
@@ -150,18 +146,15 @@ pub enum ImageRecord<'a> {
     Manifest { repository: &'a str, digest: Digest },
 }
 
-#[must_use]
 pub fn tag_key(repository: &str, tag: &str) -> String {
     format!("{PREFIX}{repository}{TAG}{tag}")
 }
 
-#[must_use]
 pub fn manifest_key(repository: &str, digest: &Digest) -> String {
     format!("{PREFIX}{repository}{MANIFEST}{digest}")
 }
 
 impl<'a> ImageRecord<'a> {
-    #[must_use]
     pub fn parse(key: &'a str) -> Option<Self> {
         let key = key.strip_prefix(PREFIX)?;
         if let Some((repository, tag)) = key.split_once(TAG) {
@@ -172,7 +165,6 @@ impl<'a> ImageRecord<'a> {
         Some(Self::Manifest { repository, digest })
     }
 
-    #[must_use]
     pub fn repository(&self) -> &'a str {
         match self {
             Self::Tag { repository, .. } | Self::Manifest { repository, .. } => repository,

@@ -28,7 +28,6 @@ pub struct Retention {
 }
 
 impl Retention {
-    #[must_use]
     pub fn is_about(&self, repository: &str) -> bool {
         let mut parts = self.repository.split('*');
         let Some(mut rest) = repository.strip_prefix(parts.next().unwrap_or_default()) else {
@@ -66,7 +65,6 @@ pub struct RemovalStep {
 
 impl Unwanted {
     /// All tags and manifests of a repository.
-    #[must_use]
     pub fn all(repository: &Repository) -> Self {
         Self {
             tags: repository.tags.keys().cloned().collect(),
@@ -74,13 +72,11 @@ impl Unwanted {
         }
     }
 
-    #[must_use]
     pub fn has_tag(&self, tag: &str) -> bool {
         let found = self.tags.binary_search_by(|other| other.as_str().cmp(tag));
         found.is_ok()
     }
 
-    #[must_use]
     pub fn has_manifest(&self, digest: &Digest) -> bool {
         self.manifests.binary_search(digest).is_ok()
     }
@@ -99,7 +95,6 @@ impl Unwanted {
 
     /// The images that are removed from the repository `name`, each with the manifests that no later image needs. An
     /// index comes before its parts, so a removal that stops anywhere leaves only complete images.
-    #[must_use]
     pub fn by_image(
         &self,
         name: &str,
@@ -146,7 +141,6 @@ impl Unwanted {
 ///
 /// `written` gives a tag's Raft index, which orders the pushes of one second. It is `None` for a tag that was pushed
 /// after the removal began. Such a tag stays, and does not take the place of an older one.
-#[must_use]
 pub fn unwanted(
     name: &str,
     repository: &Repository,
@@ -200,7 +194,6 @@ pub fn unwanted(
 
 /// Returns what is removed with an image, given by its tag or digest, or with a whole repository. Manifests
 /// without a tag stay, unless only this image needs them.
-#[must_use]
 pub fn removed(repository: &Repository, image: &ImageName) -> Unwanted {
     let means = |tag: &str, digest: &Digest| match (&image.tag, &image.digest) {
         (Some(removed), _) => removed == tag,
@@ -243,7 +236,6 @@ fn attestations(repository: &Repository) -> BTreeMap<&Digest, BTreeSet<&Digest>>
 }
 
 /// Returns these manifests, the manifests that they need, and their signatures and other referrers.
-#[must_use]
 pub fn wanted<'a>(
     repository: &'a Repository,
     from: impl Iterator<Item = &'a Digest>,

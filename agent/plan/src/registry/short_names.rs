@@ -8,7 +8,6 @@ use super::names::{ImageName, is_repository};
 use super::records::{Repository, TagRecord};
 
 /// The other name under which version 0.1.0 stored this repository, if it did so.
-#[must_use]
 pub fn short_name(repository: &str) -> Option<String> {
     let path = format!("/{repository}");
     let short = path.trim_start_matches("/v2").trim_start_matches('/');
@@ -17,7 +16,6 @@ pub fn short_name(repository: &str) -> Option<String> {
 
 impl TagRecord {
     /// What version 0.1.0 stored under this tag, perhaps for a repository with a longer name.
-    #[must_use]
     pub fn shared(&self) -> Option<&Digest> {
         if self.own_name {
             self.earlier.as_ref()
@@ -37,7 +35,6 @@ impl TagRecord {
 }
 
 /// The images that these stand for under the short names.
-#[must_use]
 pub fn under_short_names(
     images: &[ImageName],
     repositories: &BTreeMap<String, Repository>,

@@ -28,7 +28,6 @@ pub enum Target<'a> {
 }
 
 impl<'a> Target<'a> {
-    #[must_use]
     pub fn repository(self) -> Option<&'a str> {
         match self {
             Self::Version | Self::Catalog => None,
@@ -41,7 +40,6 @@ impl<'a> Target<'a> {
     }
 
     /// `path`: without percent-encoding.
-    #[must_use]
     pub fn parse(path: &'a str) -> Option<Self> {
         let path = path.strip_prefix("/v2")?.trim_start_matches('/');
         match path {

@@ -39,7 +39,6 @@ pub fn choose_backup<'b>(
 }
 
 /// The groups of volumes that were backed up together, according to the services that the state records for them.
-#[must_use]
 pub fn recorded_groups(all: &Volumes) -> Vec<BTreeSet<String>> {
     let mut services: BTreeMap<&String, ServiceVolumes> = BTreeMap::new();
     for (name, volume) in &all.volumes {

@@ -18,7 +18,6 @@ pub struct NewConfiguration<'a> {
 
 impl NewConfiguration<'_> {
     /// Returns the file's text. Values are quoted as JSON, which is valid YAML.
-    #[must_use]
     pub fn text(&self) -> String {
         let mut lines = vec![
             "# Written by `swarmer restore`.".to_owned(),

@@ -15,7 +15,6 @@ use crate::volumes::{BACKUP_STATES, PINS, Repository, VOLUMES};
 pub const OLD_BACKUPS: &str = "The old backups still open with the old recovery key, and have the old keys. Restoring one needs --new-keys again.";
 
 /// Closes the Swarm's port while it still accepts the old CA and the old join tokens.
-#[must_use]
 pub fn rules(port: u16) -> String {
     format!(
         "table inet {NEW_KEYS_TABLE} {{\nchain input {{\ntype filter hook input priority 0\niif != lo tcp dport {port} drop\n}}\n}}\n"

@@ -85,7 +85,6 @@ fn keep_stopped(spec: &mut Value, service: &ServiceVolumes) -> String {
 }
 
 /// The sentence for `swarmer backup now` about a service that a restore would not start.
-#[must_use]
 pub fn restore_warning(spec: &Value, restored: &BTreeSet<String>) -> Option<String> {
     let StoppedService { name, reasons, .. } = prepare_service(&mut spec.clone(), restored)?;
     Some(format!(
@@ -143,14 +142,12 @@ fn names_nodes(constraint: &str) -> bool {
 
 /// Whether the drained node `own` has ended all its tasks, and no task is left from before the services with the IDs
 /// `stopped` were stopped. `tasks` is as Docker lists them.
-#[must_use]
 pub fn is_at_rest(tasks: &[Value], own: &str, stopped: &BTreeSet<String>) -> bool {
     let is_here = |task: TaskView| task.node_id() == own && task.state().occupies_node();
     !tasks.iter().map(TaskView::of).any(is_here) && could_start(tasks, stopped).is_empty()
 }
 
 /// The IDs of the `stopped` services that have a task which waits for a node, or which Swarm will replace.
-#[must_use]
 pub fn could_start<'t>(tasks: &'t [Value], stopped: &BTreeSet<String>) -> BTreeSet<&'t str> {
     let is_left = |task: &TaskView| {
         let is_waiting = [TaskState::New, TaskState::Pending].contains(&task.state());

@@ -16,7 +16,6 @@ pub enum SiteChoice {
 }
 
 /// `own` are the present settings of the first host.
-#[must_use]
 pub fn choose_site(
     own: &SiteSettings,
     backup: &SiteSettings,
@@ -32,7 +31,6 @@ pub fn choose_site(
 }
 
 /// A rehearsal gets no floating address, because the original cluster still needs it.
-#[must_use]
 pub fn usable_site(mut site: SiteSettings, is_rehearsal: bool) -> SiteSettings {
     site.floating_ip.take_if(|_| is_rehearsal);
     site

@@ -13,7 +13,6 @@ pub type Listing = BTreeMap<u64, String>;
 ///
 /// The group gets the newest time that all its volumes have. Without such a time, each volume gets the snapshot that
 /// is nearest to the manifest's. A volume with an empty listing keeps its part of the manifest.
-#[must_use]
 pub fn choose_for_group(
     group: &BTreeSet<String>,
     parts: &BTreeMap<String, VolumePart>,

@@ -44,7 +44,6 @@ pub struct Begun {
 
 /// The services with instances that fail, by name. An instance that was healthy when its node became unreachable
 /// counts only if no other one passes. Maintenance and leaving are wanted, and do not count.
-#[must_use]
 pub fn failing(state: &State) -> Vec<FailingService> {
     let catalog = state.catalog();
     let names = catalog.services_with_critical_checks();
@@ -100,7 +99,6 @@ fn failure(instance: &Instance, check: &CheckRow) -> FailingInstance {
 }
 
 /// The failures that go on, by service, as the events tell them.
-#[must_use]
 pub fn ongoing(events: &Events) -> BTreeMap<String, Begun> {
     episodes(events)
         .into_iter()
@@ -117,7 +115,6 @@ pub fn ongoing(events: &Events) -> BTreeMap<String, Begun> {
 
 /// The events that must be added so that they tell what is so now. `known`: the services with an ongoing failure that are still
 /// registered.
-#[must_use]
 pub fn news(
     failing: &[FailingService],
     known: &BTreeSet<&str>,
@@ -162,7 +159,6 @@ pub fn news(
 }
 
 /// For how long [`news`] must keep returning this event before it is recorded. A new failure is never held back.
-#[must_use]
 pub fn settling_time(events: &Events, new: &NewEvent) -> Duration {
     let own = events
         .iter()

@@ -10,7 +10,6 @@ use swarmer_core::state::{Instance, State};
 const COMPILED: usize = 64 * 1024;
 
 /// The query with this id or name, or the template with the longest beginning of it, filled in.
-#[must_use]
 pub fn resolve(state: &State, wanted: &str) -> Option<Arc<PreparedQuery>> {
     let queries = state.queries();
     let by_id = wanted.parse().ok().and_then(|id| queries.get(id));
@@ -138,7 +137,6 @@ impl Names<'_> {
 }
 
 /// The healthy instances that a query asks for.
-#[must_use]
 pub fn find(state: &State, query: &ServiceQuery) -> Vec<Instance> {
     let mut found = state.catalog().instances(&query.service);
     found.retain(|instance| {

@@ -46,12 +46,10 @@ pub struct Managed {
 }
 
 impl LocalRows {
-    #[must_use]
     pub fn service(&self, id: &str) -> Option<&ServiceRow> {
         self.services.get(&id.to_lowercase())
     }
 
-    #[must_use]
     pub fn check(&self, id: &str) -> Option<&LocalCheck> {
         self.checks.get(&id.to_lowercase())
     }
@@ -136,7 +134,6 @@ pub enum Step {
 
 /// The steps, in this order. `wanted` is the node's row as it should be. `now` is on the clock of
 /// [`LocalCheck::quiet_until`].
-#[must_use]
 pub fn plan(wanted: &NodeRow, local: &LocalRows, seen: &CatalogRows, now: Duration) -> Vec<Step> {
     let mut steps = Vec::new();
     let mut registration = Registration {

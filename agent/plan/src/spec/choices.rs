@@ -33,7 +33,6 @@ pub struct HealthTiming {
 
 impl HealthTiming {
     /// Reads the `Healthcheck` of a container or an image. What it leaves open is taken from `defaults`.
-    #[must_use]
     pub fn of(check: &Value, defaults: Self) -> Self {
         let read = |key: &str, default| {
             check[key]
@@ -51,7 +50,6 @@ impl HealthTiming {
 }
 
 /// Whether a command, given as a list of words, runs a shell or a shell script.
-#[must_use]
 pub fn is_shell_command(words: &Value) -> bool {
     let program = words[0].as_str().unwrap_or_default();
     matches!(program.rsplit(['/', '.']).next(), Some("sh" | "bash"))

@@ -55,7 +55,6 @@ impl fmt::Debug for Container {
 
 impl Container {
     /// Id and name of the Swarm service, if the container is a task.
-    #[must_use]
     pub fn task_of(&self) -> Option<(&str, &str)> {
         let label = |name| self.labels.get(name).map(String::as_str);
         let id = label("com.docker.swarm.service.id")?;
@@ -78,7 +77,6 @@ pub struct Port {
 
 impl Port {
     /// Reads `80`, `80/tcp`, `53/udp`.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (number, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
         let number = number.parse().ok().filter(|number| *number != 0)?;
@@ -102,7 +100,6 @@ pub enum Protocol {
 
 impl Protocol {
     /// Added to ids and tags, except for TCP.
-    #[must_use]
     pub fn suffix(self) -> Option<&'static str> {
         match self {
             Self::Tcp => None,

@@ -36,7 +36,6 @@ pub enum TemplateAuthor {
 }
 
 impl TemplateAuthor {
-    #[must_use]
     pub fn is_unknown(&self) -> bool {
         *self == Self::Unknown
     }

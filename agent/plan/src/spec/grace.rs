@@ -24,7 +24,6 @@ pub struct StoppingContainer {
 }
 
 /// The grace period of a task in Docker's JSON.
-#[must_use]
 pub fn of_task(task: &Value) -> Duration {
     let nanos = TaskView::of(task).container().stop_grace_period();
     nanos.map_or(DEFAULT_GRACE, Duration::from_nanos)
@@ -32,7 +31,6 @@ pub fn of_task(task: &Value) -> Duration {
 
 /// The grace period of a service's container. The `recorded` services lack those with the default, and also those
 /// that were removed, whose containers got their signal earlier.
-#[must_use]
 pub fn of_service(name: &str, recorded: &[SwarmService], was_signalled: bool) -> Duration {
     let service = recorded.iter().find(|service| service.name == name);
     match service.and_then(|service| service.stop_timeout) {
@@ -43,7 +41,6 @@ pub fn of_service(name: &str, recorded: &[SwarmService], was_signalled: bool) ->
 }
 
 /// Whether Swarm stops the task's container. A drain does not stop jobs.
-#[must_use]
 pub fn is_stopped_by_swarm(task: &Value, is_drained: bool) -> bool {
     let task = TaskView::of(task);
     !task.is_wanted() || task.has_ended() || is_drained && !task.is_job()
@@ -51,7 +48,6 @@ pub fn is_stopped_by_swarm(task: &Value, is_drained: bool) -> bool {
 
 /// Describes the containers that are still worth waiting for. One that has outlived its grace period is not being
 /// stopped, so the wait always ends.
-#[must_use]
 pub fn awaited(containers: &[StoppingContainer], waited: Duration) -> Option<String> {
     let names: BTreeSet<String> = containers
         .iter()

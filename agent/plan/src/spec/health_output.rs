@@ -13,14 +13,12 @@ const MOST_BYTES: usize = 1000;
 const DEFAULT_RETRIES: u64 = 3;
 
 /// Whether Docker's error for a task says that its container was stopped after failed health checks.
-#[must_use]
 pub fn is_unhealthy(error: &str) -> bool {
     error.contains("unhealthy")
 }
 
 /// Whether a task may have failed its health check, or has yet to pass it. Swarm reports no error if an unhealthy
 /// container obeys its stop signal with exit code 0.
-#[must_use]
 pub fn explains(task: &Value) -> bool {
     let task = TaskView::of(task);
     is_unhealthy(task.error()) || matches!(task.state(), TaskState::Starting | TaskState::Complete)
@@ -45,7 +43,6 @@ pub fn failed_checks(container: &Value) -> impl Iterator<Item = &Value> {
 
 /// The masked output of the last of the [`failed_checks`]. The container may have ended, and its secret files are
 /// gone then, so a server must mask the output again.
-#[must_use]
 pub fn last_failure(container: &Value) -> String {
     let outputs = failed_checks(container).map(|check| string(&check["Output"]).trim());
     let last = outputs.filter(|output| !output.is_empty()).last();
@@ -53,7 +50,6 @@ pub fn last_failure(container: &Value) -> String {
 }
 
 /// Masks the content of the stack's secrets, which a container reads from files.
-#[must_use]
 pub fn without_secret_files(output: &str, stack: &Stack) -> String {
     let mut secrets = Secrets::default();
     for file in stack.secrets.values() {
@@ -63,7 +59,6 @@ pub fn without_secret_files(output: &str, stack: &Stack) -> String {
 }
 
 /// The lines that are stored of an output whose secrets are masked.
-#[must_use]
 pub fn lines(output: &str) -> Vec<String> {
     let kept = &output[..output.floor_char_boundary(MOST_BYTES)];
     kept.lines().map(str::to_owned).collect()

@@ -49,7 +49,6 @@ pub struct HostData {
 
 impl HostData {
     /// `nodes`: all nodes of the Swarm.
-    #[must_use]
     pub fn of(spec: &Value, nodes: &[Value]) -> Option<Self> {
         let paths = host_directories(spec);
         if paths.is_empty() {
@@ -67,7 +66,6 @@ impl HostData {
 }
 
 /// The host name that a service's constraints require.
-#[must_use]
 pub fn required_host(spec: &Value) -> Option<&str> {
     SpecView(spec).constraints().find_map(|constraint| {
         let (key, value) = constraint.split_once("==")?;
@@ -76,7 +74,6 @@ pub fn required_host(spec: &Value) -> Option<&str> {
 }
 
 /// Whether the value of a label such as `swarmer.cache` covers a path in the container. It is `true`, or a list of paths.
-#[must_use]
 pub fn covers(value: &str, target: &str) -> bool {
     let mut words = value.split([' ', ',']);
     words
@@ -84,7 +81,6 @@ pub fn covers(value: &str, target: &str) -> bool {
 }
 
 /// Whether the mount at `target` has this label, or the service or its containers have it for that path.
-#[must_use]
 pub fn is_marked(spec: &Value, target: &str, label: &str) -> bool {
     let spec = SpecView(spec);
     let is_labelled = |mount: MountView| mount.target() == target && mount.label(label) == "true";
@@ -111,7 +107,6 @@ pub(crate) fn bound_path(mount: MountView<'_>) -> Option<&str> {
 }
 
 /// The host paths in which the service keeps data.
-#[must_use]
 pub fn host_directories(spec: &Value) -> Vec<&str> {
     let paths = unmarked_mounts(spec).filter_map(|mount| match mount.kind() {
         "bind" => Some(mount.source()),
@@ -121,7 +116,6 @@ pub fn host_directories(spec: &Value) -> Vec<&str> {
 }
 
 /// Whether the service keeps data in one of these host directories, or reads files in one.
-#[must_use]
 pub fn uses_any(spec: &Value, directories: &[impl AsRef<Path>]) -> bool {
     let read = SpecView(spec)
         .mounts()

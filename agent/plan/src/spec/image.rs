@@ -6,42 +6,35 @@ pub struct ImageRef<'t>(pub &'t str);
 
 impl<'t> ImageRef<'t> {
     /// The registry's host and port, if the reference has one. `team` in `team/app` is not a host.
-    #[must_use]
     pub fn host(self) -> Option<&'t str> {
         let (first, _) = self.0.split_once('/')?;
         (first.contains(['.', ':']) || first == "localhost").then_some(first)
     }
 
     /// The name with its host, and without tag and digest.
-    #[must_use]
     pub fn repository(self) -> &'t str {
         self.split_tag()
             .map_or(self.without_digest(), |(repository, _)| repository)
     }
 
-    #[must_use]
     pub fn tag(self) -> Option<&'t str> {
         self.split_tag().map(|(_, tag)| tag)
     }
 
-    #[must_use]
     pub fn digest(self) -> Option<&'t str> {
         self.0.split_once('@').map(|(_, digest)| digest)
     }
 
-    #[must_use]
     pub fn without_digest(self) -> &'t str {
         self.0.split_once('@').map_or(self.0, |(name, _)| name)
     }
 
     /// Whether the reference has a tag or a digest.
-    #[must_use]
     pub fn has_version(self) -> bool {
         self.tag().or(self.digest()).is_some()
     }
 
     /// Drops the digest if there is a tag. An image without a tag keeps its digest.
-    #[must_use]
     pub fn short(self) -> &'t str {
         self.tag().map_or(self.0, |_| self.without_digest())
     }

@@ -18,7 +18,6 @@ const BEFORE_PORT: &str = "__";
 
 /// The repository for a stack's copy of an image. `None`: the image has no SHA-256 digest, or its name could not be
 /// recovered. The result may still contain characters that a registry refuses.
-#[must_use]
 pub fn copy_repository(stack: &str, image: &str) -> Option<String> {
     let image = ImageRef(image);
     let hex = image.digest()?.strip_prefix(SHA256)?;
@@ -57,13 +56,11 @@ fn parse(repository: &str) -> Option<(String, &str)> {
 }
 
 /// Whether a repository is reserved for a copy. A stack that is named `swarmer-copies` keeps all other repositories.
-#[must_use]
 pub fn is_copy_repository(repository: &str) -> bool {
     parse(repository).is_some()
 }
 
 /// The repository of a copy, whichever name of the registry comes before it. `None`: the image is not a copy.
-#[must_use]
 pub fn repository_of_copy(image: &str) -> Option<&str> {
     let image = ImageRef(image);
     image.host()?;
@@ -72,7 +69,6 @@ pub fn repository_of_copy(image: &str) -> Option<&str> {
 }
 
 /// The user's name for an image, with its digest. An image that is not a copy is returned unchanged.
-#[must_use]
 pub fn original(image: &str) -> String {
     let Some((repository, hex)) = repository_of_copy(image).and_then(parse) else {
         return image.to_owned();
@@ -84,7 +80,6 @@ pub fn original(image: &str) -> String {
 }
 
 /// The user's name for the image of a service's specification.
-#[must_use]
 pub fn original_of(spec: &Value) -> String {
     original(SpecView(spec).image())
 }

@@ -10,7 +10,6 @@ pub const TIMEOUT_LABEL: &str = "swarmer.cron.timeout";
 pub const LABELS: [&str; 3] = [CRON_LABEL, TIME_ZONE_LABEL, TIMEOUT_LABEL];
 
 /// Whether this is the specification of a scheduled job.
-#[must_use]
 pub fn is_template(spec: &Value) -> bool {
     SpecView(spec).has_label(CRON_LABEL)
 }

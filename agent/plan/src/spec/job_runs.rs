@@ -26,7 +26,6 @@ pub(crate) fn run_of(json: &Value) -> u64 {
 
 /// How many tasks of the latest run must complete. A failed job still owes them after its retirement.
 /// `None` unless the service is a replicated job.
-#[must_use]
 pub fn completions(spec: &Value) -> Option<u64> {
     let total = SpecView(spec).total_completions();
     let total = total.filter(|_| failed_run(spec).is_none());

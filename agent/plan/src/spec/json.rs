@@ -29,13 +29,11 @@ pub fn labels(spec: &Value) -> impl Iterator<Item = (&str, &str)> {
     entries(&spec["Labels"]).map(|(key, value)| (key, string(value)))
 }
 
-#[must_use]
 pub fn string(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
 /// A timestamp in Unix milliseconds, or 0 if it is missing.
-#[must_use]
 pub fn unix_millis(timestamp: &Value) -> u64 {
     let parsed = string(timestamp).parse::<Timestamp>();
     let millis = parsed.map_or(0, Timestamp::as_millisecond);
@@ -43,7 +41,6 @@ pub fn unix_millis(timestamp: &Value) -> u64 {
 }
 
 /// The container settings in a service's specification.
-#[must_use]
 pub fn container_spec(spec: &Value) -> &Value {
     SpecView(spec).container().0
 }

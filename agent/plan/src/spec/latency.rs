@@ -39,7 +39,6 @@ impl Latency {
     }
 
     /// The timeout for a call that a fast engine answers within `usual`. A single stall does not extend it.
-    #[must_use]
     pub fn timeout(&self, usual: Duration) -> Duration {
         let delay = self.slowest(1).max(self.typical).saturating_sub(FAST);
         let extra = delay.saturating_mul(TIMEOUT_FACTOR);
@@ -47,7 +46,6 @@ impl Latency {
     }
 
     /// The time that a polling loop adds between two rounds. It is zero for a fast engine.
-    #[must_use]
     pub fn rest(&self) -> Duration {
         let delay = self.typical.saturating_sub(FAST);
         delay.saturating_mul(REST_FACTOR).min(MAX_REST)

@@ -95,7 +95,6 @@ pub(crate) fn variables(container: &Value) -> impl Iterator<Item = (&str, &str)>
 impl Secrets {
     /// `inspect` is the output of `docker inspect`. `files` are the contents of the container's Docker secrets, or
     /// `None` if they cannot be read.
-    #[must_use]
     pub fn of_container(inspect: &Value, files: Option<&[Vec<u8>]>) -> Self {
         let mut secrets = Self {
             is_incomplete: files.is_none(),
@@ -110,7 +109,6 @@ impl Secrets {
     }
 
     /// The secrets in a task's own specification, which its service may have replaced long ago.
-    #[must_use]
     pub fn of_task(task: &Value) -> Self {
         let mut secrets = Self::default();
         secrets.add(task, TaskView::of(task).container().0);
@@ -146,7 +144,6 @@ impl Secrets {
     }
 
     /// Values that are known to be secret. Each line counts by itself.
-    #[must_use]
     pub fn of_values<'v>(values: impl Iterator<Item = &'v str>) -> Self {
         let mut secrets = Self::default();
         secrets.extend(values.flat_map(str::lines).map(str::trim));
@@ -154,7 +151,6 @@ impl Secrets {
     }
 
     /// The values of those variables that look like credentials.
-    #[must_use]
     pub fn of_variables<'v>(variables: impl Iterator<Item = (&'v String, &'v String)>) -> Self {
         let credentials = variables.filter(|(name, value)| is_credential(name, value));
         Self::of_values(credentials.map(|(_, value)| value.as_str()))
@@ -233,7 +229,6 @@ impl Secrets {
     }
 
     /// Masks only the known values, for a reader who may see everything else.
-    #[must_use]
     pub fn mask_values(&self, text: &str) -> String {
         if self.is_incomplete && !text.is_empty() {
             return HIDDEN.to_owned();
@@ -247,7 +242,6 @@ impl Secrets {
         text
     }
 
-    #[must_use]
     pub fn mask(&self, text: &str) -> String {
         let mut text = self.mask_values(text);
         if text.contains('=') {

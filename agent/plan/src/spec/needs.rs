@@ -20,7 +20,6 @@ pub struct Needs {
 }
 
 impl Needs {
-    #[must_use]
     pub fn of(spec: &Value) -> Self {
         let task = SpecView(spec).template();
         let on_host = SpecView(spec).ports().filter(|port| port.is_host_mode());
@@ -38,7 +37,6 @@ impl Needs {
     }
 
     /// Whether a task takes something from its node that other tasks then cannot have.
-    #[must_use]
     pub fn reserves(&self) -> bool {
         self.memory > 0 || self.nano_cpus > 0 || !self.host_ports.is_empty()
     }

@@ -25,7 +25,6 @@ impl Availability {
         ("drain", Self::Drain),
     ];
 
-    #[must_use]
     pub fn name(self) -> &'static str {
         let known = Self::NAMES.iter().find(|(_, candidate)| *candidate == self);
         known.map_or("", |(name, _)| name)

@@ -18,13 +18,11 @@ const DIGITS: usize = 12;
 const LONGEST_NAME: usize = 63;
 pub const LONGEST_PREFIX: usize = LONGEST_NAME - INFIX.len() - DIGITS;
 
-#[must_use]
 pub fn run_name(service: &str, random: u64) -> String {
     run_name_with(service, &format!("{:0DIGITS$x}", random >> 16))
 }
 
 /// `id` must have 12 hexadecimal digits.
-#[must_use]
 pub fn run_name_with(service: &str, id: &str) -> String {
     let prefix: String = service.chars().take(LONGEST_PREFIX).collect();
     format!("{prefix}{INFIX}{id}")
@@ -32,7 +30,6 @@ pub fn run_name_with(service: &str, id: &str) -> String {
 
 /// Whether the service belongs to a `swarmer run` or is a run of a scheduled job. The name decides, because nodes
 /// report no service labels.
-#[must_use]
 pub fn is_run(service: &str) -> bool {
     service.rsplit_once(INFIX).is_some_and(|(_, suffix)| {
         suffix.len() == DIGITS && suffix.bytes().all(|byte| byte.is_ascii_hexdigit())
@@ -40,33 +37,28 @@ pub fn is_run(service: &str) -> bool {
 }
 
 /// The service of which this is a run, or else the service itself.
-#[must_use]
 pub fn without_run(service: &str) -> &str {
     let parts = service.rsplit_once(INFIX).filter(|_| is_run(service));
     parts.map_or(service, |(name, _)| name)
 }
 
-#[must_use]
 pub fn is_run_of(run: &str, service: &str) -> bool {
     let prefix = |name: &str| name.rsplit_once(INFIX).map(|(prefix, _)| prefix.to_owned());
     is_run(run) && prefix(run) == prefix(&run_name(service, 0))
 }
 
 /// Whether a service may be meant to run once: Docker never restarts it, and nothing shows that it is a server.
-#[must_use]
 pub fn is_one_shot(spec: &Value) -> bool {
     is_never_restarted(spec) && !is_server(spec)
 }
 
 /// Whether the service has ports, a health check or a host name.
-#[must_use]
 pub fn is_server(spec: &Value) -> bool {
     let check = SpecView(spec).container().health_test().next();
     SpecView(spec).is_public() || check.is_some_and(|kind| kind != "NONE")
 }
 
 /// Writing the template of a scheduled job runs nothing, so it does not count.
-#[must_use]
 pub fn is_never_restarted(spec: &Value) -> bool {
     SpecView(spec).restart_condition() == "none" && !is_template(spec)
 }

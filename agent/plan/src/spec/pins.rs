@@ -17,18 +17,15 @@ use crate::spec::views::{MountView, ServiceView, SpecView};
 /// The value of the label on a volume's owner.
 pub const HERE: &str = "here";
 
-#[must_use]
 pub fn label(volume: &str) -> String {
     format!("volume.{volume}")
 }
 
-#[must_use]
 pub fn constraint(volume: &str) -> String {
     format!("node.labels.{} == {HERE}", label(volume))
 }
 
 /// Whether Docker accepts this name for a local volume. Such a name is safe in a path and in a URL.
-#[must_use]
 pub fn is_name(name: &str) -> bool {
     let fits = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
     name.starts_with(|c: char| c.is_ascii_alphanumeric())
@@ -37,7 +34,6 @@ pub fn is_name(name: &str) -> bool {
 }
 
 /// Returns the volume that a constraint pins its service to.
-#[must_use]
 pub fn pinned_by(constraint: &str) -> Option<&str> {
     let (key, value) = constraint.split_once("==")?;
     let (kind, label) = key.trim().split_at_checked("node.labels.".len())?;
@@ -65,19 +61,16 @@ pub fn set_pin(spec: &mut Value, volume: &str, text: Option<&str>) {
 }
 
 /// Whether a service writes to a volume that is no cache, or to a path of its node.
-#[must_use]
 pub fn has_data(spec: &Value) -> bool {
     data_mounts(spec).next().is_some()
 }
 
 /// Whether a service has data other than uploads and static files.
-#[must_use]
 pub fn may_have_database(spec: &Value) -> bool {
     !data_mounts(spec).all(holds_served_files)
 }
 
 /// Whether the name of a mount's directory is a usual one for uploads or static files.
-#[must_use]
 pub fn holds_served_files(mount: MountView) -> bool {
     let name = mount
         .target()
@@ -121,7 +114,6 @@ pub struct Tasks {
 
 impl Tasks {
     /// `service` and `tasks` are as Docker lists them. The tasks of other services are ignored.
-    #[must_use]
     pub fn of<'t>(service: &Value, tasks: impl IntoIterator<Item = &'t Value>) -> Self {
         let own: Vec<_> = TaskView::all_of(tasks, service).collect();
         let wanted = || own.iter().filter(|task| task.is_active());
@@ -189,7 +181,6 @@ impl ServiceVolumes {
         services.map(|(name, spec)| Self::of(name, spec))
     }
 
-    #[must_use]
     pub fn of(name: &str, spec: &Value) -> Self {
         let view = SpecView(spec);
         let grace = view.container().stop_grace_period();
@@ -239,7 +230,6 @@ impl ServiceVolumes {
     }
 
     /// Whether the service mounts the volume or has its constraint.
-    #[must_use]
     pub fn uses(&self, volume: &str) -> bool {
         self.mounts.contains(volume) || self.pins.contains(volume)
     }
@@ -267,7 +257,6 @@ pub fn groups<'a>(
 }
 
 /// Describes in sentences how these services endanger a pinned volume's data.
-#[must_use]
 pub fn misuse(volume: &str, services: &[ServiceVolumes]) -> Vec<String> {
     let mut found = Vec::new();
     let mut writers = Vec::new();

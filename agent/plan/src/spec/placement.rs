@@ -11,7 +11,6 @@ use crate::spec::node::NodeView;
 use crate::spec::pins::pinned_by;
 
 /// The service's constraints, if no node that takes tasks meets all of them. `nodes`: as Docker lists them.
-#[must_use]
 pub fn unmet(spec: &Value, nodes: &Value) -> Option<String> {
     let mut wanted: Vec<&str> = SpecView(spec).constraints().collect();
     // The agents give a node that label when they see the service, and then the rest must fit that node.

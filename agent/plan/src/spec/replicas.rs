@@ -23,7 +23,6 @@ pub struct Replicas {
 
 impl Replicas {
     /// A count that does not match the label was set by an operator after the label was written.
-    #[must_use]
     pub fn read(replicas: u64, label: Option<&str>) -> Self {
         let counts = label.and_then(|label| label.split_once('+'));
         let counts: Option<(u64, u64)> =
@@ -40,7 +39,6 @@ impl Replicas {
     }
 
     /// Reads a service's specification. `None`: the service is not replicated.
-    #[must_use]
     pub fn of_spec(spec: &Value) -> Option<Self> {
         let label = SpecView(spec).find_label(TEMPORARY_REPLICAS);
         Some(Self::read(SpecView(spec).replicas()?, label))
@@ -48,7 +46,6 @@ impl Replicas {
 
     /// Reads a whole service. Its previous specification also reveals an operator who scaled the service to
     /// exactly the raised count: that update keeps the label, and changes either the count or nothing at all.
-    #[must_use]
     pub fn of_service(service: &Value) -> Option<Self> {
         let spec = ServiceView(service).spec();
         let previous = ServiceView(service).previous_spec();
@@ -64,12 +61,10 @@ impl Replicas {
         })
     }
 
-    #[must_use]
     pub fn all(self) -> u64 {
         self.asked + self.stand_ins
     }
 
-    #[must_use]
     pub fn label(self) -> String {
         format!("{}+{}", self.asked, self.stand_ins)
     }
@@ -77,7 +72,6 @@ impl Replicas {
 
 /// Whether the service's last update was the first of a change's two. The label [`PASSING`] is also present
 /// after a rollback, and after an operator's update that follows a rollback.
-#[must_use]
 pub fn is_half_way(service: &Value) -> bool {
     let label = ServiceView(service).find_label(PASSING);
     let previous = ServiceView(service).previous_spec();
@@ -87,7 +81,6 @@ pub fn is_half_way(service: &Value) -> bool {
         && !is_rolled_back(service)
 }
 
-#[must_use]
 pub fn is_rolled_back(service: &Value) -> bool {
     ServiceView(service).update_state().starts_with("rollback")
 }

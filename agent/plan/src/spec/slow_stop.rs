@@ -20,13 +20,11 @@ const CONSTRAINT: &str = "node.id == swarmer-awaits-";
 const SLOW: Duration = Duration::from_secs(45);
 pub const WAITING: &str = "its previous container is still stopping";
 
-#[must_use]
 pub fn is_constraint(text: &str) -> bool {
     text.starts_with(CONSTRAINT)
 }
 
 /// The node and the container that a task, or a service's task template, waits for.
-#[must_use]
 pub fn awaited(template: &Value) -> Option<(&str, &str)> {
     TemplateView(template)
         .constraints()
@@ -34,7 +32,6 @@ pub fn awaited(template: &Value) -> Option<(&str, &str)> {
 }
 
 /// Whether a service waits for its previous container, and no longer than that may take to stop.
-#[must_use]
 pub fn is_within_grace(service: &Value, now: u64) -> bool {
     let [grace, earlier] =
         both_specs(service).map(|spec| stop_time(container_spec(spec)).unwrap_or(SLOW));
@@ -64,14 +61,12 @@ pub fn exclusive_data(container: &Value) -> impl Iterator<Item = &str> {
 }
 
 /// The grace period of a container with data, if it may outlast Swarm's wait.
-#[must_use]
 pub fn stop_time(container: &Value) -> Option<Duration> {
     let grace = Duration::from_nanos(ContainerSpecView(container).stop_grace_period()?);
     (grace > SLOW && exclusive_data(container).next().is_some()).then_some(grace)
 }
 
 /// Whether [`Writers::protect`] makes the task of a stopped service wait for its previous container when it starts.
-#[must_use]
 pub fn start_waits(spec: &Value) -> bool {
     let count = super::stopped::stopped_replicas(spec).or(SpecView(spec).replicas_or_one());
     count == Some(1)
@@ -93,13 +88,11 @@ pub struct Writers {
 
 impl Writers {
     /// Rule S5 covers the containers on a node that is down.
-    #[must_use]
     pub fn is_up(&self, node: &str) -> bool {
         find_node(&self.nodes, node).is_some_and(|node| !NodeView(node).is_down())
     }
 
     /// The newest running task that has data of `spec`. It belongs to `service`, or to a service that was removed.
-    #[must_use]
     pub fn of(&self, service: &Value, spec: &Value) -> Option<TaskView<'_>> {
         let is_needed = |source| exclusive_data(container_spec(spec)).any(|own| own == source);
         let writers = self.tasks.iter().map(TaskView::of).filter(|task| {
@@ -129,7 +122,6 @@ impl Writers {
 }
 
 /// Whether two specifications in Docker's own spelling have different tasks, wherever these run.
-#[must_use]
 pub fn differ_in_tasks(one: &Value, other: &Value) -> bool {
     let [one, other] = [one, other].map(|spec| {
         let mut template = SpecView(spec).template().0.clone();

@@ -75,7 +75,6 @@ pub struct Stack {
 
 impl Stack {
     /// Whether another service waits for this one to complete.
-    #[must_use]
     pub fn is_awaited(&self, service: &str) -> bool {
         let mut conditions = self.depends_on.values();
         self.awaited.contains(service)
@@ -83,7 +82,6 @@ impl Stack {
     }
 
     /// The service itself, and everything that it depends on, also indirectly.
-    #[must_use]
     pub fn with_dependencies(&self, service: &str) -> BTreeSet<String> {
         let mut found = BTreeSet::new();
         let mut pending = vec![service];

@@ -17,14 +17,12 @@ pub(crate) const NO_NODE: &str = "node.id == swarmer-stopped";
 pub(crate) const NOT_RESTORED: &str = "node.labels.swarmer.data==restored";
 
 /// The earlier replica count of a stopped service. Plain Docker may have started the service, and left the label.
-#[must_use]
 pub fn stopped_replicas(spec: &Value) -> Option<u64> {
     let count = SpecView(spec).find_label(STOPPED_LABEL)?.parse().ok()?;
     let is_off = SpecView(spec).replicas() == Some(0) || SpecView(spec).has_constraint(NO_NODE);
     is_off.then_some(count)
 }
 
-#[must_use]
 pub fn is_stopped(spec: &Value) -> bool {
     stopped_replicas(spec).is_some()
 }

@@ -221,7 +221,6 @@ impl<'o> TaskView<'o> {
 
 /// Whether a task belongs to the present version of its service, and to a job's present run. `node` is the
 /// task's node, or null.
-#[must_use]
 pub fn is_current(task: &Value, node: &Value, service: &Value) -> bool {
     // Swarm has counted the retirement of a failed job, and each update since then, as a run without tasks.
     if let Some(run) = failed_run(spec_of(service)) {
@@ -238,14 +237,12 @@ pub fn is_current(task: &Value, node: &Value, service: &Value) -> bool {
 }
 
 /// Whether the node meets the service's constraints.
-#[must_use]
 pub fn qualifies(node: &Value, service: &Value) -> bool {
     let mut constraints = ServiceView(service).spec().constraints();
     !node.is_null() && constraints.all(|constraint| meets(node, constraint))
 }
 
 /// Docker's error for a task, with the task's secrets masked. It quotes a command that cannot be started.
-#[must_use]
 pub fn masked_error(task: &Value) -> String {
     let error = TaskView::of(task).error();
     if error.contains(['"', '=']) {

@@ -47,7 +47,6 @@ struct Listener {
 impl UsedPorts<'_> {
     /// The conflicts of the stack's ports. A port that a service already publishes is only a warning, so that
     /// the service can still be changed.
-    #[must_use]
     pub fn conflicts(&self, stack: &Stack, plan: &StackPlan) -> Vec<StackProblem> {
         let mut problems = Vec::new();
         for (name, spec) in &stack.services {
@@ -130,7 +129,6 @@ impl UsedPorts<'_> {
 }
 
 /// The nodes that meet the service's placement constraints, whether or not they are available now.
-#[must_use]
 pub fn allowed_nodes<'n>(spec: &Value, nodes: &'n Value) -> Vec<&'n Value> {
     let constraints = SpecView(spec).constraints();
     // A volume that is not pinned yet may be placed on any node.
@@ -144,7 +142,6 @@ pub fn allowed_nodes<'n>(spec: &Value, nodes: &'n Value) -> Vec<&'n Value> {
 }
 
 /// Lists the names of nodes for a message, such as `s1, s2, s3 and 4 more`.
-#[must_use]
 pub fn node_list(names: &BTreeSet<&str>) -> String {
     let named: Vec<&str> = names.iter().copied().take(NAMED_NODES).collect();
     match names.len() - named.len() {

@@ -13,7 +13,6 @@ use crate::spec::views::{ContainerSpecView, MountView, SpecView};
 const COMMANDS: [&str; 3] = ["/Command", "/Args", "/Healthcheck/Test"];
 
 /// Returns `wanted` with the `present` value of each such setting.
-#[must_use]
 pub fn without_new_settings(present: &Value, wanted: &Value) -> Value {
     let mut spec = wanted.clone();
     let old = container_spec(present);
@@ -120,7 +119,6 @@ fn is_shipped(name: &str) -> bool {
 }
 
 /// `changes` are those that the deploy leaves out.
-#[must_use]
 pub fn warning(changes: &ServiceChanges) -> StackProblem {
     let name = &changes.name;
     let mut keys = changes.keys();

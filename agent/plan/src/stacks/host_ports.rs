@@ -7,7 +7,6 @@ use crate::spec::stack::Stack;
 use crate::spec::views::{PortView, SpecView};
 
 /// Warns of the ports that a deploy publishes only on the nodes of their tasks, which the address does not follow.
-#[must_use]
 pub fn closed_ports(address: Ipv4Addr, stack: &Stack, plan: &StackPlan) -> Vec<StackProblem> {
     let written = plan.services.iter().filter(|service| service.is_written());
     let specs = written.filter_map(|service| Some(SpecView(stack.services.get(&service.name)?)));

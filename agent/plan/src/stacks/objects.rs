@@ -88,7 +88,6 @@ impl<'n> Networks<'n> {
     }
 
     /// The stack's own changed networks that no service uses. The deploy creates them again.
-    #[must_use]
     pub fn replaced(&self) -> Vec<&'n Value> {
         let unused = self
             .changed()
@@ -96,7 +95,6 @@ impl<'n> Networks<'n> {
         unused.map(|(network, ..)| network).collect()
     }
 
-    #[must_use]
     pub fn problems(&self, strictness: Strictness<'_>) -> Vec<StackProblem> {
         let problems = self.changed().filter_map(|(network, keys, users)| {
             let name = NetworkView(network).name();
@@ -118,7 +116,6 @@ impl<'n> Networks<'n> {
 
 /// Identifies a volume's driver and options without revealing a password in them. `None`: a plugin does not
 /// report the options.
-#[must_use]
 pub fn volume_settings(driver: &str, options: &Value) -> Option<u64> {
     let driver = Some(driver.trim_end_matches(":latest")).filter(|name| !name.is_empty());
     let driver = driver.unwrap_or("local");
@@ -150,7 +147,6 @@ pub fn declared_mounts(stack: &Stack) -> impl Iterator<Item = (&str, MountView<'
 }
 
 /// The external volumes that the stack begins to mount. `present` has the specifications of its services in the Swarm.
-#[must_use]
 pub fn new_external_volumes<'s>(
     stack: &'s Stack,
     present: &BTreeMap<String, Value>,
@@ -169,7 +165,6 @@ pub fn new_external_volumes<'s>(
 }
 
 /// Docker would create the volume empty, whereas Compose refuses.
-#[must_use]
 pub fn missing_external_volume(name: &str) -> StackProblem {
     let what = format!(
         "No reachable node has the external volume {name}, so it would be created empty. Check its name, or remove `external: true` if the volume is new."
@@ -180,7 +175,6 @@ pub fn missing_external_volume(name: &str) -> StackProblem {
     }
 }
 
-#[must_use]
 pub fn volume_problems(
     stack: &Stack,
     present: &[PresentVolume<'_>],
@@ -214,7 +208,6 @@ pub fn volume_problems(
 }
 
 /// Finds the local volumes to which a service of this stack would begin to write beside a service of another one.
-#[must_use]
 pub fn other_writers(stack: &Stack, services: &[Value]) -> Vec<StackProblem> {
     let specs = services.iter().map(spec_of);
     let present: Vec<_> = specs

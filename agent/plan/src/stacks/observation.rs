@@ -20,7 +20,6 @@ pub struct Observation {
 
 impl Observation {
     /// The IDs of the tasks that have stopped.
-    #[must_use]
     pub fn ended_tasks(&self) -> BTreeSet<String> {
         let ended = self.all_tasks().filter(|task| task.has_ended());
         ended.map(|task| task.id().to_owned()).collect()
@@ -31,7 +30,6 @@ impl Observation {
     }
 
     /// The ID of a running task of this service.
-    #[must_use]
     pub fn running_task(&self, service: &str) -> Option<String> {
         let mut tasks = self.tasks_of(self.service(service)?);
         let found = tasks.find(|task| task.is_wanted() && task.state() == TaskState::Running);

@@ -16,7 +16,6 @@ use crate::stacks::observation::Observation;
 use crate::stacks::stack_changes::StackPlan;
 
 /// When a retired job has completed, in Unix milliseconds. `None` for any other service.
-#[must_use]
 pub fn retired_at(spec: &Value) -> Option<u64> {
     retirement(spec)?.parse().ok()
 }
@@ -43,7 +42,6 @@ pub fn reactivate(spec: &mut Value) {
 }
 
 /// When a completed task has ended. Its eviction overwrites that time, so the task's start must do instead.
-#[must_use]
 pub fn end(task: &Value) -> u64 {
     if TaskView::of(task).raw_state() == TaskState::Complete {
         TaskView::of(task).since()
@@ -54,7 +52,6 @@ pub fn end(task: &Value) -> u64 {
 
 /// Returns the retired specification if the service is a job whose latest run has completed or failed. The service
 /// and its tasks are as Docker lists them.
-#[must_use]
 pub fn retired<'t>(service: &Value, tasks: impl IntoIterator<Item = &'t Value>) -> Option<Value> {
     let spec = spec_of(service);
     if is_run(SpecView(spec).name()) {
@@ -81,7 +78,6 @@ pub fn retired<'t>(service: &Value, tasks: impl IntoIterator<Item = &'t Value>) 
 
 /// [`retired`] for a Swarm whose recovery from a backup has `begun` at this Unix millisecond. That Swarm may have
 /// written a task's state again, and a job would then seem newer than the backups that have its changes.
-#[must_use]
 pub fn retired_after_restore(service: &Value, mut tasks: Vec<Value>, begun: u64) -> Option<Value> {
     for task in &mut tasks {
         if TaskView::of(task).since() >= begun {
@@ -92,7 +88,6 @@ pub fn retired_after_restore(service: &Value, mut tasks: Vec<Value>, begun: u64)
 }
 
 /// Rule D7: the names of the failed jobs that are not retired yet.
-#[must_use]
 pub fn failed(present: &Observation) -> Vec<&str> {
     let failed = present.services.iter().filter(|service| {
         let tasks = present.tasks_of(service).map(|task| task.json);

@@ -18,7 +18,6 @@ use crate::spec::views::{MountView, SpecView};
 use crate::stacks::stack_changes::{Act, StackProblem, service_changes};
 
 /// The services that end by themselves, and whose effects a rollback neither undoes nor repeats.
-#[must_use]
 pub fn jobs(stack: &Stack) -> BTreeSet<String> {
     let is_job = |(name, spec): &(&String, &Value)| {
         SpecView(spec).is_job() || is_one_shot(spec) || stack.is_awaited(name)
@@ -28,7 +27,6 @@ pub fn jobs(stack: &Stack) -> BTreeSet<String> {
 }
 
 /// Whether deploying one definition of a stack after the other would change nothing.
-#[must_use]
 pub fn is_same_version(one: &Stack, other: &Stack) -> bool {
     let is_kept = |(name, spec): (&String, &Value)| {
         service_changes(name, one.services.get(name), spec).act == Act::Keep
@@ -47,7 +45,6 @@ pub fn volumes(spec: &Value) -> impl Iterator<Item = &str> {
 }
 
 /// What going back does not undo, once these services of the stack have been written.
-#[must_use]
 pub fn irreversible(stack: &Stack, written: &[&str]) -> Vec<String> {
     let written = written
         .iter()
@@ -68,7 +65,6 @@ pub fn irreversible(stack: &Stack, written: &[&str]) -> Vec<String> {
 
 /// The risk that a rollback exchanges the data in use for older data: in one service, or by replacing a service
 /// with another. `present`: the specifications that ran last, by name.
-#[must_use]
 pub fn abandoned_data(target: &Stack, present: &BTreeMap<String, Value>) -> Option<StackProblem> {
     fn data(spec: Option<&Value>) -> BTreeSet<&str> {
         let mounts = spec.into_iter().flat_map(data_mounts);

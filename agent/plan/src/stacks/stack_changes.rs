@@ -76,7 +76,6 @@ pub struct StackPlan {
 
 impl StackPlan {
     /// The names of the services that the plan removes.
-    #[must_use]
     pub fn removed(&self) -> Vec<&str> {
         let removed = self.services.iter().filter(|one| one.act == Act::Remove);
         removed.map(|service| service.name.as_str()).collect()
@@ -101,7 +100,6 @@ impl StackPlan {
             .collect()
     }
 
-    #[must_use]
     pub fn changes(&self) -> bool {
         let stays = |service: &ServiceChanges| matches!(service.act, Act::Keep | Act::Leave);
         !self.made.is_empty() || !self.services.iter().all(stays)
@@ -138,7 +136,6 @@ impl StackProblem {
     pub const PLACEMENT_UNMET: &str = "placement_unmet";
     /// A remark about the Compose file, which stays true until the file changes.
     pub const NOTE: &str = "stack_note";
-    #[must_use]
     pub fn failure(code: &str, what: String) -> Self {
         Self {
             code: code.to_owned(),
@@ -151,7 +148,6 @@ impl StackProblem {
         }
     }
 
-    #[must_use]
     pub fn warning(code: &str, what: String) -> Self {
         Self {
             fails: false,
@@ -184,25 +180,21 @@ pub struct ServiceChanges {
 
 impl ServiceChanges {
     /// Whether the deploy sends Docker a new specification of the service.
-    #[must_use]
     pub fn is_written(&self) -> bool {
         matches!(self.act, Act::Create | Act::Update)
     }
 
     /// Whether the changes go beyond the replica count, the service's labels and its update policy.
-    #[must_use]
     pub fn replaces_tasks(&self) -> bool {
         replaces_tasks(&self.changes)
     }
 
     /// Whether Swarm replaces even the tasks whose nodes still meet the constraints.
-    #[must_use]
     pub fn restarts_tasks(&self) -> bool {
         !changes_only_placement(&self.changes)
     }
 
     /// The changed keys of the Compose file, such as `environment.DEBUG`.
-    #[must_use]
     pub fn keys(&self) -> Vec<String> {
         let mut keys: Vec<String> = self
             .changes
@@ -245,13 +237,11 @@ impl fmt::Display for Change {
 const HARMLESS: [&str; 4] = ["replicas", "labels", "update_config", "rollback_config"];
 
 /// What the stack's Compose file calls the service, network or volume that Docker calls `full`.
-#[must_use]
 pub fn name_in_file<'n>(full: &'n str, stack: &str) -> Option<&'n str> {
     full.strip_prefix(stack)?.strip_prefix('_')
 }
 
 /// Whether a service would get another mode. Docker can only remove such a service and create it again.
-#[must_use]
 pub fn changes_mode(present: &Value, wanted: &Value) -> bool {
     let modes = ["Global", "ReplicatedJob", "GlobalJob"];
     let has = |spec: &Value| modes.map(|mode| !SpecView(spec).mode()[mode].is_null());
@@ -259,7 +249,6 @@ pub fn changes_mode(present: &Value, wanted: &Value) -> bool {
 }
 
 /// `present` has the names of networks, not their ids. `None`: there is no such service yet.
-#[must_use]
 pub fn service_changes(name: &str, present: Option<&Value>, wanted: &Value) -> ServiceChanges {
     let mut new = facts(wanted);
     if present.is_some_and(has_lost_start_interval) {

@@ -57,7 +57,6 @@ pub struct RouteStats {
 
 impl Current {
     /// `end` is the end of the newest complete frame, in Unix seconds.
-    #[must_use]
     pub fn of(frames: &Frames, end: u64) -> Self {
         let mut this = Self::default();
         let mut routes = BTreeMap::<_, Requests>::new();

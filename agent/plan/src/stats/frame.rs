@@ -19,7 +19,6 @@ pub enum Range {
 impl Range {
     pub const ALL: [Self; 3] = [Self::Hour, Self::Day, Self::Week];
 
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Hour => "hour",
@@ -29,7 +28,6 @@ impl Range {
     }
 
     /// The length of a frame.
-    #[must_use]
     pub fn step(self) -> u64 {
         match self {
             Self::Hour => SAMPLE_INTERVAL,
@@ -38,7 +36,6 @@ impl Range {
         }
     }
 
-    #[must_use]
     pub fn frames(self) -> u64 {
         match self {
             Self::Hour => 360,
@@ -48,13 +45,11 @@ impl Range {
     }
 
     /// The start of the frame that contains `time`.
-    #[must_use]
     pub fn floor(self, time: u64) -> u64 {
         time - time % self.step()
     }
 
     /// The start of the oldest frame that the ring has at this time.
-    #[must_use]
     pub fn start(self, now: u64) -> u64 {
         self.floor(now)
             .saturating_sub((self.frames() - 1) * self.step())
@@ -153,7 +148,6 @@ impl Frame {
         self.routes.retain(|service, _| keep(service));
     }
 
-    #[must_use]
     pub fn has_services(&self) -> bool {
         !self.services.is_empty() || !self.routes.is_empty()
     }

@@ -66,7 +66,6 @@ pub struct Line {
 type Columns<'f, T> = BTreeMap<&'f String, Vec<Option<T>>>;
 
 impl Graphs {
-    #[must_use]
     pub fn new(range: Range, now: u64) -> Self {
         Self {
             start: range.start(now),

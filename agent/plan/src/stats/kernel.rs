@@ -1,7 +1,6 @@
 //! Reads the texts in which Linux reports the usage of a container's control group.
 
 /// The first number after `name`, in a text such as `memory.stat`.
-#[must_use]
 pub fn field(text: &str, name: &str) -> Option<u64> {
     let line = text
         .lines()
@@ -10,7 +9,6 @@ pub fn field(text: &str, name: &str) -> Option<u64> {
 }
 
 /// The ID of the container whose control group has this name, with either of Docker's cgroup drivers.
-#[must_use]
 pub fn container_of(group: &str) -> Option<&str> {
     let id = group
         .trim_start_matches("docker-")

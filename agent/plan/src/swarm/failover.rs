@@ -45,7 +45,6 @@ pub struct FailoverView {
 
 impl FailoverView {
     /// Whether a service may need more or fewer temporary replicas.
-    #[must_use]
     pub fn needs_tasks(&self) -> bool {
         let is_affected = |service: &ReplicatedService| {
             let may_lack_tasks = service.counts_differ || self.has_down_node;

@@ -8,7 +8,6 @@ const DOCKER_DEFAULT: Duration = Duration::from_secs(5);
 const SINGLE_NODE: Duration = Duration::from_millis(60_001);
 
 /// The period to set, if any. `nodes` is the number of members or of Swarm nodes, whichever is larger.
-#[must_use]
 pub fn new_period(present: Duration, nodes: usize) -> Option<Duration> {
     match (present, nodes) {
         (DOCKER_DEFAULT, 1) => Some(SINGLE_NODE),

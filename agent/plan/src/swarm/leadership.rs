@@ -13,7 +13,6 @@ pub struct EngineVersion(Vec<u64>);
 
 impl EngineVersion {
     /// What can't be read is older than all.
-    #[must_use]
     pub fn of(text: &str) -> Self {
         let numbers = text.split(['+', '-', '~']).next().unwrap_or_default();
         let numbers = numbers.split('.').map_while(|number| number.parse().ok());
@@ -32,7 +31,6 @@ pub enum Leadership<'s> {
     MustStay,
 }
 
-#[must_use]
 pub fn leadership(swarm: &SwarmView) -> Leadership<'_> {
     let managers = || swarm.nodes.iter().filter(|node| node.manager);
     let newest = managers().map(|node| EngineVersion::of(&node.engine)).max();
@@ -53,7 +51,6 @@ pub fn leadership(swarm: &SwarmView) -> Leadership<'_> {
 
 /// Whether an engine can become a manager again after it was demoted. It then asks the manager at `remembered`,
 /// through which it has joined, and no other; the Swarm's creator remembers none.
-#[must_use]
 pub fn may_return(swarm: &SwarmView, engine: &str, remembered: &str) -> bool {
     let mut others = swarm.nodes.iter().filter(|node| node.id != engine);
     remembered.is_empty()

@@ -61,7 +61,6 @@ const REMOVED_AFTER: Duration = Duration::from_secs(60);
 /// How long a leaving worker waits at least while any container runs.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 
-#[must_use]
 pub fn plan(view: &SwarmInput<'_>) -> Plan {
     let mut plan = generation::plan(view).unwrap_or_else(|| membership_plan(view));
     // An engine enters the gossip at the moment of its join, through an address that may need forwarding.

@@ -25,7 +25,6 @@ pub struct Networks {
 }
 
 /// A pool that overlaps none of the networks `in_use`, if there is one.
-#[must_use]
 pub fn free_pool(in_use: &[Ipv4Net]) -> Option<Ipv4Net> {
     let ranges = RANGES.map(|(first, prefix)| Ipv4Net::new_assert(first, prefix));
     let mut pools: Vec<Ipv4Net> = ranges
@@ -40,7 +39,6 @@ pub fn free_pool(in_use: &[Ipv4Net]) -> Option<Ipv4Net> {
 }
 
 /// The networks of the Swarm that have addresses of a network in use outside of it.
-#[must_use]
 pub fn hiding<'a>(
     swarm: &'a [(String, Ipv4Net)],
     in_use: &[Ipv4Net],

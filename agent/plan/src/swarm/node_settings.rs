@@ -35,7 +35,6 @@ pub struct NodeSettings {
 }
 
 /// The nodes that stay drained because a restart of their agent has cancelled their leave.
-#[must_use]
 pub fn cancelled_leaves(state: &State) -> Vec<String> {
     let entries = NODE_SETTINGS.entries(state);
     let cancelled = entries.filter_map(|(key, record, _)| {
@@ -56,7 +55,6 @@ pub enum Step {
 }
 
 /// Whether [`steps`] may have more to do than to save a label that an operator has changed.
-#[must_use]
 pub fn is_urgent(state: &State) -> bool {
     let (recorded, _) = NODES.read_or_default(state).unwrap_or_default();
     let is_current = |key: &str, record: &[u8]| {

@@ -71,7 +71,6 @@ impl Records {
 
     /// What `caller` needs to join; `None`: there is no Swarm yet. `address_of` returns a member's
     /// address.
-    #[must_use]
     pub fn offer(
         &self,
         caller: NodeId,
@@ -117,7 +116,6 @@ impl Records {
 
 /// Returns the indexes of the records whose change calls for a look at the Swarm: the Swarm's own, and those of
 /// deploys, whose services must reach the proxy and the registrators without delay.
-#[must_use]
 pub fn relevant_indexes(state: &State) -> Vec<u64> {
     let own = state.internal_under("swarm/");
     let deploys = DEPLOYS.entries(state).chain(VERDICTS.entries(state));
@@ -148,7 +146,6 @@ fn indexed<T: DeserializeOwned>(
 }
 
 /// Whether `member`'s engine is recorded as a node of the Swarm.
-#[must_use]
 pub fn is_swarm_node(state: &State, member: NodeId) -> bool {
     let nodes = Records::read(state).ok().and_then(|records| records.nodes);
     nodes.is_some_and(|at| at.value.nodes.contains_key(&member))

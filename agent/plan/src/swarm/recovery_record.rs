@@ -55,7 +55,6 @@ pub enum Progress {
 
 impl RecoveryRecord {
     /// The generation that engines must have.
-    #[must_use]
     pub fn current(&self) -> u64 {
         match self.progress {
             Progress::Done => self.generation,
@@ -64,7 +63,6 @@ impl RecoveryRecord {
     }
 
     /// The node that recovers the Swarm now.
-    #[must_use]
     pub fn holder(&self) -> Option<NodeId> {
         (self.progress == Progress::Begun).then_some(self.node)
     }
@@ -80,13 +78,11 @@ impl RecoveryRecord {
 
 impl Records {
     /// The generation of the Swarm that counts.
-    #[must_use]
     pub fn generation(&self) -> u64 {
         self.recovery.as_ref().map_or(0, |at| at.value.current())
     }
 
     /// The next recovery, by `member`, and the index of the record that it replaces.
-    #[must_use]
     pub fn next_recovery(
         &self,
         member: &Member,

@@ -21,7 +21,6 @@ pub enum Start {
 }
 
 /// `cluster` is the Swarm that the engine manages, `record` is from this node's disk.
-#[must_use]
 pub fn may_start(
     cluster: &str,
     me: NodeId,
@@ -52,7 +51,6 @@ pub fn may_start(
 
 /// Whether the Swarm ports of an engine that does not answer can be opened: its state is the newest,
 /// and it may need other managers before it can answer.
-#[must_use]
 pub fn is_newest(me: NodeId, record: Option<&LocalRecord>, records: &Records) -> bool {
     let recovery = records.recovery.as_ref();
     let holds_lock = recovery.is_some_and(|at| at.value.holder() == Some(me));

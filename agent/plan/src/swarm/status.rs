@@ -72,12 +72,10 @@ pub enum Blocked {
 }
 
 impl Status {
-    #[must_use]
     pub fn is_ready(&self) -> bool {
         matches!(self, Self::Manager | Self::Worker)
     }
 
-    #[must_use]
     pub fn engine_role(&self) -> EngineRole {
         match self {
             Self::Manager => EngineRole::Manager,

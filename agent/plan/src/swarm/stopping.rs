@@ -53,13 +53,11 @@ impl Records {
     }
 
     /// Whether `node`'s engine was announced to stop, and is not back yet.
-    #[must_use]
     pub fn is_stopping(&self, node: NodeId) -> bool {
         self.stop_of(node).is_some()
     }
 
     /// The record of `node`'s stop.
-    #[must_use]
     pub fn stop_of(&self, node: NodeId) -> Option<&Indexed<Stopping>> {
         self.stopping.as_ref().filter(|at| at.value.node == node)
     }
@@ -71,7 +69,6 @@ impl Records {
 
 /// Whether `engine`, which is about to stop, must be demoted first: it leads the Swarm, and all other
 /// managers work.
-#[must_use]
 pub fn must_hand_over(swarm: &SwarmView, engine: &str) -> bool {
     let mut managers = swarm.nodes.iter().filter(|node| node.manager);
     let count = managers.clone().count();

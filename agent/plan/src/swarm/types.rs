@@ -124,7 +124,6 @@ pub struct SwarmServices {
 
 impl SwarmServices {
     /// Also lists the services of which only the name is recorded. Their name serves as their ID.
-    #[must_use]
     pub fn all(mut self) -> Vec<SwarmService> {
         let is_recorded = |name: &String| self.services.iter().any(|service| service.name == *name);
         self.names.retain(|name| !is_recorded(name));
@@ -245,7 +244,6 @@ pub struct LocalRecord {
 }
 
 impl LocalRecord {
-    #[must_use]
     pub fn new(origin: Origin, cluster: &str, node: &str) -> Self {
         Self {
             is_rolled_back: false,

@@ -20,7 +20,6 @@ pub struct Moving {
 
 impl Moving {
     /// Whether the drain would stop its last instances, and one more can start elsewhere.
-    #[must_use]
     pub fn needs_replica(&self) -> bool {
         !self.has_data && self.running <= self.here
     }
@@ -43,7 +42,6 @@ pub enum Next {
 
 /// `more`: the services that have a replica more because of this node, and how many they are to have again.
 /// `others`: those that have one because of another node.
-#[must_use]
 pub fn next(
     availability: &str,
     moving: &[Moving],

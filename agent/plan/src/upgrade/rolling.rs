@@ -214,7 +214,6 @@ impl RollingUpgrade {
     }
 
     /// The first step for each machine.
-    #[must_use]
     pub fn first_step(&self) -> UpgradeStep {
         match self.package {
             Some(_) => UpgradeStep::Fetches,
@@ -223,14 +222,12 @@ impl RollingUpgrade {
     }
 
     /// The members that came in place of others.
-    #[must_use]
     pub fn new_machines(&self) -> BTreeSet<NodeId> {
         let machines = self.machines.iter();
         machines.filter_map(|machine| machine.successor).collect()
     }
 
     /// Whether a driver other than `id` is running the upgrade.
-    #[must_use]
     pub fn is_driven_by_another(&self, id: &str, now: u64) -> bool {
         let finishes = self.state == UpgradeState::Paused && self.in_hand().next().is_some();
         (self.state == UpgradeState::Running || finishes)
@@ -239,7 +236,6 @@ impl RollingUpgrade {
     }
 
     /// The names of the machines at this step, in their order.
-    #[must_use]
     pub fn names_at(&self, step: &UpgradeStep) -> Vec<&str> {
         let machines = self.machines.iter().filter(|machine| machine.step == *step);
         machines.map(|machine| machine.name.as_str()).collect()
@@ -258,7 +254,6 @@ impl RollingUpgrade {
     /// The reachable machines to upgrade next. The leader is the last, except for the driver's own node. After the
     /// first machine, up to `most` workers are upgraded in parallel, but never two servers. New site settings go to the
     /// servers first, because only those can test them with the alert targets and the backup repository.
-    #[must_use]
     pub fn next(&self, status: &ClusterStatus, most: usize) -> Vec<&Machine> {
         let member = |machine: &Machine| {
             let mut members = status.members.iter();
@@ -295,7 +290,6 @@ impl RollingUpgrade {
 
     /// A current machine that is not back yet. Its missing tasks would fail the health gate of the machines that
     /// are upgraded in parallel, so they wait for it.
-    #[must_use]
     pub fn is_waited_for(&self) -> Option<&Machine> {
         let is_away = |machine: &&Machine| {
             !matches!(machine.step, UpgradeStep::Joins | UpgradeStep::IsWatched)
@@ -304,14 +298,12 @@ impl RollingUpgrade {
     }
 
     /// Whether this member replaced a machine with another name, as in an autoscaling group.
-    #[must_use]
     pub fn has_other_name(&self, member: &MemberSummary) -> bool {
         let mut machines = self.machines.iter();
         machines.any(|machine| machine.successor == Some(member.id) && machine.name != member.name)
     }
 
     /// The engines' versions, as far as they are known.
-    #[must_use]
     pub fn engines(&self) -> BTreeMap<NodeId, EngineVersion> {
         let old = self
             .machines
@@ -326,7 +318,6 @@ impl RollingUpgrade {
     }
 
     /// Whether a machine got an older engine than it had.
-    #[must_use]
     pub fn has_older_engines(&self) -> bool {
         let both =
             |candidate: &&Machine| !candidate.engine.is_empty() && !candidate.new_engine.is_empty();
@@ -337,7 +328,6 @@ impl RollingUpgrade {
     }
 
     /// The failures that are new since the upgrade began.
-    #[must_use]
     pub fn obstacles(&self, status: &ClusterStatus) -> Vec<String> {
         let mut failing = health::upgrade_blockers(status);
         failing.retain(|finding| {
@@ -348,7 +338,6 @@ impl RollingUpgrade {
 
     /// The member that took the place of `machine`: the same member if machines are not replaced, otherwise a new
     /// member with its name or, failing that, with its role.
-    #[must_use]
     pub fn successor<'s>(
         &self,
         machine: &Machine,
@@ -384,7 +373,6 @@ impl RollingUpgrade {
 }
 
 impl Machine {
-    #[must_use]
     pub fn is_in_hand(&self) -> bool {
         !matches!(
             self.step,
@@ -398,7 +386,6 @@ impl Machine {
     }
 
     /// Whether this is the system that the machine had before.
-    #[must_use]
     pub fn is_the_same_system(
         &self,
         version: &str,

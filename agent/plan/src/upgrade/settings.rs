@@ -45,7 +45,6 @@ struct Compact {
 
 impl Settings {
     /// `services`: Docker's own list.
-    #[must_use]
     pub fn of(services: &Value, begun: u64) -> Self {
         let mut settings = Self {
             begun,
@@ -87,7 +86,6 @@ impl Settings {
     }
 
     /// The fields that services have no more, by service.
-    #[must_use]
     pub fn lost(&self, now: &Self) -> BTreeMap<String, Vec<String>> {
         let lost = self.services.iter().filter_map(|(name, before)| {
             let now = now.services.get(name)?;

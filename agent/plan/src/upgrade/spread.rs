@@ -8,7 +8,6 @@ use crate::spec::views::{ServiceView, SpecView};
 
 /// The names of those that may, of Docker's own list: replicated ones that keep nothing on their node, and of
 /// which an instance runs all the time.
-#[must_use]
 pub fn may_spread(services: &Value) -> Vec<String> {
     let specs = items(services).map(|service| ServiceView(service).spec());
     let specs = specs.filter(|spec| !keeps_data(*spec) && stays_up(*spec));

@@ -6,7 +6,6 @@ use super::records::{Backup, Repository, Volume, VolumeJobKind, Volumes};
 use super::summary::Summary;
 
 /// Returns why the volume cannot adopt the repository now.
-#[must_use]
 pub fn adoption_refusal(
     name: &str,
     repository: &Repository,

@@ -23,7 +23,6 @@ pub enum AfterPause {
 }
 
 /// `container` is the result of `docker inspect`, and `uptime` is the time since the container started.
-#[must_use]
 pub fn after_pause(container: &Value, uptime: Duration) -> AfterPause {
     let state = &container["State"];
     let config = &container["Config"];

@@ -18,7 +18,6 @@ use crate::stacks::stack_changes::{Act, StackPlan, StackProblem, name_in_file};
 pub type ImageVolumes = BTreeMap<String, BTreeSet<String>>;
 
 /// Reads the `VOLUME` paths from the container settings of an image's configuration.
-#[must_use]
 pub fn declared_volumes(config: &Value) -> BTreeSet<String> {
     let paths = config["Volumes"].as_object().into_iter().flatten();
     paths.map(|(path, _)| normalized(path)).collect()
@@ -33,7 +32,6 @@ fn long_running(stack: &Stack) -> impl Iterator<Item = (&String, &Value)> {
 }
 
 /// The images whose `VOLUME` paths [`anonymous_volume_problems`] needs.
-#[must_use]
 pub fn images_to_inspect(stack: &Stack) -> BTreeSet<String> {
     let images = long_running(stack).map(|(_, spec)| SpecView(spec).image().to_owned());
     images.collect()
@@ -116,7 +114,6 @@ impl GeneratedVolumes {
 
     /// The services that need a volume, each with its path. A task that the plan leaves running keeps its anonymous
     /// volume. Two tasks that run at once must not share one.
-    #[must_use]
     pub fn missing(
         &self,
         stack: &Stack,
@@ -155,7 +152,6 @@ impl GeneratedVolumes {
 }
 
 /// The risks of restarting or stopping a service's only task, which has files in anonymous volumes.
-#[must_use]
 pub fn lost_with_task(spec: &Value, with_files: &[ImmovableMount]) -> Vec<Risk> {
     let name = SpecView(spec).name();
     let is_single = ServiceVolumes::of(name, spec).replicas == Some(1);
@@ -172,7 +168,6 @@ fn describe_loss(name: &str, path: &str) -> String {
 }
 
 /// The risks of replacing tasks that have files in anonymous volumes, and warnings of the other anonymous volumes.
-#[must_use]
 pub fn anonymous_volume_problems(
     stack: &Stack,
     plan: &StackPlan,

@@ -35,7 +35,6 @@ pub struct AwaitedRestore {
 
 impl Pins {
     /// The backup that the volume still waits for.
-    #[must_use]
     pub fn awaited(&self, name: &str, volume: &Volume) -> Option<&AwaitedRestore> {
         let mark = volume.owner.as_ref()?.mark;
         let found = self.awaited.get(name);

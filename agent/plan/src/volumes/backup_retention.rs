@@ -48,7 +48,6 @@ impl Default for Retention {
 
 impl Retention {
     /// For a new off-site repository.
-    #[must_use]
     pub fn long() -> Self {
         Self {
             weekly: 4,
@@ -57,7 +56,6 @@ impl Retention {
         }
     }
 
-    #[must_use]
     pub fn counts(self) -> [usize; 4] {
         [self.hourly, self.daily, self.weekly, self.monthly]
     }
@@ -139,7 +137,6 @@ pub(super) fn hold(held: &mut Vec<Shrinkage>, new: &Shrinkage) {
 }
 
 /// Returns the backups that are [`kept`] or `held`.
-#[must_use]
 pub fn kept_or_held(
     backups: &[Backup],
     retention: Retention,
@@ -156,7 +153,6 @@ pub fn kept_or_held(
 /// last 4 that were requested within a day. If disk space is `short`, these are 2 of each length, 1 and 1.
 /// The backups that deploys have made within a week count like requested ones, but separately.
 /// `backups` is sorted with the oldest first.
-#[must_use]
 pub fn kept(backups: &[Backup], retention: Retention, short: bool) -> Vec<Backup> {
     let (most, last) = if short { (2, 1) } else { (MOST_KEPT, 4) };
     let now = backups.last().map_or(0, |newest| newest.time);

@@ -89,7 +89,6 @@ fn newest(volume: &Volume) -> Option<u64> {
 
 impl BackupStates {
     /// Returns the state of a volume, without what concerns backups that no longer exist.
-    #[must_use]
     pub fn of(&self, name: &str, volume: &Volume) -> BackupState {
         let mut state = self.volumes.get(name).cloned().unwrap_or_default();
         let exists = |time: u64| volume.backups.iter().any(|backup| backup.time == time);
@@ -112,7 +111,6 @@ impl BackupStates {
     }
 
     /// The times of the backups that are incomplete for any volume that is restored together with `name`.
-    #[must_use]
     pub fn incomplete_in_group(&self, name: &str, all: &Volumes) -> BTreeSet<u64> {
         let group = backup_group(name, &all.summaries());
         let volumes = all
@@ -125,7 +123,6 @@ impl BackupStates {
     }
 
     /// Returns the health of each volume that has something to report.
-    #[must_use]
     pub fn report(&self, all: &Volumes) -> BTreeMap<String, BackupHealth> {
         let volumes = all.volumes.iter();
         let health = volumes.map(|(name, volume)| (name.clone(), self.of(name, volume).health));
@@ -137,7 +134,6 @@ impl BackupStates {
 
 impl BackupState {
     /// Detects whether the volume has suddenly shrunk since its newest backup.
-    #[must_use]
     pub fn shrinkage(&self, name: &str, volume: &Volume, now: BackupSize) -> Option<Shrinkage> {
         if volume.changes_repository() {
             return None;
@@ -227,7 +223,6 @@ impl BackupState {
     }
 
     /// The time from which a cleanup forgets the snapshots that are not recorded. `now` is that of the new backup.
-    #[must_use]
     pub fn forgets_from(&self, now: u64) -> u64 {
         let since = self.forget_since.unwrap_or(now);
         since.max(self.keeps_before.unwrap_or(0))
@@ -266,7 +261,6 @@ impl BackupState {
 
 impl Volume {
     /// Whether the next backup goes to another repository than the recorded backups.
-    #[must_use]
     pub fn changes_repository(&self) -> bool {
         self.repository.shown != self.schedule.to.shown
     }

@@ -35,7 +35,6 @@ pub struct Verification {
 impl Verification {
     /// Returns the slice to read at `now`, if it cannot wait for the next backup. `every` is the backup interval
     /// in milliseconds, or 0 if backups are only made on request.
-    #[must_use]
     pub fn due(&self, every: u64, now: u64) -> Option<Slice> {
         let count = match every {
             0 => 1,

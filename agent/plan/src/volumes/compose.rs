@@ -10,7 +10,6 @@ use crate::spec::pins::{ServiceVolumes, constraint, misuse, names_a_host};
 const PATH: [&str; 3] = ["deploy", "placement", "constraints"];
 
 /// The constraints that a service with one replica needs to stay with its data.
-#[must_use]
 pub fn missing_pins(service: &ServiceVolumes) -> Vec<String> {
     let applies = service.replicas == Some(1) && !service.writes.is_empty();
     let missing = service.mounts.difference(&service.pins);
@@ -19,7 +18,6 @@ pub fn missing_pins(service: &ServiceVolumes) -> Vec<String> {
 }
 
 /// The warnings of a deploy plan about the stack's pinned volumes.
-#[must_use]
 pub fn warnings(services: &[ServiceVolumes]) -> Vec<String> {
     let pinned: BTreeSet<&String> = services.iter().flat_map(|service| &service.pins).collect();
     let misused = pinned
@@ -49,7 +47,6 @@ pub fn warnings(services: &[ServiceVolumes]) -> Vec<String> {
 
 /// Returns the file with these constraints in place of those that name a node. Returns `None` if the file cannot
 /// be edited safely, for example because it uses anchors or flow mappings.
-#[must_use]
 pub fn with_pins(text: &str, service: &str, pins: &[String]) -> Option<String> {
     let mut wanted = meaning(text)?;
     let mut list = wanted.get_mut("services")?.get_mut(service)?;

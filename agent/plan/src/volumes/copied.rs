@@ -29,7 +29,6 @@ pub struct CopiedDirectory {
 
 impl CopiedDirectory {
     /// The copy that the owner of a blocked volume reports.
-    #[must_use]
     pub fn of(status: &ClusterStatus, volume: &Summary) -> Option<Self> {
         volume.blocked.as_ref()?;
         let owner = status
@@ -40,7 +39,6 @@ impl CopiedDirectory {
     }
 
     /// Whether the volume's newest backup has data that the copy lacks.
-    #[must_use]
     pub fn is_outdated(&self, volume: &Summary) -> bool {
         let is_empty = self.bytes.is_some() && self.newest_write.is_none();
         let is_older = |expected: super::BackupCounter| {
@@ -50,7 +48,6 @@ impl CopiedDirectory {
     }
 
     /// Compares the copy with the volume's newest backup, in sentences.
-    #[must_use]
     pub fn describe(&self, volume: &Summary, now: u64) -> String {
         let name = &volume.name;
         let ago = |time: u64| duration::ago(now.saturating_sub(time));

@@ -37,7 +37,6 @@ impl StackPins<'_> {
     /// with several replicas, is left out, because its pin would gather all their tasks on one node. So is one of a
     /// `protected` service, which the deploy may not change. A service whose constraint names a volume that the stack
     /// does not mount was probably renamed, and a pin would let it start on an empty volume.
-    #[must_use]
     pub fn unpinned_data(&self, stack: &Stack, protected: &BTreeSet<String>) -> BTreeSet<String> {
         let services: Vec<_> = ServiceVolumes::of_stack(stack).collect();
         let jobs = jobs(stack);
@@ -89,7 +88,6 @@ fn has_one_task(service: &ServiceVolumes, spec: &Value) -> bool {
 
 /// Refuses to pin a volume that is in use while another node has data under the same name. If no task uses the
 /// volume, the cluster pins it only after an operator has chosen its node.
-#[must_use]
 pub fn ambiguous_pins(volumes: &BTreeSet<String>, status: &ClusterStatus) -> Vec<StackProblem> {
     let places = places(status);
     let problems = volumes.iter().filter_map(|volume| {

@@ -104,7 +104,6 @@ pub(super) fn mistaken_mounts<'s>(
 
 impl DirectoryCheck<'_> {
     /// Whether the verdict depends on the Swarm's services, which only a manager with a quorum can list.
-    #[must_use]
     pub fn needs_services(&self, directory: &Directory) -> bool {
         let mut all = self.volumes.volumes.values();
         let may_be_mistaken =
@@ -114,7 +113,6 @@ impl DirectoryCheck<'_> {
             && (may_be_mistaken || directory.is_quarantined)
     }
 
-    #[must_use]
     pub fn verdict(&self, directory: &Directory, services: &[ServiceVolumes]) -> Verdict {
         match self.volumes.volumes.get(&directory.volume) {
             Some(volume) => self.of_pinned(directory, volume),

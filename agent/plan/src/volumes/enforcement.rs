@@ -24,7 +24,6 @@ pub struct Review {
     pub constraints: BTreeMap<String, BTreeSet<String>>,
 }
 
-#[must_use]
 pub fn review(view: &VolumesInput<'_>) -> Review {
     let mut review = Review::default();
     let unreplicated = super::replication::unreplicated(view.services, view.volumes);

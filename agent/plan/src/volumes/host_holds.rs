@@ -49,7 +49,6 @@ fn names_a_node(spec: &Value) -> bool {
 
 /// The services whose first task has got its node during a deploy, and those that only read their directories, each
 /// with that node's host name.
-#[must_use]
 pub fn due_holds(present: &Observation) -> Vec<(&str, &str)> {
     let due = present.services.iter().filter_map(|service| {
         let name = ServiceView(service).name();

@@ -52,7 +52,6 @@ impl HostDirectories {
     }
 
     /// Adds the directories of the services that are not among the `present` ones.
-    #[must_use]
     pub fn with(self, present: &[HostData]) -> Vec<HostData> {
         let known = self.by_stack.into_values().flatten();
         let gone = known.filter(|known| present.iter().all(|data| data.service != known.service));

@@ -30,7 +30,6 @@ pub struct IdleRound {
 impl IdleRound {
     /// Returns `None` if a decision may change with time alone, for example because a failed job is retried.
     /// `swarm_nodes` are all nodes that Docker lists, including those without an agent.
-    #[must_use]
     pub fn of(
         indexes: RecordIndexes,
         swarm_nodes: &[Value],
@@ -64,7 +63,6 @@ impl IdleRound {
     }
 
     /// Whether a round with this input would find nothing to do.
-    #[must_use]
     pub fn is_repeated_by(
         &self,
         indexes: RecordIndexes,

@@ -13,7 +13,6 @@ pub struct PackSearch {
 
 impl PackSearch {
     /// Whether no intact replica can exist anywhere (V3).
-    #[must_use]
     pub fn is_lost(self) -> bool {
         self.is_not_found && self.unreachable_servers == 0 && !self.has_bucket
     }

@@ -37,14 +37,12 @@ pub enum TaskStart {
 
 /// Whether a node cannot run an image that its agent has failed to pull with this `error`. An image with a digest
 /// was found in a registry. If that registry only asks for a login, the task may have one from the Swarm.
-#[must_use]
 pub fn prevents_start(image: &str, error: &str) -> bool {
     let error = error.to_lowercase();
     !image.contains('@') || !NEEDS_LOGIN.iter().any(|words| error.contains(words))
 }
 
 /// The sources of a service's bind mounts that must exist on its node, as far as an agent can check them.
-#[must_use]
 pub fn required_host_paths(spec: &Value) -> Vec<String> {
     let binds = SpecView(spec)
         .mounts()
@@ -63,7 +61,6 @@ pub fn required_host_paths(spec: &Value) -> Vec<String> {
 
 /// Judges a service's `tasks` after it has `waited` for the Swarm node with the ID `node`. `earlier` has the IDs
 /// of the tasks that existed before the move.
-#[must_use]
 pub fn task_start(
     tasks: &[Value],
     earlier: &BTreeSet<String>,

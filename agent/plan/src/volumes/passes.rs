@@ -25,7 +25,6 @@ pub enum WriteActivity {
 
 /// Whether the passes so far, which `took` these times, are enough. Each pass sends what changed during the
 /// previous one, so the passes get shorter unless the volume changes as fast as it is copied.
-#[must_use]
 pub fn is_last_live_pass(took: &[Duration]) -> bool {
     match took {
         [.., last] if *last <= SHORT => true,
@@ -36,7 +35,6 @@ pub fn is_last_live_pass(took: &[Duration]) -> bool {
 
 /// Explains why the services must not be stopped for a final pass, after live passes that `took` these times
 /// for so many `files`. There is no time limit unless a container uses the volume.
-#[must_use]
 pub fn final_pass_refusal(took: &[Duration], files: u64, is_in_use: bool) -> Option<String> {
     let last = took
         .last()

@@ -79,7 +79,6 @@ pub enum PinProgress {
 
 impl PinProgress {
     /// `reason` is stored in the volume's record, which has no code for it.
-    #[must_use]
     pub fn blocked(reason: String) -> Self {
         let is_final = reason.contains(NOT_PINNABLE);
         Self::Blocked { reason, is_final }
@@ -87,13 +86,11 @@ impl PinProgress {
 }
 
 impl Pins {
-    #[must_use]
     pub fn state(&self, name: &str, volume: &Volume) -> Option<&PinState> {
         let found = self.reviewed.get(name);
         found.filter(|state| state.since == volume.since)
     }
 
-    #[must_use]
     pub fn findings<'a>(&'a self, volumes: &Volumes) -> Vec<&'a Finding> {
         let all = volumes.volumes.iter();
         let states = all.filter_map(|(name, volume)| self.state(name, volume));
@@ -101,7 +98,6 @@ impl Pins {
     }
 
     /// The record of a volume that is being pinned. One that was pinned before keeps its key and backups.
-    #[must_use]
     pub fn new_volume(&self, name: &str, key: String, now: u64) -> Volume {
         let earlier = self.unpinned.get(name).cloned().unwrap_or(Volume {
             key,

@@ -32,7 +32,6 @@ pub struct PlannedService {
 
 impl PlannedService {
     /// The pinned services of the stack, or none if all its volumes have a node already.
-    #[must_use]
     pub fn all_of(stack: &Stack, volumes: &Volumes) -> Vec<Self> {
         let services = stack.services.iter();
         let services = services.map(|(name, spec)| ServiceVolumes::of(name, spec));
@@ -59,7 +58,6 @@ impl PlannedService {
     }
 
     /// Returns `None` if the service is among the `present` ones, with the same volumes.
-    #[must_use]
     pub fn unless_in(self, stack: &str, present: &[ServiceVolumes]) -> Option<ServiceVolumes> {
         let is_same =
             |candidate: &ServiceVolumes| candidate.name == self.name && candidate.pins == self.pins;

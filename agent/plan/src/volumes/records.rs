@@ -87,7 +87,6 @@ pub struct Volume {
 
 /// The services in whose container the pre-backup command may run: those that can write to the volume, if any. Runs
 /// are left out, because their image may lack the command, and they may end at any time.
-#[must_use]
 pub fn pre_backup_services(
     name: &str,
     volume: &Volume,
@@ -124,7 +123,6 @@ pub struct Repository {
 }
 
 impl Repository {
-    #[must_use]
     pub fn is_own(&self) -> bool {
         self.shown.is_empty()
     }
@@ -183,7 +181,6 @@ pub enum VolumeJobKind {
 }
 
 impl VolumeJobKind {
-    #[must_use]
     pub fn participle(self) -> &'static str {
         match self {
             Self::Pin => "pinned",
@@ -197,7 +194,6 @@ impl VolumeJobKind {
 }
 
 impl VolumeRequest {
-    #[must_use]
     pub fn kind(&self) -> VolumeJobKind {
         match self {
             Self::Move(_) | Self::Evacuate(_) => VolumeJobKind::Move,
@@ -215,12 +211,10 @@ pub struct Failure {
 }
 
 impl Volume {
-    #[must_use]
     pub fn is_on(&self, node: NodeId) -> bool {
         self.owner.as_ref().is_some_and(|owner| owner.node == node)
     }
 
-    #[must_use]
     pub fn job_id(&self) -> Option<u64> {
         self.job.map(|(_, job_id)| job_id)
     }
@@ -266,7 +260,6 @@ impl Volume {
 
 impl Volumes {
     /// Whether these volumes have different owners. No node could run a service with all their constraints.
-    #[must_use]
     pub fn are_apart(&self, names: &BTreeSet<String>) -> bool {
         let owners = names
             .iter()
@@ -279,7 +272,6 @@ impl Volumes {
     }
 
     /// Returns copies of the records of these volumes. A name without a record is left out.
-    #[must_use]
     pub fn select(&self, names: &BTreeSet<String>) -> BTreeMap<String, Volume> {
         let copy = |name: &String| Some((name.clone(), self.volumes.get(name)?.clone()));
         names.iter().filter_map(copy).collect()
@@ -287,7 +279,6 @@ impl Volumes {
 
     /// Whether a round may decide about the volume, if it began with the records `before`. The round's other input
     /// lacks what a job has changed since then, and the options of a newer request, such as `--force`.
-    #[must_use]
     pub fn is_at_rest(&self, name: &str, before: &Self) -> bool {
         let [now, before] = [self, before].map(|all| all.volumes.get(name));
         let [request, earlier] = [now, before].map(|volume| volume?.request.as_ref());

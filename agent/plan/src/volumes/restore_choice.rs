@@ -58,7 +58,6 @@ fn newest_common<'b>(all: impl Iterator<Item = &'b BTreeSet<u64>>) -> Option<u64
 
 impl RestoreChoice {
     /// Chooses the newest moment at which the whole stack was backed up.
-    #[must_use]
     pub fn of_stack(all: &Volumes, complete: &CompleteBackups) -> Self {
         let Some(time) = newest_common(complete.values()) else {
             return Self::of_groups(all, complete);
@@ -76,7 +75,6 @@ impl RestoreChoice {
     }
 
     /// Chooses the backups that were made at `time`.
-    #[must_use]
     pub fn at(time: u64, backups: &CompleteBackups) -> Self {
         let mut choice = Self::default();
         for (name, times) in backups {
@@ -89,13 +87,11 @@ impl RestoreChoice {
         choice
     }
 
-    #[must_use]
     pub fn stays(volume: &str) -> String {
         format!("{volume} has no backup from that time, and stays as it is.")
     }
 
     /// Says what a restore or its undo does to the services that use the volumes.
-    #[must_use]
     pub fn restarts(services: BTreeSet<&str>) -> Option<String> {
         let names = Vec::from_iter(services).join(", ");
         (!names.is_empty()).then(|| {
@@ -106,7 +102,6 @@ impl RestoreChoice {
     }
 
     /// Chooses the newest backup of each service's volumes, which loses the least data.
-    #[must_use]
     pub fn of_groups(all: &Volumes, complete: &CompleteBackups) -> Self {
         let summaries = all.summaries();
         let mut choice = Self::default();
@@ -144,7 +139,6 @@ impl RestoreChoice {
 
 impl Restores {
     /// By volume: what undoes the latest restore of these volumes. That restore has one point for each of their nodes.
-    #[must_use]
     pub fn latest_points(
         &self,
         all: &Volumes,

@@ -59,7 +59,6 @@ fn is_in_use(previous: &Owner, volume: &Volume) -> bool {
 }
 
 impl UndoPoint {
-    #[must_use]
     pub fn request(&self) -> VolumeRequest {
         VolumeRequest::Restore {
             time: self.time | UNDO,
@@ -110,7 +109,6 @@ impl UndoPoint {
 }
 
 impl Restores {
-    #[must_use]
     pub fn undo_state(&self, name: &str, volume: &Volume) -> UndoState {
         let newest = |in_use: bool| {
             let mut points = self.undo_points.iter().rev();

@@ -15,7 +15,6 @@ pub struct BackupCounter {
 
 impl Volume {
     /// The lowest counter that the owner's present directory can have.
-    #[must_use]
     pub fn expected_counter(&self) -> Option<BackupCounter> {
         let mark = self.owner.as_ref()?.mark;
         self.backup_counter
@@ -23,7 +22,6 @@ impl Volume {
     }
 
     /// A node's report may be older than the newest backup, so a job reads the counter again.
-    #[must_use]
     pub fn seems_rolled_back(&self, holding: &Holding) -> bool {
         let counters = self.expected_counter().zip(holding.backup_counter);
         counters.is_some_and(|(expected, found)| {

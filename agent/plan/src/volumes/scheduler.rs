@@ -53,7 +53,6 @@ pub enum Job {
 }
 
 impl Job {
-    #[must_use]
     pub fn kind(&self) -> VolumeJobKind {
         match self {
             Self::Adopt(..) | Self::Label | Self::AcceptRollback => VolumeJobKind::Pin,
@@ -66,7 +65,6 @@ impl Job {
     }
 
     /// The node that is to own the volumes afterwards, if the job has chosen one.
-    #[must_use]
     pub fn destination(&self) -> Option<NodeId> {
         match self {
             Self::Adopt(_, to) | Self::Move { to, .. } | Self::Restore { to, .. } => Some(*to),
@@ -91,7 +89,6 @@ struct Group<'a> {
     volumes: Vec<(&'a str, &'a Volume)>,
 }
 
-#[must_use]
 pub fn next(view: &VolumesInput<'_>, names: &BTreeSet<String>) -> Next {
     let recorded = |name| view.volumes.volumes.get_key_value::<String>(name);
     let volumes = names.iter().filter_map(recorded);
@@ -112,7 +109,6 @@ pub fn next(view: &VolumesInput<'_>, names: &BTreeSet<String>) -> Next {
 }
 
 /// The ID of the backup job that has all volumes of the group, if their services only wait for the owner's label.
-#[must_use]
 pub fn backup_that_delays_start(view: &VolumesInput<'_>, names: &BTreeSet<String>) -> Option<u64> {
     let volumes = || {
         names

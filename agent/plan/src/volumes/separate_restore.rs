@@ -70,7 +70,6 @@ pub fn check_separate_name(name: &str, pinned: &Volumes) -> Result<(), String> {
 
 impl SeparateRestore {
     /// The progress at `now`, in Unix milliseconds.
-    #[must_use]
     pub fn progress_at(&self, now: u64) -> RestoreProgress {
         match &self.progress {
             RestoreProgress::Requested if now.abs_diff(self.requested) > STARTS_WITHIN => {
@@ -81,7 +80,6 @@ impl SeparateRestore {
         }
     }
 
-    #[must_use]
     pub fn is_active(&self, now: u64) -> bool {
         matches!(
             self.progress_at(now),
@@ -89,13 +87,11 @@ impl SeparateRestore {
         )
     }
 
-    #[must_use]
     pub fn has_expired(&self, now: u64) -> bool {
         !self.is_active(now) && now.abs_diff(self.requested) > KEPT
     }
 
     /// Whether `request` only asks again for this unfinished restore, as after an interrupted command.
-    #[must_use]
     pub fn is_repeated_by(&self, request: &Self) -> bool {
         self.is_active(request.requested)
             && (&self.volume, self.backup) == (&request.volume, request.backup)

@@ -66,7 +66,6 @@ pub fn replaced_data(
 }
 
 /// The risks of a stack file that lets a service's only container share its data with a second one.
-#[must_use]
 pub fn added_writers(stack: &Stack, present: &BTreeMap<String, Value>) -> Vec<StackProblem> {
     let has_several = |spec: &Value| {
         let service = ServiceVolumes::of("", spec);

@@ -35,7 +35,6 @@ impl Volumes {
     }
 
     /// The volumes of a stack. Those that no service uses any more count only if the whole stack was removed.
-    #[must_use]
     pub fn of_stack(&self, stack: &str) -> BTreeSet<String> {
         let all = || {
             let all = self.volumes.iter();
@@ -108,7 +107,6 @@ impl Volumes {
     }
 
     /// Joins the groups whose request is one for their whole stack, and that have the same owner.
-    #[must_use]
     pub fn join_stack_requests(&self, groups: Vec<BTreeSet<String>>) -> Vec<BTreeSet<String>> {
         let mut joined: Vec<(Option<_>, BTreeSet<String>)> = Vec::new();
         for group in groups {
@@ -137,7 +135,6 @@ impl Volumes {
 ///
 /// A requested backup only joins other requested ones. A scheduled backup takes along the groups that are due, and
 /// those that are backed up at least as often. A group whose last backup has failed is tried alone.
-#[must_use]
 pub fn joins_backup(
     view: &VolumesInput<'_>,
     first: &BTreeSet<String>,

@@ -62,7 +62,6 @@ pub enum StartVerdict {
 }
 
 /// `tasks` has the tasks `own` and `others`, unless Swarm has deleted them.
-#[must_use]
 pub fn verdict(own: &str, others: &[String], tasks: &[Value]) -> StartVerdict {
     let find = |id: &str| tasks.iter().map(TaskView::of).find(|task| task.id() == id);
     let Some(own) = find(own) else {
@@ -87,7 +86,6 @@ pub fn verdict(own: &str, others: &[String], tasks: &[Value]) -> StartVerdict {
 
 /// Whether a predecessor's grace period may outlast this many `runs` of the guard. Failing the start would then roll
 /// back a good update, or leave a service without a restart policy stopped. `limit` comes from [`StartVerdict::Wait`].
-#[must_use]
 pub fn may_run_again(runs: u32, limit: Duration) -> bool {
     DEADLINE.saturating_mul(runs) < limit.saturating_add(SIGNAL_DELAY)
 }
@@ -121,7 +119,6 @@ pub enum Termination {
 impl TaskContainer {
     /// Reads a container's `config.v2.json` and `hostconfig.json`. Returns `None` unless Swarm has created the
     /// container. The labels alone prove nothing, because an image that was committed from a task has them too.
-    #[must_use]
     pub fn parse(config: &Value, host_config: &Value) -> Option<Self> {
         let label = |name: &str| string(&config["Config"]["Labels"][name]);
         let slot = label(TASK_NAME).rsplit('.').nth(1).unwrap_or_default();
@@ -137,14 +134,12 @@ impl TaskContainer {
     }
 
     /// Whether `other` is another container of the same service that writes to one of these `mounts`.
-    #[must_use]
     pub fn conflicts_with(&self, other: &Self, mounts: &BTreeSet<PathBuf>) -> bool {
         other.id != self.id && other.service == self.service && !other.data.is_disjoint(mounts)
     }
 
     /// Whether this container may start beside the other `writers` of one mount. Without a verdict, a container of
     /// another slot that nobody is stopping counts as a replica that shares the mount on purpose.
-    #[must_use]
     pub fn may_join(&self, writers: &[&Self], verdict: StartVerdict) -> bool {
         let is_replica = |writer: &&Self| writer.slot != self.slot && !writer.is_signalled;
         match verdict {
@@ -155,7 +150,6 @@ impl TaskContainer {
     }
 
     /// How to end this predecessor, for which tasks have `waited` so far. `limit` comes from [`StartVerdict::Wait`].
-    #[must_use]
     pub fn termination(&self, waited: Duration, limit: Duration) -> Option<Termination> {
         let is_overdue = waited >= limit;
         if !is_overdue && (self.is_signalled || waited < SIGNAL_DELAY) {
@@ -177,7 +171,6 @@ fn normalize(source: &str) -> PathBuf {
 }
 
 impl GuardAction {
-    #[must_use]
     pub fn event(self, service: &str, node: &str) -> NewEvent {
         let (what, seen) = match self {
             Self::Waiting => (

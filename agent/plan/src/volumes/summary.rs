@@ -51,7 +51,6 @@ fn is_healthy(health: &BackupHealth) -> bool {
 }
 
 impl Summary {
-    #[must_use]
     pub fn of(name: &str, volume: &Volume) -> Self {
         let owner = volume.owner.as_ref();
         let asked = volume.request.as_ref().map(VolumeRequest::kind);
@@ -89,7 +88,6 @@ impl Summary {
     }
 
     /// Whether the volume is getting a new owner.
-    #[must_use]
     pub fn is_moving(&self) -> bool {
         matches!(
             self.doing,
@@ -98,7 +96,6 @@ impl Summary {
     }
 
     /// Describes in a sentence what is lost if the volume's owner does not return.
-    #[must_use]
     pub fn loss(&self, now: u64) -> String {
         let name = &self.name;
         match &self.newest {
@@ -112,7 +109,6 @@ impl Summary {
 }
 
 impl Volumes {
-    #[must_use]
     pub fn summaries(&self) -> Vec<Summary> {
         let all = self.volumes.iter();
         all.map(|(name, volume)| Summary {
@@ -125,7 +121,6 @@ impl Volumes {
 
 /// Returns `name` and the volumes that are backed up together with it, because they share services with it, directly
 /// or through other volumes.
-#[must_use]
 pub fn backup_group(name: &str, all: &[Summary]) -> BTreeSet<String> {
     let services = all.iter().map(|volume| (&volume.name, &volume.services));
     linked(name, &services.collect::<Vec<_>>())
@@ -146,7 +141,6 @@ pub(super) fn linked(name: &str, all: &[(&String, &BTreeSet<String>)]) -> BTreeS
 }
 
 /// The pinned volumes.
-#[must_use]
 pub fn pinned(status: &ClusterStatus) -> Vec<Summary> {
     status.fact(VOLUMES_PINNED).unwrap_or_default()
 }
@@ -161,7 +155,6 @@ pub fn refresh_pinned(status: &mut ClusterStatus, recorded: &Volumes) {
 }
 
 /// The problems of backups, by volume.
-#[must_use]
 pub fn backup_health(status: &ClusterStatus) -> BTreeMap<String, BackupHealth> {
     status.fact(BACKUP_HEALTH).unwrap_or_default()
 }

@@ -13,7 +13,6 @@ use crate::stacks::rollback;
 
 /// Returns each such job with the restored volume. A job writes to its own volumes and those of its dependencies.
 /// If it names neither, it may write to any volume of the stack.
-#[must_use]
 pub fn undone_jobs(
     stack: &Stack,
     present: &Observation,

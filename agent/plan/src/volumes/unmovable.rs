@@ -10,7 +10,6 @@ use crate::spec::host_data::HostData;
 pub const SWARM_HOST_DATA: Fact<Vec<HostData>> = Fact::sorted_json("swarm_host_data");
 
 /// The services that have host directories on this member's machine.
-#[must_use]
 pub fn host_data_on(status: &ClusterStatus, member: &MemberSummary) -> Vec<HostData> {
     let running = member.reported(facts::SWARM_TASKS);
     let name = member.reported(facts::ENGINE_NAME);

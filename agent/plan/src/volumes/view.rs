@@ -43,7 +43,6 @@ pub struct VolumesInput<'a> {
 }
 
 /// The images that the services of new volumes may be unable to pull: a deploy gives every other image a digest.
-#[must_use]
 pub fn unresolved_images(volumes: &Volumes, services: &[ServiceVolumes]) -> Vec<String> {
     let new = || {
         volumes
@@ -60,12 +59,10 @@ pub fn unresolved_images(volumes: &Volumes, services: &[ServiceVolumes]) -> Vec<
 }
 
 impl Node {
-    #[must_use]
     pub fn swarm_id(&self) -> &str {
         NodeView(&self.swarm).id()
     }
 
-    #[must_use]
     pub fn holding(&self, volume: &str) -> Holding {
         let all = self.holdings.as_ref();
         let found = all.and_then(|all| all.volumes.get(volume));
@@ -78,12 +75,10 @@ impl Node {
         owner.is_some_and(|owner| self.holding(name).mark == Some(owner.mark))
     }
 
-    #[must_use]
     pub fn has_label(&self, volume: &str) -> bool {
         NodeView(&self.swarm).label(label(volume)) == HERE
     }
 
-    #[must_use]
     pub fn takes_tasks(&self) -> bool {
         NodeView(&self.swarm).is_schedulable()
     }
@@ -103,7 +98,6 @@ impl Node {
 }
 
 impl<'a> VolumesInput<'a> {
-    #[must_use]
     pub fn node(&self, id: NodeId) -> Option<&'a Node> {
         self.nodes.iter().find(|node| node.id == id)
     }
@@ -168,7 +162,6 @@ impl<'a> VolumesInput<'a> {
 
     /// Whether a node of the Swarm may keep a volume's label while no job works on it. A volume whose services
     /// are removed or scaled to zero has none, so that its directory is checked before the next task starts.
-    #[must_use]
     pub fn may_have_label(&self, swarm: &Value, name: &str, volume: &Volume) -> bool {
         let Some(owner) = &volume.owner else {
             return true;

@@ -24,7 +24,6 @@ pub fn replace_user_file(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()>
 }
 
 /// Follows symbolic links, also to a file that does not exist yet.
-#[must_use]
 pub fn link_target(path: &Path) -> PathBuf {
     fs::canonicalize(path).unwrap_or_else(|_| match (fs::read_link(path), path.parent()) {
         (Ok(link), Some(directory)) => directory.join(link),

@@ -31,7 +31,6 @@ pub fn read_rest(file: &File, mut bytes: Vec<u8>, limit: u64) -> io::Result<Vec<
     Ok(bytes)
 }
 
-#[must_use]
 pub fn too_large(limit: u64) -> io::Error {
     let size = match limit {
         0..MIB => format!("{} KiB", limit / KIB),

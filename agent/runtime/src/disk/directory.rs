@@ -67,7 +67,6 @@ impl DataDir {
     }
 
     /// The node's id, which is the same for as long as the directory exists.
-    #[must_use]
     pub fn node_id(&self) -> NodeId {
         self.inner.node_id
     }
@@ -83,12 +82,10 @@ impl DataDir {
             .try_for_each(|name| atomic::remove_all(&self.path(name)))
     }
 
-    #[must_use]
     pub fn root(&self) -> &Path {
         &self.inner.root
     }
 
-    #[must_use]
     pub fn path(&self, name: &str) -> PathBuf {
         self.inner.root.join(name)
     }

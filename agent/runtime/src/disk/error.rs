@@ -78,7 +78,6 @@ impl DiskError {
     }
 
     /// Whether the disk is full. The old content is still there.
-    #[must_use]
     pub fn is_full(&self) -> bool {
         matches!(self, Self::Io { source, .. } if matches!(
             source.kind(),

@@ -50,22 +50,18 @@ pub struct Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    #[must_use]
     pub fn get(path: &'a str) -> Self {
         Self::new("GET", path, Bytes::new())
     }
 
-    #[must_use]
     pub fn put(path: &'a str, body: impl Into<Bytes>) -> Self {
         Self::new("PUT", path, body.into())
     }
 
-    #[must_use]
     pub fn delete(path: &'a str) -> Self {
         Self::new("DELETE", path, Bytes::new())
     }
 
-    #[must_use]
     pub fn new(method: &'a str, path: &'a str, body: Bytes) -> Self {
         Self {
             method,
@@ -77,7 +73,6 @@ impl<'a> Request<'a> {
         }
     }
 
-    #[must_use]
     pub fn json(method: &'a str, path: &'a str, body: &serde_json::Value) -> Self {
         Self {
             is_json: true,
@@ -97,7 +92,6 @@ pub struct AgentClient {
 }
 
 impl AgentClient {
-    #[must_use]
     pub fn new(target: Target) -> Self {
         Self {
             target,
@@ -154,7 +148,6 @@ impl AgentClient {
         self
     }
 
-    #[must_use]
     pub fn target(&self) -> &Target {
         &self.target
     }

@@ -30,13 +30,11 @@ impl Answer {
         }
     }
 
-    #[must_use]
     pub fn is_success(&self) -> bool {
         (200..300).contains(&self.status)
     }
 
     /// The body as text, without white space around it.
-    #[must_use]
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).trim().to_owned()
     }

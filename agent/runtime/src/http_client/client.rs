@@ -38,7 +38,6 @@ pub struct HttpClient {
 impl HttpClient {
     /// Creates a client that trusts the host's CAs, uses no proxy, follows no redirects, and accepts responses of any
     /// size.
-    #[must_use]
     pub fn new() -> Self {
         Self {
             tls: None,

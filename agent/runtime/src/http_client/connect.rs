@@ -82,7 +82,6 @@ where
     Ok(sender)
 }
 
-#[must_use]
 pub fn host_authorities() -> RootCertStore {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);

@@ -15,7 +15,6 @@ pub struct Proxies {
 }
 
 impl Proxies {
-    #[must_use]
     pub fn from_environment() -> Self {
         Self::read(|name| std::env::var(name).ok())
     }
@@ -33,7 +32,6 @@ impl Proxies {
         }
     }
 
-    #[must_use]
     pub fn is_set(&self) -> bool {
         self.https.is_some() || self.http.is_some()
     }

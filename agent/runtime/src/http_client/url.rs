@@ -13,19 +13,16 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
 const RESERVED_IN_PATH: &AsciiSet = &RESERVED.remove(b'/');
 
 /// Escapes a path: every character except the unreserved ones and `/`.
-#[must_use]
 pub fn escape_path(text: &str) -> String {
     utf8_percent_encode(text, RESERVED_IN_PATH).to_string()
 }
 
 /// Escapes a path segment or a query value, including any `/`.
-#[must_use]
 pub fn escape(text: &str) -> String {
     utf8_percent_encode(text, RESERVED).to_string()
 }
 
 /// Decodes the escapes. Returns `None` if a `%` is not followed by two hexadecimal digits.
-#[must_use]
 pub fn unescape(text: &str) -> Option<Vec<u8>> {
     let plain = Cow::from(percent_decode_str(text)).into_owned();
     // Each valid escape shortens the text by two bytes.

@@ -129,24 +129,20 @@ impl Ca {
         })
     }
 
-    #[must_use]
     pub fn cluster(&self) -> ClusterId {
         self.cluster
     }
 
     /// The CA's certificate in PEM.
-    #[must_use]
     pub fn cert_pem(&self) -> &str {
         &self.cert_pem
     }
 
     /// The CA's private key in PKCS#8 DER. Encrypt it before storing it.
-    #[must_use]
     pub fn key_der(&self) -> &[u8] {
         &self.key
     }
 
-    #[must_use]
     pub fn fingerprint(&self) -> KeyFingerprint {
         self.fingerprint
     }

@@ -60,12 +60,10 @@ pub enum CertStoreError {
 }
 
 impl CertStore {
-    #[must_use]
     pub fn empty() -> Arc<Self> {
         Self::with_clock(WallClock::system())
     }
 
-    #[must_use]
     pub(super) fn with_clock(clock: WallClock) -> Arc<Self> {
         Arc::new(Self {
             clock,

@@ -113,25 +113,21 @@ impl Validity {
     }
 
     /// The time at which to renew the certificate: halfway between its issue and its expiry.
-    #[must_use]
     pub fn half_life(&self) -> SystemTime {
         let made = (self.not_before + BACKDATE).min(self.not_after);
         let life = self.not_after.duration_since(made).unwrap_or_default();
         made + life / 2
     }
 
-    #[must_use]
     pub fn holds(&self, now: SystemTime) -> bool {
         self.not_before <= now && now < self.not_after
     }
 
     /// Whether the certificate is not valid yet, which means that the issuer's clock is ahead of this node's.
-    #[must_use]
     pub fn is_to_come(&self, now: SystemTime) -> bool {
         now < self.not_before
     }
 
-    #[must_use]
     pub fn is_over(&self, now: SystemTime) -> bool {
         now >= self.not_after
     }

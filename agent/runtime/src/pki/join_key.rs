@@ -21,7 +21,6 @@ pub struct JoinKey {
 
 impl JoinFingerprint {
     /// The fingerprint of a public key (32 bytes).
-    #[must_use]
     pub fn of(public_key: &[u8]) -> Self {
         let digest = sha256(public_key);
         let mut half = [0u8; 16];
@@ -47,18 +46,15 @@ impl JoinKey {
     }
 
     /// The private seed. Encrypt it before storing it.
-    #[must_use]
     pub fn seed(&self) -> &[u8; 32] {
         &self.seed
     }
 
     /// The public key (32 bytes), which the server sends with its signature.
-    #[must_use]
     pub fn public(&self) -> &[u8] {
         self.pair.public_key().as_ref()
     }
 
-    #[must_use]
     pub fn fingerprint(&self) -> JoinFingerprint {
         JoinFingerprint::of(self.public())
     }

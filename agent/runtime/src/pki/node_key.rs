@@ -79,19 +79,16 @@ impl NodeKey {
     }
 
     /// The private key in PKCS#8 DER.
-    #[must_use]
     pub fn der(&self) -> &[u8] {
         self.pair.serialized_der()
     }
 
     /// The private key in PEM.
-    #[must_use]
     pub fn pem(&self) -> String {
         self.pair.serialize_pem()
     }
 
     /// The public key's fingerprint. The cluster binds the node's name to it.
-    #[must_use]
     pub fn fingerprint(&self) -> KeyFingerprint {
         KeyFingerprint(sha256(&self.pair.subject_public_key_info()))
     }
@@ -154,19 +151,16 @@ impl Csr {
         })
     }
 
-    #[must_use]
     pub fn der(&self) -> &[u8] {
         &self.der
     }
 
     /// SHA-256 of the request; the join proof covers it.
-    #[must_use]
     pub fn hash(&self) -> [u8; 32] {
         sha256(&self.der)
     }
 
     /// The fingerprint of the request's public key.
-    #[must_use]
     pub fn fingerprint(&self) -> KeyFingerprint {
         KeyFingerprint(sha256(&self.spki))
     }

@@ -75,13 +75,11 @@ impl ProofKey {
     }
 
     /// The secret key. Encrypt it before storing it.
-    #[must_use]
     pub fn expose(&self) -> &[u8; 32] {
         &self.0
     }
 
     /// Compares in constant time.
-    #[must_use]
     pub fn same(&self, other: &Self) -> bool {
         let text = JOINER.as_bytes();
         hmac::verify(&self.hmac(), text, hmac::sign(&other.hmac(), text).as_ref()).is_ok()
@@ -120,26 +118,22 @@ impl Binding {
     }
 }
 
-#[must_use]
 pub fn server_mac(key: &ProofKey, binding: &Binding) -> [u8; 32] {
     mac(key, SERVER, binding)
 }
 
 /// The MAC with which a worker proves that it is a worker of this cluster, when a joining node has mistaken it for a
 /// server (B1).
-#[must_use]
 pub fn worker_mac(key: &ProofKey, binding: &Binding) -> [u8; 32] {
     mac(key, WORKER, binding)
 }
 
 /// Checks [`worker_mac`] in constant time.
-#[must_use]
 pub fn is_worker_mac(key: &ProofKey, binding: &Binding, sent: &[u8]) -> bool {
     hmac::verify(&key.hmac(), &binding.text(WORKER), sent).is_ok()
 }
 
 /// Proves to a server that a client has presented this token to another node. The MAC cannot be used to join.
-#[must_use]
 pub fn shown_mac(key: &ProofKey) -> [u8; 32] {
     let mut out = [0u8; 32];
     out.copy_from_slice(hmac::sign(&key.hmac(), SHOWN.as_bytes()).as_ref());
@@ -147,12 +141,10 @@ pub fn shown_mac(key: &ProofKey) -> [u8; 32] {
 }
 
 /// Checks [`shown_mac`] in constant time.
-#[must_use]
 pub fn is_shown_mac(key: &ProofKey, sent: &[u8]) -> bool {
     hmac::verify(&key.hmac(), SHOWN.as_bytes(), sent).is_ok()
 }
 
-#[must_use]
 pub fn joiner_mac(key: &ProofKey, binding: &Binding) -> [u8; 32] {
     mac(key, JOINER, binding)
 }
@@ -168,7 +160,6 @@ pub fn verify_joiner_mac(key: &ProofKey, binding: &Binding, sent: &[u8]) -> Resu
 }
 
 /// The server's signature over the channel, sent with [`JoinKey::public`].
-#[must_use]
 pub fn join_signature(key: &JoinKey, binding: &Binding) -> Vec<u8> {
     key.sign(&binding.text(SIGNED))
 }

@@ -168,13 +168,11 @@ impl PeerTls {
     }
 
     /// The server name in the certificate of the proxy on `node`.
-    #[must_use]
     pub fn name_of(node: NodeId) -> Option<ServerName<'static>> {
         ServerName::try_from(name_of(node)).ok()
     }
 
     /// The node whose proxy has this certificate, or `None` for another kind of certificate.
-    #[must_use]
     pub fn node_of(certificate: &CertificateDer<'_>) -> Option<NodeId> {
         proxy_node(certificate).ok()
     }

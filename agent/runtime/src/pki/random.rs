@@ -3,7 +3,6 @@
 use aws_lc_rs::rand::{SecureRandom as _, SystemRandom};
 
 /// `N` random bytes. Aborts if the system has none.
-#[must_use]
 pub fn bytes<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     if SystemRandom::new().fill(&mut bytes).is_err() {
@@ -14,14 +13,12 @@ pub fn bytes<const N: usize>() -> [u8; N] {
 }
 
 /// A version 4 UUID (RFC 9562) as a number.
-#[must_use]
 pub fn u128() -> u128 {
     uuid::Builder::from_random_bytes(bytes())
         .into_uuid()
         .as_u128()
 }
 
-#[must_use]
 pub fn u64() -> u64 {
     u64::from_be_bytes(bytes())
 }

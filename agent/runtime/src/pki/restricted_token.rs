@@ -35,7 +35,6 @@ fn split(text: &str) -> Option<(RestrictedRole, &str)> {
 
 impl RestrictedToken {
     /// A new token for the cluster with this CA. Returns `None` if the CA's certificate is invalid.
-    #[must_use]
     pub fn mint(role: RestrictedRole, ca_pem: &str) -> Option<Self> {
         Some(Self {
             role,
@@ -45,7 +44,6 @@ impl RestrictedToken {
     }
 
     /// Whether the text begins like a restricted token. The rest may still be invalid.
-    #[must_use]
     pub fn is_restricted(text: &str) -> bool {
         split(text).is_some()
     }
@@ -72,7 +70,6 @@ impl RestrictedToken {
     }
 
     /// The token's text, which is the secret itself.
-    #[must_use]
     pub fn expose(&self) -> String {
         let mut bytes = vec![VERSION];
         bytes.extend(self.secret);
@@ -81,26 +78,22 @@ impl RestrictedToken {
         format!("{PREFIX}{}-{}", self.role, base32::encode(&bytes))
     }
 
-    #[must_use]
     pub fn role(&self) -> RestrictedRole {
         self.role
     }
 
     /// The public ID, which reveals nothing of the secret.
-    #[must_use]
     pub fn id(&self) -> TokenId {
         TokenId(hkdf(&self.secret, "restricted id"))
     }
 
     /// The hash that the cluster stores to recognize this token.
-    #[must_use]
     pub fn verifier(&self) -> String {
         let label = format!("verify {}", self.role);
         base32::encode(&hkdf::<32>(&self.secret, &label))
     }
 
     /// Whether this is the CA of the token's cluster. A client checks this before it sends the token.
-    #[must_use]
     pub fn trusts(&self, ca_pem: &str) -> bool {
         fingerprint(ca_pem) == Some(self.ca)
     }

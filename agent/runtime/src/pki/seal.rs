@@ -31,18 +31,15 @@ pub enum SealError {
 }
 
 impl DataKey {
-    #[must_use]
     pub fn generate() -> Self {
         Self(random::bytes())
     }
 
-    #[must_use]
     pub fn from_bytes(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
 
     /// The raw secret key, for the server's key file and for joining servers.
-    #[must_use]
     pub fn expose(&self) -> &[u8; 32] {
         &self.0
     }

@@ -141,7 +141,6 @@ pub fn join_client_config() -> Result<Arc<ClientConfig>, PkiError> {
 }
 
 /// A client that does not verify the server's certificate.
-#[must_use]
 pub fn any_server_config() -> Arc<ClientConfig> {
     let builder = client_builder().dangerous();
     let builder = builder.with_custom_certificate_verifier(Arc::new(AnyCertificate));
@@ -213,7 +212,6 @@ pub(super) fn server_provider() -> Arc<CryptoProvider> {
 }
 
 /// Starts a client configuration for TLS 1.2 and 1.3.
-#[must_use]
 pub fn client_builder() -> ConfigBuilder<ClientConfig, WantsVerifier> {
     ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()

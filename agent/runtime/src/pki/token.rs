@@ -76,7 +76,6 @@ pub enum TokenError {
 }
 
 impl Token {
-    #[must_use]
     pub fn generate_server() -> Self {
         Self {
             role: Role::Server,
@@ -100,7 +99,6 @@ impl Token {
     }
 
     /// A new token for an existing cluster, whose join key has this fingerprint.
-    #[must_use]
     pub fn mint(role: Role, join: &JoinFingerprint) -> Self {
         Self {
             role,
@@ -152,7 +150,6 @@ impl Token {
     }
 
     /// The token's text, which is the secret itself.
-    #[must_use]
     pub fn expose(&self) -> String {
         let mut bytes = vec![VERSION];
         bytes.extend(self.secret);
@@ -162,25 +159,21 @@ impl Token {
         format!("{PREFIX}{}-{}", self.role, base32::encode(&bytes))
     }
 
-    #[must_use]
     pub fn role(&self) -> Role {
         self.role
     }
 
     /// The token's public id, which reveals nothing of the secret.
-    #[must_use]
     pub fn id(&self) -> TokenId {
         TokenId(hkdf(&self.secret, "id"))
     }
 
-    #[must_use]
     pub fn proof_key(&self) -> ProofKey {
         ProofKey::from(hkdf::<32>(&self.secret, "proof"))
     }
 
     /// The cluster's join key, if this is the server token with which the cluster was created; `None`
     /// for a worker's or operator's.
-    #[must_use]
     pub fn join_key(&self) -> Option<JoinKey> {
         let seed: [u8; 32] = hkdf(&self.secret, "join");
         let own = JoinKey::from_seed(&seed).ok();
@@ -189,7 +182,6 @@ impl Token {
 
     /// The join key's fingerprint, by which the holder of a worker's or operator's token recognizes a
     /// server. `None` for a server token, whose proof is enough.
-    #[must_use]
     pub fn join_fingerprint(&self) -> Option<JoinFingerprint> {
         self.join
     }

@@ -113,7 +113,6 @@ impl Trust {
         })
     }
 
-    #[must_use]
     pub(super) fn cluster(&self) -> ClusterId {
         self.cluster
     }
@@ -179,13 +178,11 @@ impl fmt::Debug for Trust {
 impl Refused {
     /// Why a handshake failed, if it was because of the peer's certificate. Takes a TLS stream's error,
     /// which wraps that of rustls.
-    #[must_use]
     pub fn of(error: &std::io::Error) -> Option<Self> {
         let inner = error.get_ref()?.downcast_ref::<rustls::Error>()?;
         matches!(inner, rustls::Error::InvalidCertificate(_)).then(|| Self::from_rustls(inner))
     }
 
-    #[must_use]
     pub fn from_rustls(error: &rustls::Error) -> Self {
         let rustls::Error::InvalidCertificate(reason) = error else {
             return Self::Invalid(error.to_string());

@@ -61,7 +61,6 @@ impl Waiting {
 
 impl Calls {
     /// Uses a new connection for calls.
-    #[must_use]
     pub fn over(dialed: Dialed) -> Self {
         let (reader, writer) = tokio::io::split(dialed.socket);
         let (out, queue) = mpsc::channel(QUEUE);
@@ -93,12 +92,10 @@ impl Calls {
     }
 
     /// Whether both are clones of one connection.
-    #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.inner, &other.inner)
     }
 
-    #[must_use]
     pub fn is_closed(&self) -> bool {
         self.inner.waiting.closed.load(Ordering::SeqCst)
     }

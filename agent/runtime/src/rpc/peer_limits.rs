@@ -40,7 +40,6 @@ impl PeerLimits {
     }
 
     /// The limits for a cluster member.
-    #[must_use]
     pub fn authenticated() -> Self {
         Self::new(MAX_FRAME, MAX_CALLS)
     }
@@ -56,7 +55,6 @@ impl PeerLimits {
     }
 
     /// Whether a response of this length may be queued. An empty queue accepts any length.
-    #[must_use]
     pub fn has_capacity(&self, answer: usize) -> bool {
         let unsent = self.0.unsent.load(Ordering::Relaxed);
         unsent == 0 || answer <= SMALL || unsent.saturating_add(answer) <= MAX_UNSENT

@@ -69,19 +69,16 @@ type Answer<'a> = dyn Fn(bytes::Bytes) -> BoxFuture<'static, Vec<u8>> + Send + S
 
 impl Incoming {
     /// Returns the connection's limits, which a handler raises after it has authenticated the peer itself.
-    #[must_use]
     pub fn limits(&self) -> PeerLimits {
         self.reader.limits().clone()
     }
 
     /// The payload that opened a stream. `None`: the connection is for calls.
-    #[must_use]
     pub fn opening(&self) -> Option<&[u8]> {
         (self.first.kind == Kind::Open).then_some(&self.first.payload[..])
     }
 
     /// Accepts the stream that [`Self::opening`] describes.
-    #[must_use]
     pub fn into_stream(self) -> FrameStream {
         FrameStream::new(self.reader, self.writer, self.send_timeout, self.address)
     }

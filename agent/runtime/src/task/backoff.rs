@@ -14,7 +14,6 @@ pub struct Backoff {
 
 impl Backoff {
     /// Starts at `first`, never waits longer than `cap`.
-    #[must_use]
     pub fn new(first: Duration, cap: Duration) -> Self {
         // backon's jitter adds up to a whole step.
         let builder = ExponentialBuilder::new()

@@ -20,7 +20,6 @@ pub struct Batches<T> {
 }
 
 impl<T> Batches<T> {
-    #[must_use]
     pub fn new(waiting: mpsc::Receiver<T>, largest: usize) -> Self {
         Self {
             waiting,

@@ -17,33 +17,28 @@ pub fn set_multiplier(multiplier: u32) {
     MULTIPLIER.store(multiplier, Ordering::Relaxed);
 }
 
-#[must_use]
 pub fn multiplier() -> u32 {
     MULTIPLIER.load(Ordering::Relaxed)
 }
 
 /// Multiplies a timeout that depends on the speed of the hosts or their network by `timing.multiplier`.
-#[must_use]
 pub fn scaled(timeout: Duration) -> Duration {
     timeout.saturating_mul(multiplier())
 }
 
 /// Monotonic time: for leases, deadlines and ages.
-#[must_use]
 pub fn now() -> Instant {
     #[expect(clippy::disallowed_methods, reason = "this is the one clock")]
     tokio::time::Instant::now().into_std()
 }
 
 /// Wall time: for certificates and logs only, since it may jump.
-#[must_use]
 pub fn wall() -> SystemTime {
     #[expect(clippy::disallowed_methods, reason = "this is the one clock")]
     SystemTime::now()
 }
 
 /// Wall time in Unix milliseconds.
-#[must_use]
 pub fn unix_millis() -> u64 {
     let since = wall().duration_since(SystemTime::UNIX_EPOCH);
     u64::try_from(since.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
@@ -51,13 +46,11 @@ pub fn unix_millis() -> u64 {
 
 /// The time until the wall clock reaches the next multiple of `period`. It never exceeds `period`, even if the clock
 /// jumps. Nodes that schedule periodic work this way do it at the same moment, so a server wakes once for all of them.
-#[must_use]
 pub fn until_beat(period: Duration) -> Duration {
     shortened(period, period, wall())
 }
 
 /// Shortens `pause` so that it ends on a multiple of [`BEAT`]. A pause shorter than `BEAT` is unchanged.
-#[must_use]
 pub fn on_beat(pause: Duration) -> Duration {
     shortened(pause, BEAT, wall())
 }
@@ -72,7 +65,6 @@ fn shortened(pause: Duration, period: Duration, now: SystemTime) -> Duration {
 }
 
 /// Unix milliseconds in UTC, as in `2017-08-08 02:55:10`.
-#[must_use]
 pub fn utc(unix_millis: u64) -> String {
     let time = Timestamp::from_millisecond(unix_millis.try_into().unwrap_or_default());
     time.unwrap_or_default().strftime("%F %T").to_string()

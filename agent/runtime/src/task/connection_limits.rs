@@ -30,7 +30,6 @@ enum Held {
 
 impl ConnectionLimits {
     /// `unauthenticated` holds two limits: in total, and per address.
-    #[must_use]
     pub fn new(authenticated: usize, unauthenticated: (usize, usize)) -> Arc<Self> {
         Arc::new(Self {
             authenticated: Arc::new(Semaphore::new(authenticated)),

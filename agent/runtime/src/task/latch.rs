@@ -7,7 +7,6 @@ use tokio_util::sync::CancellationToken;
 pub struct Shutdown(CancellationToken);
 
 impl Shutdown {
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
@@ -17,7 +16,6 @@ impl Shutdown {
         self.0.cancel();
     }
 
-    #[must_use]
     pub fn is_begun(&self) -> bool {
         self.0.is_cancelled()
     }
@@ -33,7 +31,6 @@ impl Shutdown {
 pub struct Ready(CancellationToken);
 
 impl Ready {
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
@@ -42,7 +39,6 @@ impl Ready {
         self.0.cancel();
     }
 
-    #[must_use]
     pub fn is_set(&self) -> bool {
         self.0.is_cancelled()
     }

@@ -60,7 +60,6 @@ pub struct Looper {
 
 impl Looper {
     /// A loop that runs a round at least every `tick` until `shutdown` begins.
-    #[must_use]
     pub fn new(name: impl Into<Cow<'static, str>>, tick: Duration, shutdown: &Shutdown) -> Self {
         Self {
             name: name.into(),

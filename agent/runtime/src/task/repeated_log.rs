@@ -14,7 +14,6 @@ pub struct RepeatedLog {
 
 impl RepeatedLog {
     /// Logs the same text again after this long.
-    #[must_use]
     pub const fn every(again_after: Duration) -> Self {
         Self {
             again_after,

@@ -64,7 +64,6 @@ struct Running {
 
 impl Tasks {
     /// A task that ends after `shutdown` has begun is no failure.
-    #[must_use]
     pub fn new(shutdown: Shutdown) -> Self {
         Self {
             shutdown,
@@ -74,7 +73,6 @@ impl Tasks {
         }
     }
 
-    #[must_use]
     pub fn shutdown(&self) -> &Shutdown {
         &self.shutdown
     }

@@ -30,7 +30,6 @@ pub struct Share {
 }
 
 impl Shares {
-    #[must_use]
     pub fn new(all: usize, each: usize) -> Arc<Self> {
         Arc::new(Self {
             all,

@@ -56,12 +56,10 @@ pub fn block_on<T>(runtime: &Runtime, main: impl Future<Output = T>) -> T {
 }
 
 impl<T> TaskHandle<T> {
-    #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    #[must_use]
     pub fn is_finished(&self) -> bool {
         self.inner.is_finished()
     }
@@ -98,7 +96,6 @@ impl<T> TaskHandle<T> {
 pub struct AbortOnDrop(AbortHandle);
 
 impl AbortOnDrop {
-    #[must_use]
     pub fn is_finished(&self) -> bool {
         self.0.is_finished()
     }

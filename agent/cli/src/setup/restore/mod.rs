@@ -72,7 +72,6 @@ pub struct Arguments {
 }
 
 impl Arguments {
-    #[must_use]
     pub fn has_hosts(&self) -> bool {
         !self.hosts.is_empty()
     }

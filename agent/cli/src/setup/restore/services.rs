@@ -89,7 +89,6 @@ pub async fn wait(
     }
 }
 
-#[must_use]
 pub fn lines(services: &[NotRunning]) -> Vec<String> {
     let heading = services
         .first()

@@ -167,31 +167,26 @@ impl Raft {
         })
     }
 
-    #[must_use]
     /// The openraft instance, for handling Raft's protocol messages.
     pub fn protocol(&self) -> &Inner {
         &self.inner
     }
 
-    #[must_use]
     pub fn log(&self) -> &LogStore {
         &self.log
     }
 
     /// Whether this server has just founded its cluster.
-    #[must_use]
     pub fn is_new(&self) -> bool {
         self.new
     }
 
     /// Whether this server believes that it leads; a newer leader may exist.
-    #[must_use]
     pub fn is_leader(&self) -> bool {
         self.inner.is_leader()
     }
 
     /// The term in which this server believes that it leads.
-    #[must_use]
     pub fn leading(&self) -> Option<u64> {
         let metrics = self.inner.metrics();
         let metrics = metrics.borrow_watched();
@@ -233,14 +228,12 @@ impl Raft {
 
     /// The leader, as far as this server knows. Called for every read and every forwarded write, so
     /// it copies nothing else.
-    #[must_use]
     pub fn leader(&self) -> Option<NodeId> {
         let metrics = self.inner.server_metrics();
         metrics.borrow_watched().current_leader
     }
 
     /// Whether this server knows the raft membership. A new one does not until the leader adds it.
-    #[must_use]
     pub fn has_voters(&self) -> bool {
         let metrics = self.inner.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -250,7 +243,6 @@ impl Raft {
     }
 
     /// Whether this server is a voter or a learner in the newest membership that it knows.
-    #[must_use]
     pub fn is_in_membership(&self) -> bool {
         let metrics = self.inner.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -261,7 +253,6 @@ impl Raft {
             .is_some()
     }
 
-    #[must_use]
     pub fn view(&self) -> RaftView {
         let metrics = self.inner.metrics();
         let metrics = metrics.borrow_watched();
@@ -282,13 +273,11 @@ impl Raft {
     }
 
     /// On the leader: how long ago a quorum last answered it; `None` before the first answer.
-    #[must_use]
     pub fn quorum_age(&self) -> Option<Duration> {
         heartbeats::quorum_age(&self.inner)
     }
 
     /// A node's RPC address in the raft membership.
-    #[must_use]
     pub fn peer_address(&self, node: NodeId) -> Option<std::net::SocketAddr> {
         let metrics = self.inner.metrics();
         let metrics = metrics.borrow_watched();
@@ -304,7 +293,6 @@ impl Raft {
     }
 
     /// Returns a subscription for [`Self::changed`].
-    #[must_use]
     pub fn watch(&self) -> ViewWatch {
         ViewWatch(self.inner.server_metrics())
     }
@@ -372,7 +360,6 @@ impl Raft {
     }
 
     /// Returns the current cluster time on the leader, and the last applied time on other servers.
-    #[must_use]
     pub fn cluster_time(&self) -> ClusterTime {
         let term = self.leading();
         let applied = self.store.state().time();
@@ -386,12 +373,10 @@ impl Raft {
         self.inner.server_metrics().borrow_watched().vote
     }
 
-    #[must_use]
     pub fn view_term(&self) -> u64 {
         self.inner.metrics().borrow_watched().current_term
     }
 
-    #[must_use]
     pub fn id(&self) -> NodeId {
         self.id
     }

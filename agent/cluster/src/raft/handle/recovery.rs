@@ -25,7 +25,6 @@ impl Raft {
     }
 
     /// The voters. There are two sets during a change.
-    #[must_use]
     pub fn voter_sets(&self) -> Vec<BTreeSet<NodeId>> {
         let metrics = self.inner.metrics();
         let metrics = metrics.borrow_watched();

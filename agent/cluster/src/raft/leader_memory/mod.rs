@@ -64,7 +64,6 @@ impl Default for LeaderMemory {
 }
 
 impl LeaderMemory {
-    #[must_use]
     pub fn now(&self) -> Duration {
         clock::now().saturating_duration_since(self.origin)
     }
@@ -98,13 +97,11 @@ impl LeaderMemory {
     }
 
     /// The previous leader, and how long it had been unreachable at the election.
-    #[must_use]
     pub fn led_before(&self) -> Option<(NodeId, Duration)> {
         self.inner.lock().led_before
     }
 
     /// The nodes that were unreachable while this server led in `term`, and for how long.
-    #[must_use]
     pub fn unheard(&self, term: u64) -> Vec<(NodeId, Duration)> {
         let now = self.now();
         let inner = self.inner.lock();
@@ -132,14 +129,12 @@ impl LeaderMemory {
         });
     }
 
-    #[must_use]
     pub fn heard(&self) -> Option<LeaderContact> {
         *self.heard_leader.lock()
     }
 
     /// When this server last had contact with a leader. If this server was the last leader itself, returns `confirmed`,
     /// the time at which a quorum last renewed its lease.
-    #[must_use]
     pub fn last_contact(&self, confirmed: Option<Instant>) -> Option<Instant> {
         let heard = self.heard().map(|heard| heard.at);
         heard.or_else(|| self.inner.lock().term.and(confirmed))
@@ -217,7 +212,6 @@ impl LeaderMemory {
     }
 
     /// What `swarmer status` shows of the leases.
-    #[must_use]
     pub fn lease_views(&self) -> Vec<LeaseView> {
         let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
         let now = self.now();

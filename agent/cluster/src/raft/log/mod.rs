@@ -71,12 +71,10 @@ impl LogStore {
         })))
     }
 
-    #[must_use]
     pub fn stats(&self) -> LogStats {
         self.shared().stats()
     }
 
-    #[must_use]
     pub fn fsync_latency(&self) -> Latency {
         self.shared().sync_times.lock().latency(clock::now())
     }

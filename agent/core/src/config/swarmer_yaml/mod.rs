@@ -259,7 +259,6 @@ impl Config {
     }
 
     /// The directory of this server's images.
-    #[must_use]
     pub fn images(&self) -> PathBuf {
         match &self.registry.storage {
             Storage::Filesystem(directory) => directory.clone(),
@@ -268,14 +267,12 @@ impl Config {
     }
 
     /// Whether this node's engine is to manage the cluster's Swarm.
-    #[must_use]
     pub fn manages_swarm(&self) -> bool {
         self.role == Role::Server && self.docker.enabled && self.docker.swarm != SwarmMode::Off
     }
 
     /// Describes the network settings that a server applies when it creates the Swarm, and that cannot be
     /// changed afterwards.
-    #[must_use]
     pub fn swarm_networks(&self) -> Option<String> {
         let docker = &self.docker;
         let pool = match docker.address_pool {
@@ -291,7 +288,6 @@ impl Config {
     }
 
     /// Returns warnings about settings that are valid but unwise.
-    #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = self.registry.storage.warnings();
         if self.role == Role::Server && self.expect.is_multiple_of(2) {
@@ -306,7 +302,6 @@ impl Config {
 }
 
 /// The JSON Schema of `swarmer.yaml`.
-#[must_use]
 pub fn schema() -> Value {
     let mut schema =
         file_schema::<Config>("swarmer.yaml", "The configuration file of a Swarmer node.");

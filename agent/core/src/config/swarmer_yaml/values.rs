@@ -73,7 +73,6 @@ impl LogLevel {
         Self::Trace,
     ];
 
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Error => "error",

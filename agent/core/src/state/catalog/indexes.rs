@@ -29,19 +29,16 @@ pub struct Counters {
 
 impl Catalog {
     /// Index of the last change of a node. Like all of the catalog's indexes, it is at least 1.
-    #[must_use]
     pub fn nodes_index(&self) -> u64 {
         self.counters.nodes.max(1)
     }
 
     /// Index of the last change of a service instance.
-    #[must_use]
     pub fn services_index(&self) -> u64 {
         self.counters.services.max(1)
     }
 
     /// Index of the last change of a check, its output included.
-    #[must_use]
     pub fn checks_index(&self) -> u64 {
         self.counters.checks.max(1)
     }
@@ -49,7 +46,6 @@ impl Catalog {
     /// Index of the last change of a service's instances, of their checks, or of their nodes. For an unknown service,
     /// it is the index at which any service last lost its final instance, so that a blocking query sees the service
     /// disappear and appear.
-    #[must_use]
     pub fn service_index(&self, name: &str) -> u64 {
         let counters = &self.counters;
         let index = match self.services.get(lowercase(name).as_ref()) {
@@ -62,7 +58,6 @@ impl Catalog {
 
     /// Index of the last change of a node's row or services. For an unknown node, it is the index of the last removal
     /// of any node.
-    #[must_use]
     pub fn node_index(&self, name: &str) -> u64 {
         let counters = &self.counters;
         let index = match self.host(name) {

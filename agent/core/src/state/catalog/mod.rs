@@ -50,18 +50,15 @@ pub struct Instance {
 
 impl Catalog {
     /// Whether one catalog is a clone of the other, and no row of either has changed since.
-    #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
         self.hosts.ptr_eq(&other.hosts) && self.services.ptr_eq(&other.services)
     }
 
     /// Returns the node with this name, ignoring case.
-    #[must_use]
     pub fn node(&self, name: &str) -> Option<&Arc<NodeRow>> {
         self.host(name).map(|host| &host.row)
     }
 
-    #[must_use]
     pub fn node_by_id(&self, id: NodeId) -> Option<&Arc<NodeRow>> {
         let key = self.by_id.get(&id)?;
         self.hosts.get(key).map(|host| &host.row)
@@ -92,7 +89,6 @@ impl Catalog {
     }
 
     /// One instance of a service, by node and id.
-    #[must_use]
     pub fn service(&self, node: &str, id: &str) -> Option<&Arc<ServiceRow>> {
         self.host(node)?.services.get(lowercase(id).as_ref())
     }
@@ -118,7 +114,6 @@ impl Catalog {
     }
 
     /// One check, by node and id.
-    #[must_use]
     pub fn check(&self, node: &str, check_id: &str) -> Option<&Arc<CheckRow>> {
         self.host(node)?.checks.get(lowercase(check_id).as_ref())
     }
@@ -167,7 +162,6 @@ impl Catalog {
     }
 
     /// The instances of a service, sorted by node and id. Ignores case.
-    #[must_use]
     pub fn instances(&self, service_name: &str) -> Vec<Instance> {
         let Some(service) = self.services.get(lowercase(service_name).as_ref()) else {
             return Vec::new();

@@ -77,7 +77,6 @@ pub struct EngineProxy {
 impl EngineProxy {
     /// `tls` requests a client certificate, but does not require one: a client without gets an HTTP
     /// response that the `docker` command shows. `socket` is the engine's.
-    #[must_use]
     pub fn new(
         tls: Arc<ServerConfig>,
         admit: Admit,

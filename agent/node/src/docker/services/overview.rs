@@ -60,7 +60,6 @@ pub struct ServiceProblems {
     pub crashes: BTreeMap<String, (String, Vec<Crash>)>,
 }
 
-#[must_use]
 pub fn cluster_nodes(state: &State) -> ClusterNodes {
     let recorded = Records::read(state).ok().and_then(|records| records.nodes);
     let recorded = recorded.into_iter().flat_map(|record| record.value.nodes);

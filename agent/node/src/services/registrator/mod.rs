@@ -96,7 +96,6 @@ enum SwarmServicesError {
 
 impl RegistratorLoop {
     /// The loop also changes or removes what an earlier run of the agent has registered.
-    #[must_use]
     pub fn new(
         config: Registrator,
         address: IpAddr,

@@ -137,7 +137,6 @@ pub struct CopyLoop {
 }
 
 impl CopyLoop {
-    #[must_use]
     pub fn new(
         node: &LocalNode,
         store: Arc<Store>,

@@ -41,7 +41,6 @@ pub struct StoredCopies {
 }
 
 impl StoredCopies {
-    #[must_use]
     pub fn new(disk: DataDir, key: DataKey) -> Self {
         Self {
             disk,
@@ -52,7 +51,6 @@ impl StoredCopies {
     }
 
     /// The store for stack definitions. Only [`Self::keep_only`] removes them.
-    #[must_use]
     pub fn of_deploys(disk: DataDir, key: DataKey) -> Self {
         Self {
             kind: DEPLOY_FILES,
@@ -76,7 +74,6 @@ impl StoredCopies {
         Ok(opened.transpose()?)
     }
 
-    #[must_use]
     pub fn has(&self, digest: &str) -> bool {
         self.name(digest)
             .is_some_and(|name| self.disk.path(&name).exists())

@@ -15,7 +15,6 @@ pub struct PausedLists {
 }
 
 impl PausedLists {
-    #[must_use]
     pub fn from_environment() -> Self {
         let runtime =
             env::var_os("RUNTIME_DIRECTORY").and_then(|all| env::split_paths(&all).next());

@@ -25,7 +25,6 @@ pub struct ReplicaPaths {
 
 impl ReplicaPaths {
     /// `root` is Docker's data directory.
-    #[must_use]
     pub fn new(root: &Path, volume: &str) -> Self {
         Self {
             volume: volume.to_owned(),
@@ -35,7 +34,6 @@ impl ReplicaPaths {
     }
 
     /// The volumes that have a replica on this node.
-    #[must_use]
     pub fn all(root: &Path) -> Vec<Self> {
         let entries = std::fs::read_dir(root.join(SHELVES))
             .into_iter()
@@ -47,35 +45,29 @@ impl ReplicaPaths {
     }
 
     /// The directory with the disk image and DRBD's metadata.
-    #[must_use]
     pub fn files(&self) -> PathBuf {
         self.parent.join("replica")
     }
 
     /// Where the files of a replica stay for a week after another directory has got all their data.
-    #[must_use]
     pub fn obsolete(&self) -> PathBuf {
         self.parent.join(OBSOLETE)
     }
 
-    #[must_use]
     pub fn mount_point(&self) -> PathBuf {
         self.parent.join(MOUNT_POINT)
     }
 
-    #[must_use]
     pub fn content(&self) -> PathBuf {
         self.mount_point().join("data")
     }
 
     /// A file with the owner's mark. It exists while the replica is mounted and has the volume's data.
-    #[must_use]
     pub fn mark(&self) -> PathBuf {
         Path::new(RUN_DIRECTORY).join(format!("{}.mark", self.volume))
     }
 
     /// This never looks into the replica, which may be frozen.
-    #[must_use]
     pub fn is_linked(&self) -> bool {
         std::fs::read_link(&self.link).is_ok_and(|target| target == self.content())
     }

@@ -36,7 +36,6 @@ pub struct AutopilotInput<'a> {
 /// first, and its agent can see to that only while the log is replicated to it. `engine`: what it
 /// reports; `in_swarm`: its engine is recorded as a node of the Swarm. The report comes first,
 /// since the Swarm may remove a node while its engine still has to run `swarm leave`.
-#[must_use]
 pub fn keeps_vote(
     member: &Member,
     engine: Option<EngineRole>,
@@ -68,7 +67,6 @@ pub enum Step {
 }
 
 /// Decides the next change, if any.
-#[must_use]
 pub fn plan(view: &AutopilotInput<'_>) -> Option<Step> {
     let status = |node: &NodeId| view.members.get(node).map(|member| member.status);
     let known = |node: &NodeId| view.voters.contains(node) || view.learners.contains(node);

@@ -19,7 +19,6 @@ pub const PROCESS: &str = "swarmer-process";
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// What a node reports about its machine.
-#[must_use]
 pub fn metadata(kind: &str, machine: &str, boot: BootId) -> BTreeMap<String, String> {
     BTreeMap::from([
         (MACHINE.to_owned(), format!("{kind}/{machine}")),
@@ -55,7 +54,6 @@ impl UnreachableMember<'_> {
     }
 
     /// The provider and the machine's id, as the member's last process reported them.
-    #[must_use]
     pub fn machine(&self) -> Option<(&str, &str)> {
         let boot = self.member.boot?.to_string();
         let is_current = self
@@ -95,7 +93,6 @@ pub fn next_query<'a>(
 
 /// Whether to remove a member at once, after the cloud answered `query`, sent at `asked`, that the
 /// machine will never run again.
-#[must_use]
 pub fn is_gone(
     now: Duration,
     lease: Duration,

@@ -104,7 +104,6 @@ pub struct BootstrapInput<'a> {
     pub last_join: Option<SocketAddr>,
 }
 
-#[must_use]
 pub fn plan(view: &BootstrapInput<'_>) -> Step {
     if let Some(cluster) = orphaned_proposal(view) {
         return Step::Abandon(cluster);

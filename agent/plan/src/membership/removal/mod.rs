@@ -29,7 +29,6 @@ struct Cost {
 }
 
 /// `only_there`: the services that run on no other node.
-#[must_use]
 pub fn impact(status: &ClusterStatus, node: &str, only_there: &[&str], how: Removal) -> Impact {
     let mut costs = Vec::new();
     if let Some(member) = status.member_named(node) {
@@ -75,13 +74,11 @@ pub fn impact(status: &ClusterStatus, node: &str, only_there: &[&str], how: Remo
 }
 
 /// Whether the gravest loss is the servers' quorum.
-#[must_use]
 pub fn loses_quorum(impact: &Impact) -> bool {
     impact.loses.as_deref() == Some(Loss::Quorum.as_str())
 }
 
 /// Whether this node keeps images, and no other server has a copy of every image.
-#[must_use]
 pub fn may_have_last_copies(status: &ClusterStatus, server: &MemberSummary) -> bool {
     let mut others = status.members.iter();
     let others_have_all = others.any(|other| {

@@ -54,13 +54,11 @@ impl FromStr for Mount {
 }
 
 impl Mount {
-    #[must_use]
     pub fn is_path(&self) -> bool {
         self.source.starts_with(['.', '/', '~'])
     }
 
     /// The mount in Docker's API. `kind` is `volume` or `bind`.
-    #[must_use]
     pub fn spec(&self, kind: &str, source: &str) -> Value {
         json!({ "Type": kind, "Source": source, "Target": self.target, "ReadOnly": self.is_read_only })
     }

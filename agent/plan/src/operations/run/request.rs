@@ -81,7 +81,6 @@ fn is_own_file(file: &str, run: &str) -> bool {
 }
 
 /// The paths in Docker's API of the configs and secrets that were created for this run.
-#[must_use]
 pub fn own_files(run: &Value) -> Vec<String> {
     let paths = FILES.iter().flat_map(|(list, key, _, path)| {
         let names = items(&container_spec(run)[list]).map(move |reference| string(&reference[key]));
@@ -92,7 +91,6 @@ pub fn own_files(run: &Value) -> Vec<String> {
 }
 
 /// The stack that creates the run `spec`. `project` has the files that the run refers to, and the missing networks.
-#[must_use]
 pub fn run_stack(mut spec: Value, project: &Stack) -> Stack {
     let name = SpecView(&spec).name().to_owned();
     let [configs, secrets] = [(FILES[0], &project.configs), (FILES[1], &project.secrets)].map(
@@ -142,7 +140,6 @@ pub struct Deployed<'a> {
 
 impl Deployed<'_> {
     /// The keys of the Compose file in which a run of the project's service `wanted` would differ.
-    #[must_use]
     pub fn differences(
         &self,
         wanted: &Value,

@@ -7,7 +7,6 @@ pub const ALIAS: &str = "alias";
 
 /// The worst result among `checks`, those of the node that is followed: of the node itself, and of
 /// `service` unless that is empty.
-#[must_use]
 pub fn aliased<'a>(
     service: &str,
     checks: impl Iterator<Item = &'a CheckRow>,

@@ -84,7 +84,6 @@ pub struct CheckSpec {
 pub const OUTPUT_MAX: usize = 4096;
 
 impl CheckSpec {
-    #[must_use]
     pub fn fixed() -> Self {
         Self {
             probe: Probe::Fixed,
@@ -240,7 +239,6 @@ impl Plan {
 }
 
 /// Cuts an output between two characters.
-#[must_use]
 pub fn cut_output(mut output: String, most: usize) -> String {
     if output.len() > most {
         let captured = output.len();
@@ -256,7 +254,6 @@ pub fn cut_output(mut output: String, most: usize) -> String {
 
 /// The output of a TTL check that was not updated in time, like Consul's. `last`: its output
 /// before.
-#[must_use]
 pub fn expired_output(last: &str) -> String {
     const EXPIRED: &str = "TTL expired";
     if last.is_empty() || last.starts_with(EXPIRED) {

@@ -38,7 +38,6 @@ impl Default for Reach {
 impl Reach {
     /// Whether a check may connect to this address, to which a name may have led. `is_agent`: this
     /// node's agent listens there.
-    #[must_use]
     pub fn allows(self, to: SocketAddr, is_agent: bool) -> bool {
         let ip = to.ip().to_canonical();
         let is_metadata = METADATA.contains(&ip)

@@ -13,7 +13,6 @@ pub struct Tail {
 }
 
 impl Tail {
-    #[must_use]
     pub fn new(most: usize) -> Self {
         Self {
             most,
@@ -33,7 +32,6 @@ impl Tail {
     }
 
     /// Says how much is missing, if anything is.
-    #[must_use]
     pub fn text(mut self, secrets: &Secrets) -> String {
         let kept = self.most;
         let printed = self.printed;

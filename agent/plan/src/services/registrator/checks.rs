@@ -25,7 +25,6 @@ pub(super) fn check_id(service: &str) -> String {
 }
 
 /// The id of the check that keeps a service out of DNS while the engine is stopped.
-#[must_use]
 pub fn engine_check_id(service: &str) -> String {
     format!("_engine_stopped:{service}")
 }

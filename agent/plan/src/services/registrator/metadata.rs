@@ -33,7 +33,6 @@ struct Value {
 }
 
 /// Whether the registrator uses this environment variable or label.
-#[must_use]
 pub fn is_ours(key: &str) -> bool {
     key.starts_with(PREFIX)
 }
@@ -76,7 +75,6 @@ fn field(key: &str) -> Option<&'static str> {
 }
 
 /// Whether Traefik or Fabio routes requests because of this tag in the catalog.
-#[must_use]
 pub fn is_route_tag(tag: &str) -> bool {
     let tag = tag.trim().to_ascii_lowercase();
     tag.starts_with("traefik.") || tag.starts_with("urlprefix-")

@@ -67,7 +67,6 @@ pub struct Desired {
 }
 
 /// The services that should be registered for the containers.
-#[must_use]
 pub fn desired(view: &RegistratorInput<'_>) -> Desired {
     let mut builder = Builder {
         view,

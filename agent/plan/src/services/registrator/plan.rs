@@ -25,7 +25,6 @@ pub enum Step {
 
 impl Step {
     /// The id of the service or the check.
-    #[must_use]
     pub fn subject(&self) -> &str {
         match self {
             Self::Register(wanted) => &wanted.service.id,
@@ -38,7 +37,6 @@ impl Step {
 
 /// The steps from `rows` to `desired`, removals first. Services whose ids a client has registered
 /// are left out, with a warning in `desired`.
-#[must_use]
 pub fn plan(desired: &mut Desired, rows: &LocalRows) -> Vec<Step> {
     let mut steps = Vec::new();
     for (id, managed) in &rows.managed {
@@ -87,7 +85,6 @@ pub fn plan(desired: &mut Desired, rows: &LocalRows) -> Vec<Step> {
 
 /// The steps while the engine is stopped: its containers' services leave DNS, but stay registered.
 /// [`plan`] takes that back.
-#[must_use]
 pub fn suspend(rows: &LocalRows) -> Vec<Step> {
     let services = rows.managed.keys().filter_map(|id| rows.services.get(id));
     services

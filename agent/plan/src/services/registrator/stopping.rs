@@ -23,7 +23,6 @@ const RTMAX: u8 = 64;
 const TERM: u8 = 15;
 
 /// Reads a signal as Docker's API writes it: `15`, `TERM`, `SIGTERM`, `SIGRTMIN+3`.
-#[must_use]
 pub fn signal_number(text: &str) -> Option<u8> {
     if let Ok(number) = text.parse() {
         return (1..=RTMAX).contains(&number).then_some(number);
@@ -84,12 +83,10 @@ impl Stopping {
     }
 
     /// When [`Self::overdue`] is next worth a call.
-    #[must_use]
     pub fn next(&self) -> Option<Duration> {
         self.0.values().min().copied()
     }
 
-    #[must_use]
     pub fn contains(&self, container: &str) -> bool {
         self.0.contains_key(container)
     }

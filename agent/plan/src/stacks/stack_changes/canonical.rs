@@ -45,7 +45,6 @@ const SETS: [&str; 12] = [
 ];
 
 /// The value that Swarm uses if the field at this path is missing. `None`: it uses zero, or nothing.
-#[must_use]
 pub fn default(path: &str) -> Option<Value> {
     let policy = ["UpdateConfig.", "RollbackConfig."];
     let policy = policy.iter().find_map(|name| path.strip_prefix(name));

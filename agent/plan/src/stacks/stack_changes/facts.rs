@@ -208,7 +208,6 @@ pub fn text(at: &str, value: &Value) -> String {
     }
 }
 
-#[must_use]
 fn size(bytes: u64) -> String {
     let units = [(30, "G"), (20, "M"), (10, "K")];
     let fits = units

@@ -10,7 +10,6 @@ use crate::spec::checksum::checksum;
 
 impl StackProblem {
     /// How a stack remembers that this problem was accepted, if it is of such a kind.
-    #[must_use]
     pub fn remembered_as(&self) -> Option<u64> {
         let identity = json!([self.code, self.service, self.subject]);
         (acceptance(&self.code) == Some(Acceptance::Remembered))
@@ -38,7 +37,6 @@ impl StackPlan {
         }
     }
 
-    #[must_use]
     pub fn risks(&self) -> Vec<Risk> {
         let risks = self.problems.iter().filter(|problem| problem.is_risk);
         let risks = risks.map(|problem| Risk::new(&problem.code, &problem.what));

@@ -55,7 +55,6 @@ pub struct WantedTask {
 
 impl WantedTask {
     /// Reads a task as Docker lists it. `service` is its service, which has the ports before the task starts.
-    #[must_use]
     pub fn read(task: &Value, service: Option<&ReplicatedService>, overdue: bool) -> Self {
         let task = TaskView::of(task);
         let mut demand = Demand::read(task.template(), task.host_ports());

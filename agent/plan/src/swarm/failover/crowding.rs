@@ -15,7 +15,6 @@ use crate::swarm::SwarmNode;
 const STEADY: u64 = 30_000;
 
 /// Returns each such service's name and its node's ID. The arguments are Docker's listings.
-#[must_use]
 pub fn crowded<'l>(
     services: &'l Value,
     tasks: &'l Value,

@@ -11,7 +11,6 @@ use crate::spec::image::ImageRef;
 const DIGEST_LENGTH: usize = "sha256:".len() + 12;
 
 /// Builds the fact `TASK_VOLUMES` from each container's service id, its image, and whether it has a volume.
-#[must_use]
 pub fn task_volumes_fact<'a>(
     containers: impl Iterator<Item = (&'a str, &'a str, bool)>,
 ) -> BTreeMap<String, bool> {

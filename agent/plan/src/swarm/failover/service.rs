@@ -49,7 +49,6 @@ pub struct ReplicatedService {
 
 impl ReplicatedService {
     /// Reads a service as Docker lists it. `None`: it is not replicated.
-    #[must_use]
     pub fn read(service: &Value, quiet: bool) -> Option<Self> {
         let replicas = Replicas::of_service(service)?;
         let view = ServiceView(service);

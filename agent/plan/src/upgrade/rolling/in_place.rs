@@ -86,13 +86,11 @@ pub enum Decision {
 }
 
 impl HostUpdate {
-    #[must_use]
     pub fn is_unused(&self) -> bool {
         *self == Self::default()
     }
 
     /// `reported` is `None` if the host's agent does not answer.
-    #[must_use]
     pub fn host_state(&self, reported: Option<&BootStatus>) -> HostState {
         match reported {
             None => HostState::Unreachable,
@@ -105,7 +103,6 @@ impl HostUpdate {
 
 impl CommandState {
     /// `code` is `None` if a signal ended the command.
-    #[must_use]
     pub fn of_exit(code: Option<i32>) -> Self {
         match code {
             Some(0) => Self::Succeeded,
@@ -129,7 +126,6 @@ impl From<Progress> for CommandState {
 
 /// Decides what to do about one host. `unchanged` is how long both states have lasted, and `is_late` is whether
 /// `--timeout` has passed.
-#[must_use]
 pub fn decide(
     command: CommandState,
     host: HostState,
@@ -208,7 +204,6 @@ pub(super) fn reason_to_skip(
 }
 
 /// Whether the node's tasks and volumes have another node to move to. Otherwise a drain would only stop them earlier.
-#[must_use]
 pub fn can_drain(status: &ClusterStatus, node: NodeId) -> bool {
     // After an election, the leader has no reports for a moment.
     let may_be_in_swarm = |member: &MemberSummary| {
@@ -226,7 +221,6 @@ pub fn can_drain(status: &ClusterStatus, node: NodeId) -> bool {
 }
 
 /// The availability that a node gets back after the upgrade. It is `current`, unless the agents paused the node.
-#[must_use]
 pub fn availability_to_restore(
     status: &ClusterStatus,
     member: &MemberSummary,
@@ -243,7 +237,6 @@ pub fn availability_to_restore(
 }
 
 /// Whether the command can tell the hosts apart. If not, it would update the same machine every time.
-#[must_use]
 pub fn names_the_host(command: &str) -> bool {
     let command = command.replace("${name}", "").replace("${address}", "");
     let names = ["{name}", "{address}", "SWARMER_NODE"];
@@ -252,7 +245,6 @@ pub fn names_the_host(command: &str) -> bool {
 
 /// Replaces `{name}` and `{address}`, but not the shell's `${name}`. Returns `None` if a shell or `ssh` would read
 /// one of the values as more than text.
-#[must_use]
 pub fn command_for(template: &str, member: &MemberSummary) -> Option<String> {
     let address: IpAddr = member.address.parse().ok()?;
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
@@ -272,7 +264,6 @@ pub fn command_for(template: &str, member: &MemberSummary) -> Option<String> {
 
 impl RollingUpgrade {
     /// The nodes that stay drained because the upgrade has failed.
-    #[must_use]
     pub fn left_drained(&self) -> Vec<String> {
         let drained = self.machines.iter().filter(|machine| {
             matches!(self.state, UpgradeState::Stopped { .. })
@@ -286,7 +277,6 @@ impl RollingUpgrade {
     }
 
     /// The nodes that may be rebooting. The leader does not remove them, however long they are unreachable.
-    #[must_use]
     pub fn rebooting(&self) -> BTreeSet<NodeId> {
         let is_unfinished = self.in_place && self.state != UpgradeState::Ended;
         let machines = self.in_hand().filter(|_| is_unfinished);
@@ -295,14 +285,12 @@ impl RollingUpgrade {
 
     /// Whether the volume moves before its node is drained. A replicated one always does, because its standby would
     /// take over during the reboot anyway.
-    #[must_use]
     pub fn moves(&self, volume: &Summary) -> bool {
         let replication = volume.replication.as_ref();
         !self.keep_volumes || replication.is_some_and(|state| !state.standby.is_empty())
     }
 
     /// Whether the agents must leave the node's volumes on it, although the node is drained.
-    #[must_use]
     pub fn keeps_volumes_on(&self, node: NodeId) -> bool {
         self.keep_volumes && self.rebooting().contains(&node)
     }

@@ -32,7 +32,6 @@ pub struct UpgradeRequest {
 
 impl RollingUpgrade {
     /// One worker first, as a canary; then the other workers, then the servers.
-    #[must_use]
     pub fn plan(status: &ClusterStatus, request: &UpgradeRequest, driver: Driver) -> Self {
         let wanted = |member: &&MemberSummary| {
             let only = request.only.as_ref();
@@ -94,7 +93,6 @@ impl RollingUpgrade {
 
     /// Why a machine must be skipped when its turn comes: data may have moved there since the upgrade was planned.
     /// `others` are the machines that are upgraded in parallel with it.
-    #[must_use]
     pub fn must_stay(
         &self,
         status: &ClusterStatus,
@@ -117,7 +115,6 @@ impl RollingUpgrade {
     }
 
     /// The total monitoring time. The first machine counts twice, and `most` parallel workers count once.
-    #[must_use]
     pub fn watching_takes(&self, bake: Duration, most: usize) -> Duration {
         let waiting = |is_server: bool| {
             let waiting = self
@@ -138,7 +135,6 @@ impl RollingUpgrade {
 
     /// The services among `single`, which have one replica, that stop with their machine because their data is on
     /// it. The other services first get a second replica elsewhere.
-    #[must_use]
     pub fn stops<'s>(&self, status: &ClusterStatus, single: &'s [String]) -> Vec<&'s str> {
         let is_replaced = |node: &MemberSummary| {
             let mut machines = self.machines.iter();

@@ -29,7 +29,6 @@ impl Arbiter<'_> {
     }
 
     /// The names of the volumes of which the node is to have a replica.
-    #[must_use]
     pub fn list(&self, all: &Volumes) -> Vec<String> {
         let is_here = |pair: &Pair| [pair.owner.node, pair.standby.node].contains(&self.node);
         let here = all
@@ -312,7 +311,6 @@ impl Pair {
 
 impl Volume {
     /// Describes a change of the replicas since `before` for `swarmer why`: what has happened, and the evidence.
-    #[must_use]
     pub fn replication_event(
         &self,
         name: &str,

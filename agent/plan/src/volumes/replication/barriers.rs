@@ -22,7 +22,6 @@ pub struct Backing<'a> {
 
 impl Backing<'_> {
     /// Why the flag would not prove that writes are synchronous, and the remedy.
-    #[must_use]
     pub fn obstacle(&self) -> Option<String> {
         let mut numbers = self.kernel.split(['.', '-', '+']).map(str::parse::<u32>);
         let version = match (numbers.next(), numbers.next()) {
@@ -69,7 +68,6 @@ pub struct BarrierState {
 impl BarrierState {
     /// Only a secondary loses the flag, because a container may still use a file system that the host has unmounted.
     /// DRBD flushes a secondary's disk by itself, so the flag would only slow down the commits there.
-    #[must_use]
     pub fn next_step(self) -> Option<BarrierStep> {
         match self.has_barriers {
             _ if !self.is_primary => self.has_flag.then_some(BarrierStep::ClearFlag),

@@ -24,7 +24,6 @@ fn replicated(services: &[ServiceVolumes], all: &Volumes) -> BTreeSet<String> {
 }
 
 /// In the stacks that have a replicated volume: each other pinned volume that a running service needs, with that service.
-#[must_use]
 pub fn unreplicated<'s>(
     services: &'s [ServiceVolumes],
     all: &Volumes,
@@ -54,7 +53,6 @@ pub fn unreplicated<'s>(
 }
 
 /// What a deploy's plan says about replication. `present` has the services that the Swarm has now.
-#[must_use]
 pub fn plan_notes(
     stack: &Stack,
     present: &[ServiceVolumes],

@@ -53,7 +53,6 @@ impl Disk {
         }
     }
 
-    #[must_use]
     pub fn is_consistent(self) -> bool {
         matches!(self, Self::Outdated | Self::Consistent | Self::UpToDate)
     }
@@ -73,7 +72,6 @@ impl Connection {
 impl Device {
     /// Returns each device in the text of `/proc/drbd` with its minor number. The kernel does not list the last two
     /// fields.
-    #[must_use]
     pub fn parse_all(text: &str) -> Vec<(u32, Self)> {
         let mut all: Vec<(u32, Self)> = Vec::new();
         for line in text.lines() {
@@ -93,13 +91,11 @@ impl Device {
     }
 
     /// Whether the text is from DRBD 9, which imitates version 8.4 and names its own version as `core`.
-    #[must_use]
     pub fn is_from_version_9(text: &str) -> bool {
         text.contains("core:")
     }
 
     /// One of the device's counters. `oos` is out of sync, and `dr` was read from the disk, both in kibibytes.
-    #[must_use]
     pub fn counter(text: &str, minor: u32, name: &str) -> Option<u64> {
         let header = format!("{minor}: cs:");
         let counters = text
@@ -125,7 +121,6 @@ impl Device {
         }
     }
 
-    #[must_use]
     pub fn has_peer(&self) -> bool {
         matches!(
             self.connection,
@@ -134,7 +129,6 @@ impl Device {
     }
 
     /// Whether a write is acknowledged only when the peer has it.
-    #[must_use]
     pub fn has_current_peer(&self) -> bool {
         self.connection == Connection::Connected && self.peer_disk == Disk::UpToDate
     }

@@ -92,7 +92,6 @@ pub struct Assignment {
 
 impl Assignment {
     /// This node's replica, and the other one.
-    #[must_use]
     pub fn replicas(&self) -> (&Replica, &Replica) {
         if self.is_owner {
             (&self.pair.owner, &self.pair.standby)
@@ -102,13 +101,11 @@ impl Assignment {
     }
 
     /// Whether the next connection may overwrite what this node has written alone (F7).
-    #[must_use]
     pub fn discards_data(&self) -> bool {
         !self.is_owner && self.pair.is_deposed
     }
 
     /// A blank replica must never take the place of an owner's lost one: an outdated standby would fill it.
-    #[must_use]
     pub fn may_create(&self) -> bool {
         !self.is_owner || !self.pair.is_active
     }

@@ -112,14 +112,12 @@ pub struct ReplicaReport {
 }
 
 /// The size of new replicas for this much data.
-#[must_use]
 pub fn initial_size(data: u64) -> u64 {
     let doubled = data.saturating_mul(2).clamp(SMALLEST, LARGEST);
     doubled.next_multiple_of(SIZE_STEP)
 }
 
 /// The size that replicas of `size` bytes need when they are `used` percent full.
-#[must_use]
 pub fn grown_size(size: u64, used: u8) -> u64 {
     match used {
         ..70 => size,
@@ -128,7 +126,6 @@ pub fn grown_size(size: u64, used: u8) -> u64 {
 }
 
 impl Replica {
-    #[must_use]
     pub fn blank(node: NodeId, name: &str, id: u64) -> Self {
         Self {
             node,
@@ -141,13 +138,11 @@ impl Replica {
 
 impl Pair {
     /// Whether the standby is known to have all data.
-    #[must_use]
     pub fn is_in_sync(&self) -> bool {
         self.state == PairState::InSync && self.standby.report.compared.is_none()
     }
 
     /// The progress of a resync, or else of a comparison, in percent.
-    #[must_use]
     pub fn progress(&self) -> Option<u8> {
         self.owner.report.resync.or(self
             .standby
@@ -156,14 +151,12 @@ impl Pair {
             .filter(|_| self.state == PairState::InSync))
     }
 
-    #[must_use]
     pub fn is_handed_over(&self, now: u64) -> bool {
         self.handover
             .is_some_and(|end| end > now && end - now <= 2 * HANDOVER)
     }
 
     /// Whether the standby has to start again from a blank replica, although it may be in sync.
-    #[must_use]
     pub fn has_lost_standby(&self) -> bool {
         self.standby.report.is_deleted && !self.owner.report.is_deleted
     }
@@ -217,7 +210,6 @@ impl Pair {
 
 impl Volume {
     /// The replicas, if the volume's data is in them.
-    #[must_use]
     pub fn active_pair(&self) -> Option<&Pair> {
         self.pair.as_ref().filter(|pair| pair.is_active)
     }
@@ -242,7 +234,6 @@ impl Volume {
 
 impl Volumes {
     /// A port that no pair uses. `None`: the cluster has the largest possible number of replicated volumes.
-    #[must_use]
     pub fn free_port(&self) -> Option<u16> {
         let pairs = || self.volumes.values().flat_map(|volume| &volume.pair);
         { PORTS }.find(|port| pairs().all(|pair| pair.port != *port))

@@ -57,7 +57,6 @@ pub struct Replication {
 
 impl Replication {
     /// The milliseconds that the verification still needs at its rate so far. It is unknown for the first 5 percent.
-    #[must_use]
     pub fn verification_left(&self, now: u64) -> Option<u64> {
         let done = u64::from(self.resync_percent?.min(100));
         let elapsed = now.saturating_sub(self.verifying_since?);
@@ -106,7 +105,6 @@ impl Pair {
         found.map(|replica| replica.name.clone()).collect()
     }
 
-    #[must_use]
     pub fn problems(&self) -> Vec<String> {
         let replicas = [&self.owner, &self.standby].into_iter();
         let problems = replicas.filter_map(|replica| {
@@ -122,7 +120,6 @@ impl Pair {
 
 impl Volumes {
     /// `name` and the volumes that must be on the same node, because they share services, directly or through others.
-    #[must_use]
     pub fn linked(&self, name: &str) -> BTreeSet<String> {
         let services = self
             .volumes
@@ -132,7 +129,6 @@ impl Volumes {
     }
 
     /// Why the volume's services could not fail over to its standby now.
-    #[must_use]
     pub fn risk(&self, name: &str) -> Option<String> {
         let Some(pair) = self.volumes.get(name).and_then(Volume::active_pair) else {
             return Some("it has no replicas yet".to_owned());
@@ -177,7 +173,6 @@ impl Volumes {
     }
 
     /// `None`: the volume is not replicated, and nobody has asked for that.
-    #[must_use]
     pub fn replication(&self, name: &str) -> Option<Replication> {
         let volume = self.volumes.get(name)?;
         let kinds = [
@@ -229,7 +224,6 @@ impl Volumes {
 }
 
 /// Describes the volumes that have replicas, but could not fail over. An upgrade takes no further node down meanwhile.
-#[must_use]
 pub fn unprotected(volumes: Vec<Summary>) -> Vec<String> {
     let describe = |volume: Summary| {
         let risk = volume
@@ -245,7 +239,6 @@ pub fn unprotected(volumes: Vec<Summary>) -> Vec<String> {
 }
 
 /// A sentence that says what is lost if the replica on `node` becomes the owner.
-#[must_use]
 pub fn promotion_cost(volume: &Summary, replication: &Replication, node: &str, now: u64) -> String {
     let owner = &volume.owner;
     let standby = &replication.standby;

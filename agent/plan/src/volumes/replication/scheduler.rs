@@ -63,7 +63,6 @@ pub(in crate::volumes) fn unavailable(
 }
 
 /// Whether a standby has just taken over, and its services wait for a job that starts them.
-#[must_use]
 pub fn is_failing_over(all: &Volumes, now: u64) -> bool {
     let is_recent = |pair: &Pair| now.abs_diff(pair.progressed) < TAKEOVER_TAKES;
     (all.volumes.values())

@@ -20,7 +20,6 @@ pub struct Requests {
 
 impl Requests {
     /// `status` is the text of `/proc/drbd`, and `statistics` that of the device's `stat` in `/sys/block`.
-    #[must_use]
     pub fn parse(status: &str, minor: u32, device: &Device, statistics: &str) -> Self {
         let has = |name| Device::counter(status, minor, name).is_some_and(|count| count > 0);
         // The first and the fifth number count the reads and the writes.

@@ -26,7 +26,6 @@ pub enum ReplicaStep {
 
 impl ReplicaStep {
     /// What the cluster must grant before the step is taken.
-    #[must_use]
     pub fn request(self) -> Option<PairRequest> {
         match self {
             Self::Connect(request) | Self::Ask(request) => Some(request),
@@ -37,7 +36,6 @@ impl ReplicaStep {
 }
 
 /// The device must have been observed after the assignment was read (F2).
-#[must_use]
 pub fn next_step(assignment: &Assignment, device: &Device) -> ReplicaStep {
     match (assignment.is_owner, device.is_primary) {
         (true, true) => of_primary(assignment, device),

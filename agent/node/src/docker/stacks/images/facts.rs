@@ -26,7 +26,6 @@ const SHELL_STEPS: [&str; 5] = [
 ];
 
 /// `config` has the container settings of an image's configuration, and `history` the steps of its build.
-#[must_use]
 pub fn of_config(config: &Value, history: &Value) -> ImageFacts {
     // The legacy builder records steps that run nothing as shell comments.
     let has_run_shell = items(history).any(|step| {

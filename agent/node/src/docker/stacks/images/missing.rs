@@ -31,7 +31,6 @@ fn spec_with_missing_image<'s>(problem: &StackProblem, stack: &'s Stack) -> Opti
 }
 
 /// The images that the plan reports as missing from their registries.
-#[must_use]
 pub fn images(plan: &StackPlan, stack: &Stack) -> Vec<String> {
     let specs = plan
         .problems
