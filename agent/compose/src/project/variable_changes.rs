@@ -160,8 +160,12 @@ pub fn rollback_problems(stack: &Stack, newest: &Stack, stored: &Variables) -> V
 
 /// One risk for each credential that the `newest` deploy has replaced, and that a rollback to `stack` would bring back.
 /// [`rollback_problems`] has those among the `stored` variables.
-pub fn revived_credentials(stack: &Stack, newest: &Stack, stored: &Variables) -> Vec<StackProblem> {
-    let mut revived = BTreeSet::new();
+pub fn reverted_credentials(
+    stack: &Stack,
+    newest: &Stack,
+    stored: &Variables,
+) -> Vec<StackProblem> {
+    let mut reverted = BTreeSet::new();
     for (service, spec) in &stack.services {
         let present = newest.services.get(service).map_or_default(named_values);
         for (key, earlier) in named_values(spec) {
@@ -169,7 +173,7 @@ pub fn revived_credentials(stack: &Stack, newest: &Stack, stored: &Variables) ->
             let template = stack.environments.get(service);
             let follows_stored = template.is_some_and(|template| is_stored(template, key, stored));
             if is_replaced && !follows_stored && is_credential(key, earlier) {
-                revived.insert(key);
+                reverted.insert(key);
             }
         }
     }
@@ -180,7 +184,7 @@ pub fn revived_credentials(stack: &Stack, newest: &Stack, stored: &Variables) ->
             && !stored.contains_key(name)
             && is_credential(name, earlier)
         {
-            revived.insert(name);
+            reverted.insert(name);
         }
     }
     let risk = |name: &str| {
@@ -193,7 +197,7 @@ pub fn revived_credentials(stack: &Stack, newest: &Stack, stored: &Variables) ->
             ..StackProblem::warning(VALUE_REVERTED, what)
         }
     };
-    revived.into_iter().map(risk).collect()
+    reverted.into_iter().map(risk).collect()
 }
 
 /// A setting such as `TOKEN_TTL=3600` only has the name of a credential.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use swarmer_compose::variable_changes::{revived_credentials, rollback_problems};
+use swarmer_compose::variable_changes::{reverted_credentials, rollback_problems};
 use swarmer_core::model::duration;
 use swarmer_plan::deploys::project::{Command, PROJECTS};
 use swarmer_plan::deploys::releases::Releases;
@@ -175,7 +175,7 @@ impl Deploys {
                 .extend(rollback_problems(target, &newest, &stored));
         }
         plan.problems
-            .extend(revived_credentials(target, &newest, &stored));
+            .extend(reverted_credentials(target, &newest, &stored));
         let mut present = self.present(&target.name).await?.services;
         if present.is_empty() {
             present = newest.services;

@@ -9,7 +9,7 @@ use swarmer_plan::spec::stack::Stack;
 use super::Case;
 use crate::environment::{borrow_templates, render};
 use crate::variable_changes::{
-    Applied, Change, revived_credentials, rollback_problems, undeployed, users_of,
+    Applied, Change, reverted_credentials, rollback_problems, undeployed, users_of,
 };
 use crate::{read_env_file, write_env_file};
 
@@ -300,7 +300,7 @@ fn d6_a_rollback_that_brings_back_a_replaced_credential_is_a_risk() {
     let deployed =
         |service: &str, env_file: &str| Case::web(service).with(&[(".env", env_file)]).done().stack;
     let earlier = "PASSWORD=leaked\nRELEASE=1\nTOKEN_TTL=604800";
-    for (service, present, revived) in [
+    for (service, present, reverted) in [
         ("env_file: .env", "PASSWORD=new", Some("PASSWORD")),
         (
             "env_file: .env",
@@ -320,9 +320,9 @@ fn d6_a_rollback_that_brings_back_a_replaced_credential_is_a_risk() {
         ("command: 'serve ${RELEASE}'", "RELEASE=2", None),
     ] {
         let target = deployed(service, earlier);
-        let risks = revived_credentials(&target, &deployed(service, present), &Variables::new());
+        let risks = reverted_credentials(&target, &deployed(service, present), &Variables::new());
         let names = Vec::from_iter(risks.iter().filter_map(|risk| risk.subject.as_deref()));
-        assert_eq!(names, Vec::from_iter(revived), "{service}");
+        assert_eq!(names, Vec::from_iter(reverted), "{service}");
         assert!(
             risks
                 .iter()
