@@ -53,7 +53,7 @@ export async function findBadRelease(page, folder) {
   await page.getByRole("figure", { name: "Memory" }).getByText(/shop_worker 29 MiB|shop_worker 3\d MiB/).waitFor();
   const logs = page.getByRole("region", { name: "Logs" });
   for (const line of [/worker w1 working$/, /w1 100%$/, /w1 bytes \uFFFD$/, /db s1 ready for connections$/]) await logs.getByText(line).waitFor();
-  assert.match(await logs.locator("pre").innerText(), /0000\n.* end of a long line/);
+  assert.match(await logs.locator("pre").innerText(), / w1 0{2000}\n/);
   // A refresh would redraw the graph during the search for its peak, and a hidden page is not refreshed.
   await page.evaluate(() => Object.defineProperty(document, "hidden", { value: true, configurable: true }));
   await takePictures(page, folder);
