@@ -7,7 +7,7 @@ use bytes::Bytes;
 use swarmer_core::model::{CodecError, Op, Refusal, Reply, Requester, Saved};
 use swarmer_plan::versions::OLDEST_MEMBER;
 use swarmer_runtime::pki::random;
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown, clock};
 use tokio::task::{JoinError, spawn_blocking};
 
 use crate::store::{Store, StoreError};
@@ -111,9 +111,7 @@ struct Cleanup {
 }
 
 impl Round for Cleanup {
-    type Error = StoreError;
-
-    async fn round(&mut self) -> Result<Next, StoreError> {
+    async fn round(&mut self) -> RoundResult {
         let staged = self.store.state().staged_restore();
         let before = std::mem::replace(&mut self.seen, staged);
         if let Some(index) = staged

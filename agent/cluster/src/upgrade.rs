@@ -11,7 +11,7 @@ use swarmer_plan::upgrade::rolling::{ROLLING_UPGRADE, RollingUpgrade};
 use swarmer_plan::upgrade::settings::{SETTINGS, Settings};
 use swarmer_plan::upgrade::{OLDEST_READER, READERS, Readers, Version};
 use swarmer_plan::versions::{OLDEST_MEMBER, OlderMembers, is_outdated};
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown, clock};
 
 use crate::raft::handle::{Raft, ViewWatch};
 use crate::store::{Store, StoreError, Watch};
@@ -65,8 +65,6 @@ pub async fn run(
 }
 
 impl Round for Readiness {
-    type Error = UpgradeError;
-
     async fn wake(&mut self) {
         tokio::select! {
             () = self.members.changed() => {}
@@ -74,7 +72,7 @@ impl Round for Readiness {
         }
     }
 
-    async fn round(&mut self) -> Result<Next, UpgradeError> {
+    async fn round(&mut self) -> RoundResult {
         let state = self.store.state();
         let (readers, index) = READERS.read_or_default(&state)?;
         if readers.are_all(&OLDEST_MEMBER) && self.challenge_outdated_leader(&state).await {

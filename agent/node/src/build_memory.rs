@@ -11,8 +11,7 @@ use procfs::{Current, Meminfo};
 use rustix::process::{Signal, kill_process};
 use swarmer_core::model::size;
 use swarmer_plan::build_memory::NodeMemory;
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
-use tokio::task::JoinError;
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown};
 
 use crate::docker::LocalEngine;
 use crate::stats::cgroups::{self, Group};
@@ -40,13 +39,11 @@ impl BuildMemoryGuard {
 }
 
 impl Round for BuildMemoryGuard {
-    type Error = JoinError;
-
     async fn wake(&mut self) {
         self.engine.additions.build_began().await;
     }
 
-    async fn round(&mut self) -> Result<Next, JoinError> {
+    async fn round(&mut self) -> RoundResult {
         let steps = self.steps.take();
         if !self.engine.additions.is_building() {
             return Ok(Next::OnTick);

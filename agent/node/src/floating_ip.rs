@@ -19,7 +19,7 @@ use swarmer_plan::floating_ip::{
 use swarmer_plan::proxy::SETTING;
 use swarmer_plan::spec::node::{Availability, NodeView};
 use swarmer_runtime::disk::{self, DataDir, DiskError};
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown, clock};
 use tokio::net::UdpSocket;
 use tokio::process::Command;
 use tokio::time::{sleep, timeout};
@@ -131,9 +131,7 @@ impl FloatingIp {
 }
 
 impl Round for FloatingIp {
-    type Error = DiskError;
-
-    async fn round(&mut self) -> Result<Next, DiskError> {
+    async fn round(&mut self) -> RoundResult {
         let (answers, availability) =
             tokio::join!(is_proxy_healthy(self.address.into()), self.availability());
         let setting = SETTING.read(&self.store.state());

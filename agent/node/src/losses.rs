@@ -14,7 +14,7 @@ use swarmer_plan::deploys::histories;
 use swarmer_plan::facts;
 use swarmer_plan::losses::{AFTER_RECOVERY, AfterRecovery, Losses, LossesInput, losses};
 use swarmer_plan::volumes::{BACKUP_STATES, VOLUMES};
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown};
 
 use crate::registry::Images;
 use crate::volumes::{LocalRestic, VolumeError};
@@ -128,13 +128,11 @@ impl LossesLoop {
 }
 
 impl Round for LossesLoop {
-    type Error = VolumeError;
-
     async fn wake(&mut self) {
         self.watch.changed().await;
     }
 
-    async fn round(&mut self) -> Result<Next, VolumeError> {
+    async fn round(&mut self) -> RoundResult {
         let state = self.restic.store.state();
         let Some(progress) = AfterRecovery::of(&state) else {
             return Ok(Next::OnTick);

@@ -1,6 +1,5 @@
 //! Removes the services of `swarmer run` whose client is gone, for example because it was killed.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +10,7 @@ use swarmer_plan::operations::run::request::own_files;
 use swarmer_plan::operations::selection::name;
 use swarmer_plan::operations::task::Task;
 use swarmer_plan::spec::views::{ServiceView, spec_of};
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown, clock};
 
 use crate::docker::{EngineError, Filter, LocalEngine};
 
@@ -60,13 +59,11 @@ impl RunCleanup {
 }
 
 impl Round for RunCleanup {
-    type Error = Infallible;
-
     fn rest(&self) -> Duration {
         self.engine.latency().rest()
     }
 
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         // An engine that is not a working manager is reported elsewhere.
         if let Err(error) = Box::pin(self.remove_abandoned()).await {
             tracing::debug!(%error, "cannot clean up the services of `swarmer run`");

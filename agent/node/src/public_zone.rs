@@ -2,7 +2,6 @@
 //! [`swarmer_plan::proxy::zone`] decides.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,7 +21,9 @@ use swarmer_plan::proxy::zone::{
 };
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::http_client::{AgentClient, Request, Target};
-use swarmer_runtime::task::{Chain, Looper, Next, RepeatedLog, Round, Shutdown, clock, spawn};
+use swarmer_runtime::task::{
+    Chain, Looper, Next, RepeatedLog, Round, RoundResult, Shutdown, clock, spawn,
+};
 
 use crate::firewall::nft::Nft;
 use crate::firewall::table::Table;
@@ -165,9 +166,7 @@ impl Prober<'_> {
 }
 
 impl Round for Prober<'_> {
-    type Error = Infallible;
-
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         let ZoneServer {
             node,
             store,
@@ -235,9 +234,7 @@ struct Checker<'s> {
 }
 
 impl Round for Checker<'_> {
-    type Error = Infallible;
-
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         let ZoneServer {
             node, store, dns, ..
         } = self.server;

@@ -1,11 +1,10 @@
 //! Polls the machine's cloud for termination notices.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use swarmer_core::model::termination::{Action, Termination, plan};
-use swarmer_runtime::task::{Backoff, Looper, Next, Round, Shutdown};
+use swarmer_runtime::task::{Backoff, Looper, Next, Round, RoundResult, Shutdown};
 use tokio::sync::watch;
 
 use super::TerminationSource;
@@ -48,9 +47,7 @@ pub async fn run(
 }
 
 impl Round for Watcher {
-    type Error = Infallible;
-
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         if self.notice.borrow().is_some() {
             return Ok(Next::OnTick);
         }

@@ -8,7 +8,7 @@ use swarmer_core::model::{JsonVersion, NodeId};
 use swarmer_core::state::RecordError;
 use swarmer_plan::audit::{Backlog, Class, Entry, storage};
 use swarmer_runtime::disk::{DataDir, DiskError};
-use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{Chain, Looper, Next, Round, RoundResult, Shutdown, clock};
 use tokio::time::timeout;
 
 use super::recorder::Recorder;
@@ -147,8 +147,6 @@ impl Delivery {
 }
 
 impl Round for Delivery {
-    type Error = DiskError;
-
     async fn wake(&mut self) {
         self.recorder.changed.notified().await;
     }
@@ -157,7 +155,7 @@ impl Round for Delivery {
         REST
     }
 
-    async fn round(&mut self) -> Result<Next, DiskError> {
+    async fn round(&mut self) -> RoundResult {
         // Saved entries include summaries, and the file is only removed after all of them are stored.
         let with_summaries = clock::now() >= self.next_summary || !self.saved.is_empty();
         if with_summaries {

@@ -8,7 +8,7 @@ use swarmer_core::model::{Genesis, Member, MemberStatus, NodeId, Op, Topic};
 use swarmer_plan::facts;
 use swarmer_plan::leases::autopilot::{AutopilotInput, Step, keeps_vote, plan};
 use swarmer_plan::swarm::records::is_swarm_node;
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown};
 
 use super::leader_context::{LeaderContext, LeaderError, unless_deposed};
 use crate::raft::handle::{RaftView, ViewWatch};
@@ -41,8 +41,6 @@ pub async fn run(context: LeaderContext, genesis: Option<Genesis>, shutdown: Shu
 }
 
 impl Round for Autopilot {
-    type Error = LeaderError;
-
     async fn wake(&mut self) {
         tokio::select! {
             () = self.members.changed() => {}
@@ -50,7 +48,7 @@ impl Round for Autopilot {
         }
     }
 
-    async fn round(&mut self) -> Result<Next, LeaderError> {
+    async fn round(&mut self) -> RoundResult {
         unless_deposed(self.look().await)
     }
 }

@@ -8,7 +8,7 @@ use swarmer_core::model::{LeaseEvent, NewEvent, Op, Subject};
 use swarmer_core::state::State;
 use swarmer_plan::leases::flapping;
 use swarmer_plan::leases::table::{LeaseTable, Timing};
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown, clock};
 
 use super::absent;
 use super::leader_context::{LeaderContext, LeaderError, unless_deposed};
@@ -45,8 +45,6 @@ pub async fn run(context: LeaderContext, timing: Timing, shutdown: Shutdown) {
 }
 
 impl Round for Leases {
-    type Error = LeaderError;
-
     async fn wake(&mut self) {
         tokio::select! {
             () = self.context.memory.wake.notified() => {}
@@ -54,7 +52,7 @@ impl Round for Leases {
         }
     }
 
-    async fn round(&mut self) -> Result<Next, LeaderError> {
+    async fn round(&mut self) -> RoundResult {
         unless_deposed(self.look().await)
     }
 }

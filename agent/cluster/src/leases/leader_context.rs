@@ -7,7 +7,7 @@ use crate::raft::leader_memory::LeaderMemory;
 use crate::store::Store;
 use swarmer_core::model::{Op, Refusal, Reply};
 use swarmer_core::state::RecordError;
-use swarmer_runtime::task::{Next, clock};
+use swarmer_runtime::task::{Next, RoundResult, clock};
 
 #[derive(Debug, thiserror::Error)]
 pub enum LeaderError {
@@ -31,12 +31,12 @@ pub struct LeaderContext {
 
 /// Ignores the errors of a round that lost the leadership or the quorum. Either another server leads now, or
 /// `leader_log` reports the lost quorum.
-pub(super) fn unless_deposed(round: Result<Next, LeaderError>) -> Result<Next, LeaderError> {
+pub(super) fn unless_deposed(round: Result<Next, LeaderError>) -> RoundResult {
     match round {
         Err(LeaderError::Propose(ProposeError::NotLeader(_)) | LeaderError::NoQuorum) => {
             Ok(Next::OnTick)
         }
-        other => other,
+        other => Ok(other?),
     }
 }
 

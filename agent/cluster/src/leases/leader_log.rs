@@ -1,12 +1,11 @@
 //! Logs that this node has no leader: at once, then every minute, and when there is a leader again. Operations that
 //! fail for lack of a leader are not logged individually.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::store::Store;
-use swarmer_runtime::task::{Looper, Next, RepeatedLog, Round, Shutdown};
+use swarmer_runtime::task::{Looper, Next, RepeatedLog, Round, RoundResult, Shutdown};
 
 const TICK: Duration = Duration::from_millis(500);
 /// The delay before the first check, because a node that has just started has no leader yet.
@@ -30,9 +29,7 @@ pub async fn run(store: Arc<Store>, shutdown: Shutdown) {
 }
 
 impl Round for LeaderLog {
-    type Error = Infallible;
-
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         let contact = self.store.contact();
         match (contact.problem(), contact.leader) {
             (Some(problem), _) if self.repeated.is_due("") => {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use swarmer_core::model::Op;
 use swarmer_plan::leases::sessions::plan;
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown};
 
 use super::leader_context::{LeaderContext, LeaderError, unless_deposed};
 
@@ -22,9 +22,7 @@ pub async fn run(context: LeaderContext, shutdown: Shutdown) {
 }
 
 impl Round for Sessions {
-    type Error = LeaderError;
-
-    async fn round(&mut self) -> Result<Next, LeaderError> {
+    async fn round(&mut self) -> RoundResult {
         unless_deposed(self.look().await)
     }
 }

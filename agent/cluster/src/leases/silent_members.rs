@@ -11,7 +11,9 @@ use swarmer_core::model::{NodeId, Op, RemovalReason, Topic};
 use swarmer_plan::leases::unreachable_members::{
     CloudQuery, UnreachableMember, is_gone, next_query,
 };
-use swarmer_runtime::task::{Backoff, Looper, Next, RepeatedLog, Round, Shutdown, clock};
+use swarmer_runtime::task::{
+    Backoff, Looper, Next, RepeatedLog, Round, RoundResult, Shutdown, clock,
+};
 
 use super::leader_context::{LeaderContext, LeaderError, unless_deposed};
 use crate::store::Watch;
@@ -84,13 +86,11 @@ pub async fn run(
 }
 
 impl Round for CloudChecks {
-    type Error = LeaderError;
-
     async fn wake(&mut self) {
         self.members.changed().await;
     }
 
-    async fn round(&mut self) -> Result<Next, LeaderError> {
+    async fn round(&mut self) -> RoundResult {
         unless_deposed(self.look().await)
     }
 }

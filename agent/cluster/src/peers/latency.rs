@@ -3,7 +3,6 @@
 //! leader.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +10,7 @@ use futures_util::future::join_all;
 use swarmer_core::model::{Member, NodeId, Role};
 use swarmer_plan::facts;
 use swarmer_plan::health::slow_servers::{Latency, Measurement, Samples, ServerLatency};
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown, clock};
 
 use super::connections::Peers;
 use super::messages::{Call, CallReply};
@@ -90,9 +89,7 @@ impl LatencyProbe {
 }
 
 impl Round for LatencyProbe {
-    type Error = Infallible;
-
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         let measurement = self.measure().await;
         let slow_servers = measurement.slow_servers(clock::multiplier());
         if self.raft.is_some() {

@@ -2,7 +2,6 @@
 //! recovered cluster.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,7 +11,7 @@ use swarmer_core::model::{Member, MemberStatus, Role};
 use swarmer_core::state::epoch::{Recovery, first_index};
 use swarmer_plan::facts;
 use swarmer_plan::recovery::Contact;
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown, clock};
 
 use super::Recoveries;
 use super::exchange::Target;
@@ -131,9 +130,7 @@ struct Watcher {
 }
 
 impl Round for Watcher {
-    type Error = Infallible;
-
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         let this = &self.recoveries;
         let store = &self.recoveries.parts.store;
         let log_epoch = this.follow_own_state();

@@ -3,24 +3,13 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use swarmer_cluster::store::{Store, StoreError};
+use swarmer_cluster::store::Store;
 use swarmer_core::model::{ClusterStatus, NodeId};
 use swarmer_core::state::RecordError;
 use swarmer_plan::alerts::targets::{TARGETS, Targets};
 use swarmer_plan::alerts::{ALERTS, Alerts};
-use swarmer_runtime::disk::DiskError;
 use swarmer_runtime::pki::DataKey;
-use swarmer_runtime::task::Shutdown;
-
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum AlertError {
-    #[error(transparent)]
-    Record(#[from] RecordError),
-    #[error(transparent)]
-    Store(#[from] StoreError),
-    #[error(transparent)]
-    Disk(#[from] DiskError),
-}
+use swarmer_runtime::task::{BoxError, Shutdown};
 
 #[derive(Clone)]
 pub(crate) struct Context {
@@ -45,10 +34,10 @@ impl Context {
         Ok(TARGETS.read_or_default(&self.store.state())?.0)
     }
 
-    pub(super) async fn edit(&self, edit: impl Fn(&mut Alerts)) -> Result<(), AlertError> {
+    pub(super) async fn edit(&self, edit: impl Fn(&mut Alerts)) -> Result<(), BoxError> {
         let edited = self.store.update(ALERTS, move |alerts| {
             edit(alerts);
-            Ok::<(), AlertError>(())
+            Ok::<(), BoxError>(())
         });
         edited.await.map(drop)
     }

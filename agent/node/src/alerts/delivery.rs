@@ -7,9 +7,9 @@ use swarmer_cluster::store::Watch;
 use swarmer_core::model::Topic;
 use swarmer_plan::alerts::targets::Target;
 use swarmer_plan::alerts::{ALERTS, HEARTBEAT_NAME};
-use swarmer_runtime::task::{Backoff, Looper, Next, Round, clock};
+use swarmer_runtime::task::{Backoff, BoxError, Looper, Next, Round, RoundResult, clock};
 
-use super::context::{AlertError, Context};
+use super::context::Context;
 use super::send::{self, SendError};
 
 const TICK: Duration = Duration::from_secs(10);
@@ -83,7 +83,7 @@ impl Delivery {
         looper.run(this).await;
     }
 
-    async fn record_success(&self, id: Option<&str>) -> Result<(), AlertError> {
+    async fn record_success(&self, id: Option<&str>) -> Result<(), BoxError> {
         let name = self.name.as_str();
         let now = clock::unix_millis();
         self.context
@@ -91,7 +91,7 @@ impl Delivery {
             .await
     }
 
-    async fn record_failure(&mut self, error: &SendError) -> Result<(), AlertError> {
+    async fn record_failure(&mut self, error: &SendError) -> Result<(), BoxError> {
         let pause = self.retries.pause_after(error);
         let (pause, required) = match self.name.as_str() {
             HEARTBEAT_NAME => (pause.min(HEARTBEAT_INTERVAL), pause.min(HEARTBEAT_INTERVAL)),
@@ -110,7 +110,7 @@ impl Delivery {
             .await
     }
 
-    async fn call_monitor(&mut self) -> Result<(), AlertError> {
+    async fn call_monitor(&mut self) -> Result<(), BoxError> {
         let next = clock::now() + HEARTBEAT_INTERVAL;
         if let Err(error) = Box::pin(send::heartbeat(&self.context.key, &self.target)).await {
             return self.record_failure(&error).await;
@@ -122,13 +122,11 @@ impl Delivery {
 }
 
 impl Round for Delivery {
-    type Error = AlertError;
-
     async fn wake(&mut self) {
         self.changes.changed().await;
     }
 
-    async fn round(&mut self) -> Result<Next, AlertError> {
+    async fn round(&mut self) -> RoundResult {
         if let Some(id) = &self.accepted {
             self.record_success(Some(id)).await?;
             self.accepted = None;

@@ -11,9 +11,9 @@ use swarmer_plan::alerts::{
     ALERTS, HEARTBEAT_NAME, Observation, TaskFailure, add_task_failures, needs_task_failures,
 };
 use swarmer_plan::facts;
-use swarmer_runtime::task::{self, AbortOnDrop, Looper, Next, Round, clock};
+use swarmer_runtime::task::{self, AbortOnDrop, Looper, Next, Round, RoundResult, clock};
 
-use super::context::{AlertError, Context};
+use super::context::Context;
 use super::delivery::Delivery;
 use crate::docker::LocalEngine;
 use crate::docker::services::cluster_nodes;
@@ -78,9 +78,7 @@ impl Monitor {
 }
 
 impl Round for Monitor {
-    type Error = AlertError;
-
-    async fn round(&mut self) -> Result<Next, AlertError> {
+    async fn round(&mut self) -> RoundResult {
         if !self.context.is_responsible() {
             self.deliveries.clear();
             self.report.set(facts::ALERT_FINDINGS, None);

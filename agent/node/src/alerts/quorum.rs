@@ -10,9 +10,9 @@ use swarmer_plan::alerts::targets::Target;
 use swarmer_plan::alerts::{ALERTS, Message, QUORUM_WAIT, QuorumLoss};
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::pki::DataKey;
-use swarmer_runtime::task::{self, AbortOnDrop, Looper, Next, Round, clock};
+use swarmer_runtime::task::{self, AbortOnDrop, BoxError, Looper, Next, Round, RoundResult, clock};
 
-use super::context::{AlertError, Context};
+use super::context::Context;
 use super::delivery::Retries;
 use super::send::send;
 
@@ -58,7 +58,7 @@ impl QuorumWatch {
         }
     }
 
-    async fn report(&mut self, lasted: Duration) -> Result<(), AlertError> {
+    async fn report(&mut self, lasted: Duration) -> Result<(), BoxError> {
         let targets = self.context.targets()?;
         if self.loss.is_none() {
             if targets.targets.is_empty() || clock::unix_millis() < targets.muted_until {
@@ -93,7 +93,7 @@ impl QuorumWatch {
         Ok(())
     }
 
-    async fn resolve(&mut self) -> Result<(), AlertError> {
+    async fn resolve(&mut self) -> Result<(), BoxError> {
         self.senders.clear();
         let Some(loss) = &self.loss else {
             return Ok(());
@@ -124,9 +124,7 @@ async fn deliver(key: &DataKey, name: &str, target: &Target, message: &Message) 
 }
 
 impl Round for QuorumWatch {
-    type Error = AlertError;
-
-    async fn round(&mut self) -> Result<Next, AlertError> {
+    async fn round(&mut self) -> RoundResult {
         let accepted = std::mem::take(&mut *self.accepted.lock());
         if let Some(loss) = self.loss.as_mut()
             && !accepted.is_empty()

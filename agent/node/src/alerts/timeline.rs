@@ -9,9 +9,9 @@ use swarmer_plan::alerts::timeline::{
     LEADERLESS_WAIT, Leaderless, TIMELINE, Timeline, deployed_services, unrecorded,
 };
 use swarmer_runtime::disk::DataDir;
-use swarmer_runtime::task::{Looper, Next, Round, clock};
+use swarmer_runtime::task::{BoxError, Looper, Next, Round, RoundResult, clock};
 
-use super::context::{AlertError, Context};
+use super::context::Context;
 
 const TICK: Duration = Duration::from_secs(3);
 /// The round after a write adds the events that the write has made due.
@@ -73,7 +73,7 @@ impl Recorder {
         }
     }
 
-    async fn record_leaderless(&mut self) -> Result<(), AlertError> {
+    async fn record_leaderless(&mut self) -> Result<(), BoxError> {
         let Some(time) = self.leaderless else {
             return Ok(());
         };
@@ -88,7 +88,7 @@ impl Recorder {
             }
             let add = |timeline: &mut Timeline| {
                 timeline.add_leaderless(&time);
-                Ok::<(), AlertError>(())
+                Ok::<(), BoxError>(())
             };
             store.update(TIMELINE, add).await?;
         }
@@ -96,7 +96,7 @@ impl Recorder {
         Ok(self.disk.remove(FILE)?)
     }
 
-    async fn record_failures(&mut self) -> Result<Next, AlertError> {
+    async fn record_failures(&mut self) -> RoundResult {
         let store = &self.context.store;
         let (stored, index) = TIMELINE.read_or_default(&store.state())?;
         if stored != self.stored {
@@ -129,7 +129,7 @@ impl Recorder {
         Ok(Next::After(WRITE_PAUSE))
     }
 
-    async fn record(&mut self) -> Result<Next, AlertError> {
+    async fn record(&mut self) -> RoundResult {
         let store = Arc::clone(&self.context.store);
         if store.state().cluster().is_none() {
             return Ok(Next::OnTick);
@@ -149,12 +149,15 @@ impl Recorder {
 }
 
 impl Round for Recorder {
-    type Error = AlertError;
-
-    async fn round(&mut self) -> Result<Next, AlertError> {
+    async fn round(&mut self) -> RoundResult {
         match Box::pin(self.record()).await {
             // The loss of the leader has its own line in the log.
-            Err(AlertError::Store(StoreError::NoLeader | StoreError::Unknown(_))) => {
+            Err(error)
+                if matches!(
+                    error.downcast_ref(),
+                    Some(StoreError::NoLeader | StoreError::Unknown(_))
+                ) =>
+            {
                 Ok(Next::OnTick)
             }
             result => result,

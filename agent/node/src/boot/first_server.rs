@@ -12,9 +12,9 @@ use swarmer_cluster::peers::messages::server_addresses;
 use swarmer_cluster::store::{Store, Watch};
 use swarmer_core::model::{NodeId, Topic};
 use swarmer_core::state::Record;
-use swarmer_runtime::disk::{self, DiskError};
+use swarmer_runtime::disk::{self};
 
-use swarmer_runtime::task::{Looper, Next, Round};
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult};
 
 use super::agent::Agent;
 
@@ -83,13 +83,11 @@ struct Writer {
 }
 
 impl Round for Writer {
-    type Error = DiskError;
-
     async fn wake(&mut self) {
         self.members.changed().await;
     }
 
-    async fn round(&mut self) -> Result<Next, DiskError> {
+    async fn round(&mut self) -> RoundResult {
         let mut servers = server_addresses(&self.store.state());
         let is_member = servers.remove(&self.node).is_some();
         let wanted = OtherServers {

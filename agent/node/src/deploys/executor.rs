@@ -1,7 +1,6 @@
 //! The deploy executor: a loop on every server that replicates stack definitions and applies deploys.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,7 +11,9 @@ use swarmer_plan::deploys::executors::{Action, Executors};
 use swarmer_plan::deploys::rollout::Failure;
 use swarmer_plan::deploys::verdict::{DEFAULT_TIMEOUT, VERDICTS, Verdict, verdict_of};
 use swarmer_plan::deploys::{DEPLOYS, Deploy, History};
-use swarmer_runtime::task::{self, Chain, Looper, Next, RepeatedLog, Round, Shutdown, clock};
+use swarmer_runtime::task::{
+    self, Chain, Looper, Next, RepeatedLog, Round, RoundResult, Shutdown, clock,
+};
 
 use super::{DeployError, Deploys};
 
@@ -47,13 +48,11 @@ pub async fn run(deploys: Arc<Deploys>, grace: Duration, shutdown: Shutdown) {
 }
 
 impl Round for Executor {
-    type Error = Infallible;
-
     async fn wake(&mut self) {
         self.watch.changed().await;
     }
 
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         self.read_changes();
         for (stack, (_, history)) in &self.read {
             if self.deploys.turn(history).0.is_some() {

@@ -4,7 +4,6 @@
 //! late, the command runs again: that is better than a server that stays down.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +16,7 @@ use swarmer_plan::deploys::finished::{self, Exit};
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::task::{TaskState, TaskView};
 use swarmer_plan::spec::views::{ServiceView, spec_of};
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown, clock};
 
 use super::Deploys;
 use crate::docker::{EngineError, Filter, LocalEngine};
@@ -117,13 +116,11 @@ impl Finisher {
 }
 
 impl Round for Finisher {
-    type Error = Infallible;
-
     fn rest(&self) -> Duration {
         self.engine.latency().rest()
     }
 
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         // An engine that is not a working manager is reported elsewhere.
         if let Err(error) = Box::pin(self.watch()).await {
             tracing::debug!(%error, "cannot check whether one-off services have finished");

@@ -10,7 +10,7 @@ use swarmer_core::model::Topic;
 use swarmer_plan::deploys::DEPLOYS;
 use swarmer_plan::deploys::verdict::verdict_of;
 use swarmer_plan::facts;
-use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown};
+use swarmer_runtime::task::{Chain, Looper, Next, Round, RoundResult, Shutdown};
 
 use super::variables::revision;
 use super::{DeployError, Deploys};
@@ -61,13 +61,11 @@ impl UndeployedReporter {
 }
 
 impl Round for UndeployedReporter {
-    type Error = DeployError;
-
     async fn wake(&mut self) {
         self.watch.changed().await;
     }
 
-    async fn round(&mut self) -> Result<Next, DeployError> {
+    async fn round(&mut self) -> RoundResult {
         let mut before = std::mem::take(&mut self.known);
         let state = self.deploys.store.state();
         let is_leader = self.deploys.store.contact().leader == Some(self.deploys.node);

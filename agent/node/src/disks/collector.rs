@@ -1,7 +1,6 @@
 //! Deletes the engine's images and build cache that Swarmer has caused, once nothing needs them. It never touches a
 //! container or a volume. It also reports whether the engine limits container logs.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -19,7 +18,7 @@ use swarmer_plan::disks::{
 use swarmer_plan::facts;
 use swarmer_plan::spec::views::InfoView;
 use swarmer_runtime::disk::DataDir;
-use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{Chain, Looper, Next, Round, RoundResult, Shutdown, clock};
 use tokio::sync::watch;
 
 use super::{EngineDisk, EngineRoot};
@@ -249,8 +248,6 @@ impl Collector {
 }
 
 impl Round for Collector {
-    type Error = Infallible;
-
     async fn wake(&mut self) {
         tokio::select! {
             () = self.engine.additions.build_ended() => {}
@@ -258,7 +255,7 @@ impl Round for Collector {
         }
     }
 
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         // A stopped engine and a missing leader have findings of their own.
         if let Err(error) = Box::pin(self.collect()).await {
             tracing::debug!("cannot delete unused images: {}", Chain(&error));

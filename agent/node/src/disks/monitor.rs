@@ -1,6 +1,5 @@
 //! Reports the disks that are nearly full, and what takes their space. It also keeps the agent's reserve filled.
 
-use std::convert::Infallible;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,7 +11,7 @@ use swarmer_cluster::store::report::Report;
 use swarmer_plan::disk_limits;
 use swarmer_plan::disks::{LOW_DISKS, LowDisk};
 use swarmer_runtime::disk::{reserve, space};
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown, clock};
 
 use super::usage::{Measured, Sources};
 use super::{EngineDisk, EngineRoot};
@@ -137,8 +136,6 @@ impl Monitor {
 }
 
 impl Round for Monitor {
-    type Error = Infallible;
-
     /// The measurement runs between the rounds.
     async fn wake(&mut self) {
         match &mut self.measuring {
@@ -148,7 +145,7 @@ impl Round for Monitor {
         self.measuring = None;
     }
 
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         self.refill_reserve();
         let disks = self.low_disks();
         self.report.set(LOW_DISKS, disks.clone());

@@ -1,7 +1,6 @@
 //! Makes the engine run a wrapper around runc, so that each task passes the start guard, and reports an engine that
 //! lacks it (safety.md, V8).
 
-use std::convert::Infallible;
 use std::error::Error;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -21,7 +20,7 @@ use swarmer_plan::spec::task::START_CANCELLED;
 use swarmer_plan::spec::views::InfoView;
 use swarmer_plan::volumes::start_guard::DEADLINE;
 use swarmer_runtime::disk;
-use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{Chain, Looper, Next, Round, RoundResult, Shutdown, clock};
 use tokio::net::UnixStream;
 
 use super::container_files::ContainerFiles;
@@ -313,9 +312,7 @@ fn repair_mode(wrapper: &str) -> std::io::Result<()> {
 }
 
 impl Round for RuntimeLoop {
-    type Error = Infallible;
-
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         // The next check of the engine reports a script that cannot be repaired.
         let _ = repair_mode(RUNTIME_WRAPPER);
         let _ = repair_mode(PATH_WRAPPER);

@@ -2,7 +2,6 @@
 //! network, it connects to that network's nodes, and would wait 10 s for a dead one (safety.md, S6).
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +10,7 @@ use futures_util::future::join_all;
 use swarmer_cluster::store::{Store, Watch};
 use swarmer_core::model::Topic;
 use swarmer_plan::network::firewall::FAILOVER_TABLE;
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown};
 
 use super::nft::Nft;
 use crate::docker::reach::{self, GOSSIP_PORT, PROBE_MARK};
@@ -57,13 +56,11 @@ fn rules(dead: &BTreeSet<IpAddr>) -> String {
 }
 
 impl Round for DeadNodes {
-    type Error = Infallible;
-
     async fn wake(&mut self) {
         self.members.changed().await;
     }
 
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         let state = self.store.state();
         let lapsed = state
             .members()

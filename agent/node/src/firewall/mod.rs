@@ -8,7 +8,6 @@ mod swarm_peers;
 pub(crate) mod table;
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::fs;
 use std::net::IpAddr;
 use std::path::Path;
@@ -29,7 +28,7 @@ use swarmer_core::model::{JsonVersion, Topic};
 use swarmer_plan::facts;
 use swarmer_plan::network::firewall::{Rules, SwarmPeers, TABLE, is_foreign_bridge};
 use swarmer_runtime::disk::{self, DataDir, DiskError};
-use swarmer_runtime::task::{Chain, Looper, Next, RepeatedLog, Round, Shutdown};
+use swarmer_runtime::task::{Chain, Looper, Next, RepeatedLog, Round, RoundResult, Shutdown};
 use table::Table;
 
 use crate::docker::LocalEngine;
@@ -155,8 +154,6 @@ impl TableLoop {
 }
 
 impl Round for TableLoop {
-    type Error = Infallible;
-
     async fn wake(&mut self) {
         tokio::select! {
             () = self.members.changed() => {}
@@ -165,7 +162,7 @@ impl Round for TableLoop {
     }
 
     /// Errors do not delay the next round, because a joining node waits for it.
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         let error = self.update().await.err();
         let error = error.map(|error| Chain(&error).to_string());
         match &error {

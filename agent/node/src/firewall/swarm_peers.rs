@@ -1,6 +1,5 @@
 //! Finds the nodes and the data port of this engine's Swarm, which the firewall must know.
 
-use std::convert::Infallible;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,7 +8,7 @@ use swarmer_cluster::store::{HttpCall, Store, Watch};
 use swarmer_core::model::Topic;
 use swarmer_plan::network::NetworkSettings;
 use swarmer_plan::network::firewall::{Observation, SwarmPeers};
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown, clock};
 use tokio::sync::watch;
 
 use super::member_addresses;
@@ -85,8 +84,6 @@ impl PeerLoop {
 }
 
 impl Round for PeerLoop {
-    type Error = Infallible;
-
     async fn wake(&mut self) {
         self.members.changed().await;
     }
@@ -95,7 +92,7 @@ impl Round for PeerLoop {
         self.engine.latency().rest()
     }
 
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         let peers = match self.ask_server().await {
             Some(peers) => peers,
             None => Box::pin(self.ask_engine()).await,

@@ -18,7 +18,7 @@ use swarmer_plan::deploys::DEPLOYS;
 use swarmer_plan::deploys::executors::Executors;
 use swarmer_plan::facts;
 use swarmer_plan::jobs::{self, EXECUTOR, JOBS, Schedulers};
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown, clock};
 
 use crate::docker::EngineError;
 
@@ -153,15 +153,13 @@ fn until_needed(state: &State) -> Duration {
 }
 
 impl Round for Scheduler {
-    type Error = JobError;
-
     async fn wake(&mut self) {
         while version(&self.runner.store.state()) == self.seen {
             self.watch.changed().await;
         }
     }
 
-    async fn round(&mut self) -> Result<Next, JobError> {
+    async fn round(&mut self) -> RoundResult {
         let state = self.runner.store.state();
         self.seen = version(&state);
         self.report.set(facts::JOB_FINDINGS, jobs::report(&state));
@@ -172,6 +170,6 @@ impl Round for Scheduler {
             self.failing_since = None;
             return Ok(Next::After(pause(&state)));
         };
-        self.act(&state, leader).await.map(Next::After)
+        Ok(Next::After(self.act(&state, leader).await?))
     }
 }

@@ -8,7 +8,6 @@ mod overlay;
 mod probes;
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -30,7 +29,7 @@ use swarmer_plan::node_checks::{
 };
 use swarmer_plan::outbound::engine_proxies;
 use swarmer_plan::site::SITE_REPORT;
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown};
 
 use crate::docker::LocalEngine;
 
@@ -240,8 +239,6 @@ impl NodeChecks {
 }
 
 impl Round for NodeChecks {
-    type Error = Infallible;
-
     /// A restarted engine may have other settings.
     async fn wake(&mut self) {
         while engine_start() == self.engine_start {
@@ -249,7 +246,7 @@ impl Round for NodeChecks {
         }
     }
 
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         self.engine_start = engine_start();
         let rules = probes::firewall_rules().await;
         let mut found = BTreeSet::from_iter(self.host_dns().await);

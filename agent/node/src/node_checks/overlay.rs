@@ -1,7 +1,6 @@
 //! Sends and records the probes of `plan::network::probes`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -20,7 +19,7 @@ use swarmer_plan::network::probes::{
     self, INTERVAL, OVERLAY_PROBES, Probe, ProbeReport, TABLE, WINDOW,
 };
 use swarmer_plan::spec::json::{items, string};
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown, clock};
 
 use crate::docker::{EngineError, LocalEngine, mtu_at};
 use crate::firewall::nft::Nft;
@@ -199,9 +198,7 @@ fn socket_for(probe: Probe, own: IpAddr) -> io::Result<Socket> {
 }
 
 impl Round for OverlayProbes {
-    type Error = Infallible;
-
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         // An agent that was frozen has sent no probes, and may have missed that its neighbours were absent too.
         if clock::now() - self.last_round > 2 * INTERVAL {
             self.exchange = None;

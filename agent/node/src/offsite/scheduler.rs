@@ -9,10 +9,9 @@ use swarmer_core::model::Topic;
 use swarmer_core::state::State;
 use swarmer_core::state::epoch::epoch_of;
 use swarmer_plan::offsite::{OFFSITE, OFFSITE_BACKUP, Offsite};
-use swarmer_runtime::task::{self, AbortOnDrop, Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{self, AbortOnDrop, Looper, Next, Round, RoundResult, Shutdown, clock};
 
 use super::job::{self, Context};
-use crate::volumes::error::{Result, VolumeError};
 
 /// The tick while there is no off-site backup.
 const IDLE: Duration = Duration::from_mins(1);
@@ -67,15 +66,13 @@ impl Scheduler {
 }
 
 impl Round for Scheduler {
-    type Error = VolumeError;
-
     async fn wake(&mut self) {
         while index(&self.context.store.state()) == self.seen {
             self.watch.changed().await;
         }
     }
 
-    async fn round(&mut self) -> Result<Next> {
+    async fn round(&mut self) -> RoundResult {
         // A job that has finished has written its result, so the state is read afterwards.
         self.running.take_if(|running| running.task.is_finished());
         let store = &self.context.store;

@@ -14,7 +14,7 @@ use swarmer_plan::facts;
 use swarmer_plan::proxy::{
     CHALLENGES, Certificate, Due, Inventory, OrderFailure, Setting, Sites, retained_record,
 };
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown, clock};
 
 use super::acme::{Acme, Attempt, FailedAttempt};
 use super::acme_account::AcmeAccount;
@@ -256,13 +256,11 @@ fn problems(sites: &Sites, inventory: &Inventory) -> Option<Vec<(String, String)
 }
 
 impl Round for CertificateRenewal {
-    type Error = ProxyError;
-
     async fn wake(&mut self) {
         self.changes.changed().await;
     }
 
-    async fn round(&mut self) -> Result<Next, ProxyError> {
+    async fn round(&mut self) -> RoundResult {
         if !self.is_leader() {
             self.clear_report();
             return Ok(Next::After(LEADER_CHECK));
@@ -292,7 +290,10 @@ impl Round for CertificateRenewal {
                 }
                 return Ok(AT_ONCE);
             }
-            Due::Now(name) => return self.renew(&state, &setting, &name).await.map(|()| AT_ONCE),
+            Due::Now(name) => {
+                self.renew(&state, &setting, &name).await?;
+                return Ok(AT_ONCE);
+            }
             Due::At(at) => Next::After(Duration::from_secs(at.saturating_sub(inventory.now))),
             Due::Never => Next::OnTick,
         };

@@ -4,7 +4,6 @@
 //! after an event about it, and for as long as the service's update lasts. Nothing is polled at other times.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -15,7 +14,7 @@ use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::store::Store;
 use swarmer_plan::proxy::{DRAINING, drain_poll_interval, stopping_containers};
 use swarmer_plan::spec::task::TaskView;
-use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{Chain, Looper, Next, Round, RoundResult, Shutdown, clock};
 
 use super::records::{self, ProxyError};
 use crate::docker::{Filter, LocalEngine, Updated};
@@ -163,8 +162,6 @@ impl DrainLoop {
 }
 
 impl Round for DrainLoop {
-    type Error = Infallible;
-
     async fn wake(&mut self) {
         let event = match &mut self.events {
             Some(events) => events.next().await,
@@ -178,7 +175,7 @@ impl Round for DrainLoop {
     }
 
     /// Other loops report an engine that is down or a cluster without a leader, so errors are only debug messages.
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         if self.events.is_none() {
             self.events = self.engine.update_events().await.ok();
             self.is_outdated = true;

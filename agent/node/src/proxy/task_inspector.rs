@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::{BoxFuture, join_all};
 use swarmer_core::proxy::site::Site;
 use swarmer_plan::proxy::{Inspection, Inspections, Probe, STARTUP, Task, site_tasks};
-use swarmer_runtime::task::{Looper, Next, RepeatedLog, Round, Shutdown, clock};
+use swarmer_runtime::task::{Looper, Next, RepeatedLog, Round, RoundResult, Shutdown, clock};
 use tokio::sync::watch;
 
 use super::overlay_routes::{self, Routes};
@@ -177,8 +177,6 @@ impl TaskInspector {
 }
 
 impl Round for TaskInspector {
-    type Error = EngineError;
-
     async fn wake(&mut self) {
         tokio::select! {
             Ok(()) = self.tasks.changed() => {}
@@ -187,7 +185,7 @@ impl Round for TaskInspector {
         }
     }
 
-    async fn round(&mut self) -> Result<Next, Self::Error> {
+    async fn round(&mut self) -> RoundResult {
         let tasks = self.tasks.borrow_and_update().clone();
         let sites = self.sites.borrow_and_update().clone();
         let (Some(tasks), Some(sites)) = (tasks, sites) else {
@@ -207,7 +205,7 @@ impl Round for TaskInspector {
         let inspected = self.inspect(&targets).await;
         // An incomplete first result would take the running tasks away from the proxy.
         if self.results.borrow().is_none() && inspected.is_err() {
-            return inspected.map(|()| Next::OnTick);
+            return Ok(inspected.map(|()| Next::OnTick)?);
         }
         self.update_routes(&targets).await;
         self.publish();

@@ -10,8 +10,8 @@ use hyper::{Response, StatusCode};
 use serde_json::json;
 use swarmer_cluster::store::StoreError;
 use swarmer_core::state::RecordError;
+use swarmer_runtime::task::BoxError;
 
-pub(super) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 /// Bodies are streamed, never kept in memory.
 pub(super) type Body = UnsyncBoxBody<Bytes, BoxError>;
 pub(super) type Answer = Result<Response<Body>, Refusal>;

@@ -11,7 +11,7 @@ use swarmer_cluster::store::{StoreError, Watch};
 use swarmer_core::model::Op;
 use swarmer_plan::facts;
 use swarmer_plan::registry::{Digest, Repository};
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown, clock};
 
 use super::bucket::{Bucket, BucketError, SavedIndex};
 use super::images::Images;
@@ -35,7 +35,7 @@ pub struct BucketLoop {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum BucketLoopError {
+enum BucketLoopError {
     #[error(transparent)]
     Bucket(#[from] BucketError),
     #[error(transparent)]
@@ -195,17 +195,16 @@ impl BucketLoop {
 }
 
 impl Round for BucketLoop {
-    type Error = BucketLoopError;
-
     async fn wake(&mut self) {
         self.watch.changed().await;
         tokio::time::sleep(AFTER_CHANGE).await;
     }
 
-    async fn round(&mut self) -> Result<Next, BucketLoopError> {
+    async fn round(&mut self) -> RoundResult {
         let done = self.work().await;
         let problem = done.as_ref().err().map(ToString::to_string);
         self.report.set(facts::IMAGES_BUCKET, problem);
-        done.map(|()| Next::OnTick)
+        done?;
+        Ok(Next::OnTick)
     }
 }

@@ -9,7 +9,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use swarmer_cluster::store::StoreError;
 use swarmer_core::model::{NewEvent, Op, Requester, Subject};
-use swarmer_core::state::RecordError;
 use swarmer_plan::deploys::project::is_in_cluster_registry;
 use swarmer_plan::deploys::verdict::Verdicts;
 use swarmer_plan::deploys::{DEPLOYS, History, histories};
@@ -19,27 +18,17 @@ use swarmer_plan::registry::{
     is_build_tag, manifest_key, tag_key,
 };
 use swarmer_plan::spec::image_copy::repository_of_copy;
-use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{BoxError, Chain, Looper, Next, Round, RoundResult, Shutdown, clock};
 
 use super::images::Images;
 use super::retention::policy;
-use crate::docker::{EngineError, LocalEngine};
+use crate::docker::LocalEngine;
 
 const TICK: Duration = Duration::from_secs(15);
 /// The time between two passes while no history changes.
 const INTERVAL: Duration = Duration::from_mins(10);
 /// A history cannot be brought back, so a disk that a build or a backup fills for a moment does not shorten it.
 const LASTING_SHORTAGE: Duration = Duration::from_mins(15);
-
-#[derive(Debug, thiserror::Error)]
-enum ExpiryError {
-    #[error(transparent)]
-    Engine(#[from] EngineError),
-    #[error(transparent)]
-    Store(#[from] StoreError),
-    #[error(transparent)]
-    Record(#[from] RecordError),
-}
 
 fn stack_of(repository: &str) -> &str {
     repository.split('/').next().unwrap_or_default()
@@ -167,7 +156,7 @@ impl ExpiryLoop {
         Box::pin(Looper::new("expiry of built images", TICK.min(grace), shutdown).run(this))
     }
 
-    async fn expire(&mut self) -> Result<(), ExpiryError> {
+    async fn expire(&mut self) -> Result<(), BoxError> {
         let store = self.images.peers.store();
         let changed = DEPLOYS.entries(&store.state()).map(|(.., at)| at).max();
         let changed = changed.unwrap_or(0);
@@ -217,7 +206,7 @@ impl ExpiryLoop {
         Ok(())
     }
 
-    async fn shorten_histories(&self) -> Result<(), ExpiryError> {
+    async fn shorten_histories(&self) -> Result<(), BoxError> {
         let store = self.images.peers.store();
         let stacks: Vec<(String, History)> = histories(&store.state()).collect();
         for (stack, before) in stacks {
@@ -228,7 +217,7 @@ impl ExpiryLoop {
                 if short.deploys.len() < history.deploys.len() {
                     *history = short;
                 }
-                Ok::<_, ExpiryError>(())
+                Ok::<_, BoxError>(())
             };
             let left = store
                 .update(DEPLOYS.named(&stack), shorten)
@@ -250,9 +239,7 @@ impl ExpiryLoop {
 }
 
 impl Round for ExpiryLoop {
-    type Error = std::convert::Infallible;
-
-    async fn round(&mut self) -> Result<Next, Self::Error> {
+    async fn round(&mut self) -> RoundResult {
         let is_below = self.images.blobs.is_below(disk_limits::history_low);
         let shortage = self
             .shortage
@@ -263,13 +250,13 @@ impl Round for ExpiryLoop {
         if shortage >= Some(LASTING_SHORTAGE.min(self.grace))
             && let Err(error) = self.shorten_histories().await
         {
-            tracing::warn!("cannot shorten the deploy histories: {}", Chain(&error));
+            tracing::warn!("cannot shorten the deploy histories: {}", Chain(&*error));
         }
         // The Swarm has a finding of its own if it cannot list its services.
         if leader == self.images.peers.me()
             && let Err(error) = self.expire().await
         {
-            tracing::debug!("cannot remove expired images: {}", Chain(&error));
+            tracing::debug!("cannot remove expired images: {}", Chain(&*error));
         }
         Ok(Next::OnTick)
     }

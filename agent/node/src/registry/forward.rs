@@ -12,10 +12,10 @@ use hyper::header::{
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response};
 use swarmer_plan::registry::{Digest, Target};
-use swarmer_runtime::task::clock;
+use swarmer_runtime::task::{BoxError, clock};
 
 use super::access::Admission;
-use super::answer::{Answer, Body, BoxError, Refusal, full};
+use super::answer::{Answer, Body, Refusal, full};
 use super::api::path;
 use super::front::{AUTHENTICATED, PASSED, UNAUTHENTICATED};
 use super::manifests::MOST_BYTES;

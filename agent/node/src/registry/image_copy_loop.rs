@@ -2,7 +2,6 @@
 //! and removes the copies that have expired.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -14,7 +13,7 @@ use swarmer_plan::registry::Unwanted;
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::image_copy::{COPIES, original_of};
 use swarmer_plan::spec::views::{ServiceView, SpecView, spec_of};
-use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{Chain, Looper, Next, Round, RoundResult, Shutdown, clock};
 
 use super::images::Images;
 use crate::deploys::{DeployError, Deploys};
@@ -159,13 +158,11 @@ fn repaired(spec: &Value) -> NewEvent {
 }
 
 impl Round for ImageCopyLoop {
-    type Error = Infallible;
-
     fn rest(&self) -> Duration {
         self.engine.latency().rest()
     }
 
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         let store = Arc::clone(self.images.peers.store());
         if store.contact().leader != Some(self.images.peers.me()) {
             return Ok(Next::OnTick);

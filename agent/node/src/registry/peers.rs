@@ -24,12 +24,13 @@ use swarmer_core::state::State;
 use swarmer_plan::losses::AfterRecovery;
 use swarmer_plan::registry::Digest;
 use swarmer_runtime::http_client;
+use swarmer_runtime::task::BoxError;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc::Receiver;
 use tokio_rustls::TlsConnector;
 use uuid::Uuid;
 
-use super::answer::{Body, BoxError, full};
+use super::answer::{Body, full};
 use super::blobs::Piece;
 
 const CONNECT: Duration = Duration::from_secs(2);

@@ -14,8 +14,9 @@ use hyper::body::{Frame, Incoming};
 use hyper::header::{CONTENT_LENGTH, CONTENT_RANGE, HeaderMap, RANGE};
 use hyper::{Response, StatusCode};
 use swarmer_plan::registry::Digest;
+use swarmer_runtime::task::BoxError;
 
-use super::answer::{Answer, Body, BoxError, Refusal, head};
+use super::answer::{Answer, Body, Refusal, head};
 use super::blobs::{Purpose, blocking};
 use super::images::Images;
 use super::peers::{Peer, Peers};

@@ -1,14 +1,13 @@
 //! Reads all images again, slowly and for ever: disks lose bits, and nobody notices until an image is
 //! needed. What is damaged is replaced by another server's copy.
 
-use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use swarmer_plan::registry::Digest;
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown};
 
 use super::blobs::{Blobs, Purpose, blocking};
 use super::images::Images;
@@ -57,9 +56,7 @@ impl RereadLoop {
 }
 
 impl Round for RereadLoop {
-    type Error = Infallible;
-
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         let blobs = Arc::clone(&self.images.blobs);
         let mut unread = std::mem::take(&mut self.unread);
         let shutdown = self.shutdown.clone();

@@ -2,7 +2,6 @@
 //! node may need it at any moment.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +14,7 @@ use swarmer_plan::registry::{
     under_short_names, unwanted,
 };
 use swarmer_plan::spec::image_copy::is_copy_repository;
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown, clock};
 
 use super::deletion::RemovalPlan;
 use super::images::Images;
@@ -258,9 +257,7 @@ impl PolicyLoop {
 }
 
 impl Round for PolicyLoop {
-    type Error = Infallible;
-
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         let store = Arc::clone(self.images.peers.store());
         let rules = policy(&store);
         if rules.is_empty() || store.contact().leader != Some(self.images.peers.me()) {

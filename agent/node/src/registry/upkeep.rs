@@ -1,7 +1,6 @@
 //! Maintains this server's replicas: fetches missing content from other servers, and deletes unused content.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -13,7 +12,7 @@ use swarmer_core::model::list;
 use swarmer_plan::facts;
 use swarmer_plan::losses::{AfterRecovery, lost_images};
 use swarmer_plan::registry::Digest;
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown, clock};
 
 use super::blobs::{Purpose, blocking};
 use super::images::Images;
@@ -166,14 +165,12 @@ impl UpkeepLoop {
 }
 
 impl Round for UpkeepLoop {
-    type Error = Infallible;
-
     async fn wake(&mut self) {
         self.watch.changed().await;
         tokio::time::sleep(AFTER_CHANGE).await;
     }
 
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         match row::keep(self.images.peers.store(), &self.node).await {
             Ok(true) => {}
             Ok(false) => return Ok(Next::After(UNTIL_ALIVE)),

@@ -3,7 +3,6 @@
 mod crashes;
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use swarmer_core::model::NodeId;
 use swarmer_plan::facts;
 use swarmer_plan::health::SWARM_EXITS;
 use swarmer_plan::swarm::NODES;
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown};
 
 use crate::deploys::{DeployError, Deploys};
 use crate::docker::LocalEngine;
@@ -79,13 +78,11 @@ impl FailureReporter {
 }
 
 impl Round for FailureReporter {
-    type Error = Infallible;
-
     fn rest(&self) -> Duration {
         self.engine.latency().rest()
     }
 
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         // An engine that does not answer, and a lost quorum, are reported elsewhere.
         if let Err(error) = Box::pin(self.review()).await {
             self.settled = None;

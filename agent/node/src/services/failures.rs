@@ -1,7 +1,6 @@
 //! Records since when services fail, as `plan::services::failures` decides, while this server leads.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -9,7 +8,7 @@ use swarmer_cluster::store::report::Report;
 use swarmer_cluster::store::{Store, Watch};
 use swarmer_core::model::{FailingService, NodeId, Requester, Topic};
 use swarmer_plan::services::failures::{SERVICES_FAIL, failing, news, ongoing, settling_time};
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown, clock};
 
 const TICK: Duration = Duration::from_secs(5);
 /// Between two looks, however often the catalog changes.
@@ -39,15 +38,13 @@ pub async fn run(node: NodeId, store: Arc<Store>, report: Arc<Report>, shutdown:
 }
 
 impl Round for Failures {
-    type Error = Infallible;
-
     async fn wake(&mut self) {
         self.changes.changed().await;
         // A burst of changes needs only one look.
         tokio::time::sleep(PAUSE).await;
     }
 
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         let state = self.store.state();
         if self.store.contact().leader != Some(self.node) {
             self.report.set(SERVICES_FAIL, None);

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use swarmer_cluster::local_services::{LocalServices, SyncError};
 use swarmer_cluster::store::{Store, Watch};
 use swarmer_core::model::Topic;
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown, clock};
 use tokio::sync::watch as signal;
 
 /// The period, plus up to as much at random, so that not all agents of a cluster sync at once.
@@ -40,8 +40,6 @@ pub async fn run(store: Arc<Store>, local: Arc<LocalServices>, shutdown: Shutdow
 }
 
 impl Round for Services {
-    type Error = SyncError;
-
     async fn wake(&mut self) {
         tokio::select! {
             Ok(()) = self.changes.changed() => {}
@@ -49,7 +47,7 @@ impl Round for Services {
         }
     }
 
-    async fn round(&mut self) -> Result<Next, SyncError> {
+    async fn round(&mut self) -> RoundResult {
         let all = self.all_at <= clock::now();
         let written = if all {
             self.local.sync_all(&self.store).await

@@ -1,7 +1,6 @@
 //! Measures this node and its tasks. The figures come from the kernel, and the list of tasks from the registrator.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,7 +10,7 @@ use swarmer_plan::proxy::Task;
 use swarmer_plan::spec::one_off::without_run;
 use swarmer_plan::stats::{Frame, NodeUsage, SAMPLE_INTERVAL, Usage};
 use swarmer_runtime::disk;
-use swarmer_runtime::task::{Looper, Next, RepeatedLog, Round, Shutdown, clock};
+use swarmer_runtime::task::{Looper, Next, RepeatedLog, Round, RoundResult, Shutdown, clock};
 use tokio::sync::watch;
 
 use super::Rings;
@@ -179,10 +178,8 @@ impl Sampler {
 }
 
 impl Round for Running {
-    type Error = Infallible;
-
     /// Runs at the end of each interval.
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         let Sampler {
             rings,
             tasks,

@@ -3,7 +3,6 @@
 //! Every manager's agent sets the period. A node that was only paused is down for less than a second, so only Docker's
 //! events show that.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use swarmer_cluster::store::{Store, Watch};
 use swarmer_core::model::{NewEvent, NodeId, Requester, Subject, Topic};
 use swarmer_plan::swarm::NODES;
 use swarmer_plan::swarm::heartbeat::new_period;
-use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown};
+use swarmer_runtime::task::{Chain, Looper, Next, Round, RoundResult, Shutdown};
 
 use super::WorkError;
 use crate::docker::{Filter, LocalEngine};
@@ -90,8 +89,6 @@ async fn down_event(
 }
 
 impl Round for HeartbeatLoop {
-    type Error = Infallible;
-
     async fn wake(&mut self) {
         let Some(events) = &mut self.events else {
             return std::future::pending().await;
@@ -108,7 +105,7 @@ impl Round for HeartbeatLoop {
         }
     }
 
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         // An engine that does not answer, and a Swarm without a leader, are reported elsewhere.
         if let Err(error) = Box::pin(self.review()).await {
             tracing::debug!("cannot review the Swarm's heartbeat: {}", Chain(&error));

@@ -20,7 +20,6 @@ mod server_parts;
 mod steps;
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -55,7 +54,7 @@ use swarmer_plan::swarm::{
     SwarmCopy, SwarmInput, SwarmStep, SwarmView, may_recover, plan,
 };
 use swarmer_runtime::disk::DataDir;
-use swarmer_runtime::task::{Backoff, Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{Backoff, Looper, Next, Round, RoundResult, Shutdown, clock};
 use tokio::sync::watch;
 
 use crate::docker::{Engine, EngineError};
@@ -363,8 +362,6 @@ impl SwarmLoop {
 }
 
 impl Round for SwarmLoop {
-    type Error = Infallible;
-
     fn rest(&self) -> Duration {
         self.engine.latency().rest()
     }
@@ -383,7 +380,7 @@ impl Round for SwarmLoop {
     }
 
     /// Errors are logged once a minute; the loop's own back-off applies, not the runner's.
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         Ok(match self.work().await {
             Ok(next) => next,
             Err(error) => {

@@ -1,6 +1,5 @@
 //! Keeps the labels of nodes that may return, as `plan::swarm::node_settings` decides, while this node's engine leads.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -8,7 +7,7 @@ use swarmer_cluster::store::Store;
 use swarmer_core::model::NodeId;
 use swarmer_plan::swarm::NODES;
 use swarmer_plan::swarm::node_settings::{NODE_SETTINGS, Step, is_urgent, steps};
-use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{Chain, Looper, Next, Round, RoundResult, Shutdown, clock};
 
 use super::WorkError;
 use crate::docker::{Filter, LocalEngine};
@@ -65,13 +64,11 @@ impl NodeSettingsLoop {
 }
 
 impl Round for NodeSettingsLoop {
-    type Error = Infallible;
-
     fn rest(&self) -> Duration {
         self.engine.latency().rest()
     }
 
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         if !is_urgent(&self.store.state()) && clock::now() - self.reviewed < SAVE_EVERY {
             return Ok(Next::OnTick);
         }

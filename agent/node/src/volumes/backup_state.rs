@@ -11,9 +11,9 @@ use swarmer_core::state::State;
 use swarmer_plan::volumes::{
     BACKUP_HEALTH, BACKUP_STATES, BackupState, BackupStates, VOLUMES, Volume,
 };
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown};
 
-use super::error::{Result, VolumeError};
+use super::error::Result;
 
 /// Reads this server's replica, which is at least as new as the last linearizable read or write.
 pub(crate) fn read(store: &Store) -> Result<BackupStates> {
@@ -75,15 +75,13 @@ impl BackupReporter {
 }
 
 impl Round for BackupReporter {
-    type Error = VolumeError;
-
     async fn wake(&mut self) {
         while indexes(&self.store.state()) == self.seen {
             self.watch.changed().await;
         }
     }
 
-    async fn round(&mut self) -> Result<Next> {
+    async fn round(&mut self) -> RoundResult {
         let state = self.store.state();
         self.seen = indexes(&state);
         if let (Some(states), _) = BACKUP_STATES.read(&state)? {

@@ -25,9 +25,9 @@ use swarmer_plan::volumes::{
     Holdings, IdleRound, Node, PINS, Pins, RecordIndexes, StrayTask, VOLUMES_PINNED, Volume,
     VolumeJobKind, Volumes, VolumesInput,
 };
-use swarmer_runtime::task::{AbortOnDrop, Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{AbortOnDrop, Looper, Next, Round, RoundResult, Shutdown, clock};
 
-use super::error::{Result, VolumeError};
+use super::error::Result;
 use super::jobs::{Context, SeparateRestores};
 use super::waiting::Waiting;
 use super::{pinning, record, replication, survey};
@@ -376,8 +376,6 @@ impl Coordinator {
 }
 
 impl Round for Coordinator {
-    type Error = VolumeError;
-
     fn rest(&self) -> Duration {
         self.context.engine.latency().rest()
     }
@@ -401,7 +399,7 @@ impl Round for Coordinator {
         self.change_since(self.seen).await;
     }
 
-    async fn round(&mut self) -> Result<Next> {
+    async fn round(&mut self) -> RoundResult {
         let state = self.context.store.state();
         let records = self.read_records(&state)?;
         let count = self.running.len();

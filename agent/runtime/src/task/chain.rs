@@ -3,6 +3,9 @@
 use std::error::Error;
 use std::fmt;
 
+/// Any error, for callers that only report it.
+pub type BoxError = Box<dyn Error + Send + Sync>;
+
 /// Prints an error and its causes on one line, joined by `: `. A cause whose text the error already
 /// ends with is not repeated.
 pub struct Chain<'a>(pub &'a (dyn Error + 'a));

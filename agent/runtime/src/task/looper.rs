@@ -2,12 +2,11 @@
 //! decide, act, sleep.
 
 use std::borrow::Cow;
-use std::error::Error;
 use std::future::Future;
 use std::time::Duration;
 
 use super::backoff::Backoff;
-use super::chain::Chain;
+use super::chain::{BoxError, Chain};
 use super::clock;
 use super::latch::Shutdown;
 
@@ -22,11 +21,12 @@ pub enum Next {
     After(Duration),
 }
 
+/// The result of a round. The [`Looper`] logs an error, and decides when to try again.
+pub type RoundResult = Result<Next, BoxError>;
+
 /// The work of a loop. A round compares the whole state with what it should be, so it does not
 /// matter how often the loop is woken, and why.
 pub trait Round: Send {
-    type Error: Error + Send;
-
     /// Returns when something may have changed. It is cancelled and called again, so it must
     /// remember wake-ups that come in between (as `Notify` and the store's `Watch` do). Subscribe
     /// before the first round. By default, only the tick starts a round.
@@ -35,7 +35,7 @@ pub trait Round: Send {
     }
 
     /// Runs one round. [`Looper::run`] never cancels it, so it must have its own time-outs.
-    fn round(&mut self) -> impl Future<Output = Result<Next, Self::Error>> + Send;
+    fn round(&mut self) -> impl Future<Output = RoundResult> + Send;
 
     /// An extra pause after each round, which wake-ups do not shorten. A loop uses it to poll an overloaded
     /// service less often.
@@ -118,7 +118,7 @@ impl Looper {
                 Err(error) => {
                     failures = failures.saturating_add(1);
                     let pause = self.backoff.next_delay();
-                    tracing::warn!(failures, again_in = ?pause, "{}: {}", self.name, Chain(&error));
+                    tracing::warn!(failures, again_in = ?pause, "{}: {}", self.name, Chain(&*error));
                     tokio::select! {
                         () = self.shutdown.begun() => {}
                         () = tokio::time::sleep(pause) => {}
@@ -149,13 +149,11 @@ mod tests {
     }
 
     impl Round for Counting {
-        type Error = std::io::Error;
-
         async fn wake(&mut self) {
             self.woken.notified().await;
         }
 
-        async fn round(&mut self) -> Result<Next, Self::Error> {
+        async fn round(&mut self) -> RoundResult {
             self.number += 1;
             if self.number == 1 {
                 (0..5).for_each(|_| self.woken.notify_one());
@@ -196,19 +194,17 @@ mod tests {
         shutdown: Shutdown,
         rounds: &'a mut u32,
         always_woken: bool,
-        answer: fn() -> Result<Next, std::io::Error>,
+        answer: fn() -> RoundResult,
     }
 
     impl Round for StopAfterFour<'_> {
-        type Error = std::io::Error;
-
         async fn wake(&mut self) {
             if !self.always_woken {
                 std::future::pending::<()>().await;
             }
         }
 
-        async fn round(&mut self) -> Result<Next, Self::Error> {
+        async fn round(&mut self) -> RoundResult {
             *self.rounds += 1;
             if *self.rounds == 4 {
                 self.shutdown.begin();
@@ -219,7 +215,7 @@ mod tests {
 
     #[tokio::test]
     async fn rounds_run_on_the_tick_or_when_the_last_round_asked_for() {
-        type Case = (Duration, fn() -> Result<Next, std::io::Error>);
+        type Case = (Duration, fn() -> RoundResult);
         let cases: [Case; 2] = [
             (SOON, || Ok(Next::OnTick)),
             (NEVER, || Ok(Next::After(SOON))),
@@ -247,7 +243,7 @@ mod tests {
             shutdown: shutdown.clone(),
             rounds: &mut rounds,
             always_woken: true,
-            answer: || Err(std::io::Error::other("no")),
+            answer: || Err(std::io::Error::other("no").into()),
         };
         let mut looper = Looper::new("test", NEVER, &shutdown);
         looper.backoff = Backoff::new(SOON * 4, SOON * 4);
@@ -264,8 +260,6 @@ mod tests {
     struct Resting(Shutdown, u32);
 
     impl Round for Resting {
-        type Error = std::io::Error;
-
         fn rest(&self) -> Duration {
             if self.1 < 3 { SOON * 4 } else { NEVER }
         }
@@ -278,7 +272,7 @@ mod tests {
 
         async fn wake(&mut self) {}
 
-        async fn round(&mut self) -> Result<Next, Self::Error> {
+        async fn round(&mut self) -> RoundResult {
             self.1 += 1;
             if self.1 == 4 {
                 self.0.begin();

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
-use super::chain::Chain;
+use super::chain::{BoxError, Chain};
 use super::latch::Shutdown;
 use super::spawn;
 
@@ -30,20 +30,20 @@ pub enum TaskFailure {
 
 /// What a task may return: nothing, or a result.
 pub trait Outcome: Send + 'static {
-    fn into_result(self) -> Result<(), Box<dyn Error + Send + Sync>>;
+    fn into_result(self) -> Result<(), BoxError>;
 }
 
 impl Outcome for () {
-    fn into_result(self) -> Result<(), Box<dyn Error + Send + Sync>> {
+    fn into_result(self) -> Result<(), BoxError> {
         Ok(())
     }
 }
 
 impl<E> Outcome for Result<(), E>
 where
-    E: Into<Box<dyn Error + Send + Sync>> + Send + 'static,
+    E: Into<BoxError> + Send + 'static,
 {
-    fn into_result(self) -> Result<(), Box<dyn Error + Send + Sync>> {
+    fn into_result(self) -> Result<(), BoxError> {
         self.map_err(Into::into)
     }
 }
@@ -153,7 +153,7 @@ struct Report {
     name: String,
     critical: bool,
     number: u64,
-    result: Option<Result<(), Box<dyn Error + Send + Sync>>>,
+    result: Option<Result<(), BoxError>>,
 }
 
 impl Report {

@@ -5,7 +5,6 @@
 #[cfg(test)]
 mod tests;
 
-use std::convert::Infallible;
 use std::ffi::OsString;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +14,7 @@ use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::store::Store;
 use swarmer_runtime::notify::NotifySocket;
 use swarmer_runtime::subprocess;
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown, Tasks};
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown, Tasks};
 use tokio::process::Command;
 use tokio::sync::watch;
 
@@ -145,14 +144,12 @@ impl StatusReporter {
 }
 
 impl Round for StatusReporter {
-    type Error = Infallible;
-
     async fn wake(&mut self) {
         // Never an error: the sender lives as long as the agent.
         let _ = self.waits.changed().await;
     }
 
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         self.manager.alive();
         let status = self.status();
         if status != self.sent {

@@ -9,8 +9,7 @@ use swarmer_cluster::store::Store;
 use swarmer_core::model::Ports;
 use swarmer_plan::services::checks::{CheckSpec, Checks, Step};
 use swarmer_plan::services::sync::LocalRows;
-use swarmer_runtime::disk::DiskError;
-use swarmer_runtime::task::{Looper, Next, Round, Shutdown};
+use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown};
 use tokio::sync::watch as signal;
 use tokio::task::JoinSet;
 
@@ -59,8 +58,6 @@ pub async fn run(
 }
 
 impl Round for Runner {
-    type Error = DiskError;
-
     async fn wake(&mut self) {
         tokio::select! {
             Ok(()) = self.changes.changed() => {}
@@ -71,7 +68,7 @@ impl Round for Runner {
         }
     }
 
-    async fn round(&mut self) -> Result<Next, DiskError> {
+    async fn round(&mut self) -> RoundResult {
         self.take_results();
         let rows = self.local.rows();
         let plan = self.checks.plan(&rows, self.local.now(), fastrand::f64);

@@ -5,7 +5,6 @@
 //! the engine starts to answer, and once a minute in case an event was missed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -23,11 +22,13 @@ use swarmer_plan::services::registrator::{
 use swarmer_plan::spec::container::Container;
 use swarmer_plan::spec::swarm::SwarmService;
 use swarmer_runtime::disk::DiskError;
-use swarmer_runtime::task::{Backoff, Chain, Looper, Next, RepeatedLog, Round, Shutdown, clock};
+use swarmer_runtime::task::{
+    Backoff, BoxError, Chain, Looper, Next, RepeatedLog, Round, RoundResult, Shutdown, clock,
+};
 use tokio::sync::watch;
 
 use crate::docker::{Containers, EngineError, Event, Events};
-use crate::swarm::{JoinInfo, JoinInfoError};
+use crate::swarm::JoinInfo;
 
 const FULL_INSPECTION: Duration = Duration::from_secs(60);
 /// Services of an engine that is down are out of DNS, and deregistered after so long. With live-restore
@@ -84,14 +85,6 @@ enum WorkError {
     Engine(#[from] EngineError),
     #[error(transparent)]
     Disk(#[from] DiskError),
-}
-
-#[derive(Debug, thiserror::Error)]
-enum SwarmServicesError {
-    #[error(transparent)]
-    Engine(#[from] EngineError),
-    #[error(transparent)]
-    Cluster(#[from] JoinInfoError),
 }
 
 impl RegistratorLoop {
@@ -271,7 +264,7 @@ impl RegistratorLoop {
                 self.swarm_services = services;
                 None
             }
-            Ok(Err(error)) => Some(Chain(&error).to_string()),
+            Ok(Err(error)) => Some(Chain(&*error).to_string()),
             Err(_) => Some("the request timed out".to_owned()),
         };
         if let Some(cause) = cause {
@@ -424,7 +417,7 @@ impl RegistratorLoop {
 async fn fetch_swarm_services(
     engine: &dyn Containers,
     swarm: &dyn JoinInfo,
-) -> Result<Vec<SwarmService>, SwarmServicesError> {
+) -> Result<Vec<SwarmService>, BoxError> {
     match engine.services().await? {
         Some(services) => Ok(services),
         None => Ok(swarm.services().await?),
@@ -436,8 +429,6 @@ fn age(then: Instant) -> Duration {
 }
 
 impl Round for RegistratorLoop {
-    type Error = Infallible;
-
     async fn wake(&mut self) {
         let event = match &mut self.events {
             Some(events) => events.next().await,
@@ -447,7 +438,7 @@ impl Round for RegistratorLoop {
     }
 
     /// A missing engine is not an error of this loop: it is asked again, with the loop's own back-off.
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         if let Err(error) = self.work().await {
             self.failed(&error);
             self.events = None;

@@ -11,6 +11,7 @@ use tokio::sync::mpsc;
 
 use super::*;
 use crate::docker::Ended;
+use crate::swarm::JoinInfoError;
 
 const SOON: Duration = Duration::from_secs(10);
 

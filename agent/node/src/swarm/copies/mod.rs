@@ -9,7 +9,6 @@ mod raft_log;
 mod stored;
 pub mod transfer;
 
-use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -27,7 +26,9 @@ use swarmer_plan::facts;
 use swarmer_plan::swarm::{COPY, EngineState, SwarmCopy};
 use swarmer_runtime::disk::DiskError;
 use swarmer_runtime::pki::PkiError;
-use swarmer_runtime::task::{Chain, Looper, Next, RepeatedLog, Round, Shutdown, clock};
+use swarmer_runtime::task::{
+    Chain, Looper, Next, RepeatedLog, Round, RoundResult, Shutdown, clock,
+};
 
 use crate::docker::{Engine, EngineError};
 
@@ -250,8 +251,6 @@ impl CopyLoop {
 }
 
 impl Round for CopyLoop {
-    type Error = Infallible;
-
     fn rest(&self) -> Duration {
         self.engine.latency().rest()
     }
@@ -260,7 +259,7 @@ impl Round for CopyLoop {
         self.watch.changed().await;
     }
 
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         if let Err(error) = self.work().await {
             let text = Chain(&error).to_string();
             // An engine that does not answer is reported elsewhere.

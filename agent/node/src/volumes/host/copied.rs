@@ -1,7 +1,6 @@
 //! Reports the pinned volumes whose directories on this node were replaced by copies.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +8,7 @@ use std::time::Duration;
 use swarmer_cluster::store::report::Report;
 use swarmer_copier::size_and_newest_write;
 use swarmer_plan::volumes::{COPIED_VOLUMES, CopiedDirectory};
-use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{Chain, Looper, Next, Round, RoundResult, Shutdown, clock};
 
 use super::volume_dir::VolumeDir;
 use super::{Host, blocking};
@@ -74,9 +73,7 @@ impl CopyReporter {
 }
 
 impl Round for CopyReporter {
-    type Error = Infallible;
-
-    async fn round(&mut self) -> std::result::Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         let begun = clock::now();
         // A new copy is reported before it is read, which can take minutes.
         let reads_files = !self.copies.is_empty();

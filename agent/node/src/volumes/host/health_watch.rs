@@ -2,7 +2,6 @@
 //! [`after_pause`] explains why Swarm does not notice them by itself.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -11,7 +10,7 @@ use parking_lot::Mutex;
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::views::ContainerView;
 use swarmer_plan::volumes::{AfterPause, after_pause};
-use swarmer_runtime::task::{Next, Round, clock};
+use swarmer_runtime::task::{Next, Round, RoundResult, clock};
 use tokio::sync::Notify;
 
 use crate::docker::{EngineError, LocalEngine};
@@ -63,13 +62,11 @@ impl HealthWatch {
 }
 
 impl Round for &HealthWatch {
-    type Error = Infallible;
-
     async fn wake(&mut self) {
         self.added.notified().await;
     }
 
-    async fn round(&mut self) -> Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         let containers = std::mem::take(&mut *self.containers.lock());
         let mut next = Next::OnTick;
         for id in containers {

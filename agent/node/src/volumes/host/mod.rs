@@ -17,7 +17,6 @@ mod task_guard;
 mod volume_dir;
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -36,7 +35,7 @@ use swarmer_plan::spec::pins::is_name;
 use swarmer_plan::volumes::{Holdings, Owner, VOLUMES};
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::pki::random;
-use swarmer_runtime::task::{Chain, Looper, Next, Round, Shutdown, clock};
+use swarmer_runtime::task::{Chain, Looper, Next, Round, RoundResult, Shutdown, clock};
 use task_guard::TaskGuard;
 use tokio::sync::Notify;
 use volume_dir::VolumeDir;
@@ -254,9 +253,7 @@ struct Upkeep {
 }
 
 impl Round for Upkeep {
-    type Error = Infallible;
-
-    async fn round(&mut self) -> std::result::Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         // Another check reports an engine that does not respond.
         let Ok(root) = self.host.root().await else {
             return Ok(Next::After(UPKEEP_RETRY));

@@ -2,13 +2,12 @@
 //! when tasks may use it again.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use swarmer_cluster::store::Store;
 use swarmer_plan::volumes::{Directory, DirectoryRequest, Verdict};
 use swarmer_runtime::pki::random;
-use swarmer_runtime::task::{Chain, Next, Round};
+use swarmer_runtime::task::{Chain, Next, Round, RoundResult};
 
 use super::volume_dir::VolumeDir;
 use super::{Host, blocking};
@@ -103,13 +102,11 @@ fn marked_or_quarantined(all: &[VolumeDir]) -> Vec<Directory> {
 }
 
 impl Round for Protection<'_> {
-    type Error = Infallible;
-
     async fn wake(&mut self) {
         self.host.directories_changed.notified().await;
     }
 
-    async fn round(&mut self) -> std::result::Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         // An engine or a cluster that does not answer is reported elsewhere.
         let is_busy = self.reconcile().await.unwrap_or_else(|error| {
             tracing::debug!("cannot protect the pinned volumes: {}", Chain(&error));

@@ -2,7 +2,6 @@
 //! That directory is then quarantined, so that the task which Swarm schedules next cannot start on it.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -11,7 +10,7 @@ use futures_util::stream::BoxStream;
 use swarmer_cluster::store::Store;
 use swarmer_plan::volumes::{Directory, DirectoryRequest, StoppedTask, Verdict};
 use swarmer_runtime::pki::random;
-use swarmer_runtime::task::{Chain, Next, Round};
+use swarmer_runtime::task::{Chain, Next, Round, RoundResult};
 
 use super::volume_dir::VolumeDir;
 use super::{Host, blocking};
@@ -191,8 +190,6 @@ impl Mount {
 }
 
 impl Round for TaskGuard<'_> {
-    type Error = Infallible;
-
     async fn wake(&mut self) {
         while let Some(events) = &mut self.events {
             match events.next().await {
@@ -210,7 +207,7 @@ impl Round for TaskGuard<'_> {
         std::future::pending().await
     }
 
-    async fn round(&mut self) -> std::result::Result<Next, Infallible> {
+    async fn round(&mut self) -> RoundResult {
         // An engine that does not answer is reported elsewhere.
         if self.observe().await.is_err() {
             self.events = None;
