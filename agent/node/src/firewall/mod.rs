@@ -28,7 +28,7 @@ use swarmer_core::model::{JsonVersion, Topic};
 use swarmer_plan::facts;
 use swarmer_plan::network::firewall::{Rules, SwarmPeers, TABLE, is_foreign_bridge};
 use swarmer_runtime::disk::{self, DataDir, DiskError};
-use swarmer_runtime::task::{Chain, Looper, Next, RepeatedLog, Round, RoundResult, Shutdown};
+use swarmer_runtime::task::{Chain, Looper, Next, Retry, Round, RoundResult, Shutdown};
 use table::Table;
 
 use crate::docker::LocalEngine;
@@ -110,9 +110,11 @@ impl Firewall {
             peers,
             saved,
             table: Table::new(Nft::default(), TABLE),
-            log: RepeatedLog::default(),
         };
-        let table_loop = Looper::new("firewall", TICK, shutdown).run(table_loop);
+        // Errors do not delay the next round, because a joining node waits for it.
+        let table_loop = Looper::new("firewall", TICK, shutdown)
+            .retrying(Retry::OnTick)
+            .run(table_loop);
         Box::pin(join(peer_loop, table_loop).map(drop))
     }
 }
@@ -124,7 +126,6 @@ struct TableLoop {
     peers: watch::Receiver<Option<SwarmPeers>>,
     saved: Option<Rules>,
     table: Table,
-    log: RepeatedLog,
 }
 
 impl TableLoop {
@@ -161,16 +162,11 @@ impl Round for TableLoop {
         }
     }
 
-    /// Errors do not delay the next round, because a joining node waits for it.
     async fn round(&mut self) -> RoundResult {
-        let error = self.update().await.err();
-        let error = error.map(|error| Chain(&error).to_string());
-        match &error {
-            Some(text) if self.log.is_due(text) => tracing::warn!("firewall: {text}"),
-            Some(_) => {}
-            None => _ = self.log.clear(),
-        }
-        self.node.report.set(facts::FIREWALL_ERROR, error);
+        let updated = self.update().await;
+        let problem = updated.as_ref().err().map(|error| Chain(error).to_string());
+        self.node.report.set(facts::FIREWALL_ERROR, problem);
+        updated?;
         Ok(Next::OnTick)
     }
 }

@@ -9,6 +9,7 @@ use super::backoff::Backoff;
 use super::chain::{BoxError, Chain};
 use super::clock;
 use super::latch::Shutdown;
+use super::repeated_log::RepeatedLog;
 
 const BACKOFF_FIRST: Duration = Duration::from_millis(200);
 const BACKOFF_CAP: Duration = Duration::from_secs(15);
@@ -49,24 +50,47 @@ pub trait Round: Send {
     }
 }
 
-/// Runs [`Round`]s until the shutdown begins.
+/// When the next round runs after one that has failed.
+#[derive(Debug)]
+pub enum Retry {
+    /// After the back-off. Wake-ups do not count, since they could make a failing loop spin.
+    AfterBackoff(Backoff),
+    /// After the back-off or on a wake-up, whichever comes first.
+    AfterBackoffOrWakeUp(Backoff),
+    /// As after a round that has returned [`Next::OnTick`].
+    OnTick,
+}
+
+/// Runs [`Round`]s until the shutdown begins. It logs the same error at most once a minute.
 #[derive(Debug)]
 pub struct Looper {
     name: Cow<'static, str>,
     tick: Duration,
-    backoff: Backoff,
+    retry: Retry,
+    /// The number of rounds that have failed since the last success.
+    failures: u32,
+    log: RepeatedLog,
     shutdown: Shutdown,
 }
 
 impl Looper {
     /// A loop that runs a round at least every `tick` until `shutdown` begins.
     pub fn new(name: impl Into<Cow<'static, str>>, tick: Duration, shutdown: &Shutdown) -> Self {
+        let cap = tick.clamp(BACKOFF_FIRST, BACKOFF_CAP);
         Self {
             name: name.into(),
             tick,
-            backoff: Backoff::new(BACKOFF_FIRST, BACKOFF_CAP.min(tick.max(BACKOFF_FIRST))),
+            retry: Retry::AfterBackoff(Backoff::new(BACKOFF_FIRST, cap)),
+            failures: 0,
+            log: RepeatedLog::default(),
             shutdown: shutdown.clone(),
         }
+    }
+
+    /// Replaces the default, which is [`Retry::AfterBackoff`] from 200 ms up to the tick, but at most 15 s.
+    #[must_use]
+    pub fn retrying(self, retry: Retry) -> Self {
+        Self { retry, ..self }
     }
 
     /// Like [`run`](Self::run), but the shutdown also cancels a round. Use it for rounds that are safe to cancel at
@@ -79,10 +103,8 @@ impl Looper {
         }
     }
 
-    /// Runs rounds: the first at once, then on wake-ups and ticks. After an error only the back-off
-    /// counts, since wake-ups would otherwise make a failing loop spin.
+    /// Runs rounds: the first at once, then on wake-ups and ticks.
     pub async fn run<R: Round>(mut self, mut work: R) {
-        let mut failures = 0u32;
         while !self.shutdown.is_begun() {
             let outcome = work.round().await;
             let rest = work.rest();
@@ -93,38 +115,57 @@ impl Looper {
                     () = tokio::time::sleep(rest) => {}
                 }
             }
-            match outcome {
-                Ok(next) => {
-                    if failures > 0 {
-                        tracing::info!(
-                            failures,
-                            "{}: succeeded again after earlier failures",
-                            self.name
-                        );
-                    }
-                    failures = 0;
-                    self.backoff.reset();
-                    let tick = clock::on_beat(self.tick);
-                    let pause = match next {
-                        Next::OnTick => tick,
-                        Next::After(span) => span.min(tick),
-                    };
-                    tokio::select! {
-                        () = self.shutdown.begun() => {}
-                        () = work.wake() => {}
-                        () = tokio::time::sleep(pause) => {}
-                    }
-                }
-                Err(error) => {
-                    failures = failures.saturating_add(1);
-                    let pause = self.backoff.next_delay();
-                    tracing::warn!(failures, again_in = ?pause, "{}: {}", self.name, Chain(&*error));
-                    tokio::select! {
-                        () = self.shutdown.begun() => {}
-                        () = tokio::time::sleep(pause) => {}
-                    }
+            let pause = self.pause_after(outcome);
+            let is_wakeable = self.failures == 0 || !matches!(self.retry, Retry::AfterBackoff(_));
+            tokio::select! {
+                () = self.shutdown.begun() => {}
+                () = work.wake(), if is_wakeable => {}
+                () = tokio::time::sleep(pause) => {}
+            }
+        }
+    }
+
+    /// Logs a failure or a recovery, and returns the time until the next round.
+    fn pause_after(&mut self, outcome: RoundResult) -> Duration {
+        let tick = clock::on_beat(self.tick);
+        match outcome {
+            Ok(next) => {
+                self.note_success();
+                match next {
+                    Next::OnTick => tick,
+                    Next::After(span) => span.min(tick),
                 }
             }
+            Err(error) => {
+                let pause = match &mut self.retry {
+                    Retry::AfterBackoff(backoff) => backoff.next_delay(),
+                    Retry::AfterBackoffOrWakeUp(backoff) => backoff.next_delay().min(tick),
+                    Retry::OnTick => tick,
+                };
+                self.failures = self.failures.saturating_add(1);
+                let text = Chain(&*error).to_string();
+                if self.log.is_due(&text) {
+                    tracing::warn!(failures = self.failures, again_in = ?pause, "{}: {text}", self.name);
+                }
+                pause
+            }
+        }
+    }
+
+    fn note_success(&mut self) {
+        let failures = std::mem::take(&mut self.failures);
+        if failures == 0 {
+            return;
+        }
+        tracing::info!(
+            failures,
+            "{}: succeeded again after earlier failures",
+            self.name
+        );
+        self.log.clear();
+        if let Retry::AfterBackoff(backoff) | Retry::AfterBackoffOrWakeUp(backoff) = &mut self.retry
+        {
+            backoff.reset();
         }
     }
 }
@@ -245,14 +286,50 @@ mod tests {
             always_woken: true,
             answer: || Err(std::io::Error::other("no").into()),
         };
-        let mut looper = Looper::new("test", NEVER, &shutdown);
-        looper.backoff = Backoff::new(SOON * 4, SOON * 4);
+        let retry = Retry::AfterBackoff(Backoff::new(SOON * 4, SOON * 4));
+        let looper = Looper::new("test", NEVER, &shutdown).retrying(retry);
         soon(looper.run(work)).await;
         assert_eq!(rounds, 4);
         assert!(
             started.elapsed() >= SOON * 6,
             "three waits of 10 ms or more"
         );
+    }
+
+    #[tokio::test]
+    async fn wake_ups_end_the_pause_after_an_error_if_the_loop_allows_it() {
+        for retry in [
+            Retry::AfterBackoffOrWakeUp(Backoff::new(NEVER, NEVER)),
+            Retry::OnTick,
+        ] {
+            let shutdown = Shutdown::new();
+            let mut rounds = 0;
+            let work = StopAfterFour {
+                shutdown: shutdown.clone(),
+                rounds: &mut rounds,
+                always_woken: true,
+                answer: || Err("no".into()),
+            };
+            soon(
+                Looper::new("test", NEVER, &shutdown)
+                    .retrying(retry)
+                    .run(work),
+            )
+            .await;
+            assert_eq!(rounds, 4);
+        }
+    }
+
+    #[test]
+    fn a_success_resets_the_backoff_and_the_log() {
+        let retry = Retry::AfterBackoffOrWakeUp(Backoff::new(SOON, NEVER));
+        let mut looper = Looper::new("test", NEVER, &Shutdown::new()).retrying(retry);
+        let pauses = [(); 4].map(|()| looper.pause_after(Err("no".into())));
+        assert!(pauses[0] <= SOON && pauses[3] > SOON * 2, "{pauses:?}");
+        assert!(!looper.log.is_due("no"));
+        looper.pause_after(Ok(Next::OnTick));
+        assert!(looper.log.is_due("no"));
+        assert!(looper.pause_after(Err("no".into())) <= SOON);
     }
 
     /// A loop that is always woken, with its number of rounds. It has urgent work after the third, and

@@ -28,7 +28,7 @@ pub use chain::{BoxError, Chain};
 pub use connection_limits::{ConnectionLimits, Place};
 pub use latch::{Ready, Shutdown};
 pub use listener_set::ListenerSet;
-pub use looper::{Looper, Next, Round, RoundResult};
+pub use looper::{Looper, Next, Retry, Round, RoundResult};
 pub use peer_log::PeerLog;
 pub use repeated_log::RepeatedLog;
 pub use set::{Outcome, TaskFailure, Tasks};

@@ -23,7 +23,7 @@ use swarmer_plan::spec::container::Container;
 use swarmer_plan::spec::swarm::SwarmService;
 use swarmer_runtime::disk::DiskError;
 use swarmer_runtime::task::{
-    Backoff, BoxError, Chain, Looper, Next, RepeatedLog, Round, RoundResult, Shutdown, clock,
+    Backoff, BoxError, Chain, Looper, Next, Retry, Round, RoundResult, Shutdown, clock,
 };
 use tokio::sync::watch;
 
@@ -66,9 +66,7 @@ pub struct RegistratorLoop {
     engine_down_limit: Duration,
     /// There is a task whose service may be missing in `swarm_services`.
     new_task: bool,
-    backoff: Backoff,
     warnings: BTreeSet<String>,
-    errors: RepeatedLog,
     tasks: Tasks,
     /// The addresses on `docker_gwbridge`, by container ID.
     gateway: BTreeMap<String, IpAddr>,
@@ -78,14 +76,6 @@ pub struct RegistratorLoop {
 
 /// The Swarm's tasks on this node that were not told to stop; `None`: not known yet.
 pub type Tasks = watch::Sender<Option<Vec<Task>>>;
-
-#[derive(Debug, thiserror::Error)]
-enum WorkError {
-    #[error(transparent)]
-    Engine(#[from] EngineError),
-    #[error(transparent)]
-    Disk(#[from] DiskError),
-}
 
 impl RegistratorLoop {
     /// The loop also changes or removes what an earlier run of the agent has registered.
@@ -114,9 +104,7 @@ impl RegistratorLoop {
             engine_down_since: None,
             engine_down_limit: ENGINE_DOWN,
             new_task: false,
-            backoff: Backoff::new(FIRST_RETRY, LAST_RETRY),
             warnings: BTreeSet::new(),
-            errors: RepeatedLog::default(),
             tasks: Tasks::new(None),
             gateway: BTreeMap::new(),
             is_gateway_stale: false,
@@ -135,11 +123,12 @@ impl RegistratorLoop {
     }
 
     pub fn run(self, shutdown: &Shutdown) -> BoxFuture<'static, ()> {
-        let looper = Looper::new("registrator", FULL_INSPECTION, shutdown);
+        let retry = Retry::AfterBackoffOrWakeUp(Backoff::new(FIRST_RETRY, LAST_RETRY));
+        let looper = Looper::new("registrator", FULL_INSPECTION, shutdown).retrying(retry);
         Box::pin(looper.run(self))
     }
 
-    async fn work(&mut self) -> Result<(), WorkError> {
+    async fn work(&mut self) -> Result<(), BoxError> {
         self.take_events();
         // Containers that were told to stop leave DNS before the engine is asked for anything.
         self.register().await?;
@@ -404,13 +393,6 @@ impl RegistratorLoop {
         self.containers.remove(&container);
         self.stale.insert(container);
     }
-
-    fn failed(&mut self, error: &WorkError) {
-        let text = Chain(error).to_string();
-        if self.errors.is_due(&text) {
-            tracing::warn!("registrator: {text}");
-        }
-    }
 }
 
 /// From the engine if it is a manager, else from the cluster.
@@ -437,17 +419,8 @@ impl Round for RegistratorLoop {
         self.take_event(event);
     }
 
-    /// A missing engine is not an error of this loop: it is asked again, with the loop's own back-off.
     async fn round(&mut self) -> RoundResult {
-        if let Err(error) = self.work().await {
-            self.failed(&error);
-            self.events = None;
-            return Ok(Next::After(self.backoff.next_delay()));
-        }
-        if self.errors.clear() {
-            tracing::info!("registrator: container registration works again");
-        }
-        self.backoff.reset();
+        self.work().await.inspect_err(|_| self.events = None)?;
         let inspection = self.inspected.map_or(FULL_INSPECTION, |at| {
             FULL_INSPECTION.saturating_sub(age(at))
         });

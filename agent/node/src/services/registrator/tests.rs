@@ -317,11 +317,11 @@ async fn services_of_a_stopped_engine_leave_dns_and_are_deregistered_later() {
         looper.round().await.unwrap();
         assert_eq!(suspended(&local), [false]);
         engine.become_state(state);
-        looper.round().await.unwrap();
+        looper.round().await.unwrap_err();
         assert_eq!(suspended(&local), [true], "it may come back at once");
         engine.become_state(stopped());
         looper.engine_down_limit = Duration::ZERO;
-        looper.round().await.unwrap();
+        looper.round().await.unwrap_err();
         assert_eq!(suspended(&local), [false; 0]);
         engine.restart_with(container("web", 1));
         looper.round().await.unwrap();
@@ -360,7 +360,7 @@ async fn an_engine_that_will_stop_keeps_its_services_registered() {
     engine.send(Event::Exited("web-1".into()));
     looper.round().await.unwrap();
     engine.die();
-    looper.round().await.unwrap();
+    looper.round().await.unwrap_err();
     assert_eq!(suspended(&local), [true]);
     engine.restart_with(container("web", 1));
     looper.round().await.unwrap();
@@ -377,7 +377,7 @@ async fn with_live_restore_containers_stay_in_dns_without_their_engine() {
     looper.round().await.unwrap();
     local.engine_stopping().await.unwrap();
     engine.die();
-    looper.round().await.unwrap();
+    looper.round().await.unwrap_err();
     assert_eq!(suspended(&local), [false]);
 }
 
@@ -391,7 +391,7 @@ async fn l2_an_agents_own_restart_leaves_its_containers_in_dns() {
     next.round().await.unwrap();
     assert_eq!(suspended(&local), [false]);
     engine.die();
-    looper(&engine, &local).round().await.unwrap();
+    looper(&engine, &local).round().await.unwrap_err();
     assert_eq!(suspended(&local), [true], "there is no engine");
 }
 
